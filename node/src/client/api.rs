@@ -83,6 +83,8 @@ pub enum Caller<'a> {
     Basic(&'a str, &'a str),
     /// With a token in the header of Consul's clients.
     Consul(&'a str),
+    /// A bearer token of another kind of server.
+    Bearer(&'a str),
     /// With a host factory token, which is sent unencoded.
     HostFactory(&'a str),
 }
@@ -131,8 +133,14 @@ impl ClientRequest {
 
     /// Sends these bytes as the body.
     #[must_use]
-    pub fn bytes(mut self, bytes: Zeroizing<Vec<u8>>) -> Self {
-        self.body = Some(("text/plain", bytes));
+    pub fn bytes(self, bytes: Zeroizing<Vec<u8>>) -> Self {
+        self.body("text/plain", bytes)
+    }
+
+    /// Sets a body of this media type.
+    #[must_use]
+    pub fn body(mut self, media_type: &'static str, bytes: Zeroizing<Vec<u8>>) -> Self {
+        self.body = Some((media_type, bytes));
         self
     }
 
@@ -340,6 +348,7 @@ impl HttpsClient {
             Caller::Anonymous => request,
             Caller::Token(token) => request.header(AUTHORIZATION, token.header().as_str()),
             Caller::Basic(login, password) => request.basic_auth(login, Some(password)),
+            Caller::Bearer(token) => request.bearer_auth(token),
             Caller::Consul(token) => request.header("X-Consul-Token", token),
             Caller::HostFactory(token) => {
                 let header = Zeroizing::new(format!("Token token=\"{token}\""));

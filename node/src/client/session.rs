@@ -142,6 +142,19 @@ impl Session {
         Ok(Self { api, token, authn, credentials, renewed: monotonic() })
     }
 
+    /// Logs in to another server than the configured one.
+    ///
+    /// # Errors
+    /// When it refuses the login.
+    pub(super) async fn open_at(
+        api: HttpsClient,
+        login: netrc::NetrcEntry,
+    ) -> Result<Self, Failure> {
+        let (authn, credentials) = (AuthnSettings::default(), Credentials::Login(login));
+        let token = fetch_token(&api, &authn, &credentials).await?;
+        Ok(Self { api, token, authn, credentials, renewed: monotonic() })
+    }
+
     /// Renews the token if it is old.
     ///
     /// # Errors

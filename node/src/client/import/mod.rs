@@ -1,48 +1,34 @@
 //! `import`: loads a directory of policy files and a file of values into an account. All files are validated
 //! before anything is sent. A [`journal`] records what is done, so that an interrupted import resumes when it
-//! is run again.
+//! is run again. [`remote`] imports from another server instead.
 
 mod journal;
 mod policy_files;
+mod remote;
+mod send;
 mod values;
 mod yaml;
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use aws_lc_rs::digest::{SHA256, digest};
 use clap::Args;
-use conclave_domain::audit::hex;
-use futures::stream::{self, StreamExt};
-use serde_json::{Value, json};
-use tokio::time::sleep;
+use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::api::{HttpsClient, Token, parse_response};
 use super::session::Session;
 use super::{input, policies};
-use crate::cli::output::{self, OutputFormat};
-use crate::cli::progress::Progress;
+use crate::cli::output::OutputFormat;
 use crate::exit::{Context, Exit, Failure};
 use journal::{FileStamp, Journal, JournalHeader};
 use policy_files::{ImportMode, PolicyFile};
-use values::ValueEntry;
-
-/// Number of values that are sent concurrently.
-const IN_FLIGHT: usize = 8;
-/// Number of values after which the token is renewed and the journal is synced.
-const CHUNK_SIZE: usize = 256;
-/// Pauses between the attempts of a request that no server answers.
-const RETRY_DELAYS_MS: [u64; 7] = [100, 300, 1000, 2000, 4000, 8000, 8000];
+use send::{ImportSummary, PolicySource, ensure_appendable, load_texts, set_values};
 
 /// Arguments of `import`.
 #[derive(Debug, Args)]
 pub struct ImportArgs {
     /// Directory of policy files.
-    #[arg(short = 'd', long = "dir", value_name = "DIR", required_unless_present = "values")]
+    #[arg(short = 'd', long = "dir", value_name = "DIR", required_unless_present_any = ["values", "source"])]
     folder: Option<PathBuf>,
     /// List of policy files and their branches; by default `conclave-import.yml` in the directory. If there is
     /// none, subdirectories map to branches.
@@ -67,51 +53,8 @@ pub struct ImportArgs {
     /// is then nested inside the branch and replaces everything else in it.
     #[arg(long)]
     force: bool,
-}
-
-/// The result of an import.
-#[derive(Default)]
-struct ImportSummary {
-    policies_loaded: usize,
-    policies_done_before: usize,
-    values_set: usize,
-    values_equal: usize,
-    values_done_before: usize,
-    keys: usize,
-    refused: Vec<String>,
-}
-
-impl ImportSummary {
-    fn to_json(&self) -> Value {
-        json!({
-            "policies_loaded": self.policies_loaded,
-            "policies_done_before": self.policies_done_before,
-            "values_set": self.values_set,
-            "values_equal": self.values_equal,
-            "values_done_before": self.values_done_before,
-            "api_keys": self.keys,
-            "refused": self.refused,
-        })
-    }
-
-    fn to_text(&self) -> String {
-        format!(
-            "Policies: {} loaded, {} done before. Values: {} set, {} equal already, {} done before, {} refused.",
-            self.policies_loaded,
-            self.policies_done_before,
-            self.values_set,
-            self.values_equal,
-            self.values_done_before,
-            self.refused.len()
-        )
-    }
-}
-
-/// A validated policy file.
-struct PolicySource {
-    step: PolicyFile,
-    bytes: Zeroizing<Vec<u8>>,
-    sha256: String,
+    #[command(flatten)]
+    remote: remote::RemoteArgs,
 }
 
 /// `conclave import`.
@@ -120,6 +63,9 @@ struct PolicySource {
 /// [`Exit::Configuration`] for invalid files, with file and line, before anything is sent; [`Exit::Refused`]
 /// when the server refuses a policy or some values; [`Exit::Unavailable`] when no server answers.
 pub async fn import(args: ImportArgs, output: OutputFormat) -> Result<(), Failure> {
+    if args.remote.is_given() {
+        return remote::import(&args.remote, args.check, &args.keys_file, output).await;
+    }
     let texts = read_texts(&args)?;
     let source = args.values.as_deref().map(read_values).transpose()?;
     if args.check {
@@ -144,20 +90,12 @@ pub async fn import(args: ImportArgs, output: OutputFormat) -> Result<(), Failur
     if !texts.is_empty() {
         ensure_appendable(&args.keys_file)?;
     }
-    load_texts(&mut session, &texts, &mut journal, &args.keys_file, &mut tally).await?;
+    load_texts(&mut session, &texts, Some(&mut journal), &args.keys_file, &mut tally).await?;
     let values_name = args.values.clone().unwrap_or_default();
-    let ended = set_values(&mut session, &values_name, entries, &mut journal, &mut tally).await;
+    let ended =
+        set_values(&mut session, &values_name, &entries, Some(&mut journal), &mut tally).await;
     journal.sync()?;
-    for line in &tally.refused {
-        output::print_note(line);
-    }
-    if tally.keys > 0 {
-        output::print_note(format_args!(
-            "API keys of {} new users and hosts are in {}; distribute them, then delete the file",
-            tally.keys,
-            args.keys_file.display()
-        ));
-    }
+    tally.print_notes(&args.keys_file);
     output.show(&tally.to_json(), || tally.to_text())?;
     ended?;
     if tally.refused.is_empty() {
@@ -211,8 +149,7 @@ fn read_texts(args: &ImportArgs) -> Result<Vec<PolicySource>, Failure> {
                 format!("{reason}; pass --force to do it anyway"),
             ));
         }
-        let sha256 = hex(digest(&SHA256, &bytes).as_ref());
-        Ok(PolicySource { step, bytes, sha256 })
+        Ok(PolicySource { step, bytes })
     };
     steps.into_iter().map(read).collect()
 }
@@ -223,186 +160,4 @@ fn read_values(path: &Path) -> Result<Zeroizing<String>, Failure> {
     input::decode_secret_text(path, &bytes).map_err(|failure| {
         Failure::new(failure.exit, format!("{failure}; write binary values as base64"))
     })
-}
-
-async fn load_texts(
-    session: &mut Session,
-    texts: &[PolicySource],
-    journal: &mut Journal,
-    keys_file: &Path,
-    tally: &mut ImportSummary,
-) -> Result<(), Failure> {
-    for (number, text) in texts.iter().enumerate() {
-        let PolicySource { step, bytes, sha256 } = text;
-        if journal.has_policy(&step.name, &step.branch, sha256) {
-            tally.policies_done_before += 1;
-            continue;
-        }
-        session.renew().await?;
-        output::print_note(format_args!(
-            "[{} of {}] {} into {}",
-            number + 1,
-            texts.len(),
-            step.name,
-            step.branch
-        ));
-        let (api, token) = (&session.api, &session.token);
-        let answer = retry_while_unavailable(async || {
-            let load =
-                api.load_policy(token, step.mode.method(), &step.branch, bytes.clone(), false);
-            let answer = load.await?;
-            // Retry temporary errors: there is no leader, or another policy load is running.
-            if matches!(answer.status.as_u16(), 409 | 429 | 502..=504) {
-                return Err(Failure::new(Exit::Unavailable, answer.to_failure().message));
-            }
-            Ok(answer)
-        })
-        .await
-        .map_err(|failure| with_file_position(&step.file, None, &failure))?;
-        let position = answer.error_position();
-        let body = answer
-            .success()
-            .map_err(|failure| with_file_position(&step.file, position, &failure))?;
-        tally.keys += save_api_keys(keys_file, &body)?;
-        journal.record_policy(&step.name, &step.branch, sha256)?;
-        tally.policies_loaded += 1;
-    }
-    Ok(())
-}
-
-/// Adds file, line and column to the server's error for a policy.
-fn with_file_position(file: &Path, position: Option<(u64, u64)>, failure: &Failure) -> Failure {
-    let position = position.map_or_else(String::new, |(line, column)| format!(":{line}:{column}"));
-    Failure::new(failure.exit, format!("{}{position}: {}", file.display(), failure.message))
-}
-
-/// Opens the file of API keys, or creates it.
-fn open_keys_file(path: &Path) -> io::Result<File> {
-    OpenOptions::new().create(true).append(true).mode(0o600).open(path)
-}
-
-/// Checks that API keys can be saved, before the server creates the first one. Leaves no new file behind.
-fn ensure_appendable(path: &Path) -> Result<(), Failure> {
-    let is_new = !path.exists();
-    let opened = open_keys_file(path).map(drop);
-    let checked = if is_new { opened.and_then(|()| fs::remove_file(path)) } else { opened };
-    checked.context(Exit::Configuration, path.display())
-}
-
-/// Appends the API keys of new roles to the file and syncs it, because the server does not show them again.
-fn save_api_keys(path: &Path, body: &[u8]) -> Result<usize, Failure> {
-    let document: Value = parse_response(body)?;
-    let Some(roles) = document["created_roles"].as_object().filter(|roles| !roles.is_empty())
-    else {
-        return Ok(0);
-    };
-    let mut lines = Zeroizing::new(Vec::new());
-    for role in roles.values() {
-        serde_json::to_writer(&mut *lines, role).context(Exit::Failed, "keys")?;
-        lines.push(b'\n');
-    }
-    let write = || -> io::Result<()> {
-        let mut file = open_keys_file(path)?;
-        file.write_all(&lines)?;
-        file.sync_data()
-    };
-    write().context(Exit::Configuration, path.display())?;
-    Ok(roles.len())
-}
-
-/// The result of setting one value.
-enum ValueOutcome {
-    Set,
-    Unchanged,
-    Refused(String),
-    Failed(Failure),
-}
-
-async fn set_values(
-    session: &mut Session,
-    file: &Path,
-    entries: Vec<ValueEntry>,
-    journal: &mut Journal,
-    tally: &mut ImportSummary,
-) -> Result<(), Failure> {
-    let before = entries.len();
-    let mut left = entries;
-    left.retain(|entry| !journal.has_value(&entry.id.identifier));
-    tally.values_done_before = before - left.len();
-    let mut progress = Progress::new("values", left.len());
-    let mut ended = Ok(());
-    for chunk in left.chunks(CHUNK_SIZE) {
-        session.renew().await?;
-        let (api, token) = (&session.api, &session.token);
-        let mut fates = stream::iter(chunk)
-            .map(async |entry| (entry, set_value(api, token, file, entry).await))
-            .buffer_unordered(IN_FLIGHT);
-        while let Some((entry, fate)) = fates.next().await {
-            match fate {
-                ValueOutcome::Set => tally.values_set += 1,
-                ValueOutcome::Unchanged => tally.values_equal += 1,
-                ValueOutcome::Refused(why) => {
-                    tally.refused.push(why);
-                    continue;
-                }
-                ValueOutcome::Failed(failure) => {
-                    ended = Err(failure);
-                    continue;
-                }
-            }
-            journal.record_value(&entry.id.identifier)?;
-            progress.advance(1);
-        }
-        drop(fates);
-        journal.sync()?;
-        if ended.is_err() {
-            break;
-        }
-    }
-    progress.finish();
-    ended
-}
-
-async fn set_value(
-    api: &HttpsClient,
-    token: &Token,
-    file: &Path,
-    entry: &ValueEntry,
-) -> ValueOutcome {
-    let id = &entry.id.identifier;
-    let done = retry_while_unavailable(async || {
-        match api.secret(token, id, None).await {
-            Ok(value) if *value == *entry.value => return Ok(ValueOutcome::Unchanged),
-            Err(failure) if failure.exit == Exit::Unavailable => return Err(failure),
-            // The variable has another value, none, or may not be read.
-            Ok(_) | Err(_) => {}
-        }
-        api.set_secret(token, id, &entry.value).await.map(|()| ValueOutcome::Set)
-    })
-    .await;
-    match done {
-        Ok(fate) => fate,
-        Err(failure) if matches!(failure.exit, Exit::Unavailable | Exit::Unauthenticated) => {
-            ValueOutcome::Failed(failure)
-        }
-        Err(failure) => ValueOutcome::Refused(
-            values::error_at(file, entry.line, &format!("{id}: {failure}")).message,
-        ),
-    }
-}
-
-/// Retries while the server is unavailable, up to a limit.
-async fn retry_while_unavailable<T>(
-    mut work: impl AsyncFnMut() -> Result<T, Failure>,
-) -> Result<T, Failure> {
-    for pause in RETRY_DELAYS_MS {
-        match work().await {
-            Err(failure) if failure.exit == Exit::Unavailable => {
-                tracing::debug!(%failure, "import.retry");
-                sleep(Duration::from_millis(pause)).await;
-            }
-            done => return done,
-        }
-    }
-    work().await
 }

@@ -1,0 +1,127 @@
+"""An account is copied from another server through Conjur's API. That server is a second Conclave."""
+
+import json
+import os
+import subprocess
+from typing import Any
+
+from tools import CONCLAVE, SCRATCH, attempt, inside_dev_cluster, refusal, run
+
+ROOT = """
+- !group ops
+- !user {id: carol, public_keys: [ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIA== laptop]}
+- !host reader
+- !policy {id: shop, owner: !group ops}
+- !grant {role: !group ops, member: !member {role: !user carol, admin: true}}
+"""
+SHOP = """
+- !layer
+- !webservice
+- !user dave
+- !host {id: web, restricted_to: 10.0.0.0/8, annotations: {note: "a \\"b\\": ü\\nc", count: "007"}}
+- !host-factory {id: factory, layers: [!layer ]}
+- !variable binary
+- !variable "odd: name #1"
+- !variable {id: rotated, annotations: {rotation/rotator: postgresql/password, rotation/ttl: P1D}}
+- !policy {id: inner, owner: !user dave, body: [!user erin, !variable unset]}
+- !grant {role: !layer , members: [!host web, !user /carol, !user inner/erin]}
+- !permit {role: !host /reader, privileges: [read, execute], resource: !variable "odd: name #1"}
+- !permit {role: !host /reader, privilege: read, resource: !variable binary}
+"""
+# More than one page of the list.
+MANY = "".join(f"- !variable many/{number}\n" for number in range(510))
+BINARY = bytes(range(256))
+
+inside_dev_cluster(voters=1, followers=0)
+if "SOURCE" not in os.environ:
+    os.environ["SOURCE"] = json.dumps({name: value for name, value in os.environ.items() if name.startswith("CONJUR_")})
+    del os.environ["CONCLAVE_DEV_DIR"]
+    inside_dev_cluster(voters=1, followers=0)
+SOURCE: dict[str, str] = json.loads(os.environ["SOURCE"])
+SOURCE_KEY = SOURCE["CONJUR_AUTHN_API_KEY"]
+IMPORT = [str(CONCLAVE), "import", "--output=json", "--source-account=dev", "--from-conjur", SOURCE["CONJUR_APPLIANCE_URL"],
+          "--source-cert-file", SOURCE["CONJUR_CERT_FILE"]]
+
+
+def conclave(login: dict[str, str], *arguments: str, text: str = "") -> Any:
+    return json.loads(run(CONCLAVE, "--output=json", *arguments, env=login, input=text))
+
+
+def new_account(name: str) -> dict[str, str]:
+    created = conclave({}, "account", "create", name, f"--config={os.environ['CONCLAVE_DEV_DIR']}/n1/conclave.toml")
+    return {"CONJUR_ACCOUNT": name, "CONJUR_AUTHN_API_KEY": created["api_key"]}
+
+
+def documents(login: dict[str, str]) -> Any:
+    """All resources and the members of two roles, without the account and without what depends on time."""
+    found = {}
+    for one in conclave(login, "list", "-i"):
+        one["annotations"] = [note for note in one["annotations"] if note["name"] != "rotation/rotator"]
+        found[one["id"]] = {key: one[key] for key in one.keys() - {"created_at", "policy_versions", "secrets"}}
+    for role in ("group:ops", "layer:shop"):
+        found[f"members of {role}"] = conclave(login, "role", "show", role)["members"]
+    return json.loads(json.dumps(found).replace(f'"{login["CONJUR_ACCOUNT"]}:', '"'))
+
+
+def interrupted_import_continues(target: dict[str, str]) -> None:
+    (SCRATCH / "key").write_text(SOURCE_KEY)
+    with subprocess.Popen([*IMPORT, "--source-key-file=key"], env=os.environ | target, stderr=subprocess.PIPE) as process:
+        assert process.stderr and any(line.startswith(b"[2 of") for line in process.stderr)
+        process.kill()
+    report = json.loads(run(*IMPORT, env=target, input=SOURCE_KEY))
+    assert report["differences"] == [] and len(report["not_copied"]) == 2, report
+    assert "rotation/rotator of variable:shop/rotated" in report["not_copied"][1]
+    assert "rotator" not in str(conclave(target, "resource", "show", "variable:shop/rotated"))
+    expected, copied = documents(SOURCE), documents(target)
+    assert copied == expected, [(one, copied.get(id)) for id, one in expected.items() if one != copied.get(id)]
+    value = subprocess.check_output([str(CONCLAVE), "variable", "get", "-i", "shop/binary"], env=os.environ | target)
+    assert value.removesuffix(b"\n") == BINARY
+    keys = {one["id"]: one["api_key"] for one in map(json.loads, open("conclave-import-keys.jsonl"))}
+    reader = target | {"CONJUR_AUTHN_LOGIN": "host/reader", "CONJUR_AUTHN_API_KEY": keys["copy:host:reader"]}
+    assert run(CONCLAVE, "variable", "get", "-i", "shop/odd: name #1", env=reader) == "first"
+
+
+def next_import_sets_changed_values_and_reports_differences(target: dict[str, str]) -> None:
+    run(CONCLAVE, "variable", "set", "-i", "shop/odd: name #1", "-v", "second", env=SOURCE)
+    conclave(target, "policy", "update", "-b", "shop", "-f", "-", text="- !variable {id: binary, owner: !user dave}")
+    done = attempt(*IMPORT, env=target, input=SOURCE_KEY)
+    report = json.loads(done.stdout)
+    assert (done.returncode, report["values_set"], report["api_keys"]) == (7, 1, 0), done
+    assert report["differences"] == ["owner of variable:shop/binary is user:dave@shop, not policy:shop"]
+
+
+def enrolled_host_is_copied_and_policy_files_keep_working(target: dict[str, str]) -> None:
+    token = conclave(SOURCE, "hostfactory", "tokens", "create", "-i", "shop/factory")[0]["token"]
+    conclave(SOURCE, "hostfactory", "hosts", "create", "-i", "enrolled", "--token-file", "-", text=token)
+    report = json.loads(run(*IMPORT, env=target, input=SOURCE_KEY))
+    assert "policy of host:enrolled" in str(report["not_copied"]), report
+    assert conclave(target, "policy", "replace", "-b", "shop", "-f", "-", text=SHOP)["created_roles"] == {}
+    assert "shop/many/" not in run(CONCLAVE, "list", env=target)
+    assert "copy:layer:shop" in conclave(target, "role", "memberships", "host:enrolled")
+
+
+def limited_login_copies_what_it_may_read(api_key: str) -> None:
+    report = json.loads(run(*IMPORT, "--source-login=host/reader", env=new_account("part"), input=api_key))
+    assert report["values_set"] == 1, report
+    assert "value of variable:shop/binary: the login may not read it" in report["not_copied"]
+
+
+def main() -> None:
+    os.chdir(SCRATCH)
+    roles = conclave(SOURCE, "policy", "load", "-b", "root", "-f", "-", text=ROOT)["created_roles"]
+    conclave(SOURCE, "policy", "load", "-b", "shop", "-f", "-", text=SHOP + MANY)
+    (SCRATCH / "binary").write_bytes(BINARY)
+    run(CONCLAVE, "variable", "set", "-i", "shop/binary", "-f", "binary", env=SOURCE)
+    run(CONCLAVE, "variable", "set", "-i", "shop/odd: name #1", "-v", "first", env=SOURCE)
+
+    target = new_account("copy")
+    assert "source https://" in refusal(4, *IMPORT, env=target, input="wrong")
+    assert json.loads(run(*IMPORT, "--check", env=target, input=SOURCE_KEY))["records"] > 520
+    assert conclave(target, "list", "-k", "variable") == []
+    interrupted_import_continues(target)
+    enrolled_host_is_copied_and_policy_files_keep_working(target)
+    next_import_sets_changed_values_and_reports_differences(target)
+    limited_login_copies_what_it_may_read(roles["dev:host:reader"]["api_key"])
+
+
+main()

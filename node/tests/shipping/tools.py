@@ -1,0 +1,119 @@
+"""Installs and runs the programs that the tests in this directory need."""
+
+import contextlib
+import fcntl
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+CONCLAVE = Path(os.environ["CONCLAVE"])
+CACHE = Path(os.environ["CONCLAVE_TOOLS"])
+NODE = Path(__file__).resolve().parents[2]
+DEPLOY = NODE / "deploy"
+# The test that runs the script removes it.
+SCRATCH = Path(tempfile.gettempdir())
+
+CONDA_VERSIONS = {
+    "coredns": "1.8.4", "etcd": "3.4.16", "kubernetes-client": "1.34.3", "kubernetes-helm": "4.2.0",
+    "kubernetes-server": "1.34.3", "lychee": "0.23.0", "mdbook": "0.5.2", "syft": "1.44.0",
+}
+
+
+def attempt(*command: str | Path, env: dict[str, str] | None = None, **options: Any) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(command, capture_output=True, text=True, timeout=1200, env=os.environ | (env or {}), **options)
+
+
+def run(*command: str | Path, **options: Any) -> str:
+    """The output of a command that must succeed."""
+    done = attempt(*command, **options)
+    assert done.returncode == 0, f"{command} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
+    return done.stdout.strip()
+
+
+def refusal(code: int, *command: str | Path, **options: Any) -> str:
+    """The messages of a command that must end with this exit code."""
+    done = attempt(*command, **options)
+    assert done.returncode == code, f"{command} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
+    return done.stderr
+
+
+def until(what: str, holds: Callable[[], T | None], seconds: float = 180) -> T:
+    """Waits for a true result. A failed command or assertion counts as not yet."""
+    end = time.monotonic() + seconds
+    while True:
+        last = None
+        try:
+            if found := holds():
+                return found
+        except AssertionError as error:
+            last = error
+        assert time.monotonic() < end, f"timeout: {what}: {last}"
+        time.sleep(0.25)
+
+
+@contextlib.contextmanager
+def background(name: str, *command: str | Path, env: dict[str, str] | None = None) -> Iterator[subprocess.Popen[bytes]]:
+    """Runs a server with its output in NAME.log, whose end is shown after a failure."""
+    log = SCRATCH / f"{name}.log"
+    with log.open("wb") as file:
+        process = subprocess.Popen(command, stdout=file, stderr=file, env=os.environ | (env or {}))
+    try:
+        yield process
+    except Exception:
+        print(f"--- {name}\n{log.read_text(errors='replace')[-2000:]}", file=sys.stderr)
+        raise
+    finally:
+        process.kill()
+        process.wait()
+
+
+def cached(name: str, make: Callable[[Path], object]) -> Path:
+    """A directory that is made once, and kept with the build."""
+    CACHE.mkdir(parents=True, exist_ok=True)
+    directory, ready = CACHE / name, CACHE / f"{name}.ready"
+    if not ready.exists():
+        with (CACHE / "lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not ready.exists():
+                run("rm", "-rf", "--one-file-system", directory)
+                make(directory)
+                ready.touch()
+    return directory
+
+
+def from_debian(*packages: str) -> None:
+    states = attempt("dpkg-query", "-W", "-f=${db:Status-Status} ", *packages).stdout.split()
+    if states != ["installed"] * len(packages):
+        install = 'apt-get update -q && apt-get install -qy --no-install-recommends "$@"'
+        run("flock", "/tmp/conclave-tests-apt.lock", "sh", "-c", install, "sh", *packages,
+            env={"DEBIAN_FRONTEND": "noninteractive", "RUNLEVEL": "1"})
+
+
+def from_conda(*packages: str) -> None:
+    """Puts the programs of these packages into PATH."""
+    assert shutil.which("micromamba"), f"install micromamba: this test takes {packages} from conda-forge"
+    for name in packages:
+        version = CONDA_VERSIONS[name]
+        prefix = cached(f"{name}-{version}", lambda directory: run(
+            "micromamba", "create", "-qy", "-p", directory, "-c", "conda-forge", f"{name}={version}"))
+        os.environ["PATH"] = f"{prefix}/bin:{os.environ['PATH']}"
+
+
+def inside_dev_cluster(voters: int, followers: int) -> None:
+    """Starts this script again as the command of `conclave dev --run`."""
+    if "CONCLAVE_DEV_DIR" not in os.environ:
+        size = [f"--voters={voters}", f"--followers={followers}"]
+        os.execv(CONCLAVE, [str(CONCLAVE), "dev", *size, "--run", sys.executable, *sys.argv])
+
+
+def code_blocks(page: str) -> list[str]:
+    return re.findall(r"^```\w+\n(.*?)^```", (NODE / "docs" / page).read_text(), re.M | re.S)
