@@ -6,10 +6,10 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::config_arg::ConfigArg;
-use super::output::{OutputFormat, table};
+use super::output::{OutputFormat, print_note, table};
 use crate::admin::client;
 use crate::admin::protocol::{Request, Response};
-use crate::config::{ConfigChange, ReloadResult};
+use crate::config::{ConfigChange, ReloadResult, upgrade_notes};
 use crate::exit::Failure;
 
 /// What the operator does with a configuration.
@@ -19,6 +19,8 @@ pub enum ConfigCommand {
     ///
     /// Ends with exit code 3 if it is invalid, and lists all errors with file, line, key, value and a fix. Also
     /// checks the files that it names, as the start of a node does, but not the secrets in them.
+    ///
+    /// Before an upgrade, run it with the new program: it names the settings whose default or meaning has changed.
     Check(CheckArgs),
     /// Make the running node reload its configuration file, like SIGHUP.
     ///
@@ -45,9 +47,14 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
     match command {
         ConfigCommand::Check(args) => {
             let config = ConfigArg { config: args.file.or(args.config.config) }.load_for_check()?;
-            output.show(&json!({ "ok": config.file }), || {
+            let changes = upgrade_notes(&config);
+            output.show(&json!({ "ok": config.file, "changes": changes }), || {
                 format!("{} is valid", config.file.display())
-            })
+            })?;
+            if output == OutputFormat::Text {
+                changes.iter().for_each(print_note);
+            }
+            Ok(())
         }
         ConfigCommand::Reload(config) => {
             let response = client::send(&config.load()?.node.data, &Request::Reload).await?;

@@ -233,13 +233,7 @@ impl Config {
     /// # Errors
     /// Everything that is invalid, and how to fix it.
     pub fn load_for(path: &Path, purpose: LoadPurpose) -> Result<Self, ConfigError> {
-        let read = std::fs::read(path).and_then(|bytes| {
-            text::decode(&bytes).map(Cow::into_owned).map_err(|odd| {
-                let reason = format!("line {}: {}", odd.location.line, odd.message(&bytes));
-                io::Error::new(io::ErrorKind::InvalidData, reason)
-            })
-        });
-        let text = read.map_err(|error| {
+        let text = read_text(path).map_err(|error| {
             let path = path.display();
             let fix = "pass --config FILE or set CONCLAVE_CONFIG";
             ConfigError(vec![format!("cannot read {path}: {error}; {fix}")])
@@ -262,6 +256,14 @@ impl Config {
         let config = validate(raw, environment, path, &mut checker);
         checker.finish(config)
     }
+}
+
+pub(super) fn read_text(path: &Path) -> io::Result<String> {
+    let bytes = std::fs::read(path)?;
+    text::decode(&bytes).map(Cow::into_owned).map_err(|odd| {
+        let reason = format!("line {}: {}", odd.location.line, odd.message(&bytes));
+        io::Error::new(io::ErrorKind::InvalidData, reason)
+    })
 }
 
 /// Validates all sections. Without an error, the result is complete.

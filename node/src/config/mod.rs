@@ -15,6 +15,7 @@ mod files;
 mod raw;
 mod reload;
 mod unseal;
+mod upgrade;
 mod values;
 
 pub use api::{ApiConfig, CloudsConfig, OutboundProxyConfig};
@@ -29,3 +30,4 @@ pub use error::{ConfigError, InvalidValue};
 pub use files::LoadPurpose;
 pub use reload::{ConfigChange, ReloadResult, key_names};
 pub use unseal::{Pkcs11Config, SecretSource, UnsealConfig};
+pub use upgrade::{UpgradeNote, upgrade_notes};

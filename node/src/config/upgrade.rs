@@ -1,0 +1,102 @@
+//! Settings whose default or meaning has changed between versions, for `config check`. Each is also in
+//! `CHANGELOG.md`.
+
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use conclave_domain::feature_level;
+use serde::Serialize;
+
+use super::checked::{Config, read_text};
+use super::environment::LdapEnvironment;
+use super::raw::RawConfig;
+
+const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
+
+/// A change that affects a configuration.
+#[derive(Debug, Serialize)]
+pub struct UpgradeNote {
+    /// The version that made the change.
+    since: &'static str,
+    /// The dotted key, or an environment variable.
+    key: &'static str,
+    /// What happens now, and what to do.
+    message: String,
+}
+
+impl fmt::Display for UpgradeNote {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "changed in {}: {}: {}", self.since, self.key, self.message)
+    }
+}
+
+/// The changes that affect a valid configuration and the environment of this process.
+pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
+    // Only the text shows which keys are left to their defaults. A pipe cannot be read again.
+    let text = config.file.is_file().then(|| read_text(&config.file).ok()).flatten();
+    let raw = text.and_then(|text| toml::from_str(&text).ok());
+    raw.map(|raw| notes_of_0_1_0(&raw, config)).unwrap_or_default()
+}
+
+fn notes_of_0_1_0(raw: &RawConfig, config: &Config) -> Vec<UpgradeNote> {
+    let ldap = LdapEnvironment::read();
+    let is_trusted = |ip: &IpAddr| config.api.trusted_proxies.iter().any(|net| net.contains(ip));
+    let changes = [
+        (
+            "node.disk_reserve_mb",
+            raw.node.disk_reserve_mb.is_none(),
+            format!(
+                "not set, so writes are refused with less than {} MB free (at most a tenth of the \
+                 disk); set it to choose the limit",
+                config.node.disk_reserve >> 20
+            ),
+        ),
+        (
+            "api.trusted_proxies",
+            !LOOPBACK.iter().any(is_trusted),
+            "127.0.0.1 and ::1 are not listed, so their X-Forwarded-For is ignored; add them only \
+             if a load balancer on this machine terminates TLS"
+                .to_owned(),
+        ),
+        (
+            "api.outbound_proxy",
+            config.api.outbound_proxy.url.is_some()
+                && raw.api.outbound_proxy.as_ref().is_none_or(String::is_empty),
+            "not set, so authenticators use HTTPS_PROXY; set it or NO_PROXY if they should not"
+                .to_owned(),
+        ),
+        (
+            "cluster.feature_level_max",
+            raw.cluster.feature_level_max.is_none(),
+            format!(
+                "not set, so the level rises to {} and older versions no longer start; to be able \
+                 to go back, set it to the level in `cluster status`",
+                feature_level::NEWEST
+            ),
+        ),
+        (
+            "history.retention_days",
+            raw.history.retention_days.is_none(),
+            format!(
+                "not set, so history older than {} days is deleted; set it to keep more",
+                config.history.retention.as_secs() / 86_400
+            ),
+        ),
+        (
+            "history.entries_max",
+            raw.history.entries_max.is_none(),
+            format!(
+                "not set, so only the newest {} changes are kept; set it to keep more",
+                config.history.entries_max
+            ),
+        ),
+        (
+            "LDAP_BINDPW",
+            ldap.bind_password.is_some(),
+            "not used for authn-ldap services whose policy names a server; set their bind-password"
+                .to_owned(),
+        ),
+    ];
+    let affecting = changes.into_iter().filter(|(_, applies, _)| *applies);
+    affecting.map(|(key, _, message)| UpgradeNote { since: "0.1.0", key, message }).collect()
+}
