@@ -22,6 +22,7 @@
 //! | [`backup`] | the whole cluster in one file |
 //! | [`jobs`] | background tasks, such as membership changes and rotations |
 //! | [`lifecycle`], `shutdown`, [`reload`] | start, drain and stop a server; reload its configuration |
+//! | `systemd`, `kubernetes` | what a node tells systemd; how pods form a cluster |
 //! | `local_socket` | tokens for programs on the same machine, without credentials |
 //! | [`dev`] | a whole cluster of child processes on one machine |
 //! | [`clock`], [`telemetry`], [`metrics`], [`exit`] | wall clock, logs, metrics, exit codes |
@@ -44,6 +45,7 @@ pub mod exit;
 pub mod history;
 pub mod jobs;
 pub mod join;
+mod kubernetes;
 pub mod lifecycle;
 mod local_socket;
 pub mod members;
@@ -62,6 +64,7 @@ pub mod seed;
 pub mod seed_service;
 mod service_ca;
 mod shutdown;
+mod systemd;
 pub mod telemetry;
 mod tls;
 pub mod unseal;

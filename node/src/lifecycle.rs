@@ -23,6 +23,7 @@ use crate::seed_service::SeedService;
 use crate::service_ca::CaService;
 use crate::service_ca::declared::DeclaredCas;
 use crate::shutdown::{StopReason, wait_for_stop, watch_stop_signals};
+use crate::systemd;
 use crate::telemetry;
 use crate::unseal;
 
@@ -107,6 +108,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     last_jobs.spawn(jobs::audit_outputs(node.clone()));
     last_jobs.spawn(jobs::watch_disk_space(node.clone()));
     let unseal = jobs::open_vault(node.clone());
+    systemd::notify_running();
     let result = tokio::select! {
         end = ends.recv() => Ok(end.unwrap_or(StopReason::Orphaned)),
         failure = unseal => Err(failure),
@@ -125,6 +127,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
         }
     };
     tracing::info!(?end, "node.stopping");
+    systemd::notify_stopping();
     node.app.drain();
     jobs.abort_all();
     if end == StopReason::Asked {

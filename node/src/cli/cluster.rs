@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::IsTerminal;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use conclave_domain::policy::parse_range;
@@ -145,6 +146,9 @@ pub struct DrainArgs {
     /// Take it back into service.
     #[arg(long)]
     undo: bool,
+    /// Return only after this time, in which load balancers notice.
+    #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+    wait: u16,
 }
 
 /// Arguments of `cluster remove`.
@@ -287,8 +291,9 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<()
             }
             Err(response.into_failure())
         }
-        ClusterCommand::Drain(DrainArgs { config, undo }) => {
+        ClusterCommand::Drain(DrainArgs { config, undo, wait }) => {
             expect_done(client::send(&config.load()?.node.data, &Request::Drain { undo }).await?)?;
+            tokio::time::sleep(Duration::from_secs(wait.into())).await;
             output.show(&json!({ "draining": !undo }), || {
                 let text = if undo {
                     "Back in service: /health reports healthy again"

@@ -4,18 +4,22 @@ pub mod audit;
 pub mod backup;
 pub mod cert;
 pub mod cluster;
+mod completions;
 pub mod config;
 pub mod config_arg;
 pub mod history;
 pub mod keys;
+mod kubernetes;
+mod man_pages;
 pub mod output;
 pub(crate) mod progress;
 pub mod unseal;
+mod version;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::client;
 use crate::dev;
@@ -36,7 +40,7 @@ use unseal::UnsealArgs;
 #[derive(Debug, Parser)]
 #[command(
     name = "conclave",
-    version,
+    version = version::text(),
     about = "A replicated server for secrets and machine identity, with its command line client.",
     after_help = EXIT_CODES,
     after_long_help = concat!(
@@ -241,7 +245,7 @@ Examples:
     /// The same as `connect ca`.
     #[command(after_help = client::CA_EXAMPLES)]
     Ca(client::CaArgs),
-    /// Import a directory of policies and a file of values; resumes if it was interrupted.
+    /// Import policies and values from files, Conjur or Vault; resumes if it was interrupted.
     #[command(after_help = "\
 Directories map to branches: policies/base.yml is loaded into root, policies/app/hosts.yml into app. Or
 list the files in a manifest, policies/conclave-import.yml:
@@ -256,8 +260,18 @@ The values file has one `id: value` pair per variable; write binary values as ba
 Examples:
   conclave import -d policies --check                      validate everything, send nothing
   conclave import -d policies -v values.yml
-  conclave import -v values.json")]
+  conclave import -v values.json
+  conclave import --from-conjur https://conjur.example.com      prompts for the API key of admin
+  conclave import --from-vault https://vault.example.com:8200 --mount secret")]
     Import(client::ImportArgs),
+    /// Print the script with which a shell completes commands and options.
+    #[command(after_help = completions::EXAMPLES)]
+    Completions(completions::CompletionsArgs),
+    /// Write the man pages of all commands and of the configuration file into a directory.
+    ManPages(man_pages::ManPagesArgs),
+    /// Form a cluster from pods; the Helm chart runs these commands.
+    #[command(subcommand)]
+    Kubernetes(kubernetes::KubernetesCommand),
 }
 
 /// Arguments of `server`.
@@ -343,6 +357,9 @@ pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
         Command::Connect(command) => return client::connect(command).await,
         Command::Ca(args) => return client::ca(args).await,
         Command::Import(args) => client::import(args, output).await?,
+        Command::Completions(args) => completions::print(&args, Cli::command())?,
+        Command::ManPages(args) => man_pages::write(&args, Cli::command(), output)?,
+        Command::Kubernetes(command) => kubernetes::kubernetes(command).await?,
     }
     Ok(std::process::ExitCode::SUCCESS)
 }

@@ -14,6 +14,7 @@ use super::sealing::{MasterKeyError, derive_master_key};
 use crate::config::{Config, SecretSource, UnsealConfig};
 use crate::exit::{Context, Exit, Failure};
 use crate::node_dir::NodeDir;
+use crate::systemd;
 
 /// How long opening the key may take before the node reports that it is sealed.
 const SEALED_AFTER: Duration = Duration::from_secs(10);
@@ -52,6 +53,7 @@ pub async fn wait_for_master_key(config: &Config) -> Result<MasterKey, Failure> 
     tracing::warn!(reason, "node.sealed");
     let (ask, attempts) = mpsc::channel(1);
     let server = SealedServer::open(config, what, reason, ask).await?;
+    systemd::notify_sealed(what);
     let master =
         wait_for_key(config, &server, attempts, Some(running).filter(|one| !one.is_finished()))
             .await?;

@@ -1,0 +1,84 @@
+//! Answers the requests of pods for seeds, through the admin socket of the leader.
+
+use std::path::Path;
+
+use tokio::time::sleep;
+
+use super::seed_secret::{POLL_EVERY, SeedSecret};
+use crate::admin::client;
+use crate::admin::protocol::{AdminStatus, Request};
+use crate::exit::{Exit, Failure};
+use crate::seed::{Seed, SeedRole};
+
+const SEED_LIFE_S: u32 = 600;
+
+/// Answers requests whenever the node in `data` is the leader. Never returns.
+pub(crate) async fn issue_seeds(
+    data: &Path,
+    voters: &SeedSecret,
+    followers: &SeedSecret,
+    follower_names: &[String],
+) {
+    let issuers = [
+        Issuer { data, secret: voters, role: SeedRole::Voter, host_names: &[] },
+        Issuer { data, secret: followers, role: SeedRole::Follower, host_names: follower_names },
+    ];
+    loop {
+        sleep(POLL_EVERY).await;
+        // A server that does not answer has the reason in its own log.
+        let Ok(status) = client::status(data).await else { continue };
+        if status.leader != Some(status.node_id) {
+            continue;
+        }
+        for issuer in &issuers {
+            if let Err(error) = issuer.answer_requests(&status).await {
+                tracing::warn!(%error, "kubernetes.seeds failed");
+            }
+        }
+    }
+}
+
+struct Issuer<'a> {
+    data: &'a Path,
+    secret: &'a SeedSecret,
+    role: SeedRole,
+    host_names: &'a [String],
+}
+
+impl Issuer<'_> {
+    /// `status` is older than the requests, so a member in it whose name is requested has lost its data.
+    async fn answer_requests(&self, status: &AdminStatus) -> Result<(), Failure> {
+        let entries = self.secret.read().await?;
+        if entries.cluster_id() != Some(status.cluster_id.as_str()) {
+            self.secret.record_cluster(&status.cluster_id).await?;
+        }
+        for name in entries.requests() {
+            match self.issue(name, status).await {
+                Ok(seed) => self.secret.write_seed(&seed).await?,
+                Err(error) => tracing::warn!(name, %error, "kubernetes.seed refused"),
+            }
+        }
+        Ok(())
+    }
+
+    async fn issue(&self, name: &str, status: &AdminStatus) -> Result<Seed, Failure> {
+        if let Some(member) = status.members.iter().find(|member| member.name == name) {
+            if member.role != self.role {
+                let (found, asked) = (member.role.as_str(), self.role.as_str());
+                let text = format!("{name} is a {found}: give the new {asked} another name");
+                return Err(Failure::new(Exit::Refused, text));
+            }
+            client::send(self.data, &Request::Remove { member: member.id.to_string() }).await?;
+            tracing::info!(name, node_id = member.id, "kubernetes.member_replaced");
+        }
+        let request = Request::Seed {
+            name: name.to_owned(),
+            role: self.role,
+            life_s: SEED_LIFE_S,
+            group: self.host_names.first().cloned(),
+            names: self.host_names.iter().skip(1).cloned().collect(),
+            cidr: Vec::new(),
+        };
+        client::issue_seed(self.data, &request).await
+    }
+}
