@@ -1,0 +1,104 @@
+# For `promtool test rules`: each alert fires after its time, and not for healthy or unknown values.
+rule_files: [../../deploy/monitoring/alerts.yml]
+tests:
+- interval: 1m
+  input_series:
+  - {series: 'up{job="other"}', values: 0x5}
+  - {series: 'up{job="conclave-down"}', values: 0x5}
+  - {series: 'up{job="conclave-healthy"}', values: 1x5}
+  - {series: 'conclave_raft_is_leader{job="conclave-healthy"}', values: 1x5}
+  - {series: 'conclave_raft_age_seconds{job="conclave-healthy"}', values: 0x5}
+  - {series: 'up{job="conclave-electing"}', values: 1x5}
+  - {series: 'conclave_raft_is_leader{job="conclave-electing"}', values: 0x5}
+  - {series: 'conclave_raft_age_seconds{job="conclave-electing"}', values: 0x5}
+  - {series: 'up{job="conclave-cut-off"}', values: 1x5}
+  - {series: 'conclave_raft_is_leader{job="conclave-cut-off"}', values: 1x5}
+  - {series: 'conclave_raft_age_seconds{job="conclave-cut-off"}', values: 60x5}
+  alert_rule_test:
+  - {alertname: ConclaveNoLeader, eval_time: 0m}
+  - alertname: ConclaveNoLeader
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: critical, job: conclave-down}
+      exp_annotations:
+        summary: "conclave-down has no leader with a majority"
+        runbook: monitoring.md#no-leader
+    - exp_labels: {severity: critical, job: conclave-electing}
+      exp_annotations:
+        summary: "conclave-electing has no leader with a majority"
+        runbook: monitoring.md#no-leader
+    - exp_labels: {severity: critical, job: conclave-cut-off}
+      exp_annotations:
+        summary: "conclave-cut-off has no leader with a majority"
+        runbook: monitoring.md#no-leader
+- interval: 1m
+  input_series:
+  - {series: 'conclave_raft_member_silence_seconds{instance="n1", member="7"}', values: 11+60x5}
+  - {series: 'conclave_raft_member_silence_seconds{instance="n2", member="7"}', values: NaN NaN NaN}
+  - {series: 'conclave_raft_member_silence_seconds{instance="n1", member="9"}', values: 1x5}
+  alert_rule_test:
+  - {alertname: ConclaveMemberSilent, eval_time: 1m}
+  - alertname: ConclaveMemberSilent
+    eval_time: 2m
+    exp_alerts:
+    - exp_labels: {severity: warning, member: "7"}
+      exp_annotations:
+        summary: "Member 7 does not answer the leader"
+        runbook: monitoring.md#silent-member
+- interval: 1m
+  input_series:
+  - {series: 'conclave_audit_spool_lag_records{instance="n1"}', values: 10001x5}
+  - {series: 'conclave_audit_spool_lag_records{instance="n2"}', values: 10000x5}
+  - {series: 'conclave_audit_output_lag_records{instance="n1", output="stdout"}', values: 10001x5}
+  alert_rule_test:
+  - {alertname: ConclaveAuditLag, eval_time: 4m}
+  - alertname: ConclaveAuditLag
+    eval_time: 5m
+    exp_alerts:
+    - exp_labels: {severity: warning, instance: n1}
+      exp_annotations:
+        summary: "Audit records of n1 wait for the chain"
+        runbook: monitoring.md#audit-lag
+    - exp_labels: {severity: warning, instance: n1, output: stdout}
+      exp_annotations:
+        summary: "Audit records of n1 wait for stdout"
+        runbook: monitoring.md#audit-lag
+- interval: 1m
+  input_series:
+  - {series: 'conclave_certificate_seconds_left{name="edge/web"}', values: 431999-60x10}
+  - {series: 'conclave_certificate_seconds_left{name="cluster"}', values: 864000-60x10}
+  alert_rule_test:
+  - {alertname: ConclaveCertificateExpiring, eval_time: 9m}
+  - alertname: ConclaveCertificateExpiring
+    eval_time: 10m
+    exp_alerts:
+    - exp_labels: {severity: warning, name: edge/web}
+      exp_annotations:
+        summary: "Certificate edge/web has less than five days left"
+        runbook: monitoring.md#expiring-certificate
+- interval: 1m
+  input_series:
+  - {series: 'conclave_rotation_failing{job="conclave"}', values: 2x15}
+  - {series: 'conclave_rotation_failing{job="conclave-healthy"}', values: 0x15}
+  alert_rule_test:
+  - {alertname: ConclaveRotationFailing, eval_time: 14m}
+  - alertname: ConclaveRotationFailing
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: {severity: warning, job: conclave}
+      exp_annotations:
+        summary: "Passwords that cannot be rotated: 2"
+        runbook: monitoring.md#failing-rotation
+- interval: 1m
+  input_series:
+  - {series: 'conclave_clock_ahead_seconds{member="7"}', values: -31x5}
+  - {series: 'conclave_clock_ahead_seconds{member="9"}', values: 30x5}
+  alert_rule_test:
+  - {alertname: ConclaveClockOffset, eval_time: 4m}
+  - alertname: ConclaveClockOffset
+    eval_time: 5m
+    exp_alerts:
+    - exp_labels: {severity: warning, member: "7"}
+      exp_annotations:
+        summary: "The clock of member 7 differs from the leader's by more than 30 seconds"
+        runbook: monitoring.md#clock-offset
