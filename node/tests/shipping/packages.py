@@ -1,0 +1,146 @@
+"""Three fresh systems with systemd run the commands of the pages about packages and upgrading: two with the deb, one
+with the rpm."""
+
+import contextlib
+import json
+import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from containers import Container, bind, debian_root, isolate, machine_spec, require_root
+from tools import CONCLAVE, DEPLOY, SCRATCH, code_blocks, from_debian, run, until
+
+ADDRESSES = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
+WITH_RPM = "n3"
+# A busy machine must not cause elections between the commands of a page.
+TEST_SETTINGS = "[raft]\nheartbeat_ms = 300\nelection_min_ms = 1000\nelection_max_ms = 2000\n[node]\ndisk_reserve_mb = 64"
+PACKAGES = SCRATCH / "packages"
+
+
+def build_packages() -> None:
+    # Once, and not in each of the four builds.
+    run("strip", "-o", SCRATCH / "conclave", CONCLAVE)
+    for revision in "12":
+        for script in ("deb.sh", "rpm.sh"):
+            run(DEPLOY / "package" / script, SCRATCH / "conclave", PACKAGES / revision, env={"PACKAGE_REVISION": revision})
+
+
+@contextlib.contextmanager
+def booted(name: str, base: Path) -> Iterator[Container]:
+    machine, spec = Container(name), machine_spec(name, base, "/lib/systemd/systemd")
+    spec["mounts"].append(bind(PACKAGES, "/mnt"))
+    spec["process"]["env"].append("CONCLAVE_CONFIG=/etc/conclave/conclave.toml")
+    (machine.root / "etc/hostname").write_text(name)
+    hosts = "".join(f"{address} {host}.test {host}\n" for host, address in ADDRESSES.items())
+    (machine.root / "etc/hosts").write_text(f"127.0.0.1 localhost\n{hosts}")
+    # They would take the lock of apt at some times of the day.
+    run("rm", "-r", machine.root / "etc/systemd/system/timers.target.wants")
+    with machine.running(spec):
+        pid = str(machine.state()["pid"])
+        run("ip", "link", "add", name, "up", "master", "lan", "type", "veth", "peer", "name", "eth0", "netns", pid)
+        run("nsenter", "-n", "-t", pid, "ip", "-b", "-", input=f"address add {ADDRESSES[name]}/24 dev eth0\nlink set eth0 up\n")
+        until("systemd has booted", lambda: machine.shell("systemctl is-active multi-user.target"))
+        try:
+            yield machine
+        except AssertionError:
+            print(machine.shell("journalctl -n 20 -u conclave"), file=sys.stderr)
+            raise
+
+
+def paste(machine: Container, block: str, revision: int = 1, typed: str = "") -> str:
+    if machine.name == WITH_RPM:
+        # The database of rpm does not know Debian's libraries.
+        block = re.sub(r"apt-get .*# or: (.*)", r"\1 --nodeps", block)
+    return machine.shell(f"cd /mnt/{revision}\n" + block.replace("[node]", TEST_SETTINGS), typed)
+
+
+def unit(machine: Container, name: str) -> str:
+    return machine.run("systemctl", "show", "conclave", "--value", "-p", name)
+
+
+def wait_for_three_voters(machine: Container) -> None:
+    def has_three() -> bool:
+        status = json.loads(machine.shell("conclave cluster status --output json"))
+        return bool(status["leader"]) and [member["votes"] for member in status["members"]] == [True] * 3
+
+    until(f"{machine.name} knows three voters and a leader", has_three)
+
+
+def set_up(machines: list[Container]) -> None:
+    install, create, join, use = code_blocks("install/packages.md")
+    for machine in machines:
+        paste(machine, install)
+        assert (unit(machine, "ActiveState"), unit(machine, "UnitFileState")) == ("inactive", "disabled")
+        assert machine.shell("stat -c %U:%a /etc/conclave /var/lib/conclave").split() == ["conclave:700"] * 2
+        machine.shell("cd /usr/share; ls man/man1/conclave-server.1.gz man/man5/conclave.toml.5.gz zsh/*/_conclave "
+                      "bash-completion/completions/conclave fish/vendor_completions.d/conclave.fish")
+    api_key = paste(machines[0], create).split("shown only now:\n")[1].split()[0]
+    for machine in machines[1:]:
+        paste(machine, join)
+        assert unit(machine, "StatusText") == "Running"
+    wait_for_three_voters(machines[0])
+    assert paste(machines[0], use, typed=api_key).endswith("s3cret")
+
+
+def unit_confines_reloads_and_restarts(machine: Container) -> None:
+    pid = unit(machine, "MainPID")
+    status = machine.run("cat", f"/proc/{pid}/status").splitlines()
+    assert {"CapEff:\t0000000000000400", "NoNewPrivs:\t1", "Seccomp:\t2"} <= set(status), status
+    writable = machine.shell(f"findmnt --task {pid} -O rw -lno TARGET").split()
+    assert "/var/lib/conclave" in writable and "/" not in writable, writable
+    machine.shell("systemctl reload conclave; systemctl kill --kill-whom=main -s KILL conclave")
+    until("it runs again", lambda: unit(machine, "NRestarts") == "1" and unit(machine, "SubState") == "running")
+    wait_for_three_voters(machine)
+
+
+def upgrade_restarts_nothing(machine: Container) -> None:
+    install, restart = code_blocks("upgrading.md")
+    pid = unit(machine, "MainPID")
+    assert "is valid" in paste(machine, install, revision=2)
+    assert machine.run("readlink", f"/proc/{pid}/exe").endswith("(deleted)")
+    assert (unit(machine, "MainPID"), unit(machine, "UnitFileState")) == (pid, "enabled")
+    paste(machine, restart.replace("--wait 5", "--wait 1"))
+    assert unit(machine, "MainPID") != pid
+    wait_for_three_voters(machine)
+
+
+def sealed_node_counts_as_started(machine: Container) -> None:
+    passphrase = "a long enough passphrase"
+    machine.shell("""sed -i /master_key_file/d $CONCLAVE_CONFIG
+        printf '[unseal]\nby = "passphrase"\n' >>$CONCLAVE_CONFIG
+        conclave keys rewrap --passphrase-file -
+        systemctl restart conclave""", passphrase)
+    assert unit(machine, "StatusText").startswith("Sealed: ")
+    machine.shell("conclave unseal --passphrase-file -", passphrase)
+    until("it is unsealed", lambda: unit(machine, "StatusText") == "Running")
+
+
+def removal_keeps_the_data(machine: Container) -> None:
+    machine.shell("rpm -e conclave" if machine.name == WITH_RPM else "dpkg --purge conclave")
+    assert unit(machine, "ActiveState") == "inactive"
+    assert not (machine.root / "usr/bin/conclave").exists()
+    assert machine.shell("find /etc/systemd -name conclave.service") == ""
+    machine.shell("ls /etc/conclave/conclave.toml /etc/conclave/master.key /var/lib/conclave/node.json")
+
+
+def main() -> None:
+    require_root()
+    from_debian("dpkg-dev", "rpm")
+    base = debian_root("systemd", "ca-certificates", "rpm")
+    isolate()
+    build_packages()
+    run("ip", "link", "add", "lan", "up", "type", "bridge")
+    with booted("n1", base) as n1, booted("n2", base) as n2, booted("n3", base) as n3:
+        set_up([n1, n2, n3])
+        unit_confines_reloads_and_restarts(n2)
+        upgrade_restarts_nothing(n3)
+        upgrade_restarts_nothing(n2)
+        sealed_node_counts_as_started(n2)
+        assert until("the secret is read", lambda: n1.shell("conclave variable get -i password")) == "s3cret"
+        removal_keeps_the_data(n3)
+        removal_keeps_the_data(n1)
+        assert "admin" in n2.shell("conclave dev --voters 1 --followers 0 --run conclave whoami")
+
+
+main()
