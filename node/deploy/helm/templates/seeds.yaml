@@ -1,0 +1,39 @@
+{{- range $role := list "voter" "follower" }}
+{{- $name := print $.Release.Name "-" $role }}
+---
+# Pods request and receive their seeds here.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}-seeds
+  annotations:
+    # It records that the cluster exists, for as long as the volumes do.
+    helm.sh/resource-policy: keep
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $name }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}
+rules:
+- apiGroups: [""]
+  resources: [secrets]
+  verbs: [get, patch]
+  resourceNames:
+  - {{ $.Release.Name }}-follower-seeds
+  {{- if eq $role "voter" }}
+  - {{ $.Release.Name }}-voter-seeds
+  {{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+subjects:
+- {kind: ServiceAccount, name: {{ $name }}, namespace: {{ $.Release.Namespace | quote }}}
+{{- end }}

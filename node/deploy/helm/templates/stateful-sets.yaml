@@ -1,0 +1,115 @@
+{{- range $role, $set := dict "voter" .Values.voters "follower" .Values.followers }}
+{{- $name := print $.Release.Name "-" $role }}
+{{- $labels := include "conclave.labels" (list $ $role) }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{- $labels | nindent 4 }}
+    app.kubernetes.io/version: {{ $.Chart.AppVersion | quote }}
+spec:
+  replicas: {{ $set.replicas }}
+  serviceName: {{ $name }}-pods
+  # After an outage no voter is ready before a majority runs, so none may wait for another.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- $labels | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- $labels | nindent 8 }}
+      annotations:
+        kubectl.kubernetes.io/default-container: server
+        checksum/config: {{ list $.Values.config $.Values.voters.hostNames | toJson | sha256sum | quote }}
+    spec:
+      serviceAccountName: {{ $name }}
+      # The token gives access to seeds. The server must not have it: users can make it log in to a Vault with it.
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ add $.Values.drainSeconds 30 }}
+      imagePullSecrets: {{ toJson $.Values.image.pullSecrets }}
+      nodeSelector: {{ toJson $set.nodeSelector }}
+      tolerations: {{ toJson $set.tolerations }}
+      topologySpreadConstraints:
+      - topologyKey: kubernetes.io/hostname
+        maxSkew: 1
+        whenUnsatisfiable: ScheduleAnyway
+        labelSelector:
+          matchLabels: {{- $labels | nindent 12 }}
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      initContainers:
+      - name: set-up
+        args: [kubernetes, set-up, --secret={{ $name }}-seeds, --first-voter={{ $.Release.Name }}-voter-0]
+        resources: {{ toJson $set.resources }}
+        {{- include "conclave.container" $ | nindent 8 }}
+        - {name: token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+      containers:
+      - name: server
+        args: [server]
+        resources: {{ toJson $set.resources }}
+        {{- include "conclave.container" $ | nindent 8 }}
+        ports:
+        - {name: https, containerPort: 8443}
+        - {name: health, containerPort: 8444}
+        - {name: peer, containerPort: 7443, protocol: UDP}
+        # Replaying a long log may take its time.
+        startupProbe:
+          httpGet: {path: /health/live, port: health}
+          periodSeconds: 2
+          failureThreshold: 1800
+        livenessProbe:
+          httpGet: {path: /health/live, port: health}
+          timeoutSeconds: 5
+          failureThreshold: 6
+        readinessProbe:
+          httpGet: {path: /health/ready, port: health}
+          periodSeconds: 2
+        lifecycle:
+          preStop:
+            exec:
+              command: [conclave, cluster, drain, --wait={{ $.Values.drainSeconds }}]
+      {{- if eq $role "voter" }}
+      - name: seeds
+        args:
+        - kubernetes
+        - issue-seeds
+        - --voter-secret={{ $name }}-seeds
+        - --follower-secret={{ $.Release.Name }}-follower-seeds
+        - --follower-names={{ include "conclave.hostNames" (list $ "follower") }}
+        resources:
+          requests: {cpu: 10m, memory: 32Mi}
+        {{- include "conclave.container" $ | nindent 8 }}
+        - {name: token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+      {{- end }}
+      volumes:
+      - name: token
+        projected:
+          sources:
+          - serviceAccountToken: {path: token}
+          - configMap: {name: kube-root-ca.crt}
+          - downwardAPI:
+              items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
+      - name: config
+        configMap: {name: {{ $name }}}
+      - name: master-key
+        secret:
+          secretName: {{ $.Values.masterKeySecret | default (print $.Release.Name "-master-key") }}
+          defaultMode: 0440
+      {{- with $.Values.extraVolumes }}
+      {{- toYaml . | nindent 6 }}
+      {{- end }}
+  volumeClaimTemplates:
+  - metadata:
+      name: data
+    spec:
+      accessModes: [ReadWriteOnce]
+      {{- with $set.storage.className }}
+      storageClassName: {{ . }}
+      {{- end }}
+      resources:
+        requests: {storage: {{ $set.storage.size }}}
+{{- end }}

@@ -1,0 +1,108 @@
+"""A real API server accepts the chart and its upgrade. Then the commands of its containers form a cluster, as processes
+with the chart's configuration and service accounts. `chart_pods.py` runs them as pods."""
+
+import base64
+import contextlib
+import json
+import shutil
+from typing import Any
+
+from containers import isolate, require_root
+from control_plane import ADDRESS, CERTIFICATE, PACKAGES, api_server, get, next_chart
+from tools import CONCLAVE, DEPLOY, SCRATCH, attempt, background, from_conda, refusal, run, until
+
+VALUES = json.dumps({
+    "image": {"repository": "conclave"}, "followers": {"replicas": 1},
+    "config": {"node": {"disk_reserve_mb": 64}, "history": {"entries_max": 2000000}, "audit": {"output": [{"to": "stdout"}]}}})
+MOUNT_ACCOUNT = 'mount --bind -o X-mount.mkdir "$0" /run/secrets/kubernetes.io/serviceaccount && exec "$@"'
+
+
+class Member(contextlib.ExitStack):
+    """The processes of one pod, on an address of its own."""
+
+    def __init__(self, role: str, number: int, address: str) -> None:
+        super().__init__()
+        owner = f"conclave-{role}"
+        self.name = f"{owner}-{number}"
+        self.spec = get("statefulset", owner)["spec"]["template"]["spec"]
+        self.directory = SCRATCH / self.name
+        self.directory.mkdir()
+        config = get("configmap", owner)["data"][f"{self.name}.toml"].replace("/var/lib/conclave/", "")
+        for host in ("0.0.0.0", f"{self.name}.{owner}-pods.default.svc.cluster.local"):
+            config = config.replace(host, address)
+        files = {"conclave.toml": config, "namespace": "default", "ca.crt": CERTIFICATE.read_text(),
+                 "token": run("kubectl", "create", "token", self.spec["serviceAccountName"]), "master.key": master_key()}
+        for name, text in files.items():
+            (self.directory / name).write_text(text)
+        self.command = ["unshare", "--mount", "sh", "-c", MOUNT_ACCOUNT, str(self.directory), "env",
+                        f"CONCLAVE_CONFIG={self.directory}/conclave.toml", f"CREDENTIALS_DIRECTORY={self.directory}",
+                        f"KUBERNETES_SERVICE_HOST={ADDRESS}", "KUBERNETES_SERVICE_PORT=443", str(CONCLAVE)]
+
+    def start(self) -> None:
+        until(f"{self.name} is set up",
+              lambda: run("timeout", "120", *self.command, *self.spec["initContainers"][0]["args"]) == "")
+        for container in self.spec["containers"]:
+            self.enter_context(background(f"{self.name}-{container['name']}", *self.command, *container["args"]))
+
+    def status_when_complete(self, followers: int = 1) -> Any:
+        def complete() -> Any:
+            status = json.loads(run(*self.command, "cluster", "status", "--output=json"))
+            assert sorted(member["votes"] for member in status["members"]) == [False] * followers + [True] * 3, status
+            return status
+
+        return until("all members have their role", complete)
+
+
+def master_key() -> str:
+    return base64.b64decode(get("secret", "conclave-master-key")["data"]["master.key"]).decode()
+
+
+def install_and_upgrade() -> None:
+    template = ["helm", "template", str(DEPLOY / "helm")]
+    assert "image.repository is empty" in refusal(1, *template)
+    assert "voters/replicas" in refusal(1, *template, "-f", "-", "--set=voters.replicas=2", input=VALUES)
+    rendered = run(*template, "-f", "-", "--set=masterKeySecret=own-key", input=VALUES)
+    assert "secretName: own-key" in rendered and "master.key:" not in rendered
+    # A violation of the Pod Security Standard is a warning.
+    run("kubectl", "create", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f", "-", input=rendered)
+    run("helm", "install", "conclave", DEPLOY / "helm", "-f", "-", input=VALUES)
+    key = master_key()
+    run("helm", "upgrade", "conclave", next_chart(), "--reuse-values")
+    assert master_key() == key
+    assert get("statefulset", "conclave-voter")["spec"]["template"]["spec"]["containers"][0]["image"] == "conclave:99.0.0"
+
+
+def follower_cannot_replace_a_voter(follower: Member) -> None:
+    asked = attempt("kubectl", "auth", "can-i", "get", "secret/conclave-voter-seeds",
+                    f"--as=system:serviceaccount:default:{follower.spec['serviceAccountName']}")
+    assert asked.stdout == "no\n", asked
+    run("kubectl", "patch", "secret", "conclave-follower-seeds", "-p", '{"stringData": {"seed.conclave-voter-1": "requested"}}')
+    until("the request is refused", lambda: any("is a voter" in log.read_text() for log in SCRATCH.glob("*-seeds.log")))
+
+
+def form_cluster() -> None:
+    with (Member("voter", 0, "127.0.1.1") as first, Member("voter", 1, "127.0.1.2") as second,
+          Member("voter", 2, "127.0.1.3") as third, Member("follower", 0, "127.0.1.4") as follower):
+        for member in (first, second, third):
+            member.start()
+        # Members change one at a time: once the follower is added, two voters are a majority without the first.
+        first.status_when_complete(followers=0)
+        follower.start()
+        follower.status_when_complete()
+        before = first.status_when_complete()
+        second.status_when_complete()
+        third.status_when_complete()
+        follower_cannot_replace_a_voter(follower)
+        first.close()
+        shutil.rmtree(first.directory / "data")
+        first.start()
+        after = first.status_when_complete()
+        assert after["cluster_id"] == before["cluster_id"] and after["node_id"] != before["node_id"]
+
+
+require_root()
+from_conda(*PACKAGES)
+isolate()
+with api_server():
+    install_and_upgrade()
+    form_cluster()

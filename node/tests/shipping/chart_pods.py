@@ -1,0 +1,103 @@
+"""The commands of the page about Kubernetes, with real pods of the image. A secret survives an upgrade, the loss of all
+pods, and the loss of the first voter's volume."""
+
+import json
+import re
+import sys
+from typing import Any
+
+from containers import debian_root, isolate, require_root
+from control_plane import PACKAGES, api_server, get, next_chart
+from kubelet import DEBIAN_PACKAGES, add_volumes, load_image, worker
+from tools import CONCLAVE, DEPLOY, NODE, SCRATCH, attempt, code_blocks, from_conda, from_debian, refusal, run, until
+
+IMAGE = "images.test/conclave"
+
+
+def in_pod(pod: str, *arguments: str) -> str:
+    return run("kubectl", "exec", f"conclave-{pod}", "--", "conclave", *arguments)
+
+
+def ready_addresses(service: str) -> list[str]:
+    slices = get("endpointslices", "-l", f"kubernetes.io/service-name={service}")["items"]
+    return [one["addresses"][0] for part in slices for one in part["endpoints"] or [] if one["conditions"]["ready"]]
+
+
+def request(service: str, api_key: str, path: str, *options: str) -> str:
+    """Asks a pod of a Service under the name of the Service."""
+    addresses = ready_addresses(service)
+    assert addresses
+    url = f"https://{service}.default.svc"
+    curl = ["curl", "-sSf", "-m", "20", "--cacert", f"{SCRATCH}/root.pem", "--connect-to", f"::{addresses[0]}:8443"]
+    token = run(*curl, "-H", "Accept-Encoding: base64", "-d", api_key, f"{url}/authn/acme/admin/authenticate")
+    return run(*curl, "-H", f'Authorization: Token token="{token}"', *options, url + path)
+
+
+def complete_status(api_key: str) -> Any:
+    status = json.loads(in_pod("voter-0", "cluster", "status", "--output=json"))
+    assert sorted(member["votes"] for member in status["members"]) == [False, True, True, True], status
+    assert len(ready_addresses("conclave")) == 3
+    for service in ("conclave", "conclave-followers"):
+        assert request(service, api_key, "/secrets/acme/variable/password") == "s3cret"
+    return status
+
+
+def install() -> str:
+    (SCRATCH / "node").symlink_to(NODE)
+    commands = code_blocks("install/kubernetes.md")[0].replace("--wait", "--wait --set config.node.disk_reserve_mb=64")
+    output = run("sh", "-ec", commands, cwd=SCRATCH, env={"REGISTRY": "images.test"})
+    api_key: str = re.findall(r"\b\w{40,}\b", output)[-1]
+    request("conclave", api_key, "/policies/acme/policy/root", "-d", "- !variable password")
+    request("conclave", api_key, "/secrets/acme/variable/password", "-d", "s3cret")
+    return api_key
+
+
+def budget_refuses_a_second_eviction() -> None:
+    until("one may go", lambda: get("pdb", "conclave-voter")["status"]["disruptionsAllowed"] == 1)
+    for pod, code in [("conclave-voter-1", 0), ("conclave-voter-2", 1)]:
+        eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}})
+        message = refusal(code, "kubectl", "create", "--raw", f"/api/v1/namespaces/default/pods/{pod}/eviction",
+                          "-f", "-", input=eviction)
+    assert "disruption budget" in message
+
+
+def check() -> None:
+    api_key = install()
+    run("helm", "upgrade", "conclave", next_chart(), "--reuse-values", "--set=followers.replicas=1", "--wait")
+    before = until("the upgrade is complete", lambda: complete_status(api_key))
+    assert {pod["spec"]["containers"][0]["image"] for pod in get("pods")["items"]} == {f"{IMAGE}:99.0.0"}
+    trail = in_pod("voter-0", "audit", "query")
+    assert all(f"took conclave-voter-{number} out of service" in trail for number in range(3)), trail
+
+    budget_refuses_a_second_eviction()
+    run("kubectl", "delete", "pods", "--all")
+    assert until("all pods are back", lambda: complete_status(api_key))["node_id"] == before["node_id"]
+
+    run("kubectl", "delete", "pvc/data-conclave-voter-0", "pod/conclave-voter-0")
+    after = until("the first voter has joined again", lambda: complete_status(api_key))
+    assert after["cluster_id"] == before["cluster_id"] and after["node_id"] != before["node_id"]
+    assert list(get("secret", "conclave-voter-seeds")["data"]) == ["cluster-id"]
+
+    run("helm", "upgrade", "conclave", next_chart(), "--reuse-values", "--set=followers.replicas=0", "--wait")
+    in_pod("voter-0", "cluster", "remove", "conclave-follower-0")
+    run("helm", "uninstall", "conclave")
+    assert [secret["metadata"]["name"] for secret in get("secrets")["items"]] == [
+        "conclave-follower-seeds", "conclave-master-key", "conclave-voter-seeds"]
+
+
+require_root()
+from_debian("umoci", "catatonit")
+from_conda(*PACKAGES, "coredns")
+base = debian_root(*DEBIAN_PACKAGES)
+isolate()
+with api_server(), worker(base) as machine:
+    load_image(machine, run(DEPLOY / "image.sh", CONCLAVE, SCRATCH), IMAGE)
+    machine.run("ctr", "-n", "k8s.io", "images", "tag", f"{IMAGE}:{run(CONCLAVE, '--version').split()[1]}", f"{IMAGE}:99.0.0")
+    add_volumes(machine, 5)
+    try:
+        check()
+    except AssertionError:
+        state = attempt("sh", "-c", "kubectl get pods; kubectl events | tail; "
+                        "kubectl logs -l app.kubernetes.io/name=conclave --all-containers --prefix --ignore-errors")
+        print(state.stdout, file=sys.stderr)
+        raise
