@@ -34,10 +34,11 @@ archive 0 -cf layer.tar -C "$root" .
 mkdir -m 0700 "$root/var/lib/conclave"
 archive "$user" -rf layer.tar -C "$root" ./var/lib/conclave
 image=layout:$version
+created=$(date -u -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)
 umoci init --layout layout
 umoci new --image "$image"
-umoci raw add-layer --no-history --image "$image" layer.tar
-umoci config --no-history --image "$image" --created "$(date -u -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)" \
+umoci raw add-layer --history.created "$created" --image "$image" layer.tar
+umoci config --no-history --image "$image" --created "$created" \
   --os linux --architecture "$architecture" --config.user "$user:$user" \
   --config.entrypoint /usr/bin/conclave --config.cmd server \
   --config.env PATH=/usr/bin --config.env CONCLAVE_CONFIG=/etc/conclave/conclave.toml \
