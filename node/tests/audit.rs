@@ -53,7 +53,8 @@ fn write_config(folder: &Path, name: &str, audit: &str) -> PathBuf {
     let path = folder.join("conclave.toml");
     let peer = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let text = format!(
-        "[node]\nname = \"{name}\"\ndata = \"data\"\nmaster_key_file = \"master.key\"\n\
+        "[node]\ndisk_reserve_mb = 64\n\
+         name = \"{name}\"\ndata = \"data\"\nmaster_key_file = \"master.key\"\n\
          [api]\nlisten = \"127.0.0.1:0\"\nurl = \"https://localhost:1\"\n\
          [peer]\nlisten = \"{peer}\"\n[audit]\n{audit}\n"
     );

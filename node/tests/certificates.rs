@@ -187,6 +187,7 @@ fn name_of_joined_voter_is_added_to_certificates_of_all_nodes() {
         mkdir n9
         cat > n9/conclave.toml <<END
 [node]
+disk_reserve_mb = 64
 name = "n9"
 data = "data"
 master_key_file = "master.key"
@@ -408,6 +409,7 @@ fn new_certificates_are_accepted_despite_one_hour_of_clock_skew() {
             mkdir $name
             cat > $name/conclave.toml <<END
 [node]
+disk_reserve_mb = 64
 name = "$name"
 data = "data"
 master_key_file = "master.key"

@@ -21,6 +21,9 @@ def client(program, server, admin, *words):
 
 def main():
     machines.CONCLAVE = EARLIER
+    if EARLIER != TODAY:
+        # The first release does not know the setting.
+        machines.DISK_RESERVE = ""
     n1, admin, host = found("n1")
     n2, n3 = n1.bring_in("n2"), n1.bring_in("n3")
     level([n1, n2, n3])

@@ -18,6 +18,8 @@ CONCLAVE = sys.argv[1]
 ACCOUNT = "acme"
 WORK = pathlib.Path(tempfile.mkdtemp(dir=sys.argv[2]))
 PATIENCE_S = 90
+# Small, since all machines share one disk with the build.
+DISK_RESERVE = "disk_reserve_mb = 64\n"
 UNAVAILABLE = 8  # The exit code for temporary errors.
 VARIABLE = f"/secrets/{ACCOUNT}/variable/app%2Fpassword"
 
@@ -54,7 +56,7 @@ class Machine:
         api = free_port(socket.SOCK_STREAM)
         self.url = f"https://localhost:{api}"
         self.config.write_text(
-            f'[node]\nname = "{name}"\ndata = "data"\nmaster_key_file = "master.key"\n'
+            f'[node]\nname = "{name}"\ndata = "data"\nmaster_key_file = "master.key"\n{DISK_RESERVE}'
             f'[peer]\nlisten = "{self.peer}"\n'
             f'[api]\nlisten = "127.0.0.1:{api}"\nurl = "{self.url}"\n'
             '[tls]\nnames = ["localhost"]\n'

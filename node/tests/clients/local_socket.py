@@ -31,6 +31,7 @@ PEER, API = free_port(socket.SOCK_DGRAM), free_port(socket.SOCK_STREAM)
 URL = f"https://127.0.0.1:{API}"
 TEXT = f"""
 [node]
+disk_reserve_mb = 64
 name = "n1"
 data = "data"
 master_key_file = "master.key"

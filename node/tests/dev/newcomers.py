@@ -93,6 +93,7 @@ def blank(name, extra=""):
     api = free_port()
     (place / "conclave.toml").write_text(f"""
 [node]
+disk_reserve_mb = 64
 name = "{name}"
 data = "data"
 master_key_file = "master.key"

@@ -44,7 +44,8 @@ impl SingleNode {
         let (in_node, section) =
             if unseal.starts_with("master_key_file") { (unseal, "") } else { ("", unseal) };
         let text = format!(
-            "[node]\nname = \"n1\"\ndata = \"data\"\n{in_node}\n{section}\n[api]\n\
+            "[node]\ndisk_reserve_mb = 64\n\
+             name = \"n1\"\ndata = \"data\"\n{in_node}\n{section}\n[api]\n\
              listen = \"127.0.0.1:{api}\"\nurl = \"https://localhost:{api}\"\n\
              health_listen = \"127.0.0.1:{health}\"\n[peer]\nlisten = \"127.0.0.1:{peer}\"\n\
              [tls]\nnames = [\"localhost\"]\n{more}"
