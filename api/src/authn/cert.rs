@@ -26,6 +26,7 @@ use super::authenticator::Authenticator;
 use super::key_cache::{CachedDocument, KeyCache, KeySource, SourceKind};
 use super::variables::Variables;
 use super::{crl, spiffe};
+use crate::certificates::is_same_certificate;
 use crate::error::ApiError;
 use crate::outbound::parse_ca_certs;
 use crate::request::context::RequestContext;
@@ -276,7 +277,7 @@ impl CertAuthenticator {
             verified = service.verifier.verify(&chain, call.now).await?;
         }
         verified.map_err(|error| not_trusted(&error))?;
-        check_revocation(call, attempt, &chain[0])?;
+        chain.iter().try_for_each(|certificate| check_revocation(call, attempt, certificate))?;
         role_from_certificate(call, attempt, &service, &chain[0])
     }
 }
@@ -285,10 +286,10 @@ impl CertAuthenticator {
 fn check_revocation(
     call: &mut RequestContext,
     attempt: &Attempt,
-    leaf: &CertificateDer<'_>,
+    shown: &CertificateDer<'_>,
 ) -> Result<(), Denied> {
     let account = attempt.account()?;
-    let Ok((_, certificate)) = X509Certificate::from_der(leaf) else { return Ok(()) };
+    let Ok((_, certificate)) = X509Certificate::from_der(shown) else { return Ok(()) };
     let Some(serial) = Serial::from_bytes(certificate.raw_serial()) else { return Ok(()) };
     let is_revoked = call.with_unauthenticated_view(|view| {
         let cas = view.state.service_cas();
@@ -299,7 +300,7 @@ fn check_revocation(
                 let der = view.certificate_der(&id);
                 let der =
                     der.map_err(|fault| ApiError::Internal(format!("a certificate: {fault}")))?;
-                if der.is_some_and(|der| der == leaf.as_ref()) {
+                if der.is_some_and(|der| is_same_certificate(&der, shown)) {
                     return Ok(true);
                 }
             }

@@ -155,17 +155,24 @@ impl RequestContext {
         &mut self,
         decide: impl Fn(&View<'_>) -> Result<R, ApiError>,
     ) -> Result<R, ApiError> {
-        let give_up = Instant::now() + CONFIRMATION_TIME_MAX;
         if let Ok(allowed) = self.with_unauthenticated_view(&decide) {
             return Ok(allowed);
         }
+        self.barrier_across_election().await?;
+        self.with_unauthenticated_view(&decide)
+    }
+
+    /// As [`RequestContext::linearizable_barrier`], but waits much longer for a leader.
+    pub(crate) async fn barrier_across_election(&mut self) -> Result<(), ApiError> {
+        let give_up = Instant::now() + CONFIRMATION_TIME_MAX;
         self.deadline = self.deadline.max(give_up + LEADERLESS_TIME_MAX);
         while let Err(error) = self.linearizable_barrier().await {
             if Instant::now() >= give_up {
                 return Err(error);
             }
+            tokio::time::sleep(LEADERLESS_PAUSE).await;
         }
-        self.with_unauthenticated_view(&decide)
+        Ok(())
     }
 
     /// Waits until this node has applied the index that the client has already seen.

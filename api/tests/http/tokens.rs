@@ -164,3 +164,22 @@ async fn joining_node_answers_503_to_tokens_with_unknown_keys() {
     let ready = server.send(&Method::GET, "/health/ready", &[], "").await;
     assert_eq!(ready.status, StatusCode::SERVICE_UNAVAILABLE);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn token_for_vaults_api_is_refused_after_its_hour() {
+    let server = TestServer::new();
+    server.load_policy("demo", "- !host web\n").await;
+    let namespace = ("x-vault-namespace", "demo");
+    let login =
+        serde_json::json!({"role_id": "host/web", "secret_id": server.api_key("demo/host/web")});
+    let reply = server
+        .send(&Method::POST, "/v1/auth/approle/login", &[namespace], login.to_string())
+        .await
+        .json();
+    let headers = [namespace, ("x-vault-token", reply["auth"]["client_token"].as_str().unwrap())];
+    for (minutes, status) in [(59, StatusCode::OK), (5, StatusCode::FORBIDDEN)] {
+        server.clock.advance(Duration::from_mins(minutes));
+        let reply = server.send(&Method::GET, "/v1/auth/token/lookup-self", &headers, "").await;
+        assert_eq!(reply.status, status);
+    }
+}

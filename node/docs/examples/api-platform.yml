@@ -2,7 +2,7 @@
 # them. `conclave policy load -b root -f api-platform.yml` declares them; seconds later each of the fourteen policies has
 # its tls.crt, tls.key and ca.crt. `conclave cert list --issued` is the table that people used to keep by hand.
 #
-# A second site needs nothing of its own: its followers have each version as soon as it is written, and the old
+# A second site needs only its pods: its followers have each version as soon as it is written, and the old
 # certificate stays valid until its own end.
 
 # The CAs. `internal` says what may be declared.
@@ -40,6 +40,13 @@
   - !host portal
   - !host postgres
   - !host postgres-operator
+
+# The pods of the second site, which ask the followers there.
+- !policy
+  id: site-2
+  body:
+  - !host gateway
+  - !host postgres
 
 # The certificates, each with its usage, its names and who uses it.
 - !policy
@@ -167,3 +174,7 @@
 - !grant {role: !group apic/messaging/consumers, members: [!host pods/apim, !host pods/nats]}
 - !grant {role: !group apic/portal-client/consumers, members: [!host pods/apim]}
 - !grant {role: !group apic/portal-server/consumers, members: [!host pods/portal]}
+
+- !grant {role: !group apic/management-client/consumers, members: [!host site-2/gateway]}
+- !grant {role: !group apic/db-server/consumers, members: [!host site-2/postgres]}
+- !grant {role: !group apic/db-replicator/consumers, members: [!host site-2/postgres]}

@@ -89,6 +89,12 @@ pub async fn follow(args: FollowArgs) -> Result<(), Failure> {
         {
             fs::remove_file(&pending).context(Exit::Configuration, pending.display())?;
         }
+        if args.once && args.exec.is_some() && pending.exists() {
+            return Err(Failure::new(
+                Exit::Failed,
+                "the files are written, but the command has failed",
+            ));
+        }
         if args.once {
             return Ok(());
         }

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api::certificates::BUNDLE_REFRESH_SECONDS;
 use conclave_api::connect::port::CaError;
 use conclave_domain::feature_level;
 use conclave_domain::id::{AccountName, ResourceId};
@@ -15,7 +14,7 @@ use conclave_domain::records::Revision;
 use conclave_domain::service_ca::acme::command::AcmeCommand;
 use conclave_domain::service_ca::certificate_command::CertificateCommand;
 use conclave_domain::service_ca::command::CaCommand;
-use conclave_domain::service_ca::profile::ROOT;
+use conclave_domain::service_ca::profile::{REFRESH_HINT, ROOT};
 use conclave_domain::service_ca::records::{CaId, GenerationId, GenerationStatus};
 use conclave_domain::service_ca::trust::root_of;
 use conclave_domain::state::{CERTIFICATE_ANNOTATION, State};
@@ -30,7 +29,9 @@ use crate::service_ca::declared::DeclaredCas;
 use crate::service_ca::declared::declarations::published_root;
 use crate::service_ca::declared::generation::{activate_root, ca_end};
 use crate::service_ca::declared::service::clock;
-use crate::service_ca::declared::spec::{CaSpec, KeyOrigin, declared_cas as list_cas};
+use crate::service_ca::declared::spec::{
+    CaSpec, KeyOrigin, declared_cas as list_cas, has_workloads,
+};
 use crate::service_ca::declared::tokens::{KeyStep, add_key, next_step};
 use crate::service_ca::service::{applied_by_all, submit};
 
@@ -97,12 +98,14 @@ pub(crate) async fn declared_cas(
             all.dedup();
             all
         });
+        let now = clock(&node);
+        let has_work = |state: &State| {
+            state.service_cas().cas().any(|(id, _)| id.name != "connect")
+                || state.accounts().any(|(account, _)| has_ended_rows(state, account, now))
+        };
         if cas.is_empty()
             && policies.is_empty()
-            && node
-                .core
-                .state
-                .read(|view| view.state.service_cas().cas().all(|(id, _)| id.name == "connect"))
+            && !node.core.state.read(|view| has_work(view.state))
         {
             continue;
         }
@@ -151,7 +154,12 @@ impl Round<'_> {
             if let Ok(Ok(behind)) = behind {
                 gauge!(DECLARED_BEHIND).set(f64::from(u32::try_from(behind).unwrap_or(u32::MAX)));
             }
-            self.attempt("sweep", &AccountName::internal(), memory, self.sweep(&known)).await;
+            let mut is_done = true;
+            let sweep = async { self.sweep(&known).await.map(|done| is_done = done) };
+            self.attempt("sweep", &AccountName::internal(), memory, sweep).await;
+            if !is_done {
+                memory.sweep_at = Instant::now();
+            }
         }
     }
 
@@ -218,7 +226,7 @@ impl Round<'_> {
         }
         match state.read(|view| next_step(view.state, ca, now)) {
             None => Ok(()),
-            Some(KeyStep::Add) => add_key(self.node, ca, now).await,
+            Some(KeyStep::Add(number)) => add_key(self.node, ca, number, now).await,
             Some(KeyStep::Remove(id)) => self.submit(CertificateCommand::RemoveJwtKey { id }).await,
         }
     }
@@ -229,11 +237,10 @@ impl Round<'_> {
             let (number, written) = published_root(view.state, root)?;
             let id = GenerationId { ca: root.clone(), number };
             let since = view.state.service_cas().generation(&id)?.signs_since;
-            Some((number, written, since, has_workloads(view.state, &root.account)))
+            Some((number, written, since, longest_refresh_hint(view.state, &root.account)))
         });
-        let Some((number, written, since, has_workloads)) = found else { return Ok(()) };
-        let waits_ms = if has_workloads { i64::from(BUNDLE_REFRESH_SECONDS) * 1000 } else { 0 };
-        if now.0 - since.0 < waits_ms {
+        let Some((number, written, since, wait)) = found else { return Ok(()) };
+        if now.0 - since.0 < i64::try_from(wait.as_millis()).unwrap_or(i64::MAX) {
             return Ok(());
         }
         let is_known = match written {
@@ -268,7 +275,9 @@ impl Round<'_> {
         result.map(drop)
     }
 
-    async fn sweep(&self, cas: &[CaId]) -> Result<(), CaError> {
+    /// Returns whether all is removed; a round removes only so much that renewals do not wait.
+    async fn sweep(&self, cas: &[CaId]) -> Result<bool, CaError> {
+        let mut is_done = true;
         let now = clock(self.node);
         let state = &self.node.core.state;
         for ca in cas {
@@ -286,15 +295,12 @@ impl Round<'_> {
                 }
                 self.submit(CertificateCommand::Sweep { ca: ca.clone(), before }).await?;
             }
+            is_done &= !has_old();
         }
         let accounts: Vec<AccountName> =
             state.read(|view| view.state.accounts().map(|(name, _)| name.clone()).collect());
         for account in accounts {
-            let has_old = || {
-                let ended =
-                    state.read(|view| view.state.service_cas().acme().ended(&account, now, 1));
-                !(ended.0.is_empty() && ended.1.is_empty() && ended.2.is_empty())
-            };
+            let has_old = || state.read(|view| has_ended_rows(view.state, &account, now));
             for _ in 0..STEPS_MAX {
                 if !has_old() {
                     break;
@@ -302,8 +308,9 @@ impl Round<'_> {
                 let command = AcmeCommand::Sweep { account: account.clone() };
                 submit(self.node, None, CaCommand::Acme(Box::new(command))).await?;
             }
+            is_done &= !has_old();
         }
-        Ok(())
+        Ok(is_done)
     }
 
     async fn submit(&self, command: CertificateCommand) -> Result<(), CaError> {
@@ -311,10 +318,19 @@ impl Round<'_> {
     }
 }
 
-/// Whether an account has profiles with SPIFFE ids, whose clients trust what they have last fetched.
-fn has_workloads(state: &State, account: &AccountName) -> bool {
-    let mut all = state.resources_with_prefix(account, "conjur/");
-    all.any(|(id, _)| state.annotation(id, "ca/uri").is_some())
+/// How long workloads of an account trust the bundles that they have last fetched.
+fn longest_refresh_hint(state: &State, account: &AccountName) -> Duration {
+    let cas = state.service_cas().cas_in(account).filter(|(ca, _)| has_workloads(state, ca));
+    let hints = cas.map(|(ca, _)| {
+        CaSpec::read(state, ca).map_or(REFRESH_HINT, |spec| spec.settings.refresh_hint)
+    });
+    hints.max().unwrap_or_default()
+}
+
+/// Whether an account has bindings, orders, or spent nonces and sessions that have ended.
+fn has_ended_rows(state: &State, account: &AccountName, now: Timestamp) -> bool {
+    let (bindings, orders, spent) = state.service_cas().acme().ended(account, now, 1);
+    !(bindings.is_empty() && orders.is_empty() && spent.is_empty())
 }
 
 /// The next step that is due for a CA.

@@ -4,12 +4,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_api::connect::port::CaError;
 use conclave_domain::service_ca::records::{CaId, GenerationId, SigningMaterial};
+use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_storage::seal::Vault;
 use serde_json::{Map, Value};
 
 use super::settings::CaSettings;
-use super::signer::{Signer, failed};
+use super::signer::{Signer, failed, first_certificate};
 use super::vault::VaultProvider;
 use crate::running_node::RunningNode;
 
@@ -142,4 +143,18 @@ pub(super) fn open_signer(
     let key = std::str::from_utf8(key.expose_secret()).map_err(|_| failed("a damaged key"))?;
     // The first certificate signs: that of an intermediate, if there is one.
     Signer::open(&(material.intermediate_pem.clone() + &material.root_pem), key)
+}
+
+/// The generations that sign with the key of this one, itself included. Variables may bring the same key
+/// again, and clients then take the revocation list of one for that of all.
+pub(super) fn generations_with_same_key(state: &State, id: &GenerationId) -> Vec<u32> {
+    let public_key = |material: &SigningMaterial| {
+        let pem =
+            first_certificate(&[&*material.intermediate_pem, &*material.root_pem].concat()).ok()?;
+        Some(pem.parse_x509().ok()?.public_key().raw.to_vec())
+    };
+    let cas = state.service_cas();
+    let own = cas.generation(id).and_then(|generation| public_key(&generation.material));
+    let same = cas.generations(&id.ca).filter(|(_, other)| public_key(&other.material) == own);
+    same.map(|(number, _)| number).collect()
 }

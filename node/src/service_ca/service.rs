@@ -31,7 +31,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 use x509_parser::public_key::PublicKey;
 use zeroize::Zeroizing;
 
-use super::context::{Backend, CaContext, ContextCache, open_signer, vault_of};
+use super::context::{
+    Backend, CaContext, ContextCache, generations_with_same_key, open_signer, vault_of,
+};
 use super::rate_limit::RateLimit;
 use super::root::{self, Root, certificate_pem, pem_text};
 use super::settings::{CaSettings, canonical, flag, redacted, secret, text, with_stored_secrets};
@@ -395,7 +397,9 @@ impl CaService {
                 let cas = view.state.service_cas();
                 let material = cas.generation(id)?.material.clone();
                 let number = cas.revocation_list(id).map_or(0, |list| list.number);
-                let revoked = cas.revoked(&id.ca).filter(|(_, one)| one.generation == id.number);
+                let covered = generations_with_same_key(view.state, id);
+                let revoked =
+                    cas.revoked(&id.ca).filter(|(_, one)| covered.contains(&one.generation));
                 let revoked: Vec<RevokedEntry> = revoked
                     .filter_map(|(serial, one)| {
                         let revocation = one.revocation?;
@@ -425,7 +429,7 @@ impl CaService {
             };
             match submit(&node, caller, command).await {
                 Err(CaError::Rejected(Rejection::Stale { .. })) => {}
-                result => return result.map(drop),
+                result => return wait_applied(&node, result?).await,
             }
         }
         Err(CaError::Unavailable("too many certificates are revoked at the same time".to_owned()))

@@ -9,14 +9,18 @@ import tempfile
 
 import josepy as jose
 from acme import client as acme_client
-from acme import errors, messages
+from acme import errors, jws, messages
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding
 
 import policy
-from server import ACCOUNT, URL, call, certificates, csr, new_key, run_all, sans, verify
+from server import ACCOUNT, URL, Answer, Client, call, certificates, csr, new_key, run_all, sans, verify
 
 admin, web, db, stranger = policy.load()
 CA_FILE = os.environ["CONJUR_CERT_FILE"]
+ORDER = {"identifiers": [{"type": "dns", "value": "a.corp.example"}]}
 
 
 def directory(profile="plain"):
@@ -53,8 +57,6 @@ def refusal(kind, function, *arguments, **named):
     except messages.Error as error:
         assert error.code == kind, error
         return str(error)
-    except errors.Error as error:
-        return str(error)
     raise AssertionError(f"no {kind}: {answer}")
 
 
@@ -67,6 +69,30 @@ def registered(profile="plain", host=web):
 
 def order(client, *names):
     return client.new_order(csr(new_key(), dns=names).encode())
+
+
+def post(client: acme_client.ClientV2, url: str, payload: dict, nonce: str | None = None) -> Answer:
+    """A signed request, for statuses and headers that the library hides."""
+    nonce = nonce or call("HEAD", client.directory.newNonce[len(URL):]).headers["Replay-Nonce"]
+    signed = jws.JWS.sign(json.dumps(payload).encode(), client.net.key, jose.ES256, jose.b64decode(nonce), url,
+                          client.net.account and client.net.account.uri)
+    return call("POST", url[len(URL):], signed.json_dumps(), {"Content-Type": "application/jose+json"})
+
+
+def issue(client: acme_client.ClientV2, name: str) -> x509.Certificate:
+    done = client.begin_finalization(order(client, name))
+    return certificates(client._post_as_get(done.body.certificate).text)[0]  # pylint: disable=protected-access
+
+
+def new_host(name: str) -> Client:
+    return admin.load(f"""
+- !host {name}
+- !permit {{role: !host {name}, privileges: [sign], resource: !webservice conjur/internal/ca/plain}}
+""")[name]
+
+
+def revocation(certificate: x509.Certificate) -> dict:
+    return {"certificate": jose.encode_b64jose(certificate.public_bytes(Encoding.DER))}
 
 
 def granted_names_get_a_certificate_without_a_challenge():
@@ -100,16 +126,16 @@ def accounts_need_a_binding_which_counts_for_one_key():
 
 
 def old_nonce_is_refused_with_the_words_that_clients_look_for():
-    key = account_key()
-    client = connect(key)
-    url = client.directory.newAccount
-    body = json.loads(client.net._wrap_in_jws(  # pylint: disable=protected-access
-        messages.NewRegistration(only_return_existing=True), b"stale" * 8, url))
-    answer = call("POST", url[len(URL):], body, {"Content-Type": "application/jose+json"})
-    assert answer.status == 400 and answer.json["type"].endswith(":badNonce"), answer.text
-    assert "JWS has an invalid anti-replay nonce" in answer.json["detail"]
-    assert answer.headers["Replay-Nonce"]
-    assert call("POST", url[len(URL):], body).status == 415
+    client = registered()
+    url = client.directory.newOrder
+    used = post(client, url, ORDER).headers["Replay-Nonce"]
+    assert post(client, url, ORDER, used).status == 201
+    for nonce in (used, "bm8gbm9uY2U"):
+        answer = post(client, url, ORDER, nonce)
+        assert answer.status == 400 and answer.json["type"].endswith(":badNonce"), answer.text
+        assert "JWS has an invalid anti-replay nonce" in answer.json["detail"]
+        assert post(client, url, ORDER, answer.headers["Replay-Nonce"]).status == 201
+    assert call("POST", url[len(URL):], {}).status == 415
 
 
 def lost_right_counts_between_order_and_certificate():
@@ -122,6 +148,7 @@ def lost_right_counts_between_order_and_certificate():
   resources: !webservice conjur/internal/ca/plain
 """)
     refusal("unauthorized", client.begin_finalization, found)
+    assert admin.call("GET", f"/certificates/{ACCOUNT}?host=app/db").json["certificates"] == []
 
 
 def names_beyond_policy_are_rejected():
@@ -130,15 +157,49 @@ def names_beyond_policy_are_rejected():
     refusal("rejectedIdentifier", order, client, "*.corp.example")
 
 
-def host_that_orders_too_much_waits():
+def host_that_orders_too_much_waits_unless_it_renews() -> None:
+    client = registered(host=new_host("busy"))
+    url, due = client.directory.newOrder, issue(client, "a.corp.example")
+    assert post(client, client.directory.revokeCert, revocation(due)).status == 200
+    assert {post(client, url, ORDER).status for _ in range(299)} == {201}
+    answer = post(client, url, ORDER)
+    assert answer.status == 429 and int(answer.headers["Retry-After"]) > 3600, answer.text
+    issuer = due.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
+    replaces = ".".join(jose.encode_b64jose(part) for part in (issuer, due.serial_number.to_bytes(16)))
+    answer = post(client, url, {**ORDER, "replaces": replaces})
+    assert (answer.status, answer.json["replaces"]) == (201, replaces), answer.text
+
+
+def same_names_get_twenty_certificates_a_day() -> None:
+    client = registered(host=new_host("forgetful"))
+    for _ in range(20):
+        issue(client, "a.corp.example")
+    refusal("rateLimited", order, client, "a.corp.example")
+    issue(client, "b.corp.example")
+
+
+def renewal_of_an_unknown_certificate_is_a_plain_order() -> None:
     client = registered()
-    for _ in range(300):
-        try:
-            order(client, "a.corp.example")
-        except messages.Error as error:
-            assert error.code == "rateLimited", error
-            return
-    raise AssertionError("no limit")
+    answer = post(client, client.directory.newOrder, {**ORDER, "replaces": "AQID.BAUG"})
+    assert answer.status == 201 and "replaces" not in answer.json, answer.text
+
+
+def other_certificate_with_the_same_serial_number_revokes_nothing() -> None:
+    real, key = issue(registered(), "a.corp.example"), new_key()
+    other = x509.CertificateBuilder(real.issuer, real.subject, key.public_key(), real.serial_number,
+                                    real.not_valid_before_utc, real.not_valid_after_utc).sign(key, hashes.SHA256())
+    client = connect(jose.JWKEC(key=key))
+    answer = post(client, client.directory.revokeCert, revocation(other))
+    assert answer.status == 400 and "not of this CA" in answer.text, answer.text
+    assert admin.call("GET", f"/certificates/{ACCOUNT}/{real.serial_number:032x}").json["state"] == "Ready"
+
+
+def restricted_host_gets_nothing_from_another_address() -> None:
+    host = new_host("restricted")
+    client, bound, key = registered(host=host), binding(host), account_key()
+    admin.load("- !host {id: restricted, restricted_to: 127.9.9.9}", "PATCH")
+    assert "restricted to other" in refusal("unauthorized", order, client, "a.corp.example")
+    assert "restricted to other" in refusal("unauthorized", register, connect(key), key, bound)
 
 
 def certbot_gets_renews_and_revokes():
@@ -170,4 +231,7 @@ if __name__ == "__main__":
     run_all([granted_names_get_a_certificate_without_a_challenge, accounts_need_a_binding_which_counts_for_one_key,
              old_nonce_is_refused_with_the_words_that_clients_look_for,
              lost_right_counts_between_order_and_certificate, names_beyond_policy_are_rejected,
-             certbot_gets_renews_and_revokes, host_that_orders_too_much_waits])
+             certbot_gets_renews_and_revokes, host_that_orders_too_much_waits_unless_it_renews,
+             same_names_get_twenty_certificates_a_day, renewal_of_an_unknown_certificate_is_a_plain_order,
+             other_certificate_with_the_same_serial_number_revokes_nothing,
+             restricted_host_gets_nothing_from_another_address])

@@ -89,7 +89,7 @@ def certbot_meets_no_bad_nonce_if_each_request_goes_to_another_voter():
         assert done.returncode == 0, done.stdout + done.stderr
         with open(os.path.join(work, "live/a.corp.example/fullchain.pem"), encoding="ascii") as file:
             assert sans(certificates(file.read())[0]) == ["a.corp.example"]
-        found = requests()
+        found = wait("the log of the balancer", lambda: len(lines := requests()) >= 8 and lines)
         places = [place for place, *_ in found]
         assert len(found) >= 8 and len(set(places)) == 3, found
         assert all(one != other for one, other in zip(places, places[1:])), found

@@ -27,7 +27,7 @@ def config(port, folder):
     binding = web.call("POST", f"/acme/{ACCOUNT}/bindings", {}).json
     issuer = {"module": "acme", "ca": f"{URL}/acme/{ACCOUNT}/internal/plain/directory", "email": "web@corp.example",
               "external_account": {"key_id": binding["kid"], "mac_key": binding["hmac_key"]},
-              "trusted_roots_pem_files": [os.environ["CONJUR_CERT_FILE"]], "certificate_lifetime": "20s"}
+              "trusted_roots_pem_files": [os.environ["CONJUR_CERT_FILE"]], "certificate_lifetime": "40s"}
     # Without the server's advice, Caddy would renew only near the end.
     automation = {"policies": [{"subjects": [NAME], "issuers": [issuer], "renewal_window_ratio": 0.1}],
                   "renew_interval": "1s"}
@@ -66,7 +66,7 @@ def certificate_is_renewed_in_the_window_that_the_server_suggests():
             found = served(port, trusted)
             assert caddy.poll() is None and found, "the server has no valid certificate"
             return found.serial_number != first.serial_number
-        wait("the next certificate", renewed)
+        wait("the next certificate", renewed, 60)
         log.seek(0)
         text = log.read()
         assert "certificate needs renewal based on ARI window" in text, text

@@ -10,6 +10,7 @@ from server import ACCOUNT, call, csr, key_pem, new_key
 admin, web, db, stranger = policy.load()
 # The names are those of the mounts that cert-manager takes by default.
 admin.load("""
+- !webservice {id: conjur/internal/ca, annotations: {ca/refresh-hint: PT3S}}
 - !policy
   id: conjur/authn-jwt/kubernetes
   body:

@@ -11,7 +11,11 @@ import urllib.error
 import urllib.request
 
 from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
 from cryptography.hazmat.primitives.serialization import Encoding
+from pyasn1.codec.der import decoder, encoder
+from pyasn1.type.univ import BitString
+from pyasn1_alt_modules import rfc5280
 
 import policy
 from server import ACCOUNT, Client, call, certificates, csr, key_pem, new_key, run_all, verify, wait
@@ -62,16 +66,21 @@ def no_request_is_refused_while_a_leader_is_killed():
     threads = [threading.Thread(target=ask, args=(node["url"],)) for node in voters()]
     for thread in threads:
         thread.start()
-    wait("the first certificates", lambda: len(answers) > 20)
-    killed = kill_leader()
-    before = len(answers)
-    wait("certificates by the next leader", lambda: len(answers) > before + 30)
-    stop.set()
+    try:
+        wait("the first certificates", lambda: len(answers) > 20)
+        killed = kill_leader()
+        before = len(answers)
+        wait("certificates by the next leader", lambda: len(answers) > before + 30)
+    finally:
+        stop.set()
     for thread in threads:
         thread.join()
     refused = [status for status in answers if 400 <= status < 500]
     assert not refused and answers.count(200) > 40, (answers, faults)
     wait_back(killed)
+    for node in nodes():
+        status = 200 if node["role"] == "voter" else 503
+        wait(f"health of {node['name']}", lambda: call("GET", "/v1/sys/health", url=node["url"]).status == status)
 
 
 def login(url, chain, key):
@@ -88,6 +97,15 @@ def login(url, chain, key):
             return answer.status
     except urllib.error.HTTPError as error:
         return error.code
+
+
+def with_second_signature(chain: str) -> str:
+    """The same chain, with the other valid form of the first certificate's ECDSA signature."""
+    leaf, issuer = certificates(chain)
+    r, s = decode_dss_signature(leaf.signature)
+    parsed, _ = decoder.decode(leaf.public_bytes(Encoding.DER), rfc5280.Certificate())
+    parsed["signature"] = BitString.fromOctetString(encode_dss_signature(r, issuer.public_key().curve.group_order - s))
+    return ssl.DER_cert_to_PEM_cert(encoder.encode(parsed)) + issuer.public_bytes(Encoding.PEM).decode()
 
 
 def revoked_certificate_logs_in_at_no_node_and_the_list_is_served_without_voters():
@@ -109,9 +127,11 @@ def revoked_certificate_logs_in_at_no_node_and_the_list_is_served_without_voters
     answer = call("POST", "/v1/internal/revoke", {"serial_number": serial}, {"X-Vault-Token": web.vault_token()})
     assert answer.status == 200, answer.text
     wait("the follower has the revocation", lambda: call(
-        "GET", f"/v1/internal/cert/{serial}", url=follower).json["data"]["revocation_time"])
+        "GET", f"/v1/internal/cert/{serial}", url=follower).json.get("data", {}).get("revocation_time"))
     for node in nodes():
         assert login(node["url"], chain, key) == 401 and login(node["url"], other_chain, other_key) == 200
+    assert login(follower, with_second_signature(other_chain), other_key) == 200
+    assert login(follower, with_second_signature(chain), key) == 401
     for node in voters():
         os.kill(node["pid"], signal.SIGSTOP)
     try:
@@ -132,14 +152,15 @@ def revoked_certificate_logs_in_at_no_node_and_the_list_is_served_without_voters
 def follower_has_a_new_version_while_the_old_certificate_is_valid():
     [follower] = [node["url"] for node in nodes() if node["role"] == "follower"]
     there = Client(url=follower)
-    old = wait("the certificate", lambda: there.get("shop/tls.crt"))
+    wait("the certificate", lambda: there.call("GET", f"/secrets/{ACCOUNT}/variable/shop/tls.crt").status == 200)
+    old = there.get("shop/tls.crt")
     assert admin.call("POST", f"/certificates/{ACCOUNT}/shop/renew").status == 202
     new = wait("the next one", lambda: (found := there.get("shop/tls.crt")) != old and found)
     roots = there.get("shop/ca.crt")
     assert verify(old, roots) is None and verify(new, roots) is None
     serial = f"{certificates(new)[0].serial_number:032x}"
-    row = admin.call("GET", f"/certificates/{ACCOUNT}/{serial}").json
-    assert row["followers"] == [{"name": row["followers"][0]["name"], "has_version": True}], row
+    wait("the follower in the inventory", lambda: admin.call(
+        "GET", f"/certificates/{ACCOUNT}/{serial}").json["followers"] == [{"name": "f1", "has_version": True}])
 
 
 run_all([no_request_is_refused_while_a_leader_is_killed,

@@ -130,7 +130,7 @@ def nothing_else_of_a_request_is_issued():
 
 
 def bad_requests_leave_no_trace():
-    good = csr(new_key())
+    good, before = csr(new_key()), admin.call("GET", f"/certificates/{ACCOUNT}?host=app/bacon").json
     for fields, text in [({"ttl": "P1D"}, "csr"), ({"csr": good}, "ttl"), ({"csr": good, "ttl": "1y"}, "P6M"),
                          ({"csr": "x", "ttl": "P1D"}, "PEM"), ({"csr": good, "ttl": "PT0S"}, "P6M")]:
         answer = sign(**fields)
@@ -144,10 +144,23 @@ def bad_requests_leave_no_trace():
     lines = base64.encodebytes(forged).decode()
     forged = f"-----BEGIN CERTIFICATE REQUEST-----\n{lines}-----END CERTIFICATE REQUEST-----\n"
     assert sign(csr=forged, ttl="P1D").status == 403
+    assert before["certificates"] and admin.call("GET", f"/certificates/{ACCOUNT}?host=app/bacon").json == before
+
+
+def list_keeps_revocations_when_variables_bring_the_same_key_again() -> None:
+    def revoke(serial: int) -> None:
+        assert admin.call("POST", f"/certificates/{ACCOUNT}/{serial:032x}/revoke", "reason=4").status == 204
+    early, late = [certificates(sign(ca="own", csr=csr(new_key()), ttl="P1D").json["certificate"])[0].serial_number
+                   for _ in range(2)]
+    revoke(early)
+    assert admin.call("POST", f"/ca/{ACCOUNT}/own/rotate").status == 204
+    revoke(late)
+    crl = x509.load_der_x509_crl(call("GET", f"/ca/{ACCOUNT}/own/crl").body)
+    assert {entry.serial_number for entry in crl} == {early, late}
 
 
 if __name__ == "__main__":
     run_all([host_gets_certificate_with_the_names_of_its_id, pem_is_sent_to_those_who_accept_it,
              refusals_come_in_conjurs_order, key_with_a_password_in_variables_signs,
              certificates_end_with_their_limit_and_with_their_ca, nothing_else_of_a_request_is_issued,
-             bad_requests_leave_no_trace])
+             bad_requests_leave_no_trace, list_keeps_revocations_when_variables_bring_the_same_key_again])

@@ -1,6 +1,8 @@
 """Certificates that policies declare, after the table of an API platform in the documentation (cases 42 to 48 and
 51)."""
 
+import datetime
+import json
 import os
 import ssl
 import subprocess
@@ -18,6 +20,7 @@ from server import ACCOUNT, Client, call, certificates, run_all, sans, verify, w
 TABLE = sys.argv[1]
 CONCLAVE = sys.argv[2]
 admin = Client()
+pods: dict[str, Client] = {}
 
 
 def rows(**query):
@@ -51,7 +54,7 @@ def is_pair(certificate, key):
 def table_becomes_certificates_with_the_right_usage():
     with open(TABLE, encoding="utf-8") as file:
         text = file.read()
-    admin.load(text)
+    pods.update(admin.load(text))
     start = time.monotonic()
     found = wait("14 certificates", lambda: (all_rows := declared()) and len(all_rows) == 14 and all(
         row["state"] == "Ready" for row in all_rows.values()) and all_rows, 10)
@@ -71,6 +74,24 @@ def table_becomes_certificates_with_the_right_usage():
         assert sans(leaf) == sorted(annotation["certificate/names"].split()), policy
 
 
+def pod_of_the_second_site_gets_the_same_certificate_from_its_follower() -> None:
+    with open(os.environ["CONCLAVE_DEV_DIR"] + "/nodes.json", encoding="utf-8") as file:
+        [url] = [node["url"] for node in json.load(file) if node["role"] == "follower"]
+    policy, pod = "apic/db-replicator", pods["site-2/postgres"]
+    path = f"/certificates/{ACCOUNT}/{declared()[policy]['serial_number']}"
+    wait("the second site", lambda: admin.call("GET", path).json["followers"][0]["has_version"])
+    assert files(policy, Client(pod.login, pod.key, url)) == files(policy, pods["pods/postgres"])
+    wait("both fetches", lambda: [bool(one["fetched_at"]) for one in declared()[policy]["consumers"]] == [True, True])
+
+
+def pages_of_the_inventory_have_each_certificate_once() -> None:
+    found, after = [], ""
+    while after is not None:
+        page = admin.call("GET", f"/certificates/{ACCOUNT}?limit=3&after={after}").json
+        found, after = found + page["certificates"], page["next"]
+    assert len(found) >= 14 and [row["serial_number"] for row in found] == [row["serial_number"] for row in rows()]
+
+
 def key_and_certificate_match_in_every_read_during_renewals():
     policy, stop = next(iter(declared())), threading.Event()
 
@@ -82,8 +103,10 @@ def key_and_certificate_match_in_every_read_during_renewals():
     renewing.start()
     seen = set()
     try:
-        end = time.monotonic() + 8
-        while time.monotonic() < end:
+        reads, end = 0, time.monotonic() + 120
+        while reads < 1000 or len(seen) < 4:
+            assert time.monotonic() < end, f"{reads} reads of {len(seen)} certificates"
+            reads += 1
             certificate, key, _ = files(policy)
             if certificate not in seen:
                 is_pair(certificate, key)
@@ -93,7 +116,6 @@ def key_and_certificate_match_in_every_read_during_renewals():
     finally:
         stop.set()
         renewing.join()
-    assert len(seen) > 3, len(seen)
 
 
 def old_certificate_stays_valid_after_a_renewal():
@@ -130,6 +152,28 @@ def consumers_are_listed_with_what_they_have_fetched():
     files(policy, hosts["reader"])
     wait("the fetch", lambda: next(one for one in declared()[policy]["consumers"]
                                    if one["role"].endswith(":reader"))["fetched_at"])
+
+
+def consumer_is_behind_until_it_fetches() -> None:
+    late = admin.load("""
+- !host late
+- !policy
+  id: apic/brief
+  annotations: {certificate/profile: portal/internal, certificate/names: brief.portal.svc, certificate/life: PT8S}
+  body:
+  - &files [!variable tls.crt, !variable tls.key, !variable ca.crt]
+  - !permit {role: !host /late, privileges: [read, execute], resources: *files}
+""")["late"]
+    wait("a certificate", lambda: declared()["apic/brief"]["serial_number"])
+    admin.load("- !policy {id: apic/brief, annotations: {certificate/life: P10D, certificate/renew: P8D}}", "PATCH")
+
+    def is_behind() -> bool:
+        return declared()["apic/brief"]["consumers"][0]["is_behind"]
+    wait("half of the overlap", is_behind)
+    files("apic/brief", late)
+    wait("the fetch", lambda: not is_behind())
+    renewal = datetime.datetime.fromisoformat(declared()["apic/brief"]["renew_at"])
+    assert round((renewal.timestamp() - time.time()) / 3600) == 48, renewal
 
 
 def new_root_is_trusted_before_it_signs_and_both_sides_verify():
@@ -176,7 +220,7 @@ def follow_keeps_files_and_runs_a_command_after_each_change():
                    f"cat {work}/tls/tls.crt >> {log}"]
         with subprocess.Popen(command) as following:
             def logged():
-                if not os.path.exists(log):
+                if not os.path.exists(log) or not os.path.getsize(log):
                     return []
                 with open(log, encoding="ascii") as file:
                     return [one for one in certificates(file.read())
@@ -189,11 +233,16 @@ def follow_keeps_files_and_runs_a_command_after_each_change():
                     is_pair(one.read(), two.read())
             finally:
                 following.terminate()
+        once = [CONCLAVE, "cert", "follow", policy, "--dir", work + "/other", "--once", "--exec"]
+        assert [subprocess.run([*once, command], check=False).returncode for command in ("false", "true")] == [1, 0]
 
 
 if __name__ == "__main__":
-    run_all([table_becomes_certificates_with_the_right_usage, key_and_certificate_match_in_every_read_during_renewals,
+    run_all([table_becomes_certificates_with_the_right_usage, pages_of_the_inventory_have_each_certificate_once,
+             pod_of_the_second_site_gets_the_same_certificate_from_its_follower,
+             key_and_certificate_match_in_every_read_during_renewals,
              old_certificate_stays_valid_after_a_renewal,
              declaration_without_the_right_fails_with_the_reason_and_recovers,
              consumers_are_listed_with_what_they_have_fetched, follow_keeps_files_and_runs_a_command_after_each_change,
-             revoked_certificate_fails_the_check_of_lists, new_root_is_trusted_before_it_signs_and_both_sides_verify])
+             revoked_certificate_fails_the_check_of_lists, new_root_is_trusted_before_it_signs_and_both_sides_verify,
+             consumer_is_behind_until_it_fetches])

@@ -7,6 +7,9 @@ provide go golang
 
 mkdir -p "$2"
 cd "$2"
+# Tests that run at once share the folder.
+exec 9>lock
+flock 9
 choose_go
 # Programs that run once need no optimization, which takes a fifth of the time.
 "$go" build -C "$sources" -buildvcs=false -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o "$PWD/" . tool

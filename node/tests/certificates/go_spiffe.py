@@ -5,6 +5,7 @@ import policy
 
 admin, web, db, stranger = policy.load()
 admin.load("""
+- !webservice {id: conjur/internal/ca, annotations: {ca/refresh-hint: PT3S}}
 - !webservice
   id: conjur/internal/ca/elsewhere
   annotations: {ca/uri: "spiffe://other.example/{host}", ca/usage: both}

@@ -1,15 +1,15 @@
-"""TLS servers with certificates for keys of each kind, and the clients in the arguments: curl, java, chromium (case
+"""TLS servers with certificates for keys of each kind, and their clients: curl, Java, Go and Chromium (case
 50). Chromium also needs certutil, with which it learns of the root."""
 
 import http.server
 import os
 import ssl
 import subprocess
-import sys
 import tempfile
 import threading
 
 import policy
+import go_clients
 from java_program import run_java
 from server import ACCOUNT, END, call, csr, key_pem, new_key, run_all
 
@@ -81,6 +81,10 @@ def java_connects():
     check(run_java("Fetch.java", ROOT, *urls))
 
 
+def go_connects() -> None:
+    check(go_clients.run("clients", "fetch", *urls, env={"ROOT": ROOT}, stdout=subprocess.PIPE).stdout)
+
+
 def chromium_connects():
     with tempfile.TemporaryDirectory() as home:
         database = os.path.join(home, ".pki/nssdb")
@@ -94,5 +98,4 @@ def chromium_connects():
 
 
 if __name__ == "__main__":
-    clients = {"curl": curl_connects, "java": java_connects, "chromium": chromium_connects}
-    run_all([clients[name] for name in sys.argv[1:]])
+    run_all([curl_connects, java_connects, go_connects, chromium_connects])

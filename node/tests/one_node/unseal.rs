@@ -114,6 +114,8 @@ fn sealed_node_reports_that_it_waits_for_its_passphrase_and_unseals() {
     let reason = "x-conclave-reason: this node is sealed: it is waiting for its passphrase";
     assert!(status == "503" && answer.contains(reason), "{status} {answer}");
     assert_eq!(get(&format!("{https}/health/live")).0, "200");
+    assert_eq!(get(&format!("{https}/v1/sys/health")).0, "503");
+    assert_eq!(get(&format!("{https}/v1/sys/health?sealedcode=299")).0, "299");
     assert_eq!(get(&format!("{https}/health/leader")).0, "503");
     let status = node.run_ok(&["cluster", "status"]);
     assert!(status.contains("part       sealed (it is waiting for its passphrase"), "{status}");

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::documents::{document, with_header};
 use super::signed::{
-    SignedRequest, Signer, add_event, propose, random_id, take, take_from_account,
+    SignedRequest, Signer, add_event, check_address, propose, random_id, take, take_from_account,
 };
 use crate::acme::jws::{Jws, PublicKey};
 use crate::acme::problem::{malformed, problem, unauthorized};
@@ -100,6 +100,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         &directory.ca.to_string(),
         "registered an ACME account with",
     );
+    check_address(call, &host)?;
     let id = AcmeId { account: directory.account().clone(), id: random_id()? };
     let account = AcmeAccount {
         host: host.clone(),

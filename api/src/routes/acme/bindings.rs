@@ -15,8 +15,7 @@ use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderValue};
 use serde_json::json;
 
-use super::signed::random_id;
-use crate::credentials::random::fill_random;
+use super::signed::{fill_random_argument, random_id};
 use crate::error::ApiError;
 use crate::ports::Secret;
 use crate::request::authorize::require_privilege;
@@ -73,7 +72,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     call.check_write(|view, caller| require_right(view.state, caller.as_subject(), &host)).await?;
     let id = AcmeId { account: call.account()?.clone(), id: random_id()? };
     let mut key = zeroize::Zeroizing::new([0; 32]);
-    fill_random(&mut *key)?;
+    fill_random_argument(&mut *key)?;
     let sealed = call.services.vault()?;
     let sealed = sealed.seal_labelled(&id.binding_label(), &Secret::new(key.to_vec()));
     let sealed =

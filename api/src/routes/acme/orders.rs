@@ -118,20 +118,20 @@ fn check_limits(call: &mut RequestContext, order: &AcmeOrder) -> Result<(), ApiE
     })
 }
 
-/// The certificate that an order replaces, and whether it is due.
+/// The certificate that an order replaces, and whether it is due. One that is unknown, as after a
+/// restore, or of another host must not keep a client from renewing.
 fn find_replaced(
     call: &mut RequestContext,
     directory: &Directory,
     host: &conclave_domain::id::RoleId,
     text: &str,
-) -> Result<(Serial, bool), ApiError> {
+) -> Result<Option<(Serial, bool)>, ApiError> {
     let now = call.now;
-    let found = call.with_unauthenticated_view(|view| {
+    call.with_unauthenticated_view(|view| {
         let Some((id, record)) = find_by_text(view, &directory.ca, text)? else { return Ok(None) };
         let is_own = record.requested_by.as_ref() == Some(host);
         Ok(is_own.then(|| (id.serial, window(&record, now).0 <= now)))
-    })?;
-    found.ok_or_else(|| malformed("replaces names no certificate of this host"))
+    })
 }
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
@@ -151,7 +151,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let grant = check(call, directory, &account.host, &names).await?;
     let replaced = wanted.replaces.as_deref();
     let replaced = replaced.map(|text| find_replaced(call, directory, &account.host, text));
-    let replaced = replaced.transpose()?;
+    let replaced = replaced.transpose()?.flatten();
     let now = call.now;
     let mut authorizations = Vec::new();
     for name in &names {
@@ -194,7 +194,8 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let command =
         AcmeCommand::Order { id: order_id.clone(), order: order.clone(), nonce: request.nonce };
     propose(call, &account.host, command).await?;
-    let document = order_document(directory, &order_id.id, &order, wanted.replaces, now);
+    let document =
+        order_document(directory, &order_id.id, &order, replaced.and(wanted.replaces), now);
     Ok(order_response(directory, &order_id.id, &document, StatusCode::CREATED))
 }
 
@@ -205,12 +206,21 @@ pub(super) async fn find_order(
 ) -> Result<(AcmeId, AcmeOrder), ApiError> {
     let id = call.params.login.clone().unwrap_or_default();
     let id = AcmeId { account: owner.account.clone(), id };
-    let order = call
-        .confirm_refusal(|view| {
-            let found = view.state.service_cas().acme().order(&id);
-            found.cloned().ok_or(ApiError::NOT_FOUND)
-        })
-        .await?;
+    // The step before may have gone to another node, and clients take an answer about an order for final.
+    let is_final = call.with_unauthenticated_view(|view| {
+        Ok(view
+            .state
+            .service_cas()
+            .acme()
+            .order(&id)
+            .is_some_and(|order| order.certificate.is_some()))
+    })?;
+    if !is_final {
+        call.barrier_across_election().await?;
+    }
+    let order = call.with_unauthenticated_view(|view| {
+        view.state.service_cas().acme().order(&id).cloned().ok_or(ApiError::NOT_FOUND)
+    })?;
     if order.owner == owner.id {
         Ok((id, order))
     } else {

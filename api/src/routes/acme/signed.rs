@@ -16,6 +16,7 @@ use crate::acme::nonce;
 use crate::acme::problem::{bad_nonce, malformed, problem, unauthorized};
 use crate::acme::urls::{Directory, host};
 use crate::connect::port::CaCaller;
+use crate::credentials::address_rules::is_address_allowed;
 use crate::credentials::random::fill_random;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
@@ -89,10 +90,22 @@ pub(super) async fn take(call: &mut RequestContext) -> Result<(SignedRequest, Si
             if account.is_deactivated {
                 return Err(unauthorized("the account is deactivated"));
             }
+            check_address(call, &account.host)?;
             Signer::Account(id, Box::new(account))
         }
     };
     Ok((SignedRequest { directory, payload: jws.payload, nonce, url: asked }, signer))
+}
+
+/// An account acts for its host, and so only from where that may log in.
+pub(super) fn check_address(call: &mut RequestContext, host: &RoleId) -> Result<(), ApiError> {
+    let from = call.client_ip;
+    call.with_unauthenticated_view(|view| match view.state.credential(host) {
+        Some(credential) if !is_address_allowed(credential, from) => {
+            Err(unauthorized(format!("{host} is restricted to other addresses than {from}")))
+        }
+        Some(_) | None => Ok(()),
+    })
 }
 
 fn is_same_url(one: &str, other: &str) -> bool {
@@ -157,8 +170,19 @@ pub(super) fn rejected(rejection: Rejection) -> ApiError {
 /// A random id that fits into a URL.
 pub(super) fn random_id() -> Result<String, ApiError> {
     let mut bytes = [0; 16];
-    fill_random(&mut bytes)?;
+    fill_random_argument(&mut bytes)?;
     Ok(base64::encode_url(&bytes))
+}
+
+/// Random bytes whose base64url does not begin with a hyphen, which certbot would take for an option.
+pub(super) fn fill_random_argument(bytes: &mut [u8]) -> Result<(), ApiError> {
+    const HYPHEN: u8 = 62;
+    loop {
+        fill_random(bytes)?;
+        if bytes.first().is_none_or(|first| first >> 2 != HYPHEN) {
+            return Ok(());
+        }
+    }
 }
 
 /// Adds the audit event of a request.
@@ -178,5 +202,13 @@ pub(super) fn add_event(
     );
     if let Some(event) = call.audit_events.last_mut() {
         event.user = Some(host.to_string());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn ids_never_look_like_options() {
+        assert!((0..2000).all(|_| !super::random_id().unwrap().starts_with('-')));
     }
 }

@@ -1,13 +1,15 @@
 //! `GET /spiffe/{account}/{ca}/bundle`: the roots and keys of a trust domain as a JWK set. A new root or
 //! key is there before it signs.
 
+use conclave_domain::service_ca::profile::REFRESH_HINT;
 use conclave_domain::service_ca::trust::{root_of, trusted_roots};
 use http::header::HeaderValue;
 use serde_json::{Value, json};
 use x509_parser::pem::Pem;
 use x509_parser::public_key::PublicKey;
 
-use crate::certificates::{BUNDLE_REFRESH_SECONDS, token_key_id};
+use crate::certificates::rules::ca_settings;
+use crate::certificates::token_key_id;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
@@ -67,7 +69,8 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             shown["kid"] = token_key_id(&key.public_key).into();
             shown
         }));
-        Ok(json!({ "keys": keys, "spiffe_sequence": sequence, "spiffe_refresh_hint": BUNDLE_REFRESH_SECONDS }))
+        let hint = ca_settings(view.state, &ca).map_or(REFRESH_HINT, |one| one.refresh_hint);
+        Ok(json!({ "keys": keys, "spiffe_sequence": sequence, "spiffe_refresh_hint": hint.as_secs() }))
     })?;
     let mut response = ApiResponse::json(&found);
     response.content_type = Some(HeaderValue::from_static("application/json"));

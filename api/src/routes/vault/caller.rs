@@ -46,7 +46,9 @@ pub(super) fn token(call: &RequestContext) -> Option<String> {
 /// A token as the state remembers those that were given back.
 pub(super) fn spent_id(account: &AccountName, token: &str) -> SpentId {
     let mut value = [0; 16];
-    value.copy_from_slice(&sha256(token.as_bytes())[..16]);
+    // A signature can be written in several ways, what it signs in one.
+    let signed = token.rsplit_once('.').map_or(token, |(signed, _signature)| signed);
+    value.copy_from_slice(&sha256(signed.as_bytes())[..16]);
     SpentId { account: account.clone(), value }
 }
 

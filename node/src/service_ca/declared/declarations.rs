@@ -196,7 +196,7 @@ impl DeclaredCas {
         });
         let (spec, current, step) = read.map_err(|error: String| failed(error))?;
         let Some(step) = step else { return Ok(None) };
-        let context = self.context(&node, &spec.ca).await?;
+        let context = self.working_context(&node, &spec.ca).await?;
         let with_certificate = current.as_ref().filter(|_| step == DeclarationStep::WriteRoots);
         let command = if let Some(current) = with_certificate {
             write_roots(&node, policy, &spec, current)?
@@ -251,7 +251,9 @@ fn issue_declared(
     values.extend(seal_roots(node, &vault, policy, &roots)?);
     // Certificates that are cut short by their CA are renewed in the same part of their life.
     let life = certificate.not_after.0 - now.0;
-    let renew = i64::try_from(spec.renew.as_millis()).unwrap_or(i64::MAX).min(life / 2);
+    let share =
+        spec.renew.as_millis() * u128::from(life.unsigned_abs()) / spec.life.as_millis().max(1);
+    let renew = i64::try_from(share).unwrap_or(life);
     let renew_at = Timestamp(certificate.not_after.0 - renew);
     let (settings, roots) = (spec.settings, short_digest(&roots));
     Ok(CertificateCommand::IssueDeclared {

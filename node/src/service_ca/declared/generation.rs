@@ -113,7 +113,17 @@ pub(super) async fn publish(
         let generations = view.state.service_cas().generations(ca);
         generations.map(|(number, _)| number).last().unwrap_or_default()
     });
-    let id = GenerationId { ca: ca.clone(), number: newest + 1 };
+    let number = newest + 1;
+    Ok((number, publish_as(node, caller, GenerationId { ca: ca.clone(), number }, new).await?))
+}
+
+/// The same with a given number, which the log refuses unless it is the next one.
+pub(super) async fn publish_as(
+    node: &RunningNode,
+    caller: Option<&CaCaller>,
+    id: GenerationId,
+    new: NewGeneration,
+) -> Result<u64, CaError> {
     let key = Secret::new(new.key_pem.as_bytes().to_vec());
     let material = SigningMaterial {
         provider: new.provider.to_owned(),
@@ -123,9 +133,7 @@ pub(super) async fn publish(
         key: vault_of(node)?.seal_labelled(&id.key_label(), &key).map_err(failed)?,
         not_after: new.not_after,
     };
-    let number = id.number;
-    let index = submit(node, caller, CaCommand::PublishGeneration { id, material }).await?;
-    Ok((number, index))
+    submit(node, caller, CaCommand::PublishGeneration { id, material }).await
 }
 
 /// Signs with a published generation from now on. `text` is what it was made for.

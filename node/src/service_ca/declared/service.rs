@@ -4,6 +4,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use conclave_api::certificates::is_same_certificate;
 use conclave_api::certificates::port::{
     CertificateIssuer, IssueOrder, IssuedCertificate, KeySource, TokenOrder,
 };
@@ -31,7 +32,7 @@ use zeroize::Zeroizing;
 use super::context::{Contexts, DeclaredContext};
 use super::generation::{
     BY_OUTSIDE, NewGeneration, activate, check_chain, from_variables, generate_key, new_ca,
-    new_root, publish, whole_seconds,
+    new_root, publish, publish_as, whole_seconds,
 };
 use super::spec::{CaSpec, KeyOrigin};
 use super::tokens;
@@ -40,7 +41,7 @@ use crate::clock::SystemClock;
 use crate::metrics::{CA_ISSUED, CA_REFUSED};
 use crate::running_node::RunningNode;
 use crate::service_ca::CaService;
-use crate::service_ca::context::{open_signer, vault_of};
+use crate::service_ca::context::{generations_with_same_key, open_signer, vault_of};
 use crate::service_ca::service::{backdating, is_rsa, millis, submit, wait_applied};
 use crate::service_ca::signer::{LeafOrder, after, failed};
 
@@ -104,7 +105,7 @@ impl DeclaredCas {
 
     /// As [`DeclaredCas::context`]. While the key that policy asks for cannot be made, the present one goes
     /// on: the leader tells operators why.
-    async fn working_context(
+    pub(super) async fn working_context(
         &self,
         node: &Arc<RunningNode>,
         ca: &CaId,
@@ -214,8 +215,12 @@ impl DeclaredCas {
         if has_root() {
             return Ok(());
         }
-        let (number, _) = publish(node, None, &root, new_root(node, &root, clock(node))?).await?;
-        let index = activate(node, &root, number, (super::generation::BY_CLUSTER, "{}")).await?;
+        // Nodes that do this at once must end with one root, so all of them aim at the first generation.
+        let first = GenerationId { ca: root.clone(), number: 1 };
+        if node.core.state.read(|view| view.state.service_cas().generation(&first).is_none()) {
+            publish_as(node, None, first, new_root(node, &root, clock(node))?).await?;
+        }
+        let index = activate(node, &root, 1, (super::generation::BY_CLUSTER, "{}")).await?;
         wait_applied(node, index).await
     }
 
@@ -289,7 +294,18 @@ impl DeclaredCas {
                 .read(|view| view.state.service_cas().certificate(id).map(|found| found.generation))
         };
         let number = match (generation(id), shown) {
-            (Some(number), _) => number,
+            (Some(number), None) => number,
+            (Some(number), Some(shown)) => {
+                // Anybody can write a known serial number into a certificate of their own.
+                let issued =
+                    node.core.state.read(|view| view.certificate_der(id)).map_err(failed)?;
+                if !issued.is_some_and(|issued| is_same_certificate(&issued, shown)) {
+                    return Err(CaError::BadRequest(
+                        "the certificate is not of this CA".to_owned(),
+                    ));
+                }
+                number
+            }
             (None, Some(der)) => self.record_shown(&node, id, der).await?,
             (None, None) => {
                 let text = format!("there is no certificate {}", id.serial);
@@ -297,7 +313,14 @@ impl DeclaredCas {
             }
         };
         let generation = GenerationId { ca: id.ca.clone(), number };
-        self.lists.publish_list(caller, &generation, Some((id.serial, reason))).await
+        self.lists.publish_list(caller, &generation, Some((id.serial, reason))).await?;
+        let same = node.core.state.read(|view| generations_with_same_key(view.state, &generation));
+        for number in same.into_iter().filter(|other| *other != number) {
+            self.lists
+                .publish_list(None, &GenerationId { ca: id.ca.clone(), number }, None)
+                .await?;
+        }
+        Ok(())
     }
 
     /// Records a certificate that the CA has signed, but the inventory does not know: it was restored from
@@ -510,11 +533,14 @@ impl CertificateIssuer for DeclaredCas {
     fn sign_token(&self, order: TokenOrder) -> BoxFuture<'_, Result<String, CaError>> {
         Box::pin(async move {
             let node = self.node()?;
-            if !tokens::has_key(&node, &order.ca) {
-                self.persist(|| self.ensure(&order.ca)).await?;
-                tokens::add_key(&node, &order.ca, clock(&node)).await?;
-            }
-            tokens::sign(&node, &order, clock(&node))
+            self.persist(|| async {
+                if !tokens::has_key(&node, &order.ca) {
+                    self.ensure(&order.ca).await?;
+                    tokens::add_key(&node, &order.ca, 1, clock(&node)).await?;
+                }
+                tokens::sign(&node, &order, clock(&node))
+            })
+            .await
         })
     }
 

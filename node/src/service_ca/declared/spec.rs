@@ -105,6 +105,13 @@ fn life_max(state: &State, webservice: &ResourceId, settings: &CaSettings) -> Du
     settings.max_ttl.map_or(longest, |max| max.min(longest.max(max)))
 }
 
+/// Whether a CA has profiles with SPIFFE ids.
+pub(crate) fn has_workloads(state: &State, ca: &CaId) -> bool {
+    let prefix = format!("conjur/{}/ca/", ca.name);
+    let mut profiles = state.resources_with_prefix(&ca.account, &prefix);
+    profiles.any(|(id, _)| state.annotation(id, "ca/uri").is_some())
+}
+
 /// The CAs that policies declare, in all accounts.
 pub(crate) fn declared_cas(state: &State) -> Vec<CaId> {
     let webservices = state.resources(None, Some(ResourceKind::Webservice));

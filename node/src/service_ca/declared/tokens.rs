@@ -19,6 +19,7 @@ use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_storage::seal::Secret;
 use serde_json::json;
 
+use super::spec::has_workloads;
 use crate::running_node::RunningNode;
 use crate::service_ca::context::vault_of;
 use crate::service_ca::service::{submit, wait_applied};
@@ -34,22 +35,25 @@ const TOKEN_LIFE_MAX: Duration = Duration::from_hours(1);
 /// What is due for the keys of a CA.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum KeyStep {
-    Add,
+    /// The key with this number.
+    Add(u32),
     Remove(JwtKeyId),
 }
 
-/// The key that signs at a time: the newest whose time has come, or the only one.
+/// The key that signs at a time: the newest whose time has come, or the first one.
 fn signing_key<'a>(state: &'a State, ca: &CaId, now: Timestamp) -> Option<(u32, &'a JwtKey)> {
     let keys = state.service_cas().jwt_keys(ca);
-    keys.filter(|(_, key)| key.signs_since <= now).last()
+    keys.filter(|(number, key)| *number == 1 || key.signs_since <= now).last()
 }
 
-/// The next step, for CAs that have signed tokens.
+/// The next step, for CAs whose profiles have SPIFFE ids.
 pub(crate) fn next_step(state: &State, ca: &CaId, now: Timestamp) -> Option<KeyStep> {
     let keys: Vec<_> = state.service_cas().jwt_keys(ca).collect();
-    let (_, newest) = keys.last()?;
+    let Some((number, newest)) = keys.last() else {
+        return has_workloads(state, ca).then_some(KeyStep::Add(1));
+    };
     if after(newest.signs_since, KEY_LIFE) <= now {
-        return Some(KeyStep::Add);
+        return Some(KeyStep::Add(number + 1));
     }
     let replaced = keys.windows(2).find(|pair| after(pair[1].1.signs_since, TOKEN_LIFE_MAX) < now);
     replaced.map(|pair| KeyStep::Remove(JwtKeyId { ca: ca.clone(), number: pair[0].0 }))
@@ -60,12 +64,13 @@ pub(super) fn has_key(node: &RunningNode, ca: &CaId) -> bool {
 }
 
 /// Adds the next key. The first one signs at once, since nobody has a bundle yet.
-pub(crate) async fn add_key(node: &RunningNode, ca: &CaId, now: Timestamp) -> Result<(), CaError> {
-    let newest = node
-        .core
-        .state
-        .read(|view| view.state.service_cas().jwt_keys(ca).last().map(|(number, _)| number));
-    let id = JwtKeyId { ca: ca.clone(), number: newest.map_or(1, |newest| newest + 1) };
+pub(crate) async fn add_key(
+    node: &RunningNode,
+    ca: &CaId,
+    number: u32,
+    now: Timestamp,
+) -> Result<(), CaError> {
+    let id = JwtKeyId { ca: ca.clone(), number };
     let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING)
         .map_err(|_| failed("the system has no randomness"))?;
     let pkcs8 = pair.to_pkcs8v1().map_err(failed)?;
@@ -73,7 +78,7 @@ pub(crate) async fn add_key(node: &RunningNode, ca: &CaId, now: Timestamp) -> Re
     let key = JwtKey {
         public_key: pair.public_key().as_ref().to_vec(),
         key: vault_of(node)?.seal_labelled(&id.key_label(), &secret).map_err(failed)?,
-        signs_since: if newest.is_none() { now } else { after(now, PUBLISHED_BEFORE) },
+        signs_since: if number == 1 { now } else { after(now, PUBLISHED_BEFORE) },
         created: LogIndex(0),
     };
     let command = CaCommand::Certificate(Box::new(CertificateCommand::AddJwtKey { id, key }));

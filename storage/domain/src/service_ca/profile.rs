@@ -31,6 +31,8 @@ const WORKLOAD_TTL: Duration = Duration::from_hours(1);
 const TTL_MAX: Duration = Duration::from_hours(24 * 825);
 /// How long certificates stay in the inventory after their end.
 const KEPT: Duration = Duration::from_hours(24 * 30);
+/// How often bundles should be fetched, unless a CA says otherwise.
+pub const REFRESH_HINT: Duration = Duration::from_mins(5);
 /// Where `ca/uri` has the id of the host.
 const HOST: &str = "{host}";
 
@@ -130,6 +132,8 @@ pub struct CaSettings {
     pub public_url: Option<String>,
     /// How long certificates stay in the inventory after their end.
     pub keep: Duration,
+    /// How often other trust domains should fetch its bundle, and so how long a new root waits.
+    pub refresh_hint: Duration,
 }
 
 /// What may be asked of a CA.
@@ -246,6 +250,7 @@ impl CaSettings {
                 url => url.map(|url| url.trim_end_matches('/').to_owned()),
             },
             keep: found.duration("ca/keep")?.unwrap_or(KEPT),
+            refresh_hint: found.duration("ca/refresh-hint")?.unwrap_or(REFRESH_HINT),
         };
         let missing = match (&settings.private_key, &settings.certificate_chain) {
             (Some(_), None) => "ca/certificate-chain",
@@ -409,7 +414,8 @@ fn with_host(pattern: &str, host: Option<&RoleId>) -> Option<String> {
         return Some(pattern.to_owned());
     }
     // An id that is no valid path gets no name at all.
-    let uri = pattern.replace(HOST, host?.identifier());
+    let id = Some(host?.identifier()).filter(|id| !id.contains('*'))?;
+    let uri = pattern.replace(HOST, id);
     let whole = uri.strip_suffix("/*").unwrap_or(&uri);
     SubjectName::Uri(whole.to_owned()).is_valid().then_some(uri)
 }

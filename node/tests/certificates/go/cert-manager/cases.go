@@ -261,8 +261,10 @@ func (c *cluster) replaceRoot() error {
 	if err := order(http.MethodPost, "/ca/"+setting("CONJUR_ACCOUNT")+"/root/rotate"); err != nil {
 		return err
 	}
-	// The new root may sign at once, or only when everybody had the time to fetch it.
-	for number, end := 0, time.Now().Add(3*time.Second); old.Equal(chain[2]) && time.Now().Before(end); number++ {
+	for number, end := 0, time.Now().Add(time.Minute); old.Equal(chain[2]); number++ {
+		if time.Now().After(end) {
+			return fmt.Errorf("%d certificates were signed, none under the new root", number)
+		}
 		chain, err = c.sign(fmt.Sprintf("new-root-%d", number), "role", gen.SetCSRDNSNames("a.corp.example"))
 		if err != nil {
 			return err

@@ -88,7 +88,7 @@ func root(client *http.Client) (*x509.Certificate, error) {
 }
 
 func main() {
-	programs := map[string]func() error{"acme": runACME, "lint": lintInput, "spiffe": runSPIFFE}
+	programs := map[string]func() error{"acme": runACME, "fetch": fetchPages, "lint": lintInput, "spiffe": runSPIFFE}
 	if err := programs[os.Args[1]](); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)

@@ -186,11 +186,11 @@ func trustNewRootInTime() error {
 	if err != nil {
 		return err
 	}
+	ordered := time.Now()
 	if err := replaceRoot(); err != nil {
 		return err
 	}
-	// The new root may sign at once, or only when everybody had the time to fetch the bundle.
-	for end := time.Now().Add(3 * time.Second); time.Now().Before(end); {
+	for time.Since(ordered) < time.Minute {
 		bundle, err := fetchBundle(domain)
 		if err != nil {
 			return err
@@ -211,11 +211,13 @@ func trustNewRootInTime() error {
 			return fmt.Errorf("the new root signed before it was in the bundle: %w", err)
 		}
 		if _, _, err := x509svid.Verify(next.Certificates, before); err != nil {
-			hint, _ := before.RefreshHint()
-			return fmt.Errorf("refused by a bundle that is younger than its refresh hint of %v: %w", hint, err)
+			if hint, _ := before.RefreshHint(); time.Since(ordered) < hint {
+				return fmt.Errorf("refused by a bundle that is younger than its refresh hint of %v: %w", hint, err)
+			}
+			return nil
 		}
 	}
-	return nil
+	return errors.New("the new root does not sign")
 }
 
 func runSPIFFE() error {

@@ -16,6 +16,8 @@ use crate::time::Timestamp;
 const SWEPT_MAX: usize = 1000;
 /// Most names in an order.
 const IDENTIFIERS_MAX: usize = 100;
+/// Most bindings and accounts of one host, which all nodes keep in memory.
+const OF_HOST_MAX: usize = 10_000;
 
 fn event(event: AcmeEvent) -> Event {
     Event::ServiceCa(Box::new(CaEvent::Acme(event)))
@@ -119,6 +121,16 @@ impl CaDecision<'_> {
         }
     }
 
+    fn check_count(&self, host: &RoleId) -> Result<(), Rejection> {
+        if self.cas().acme().count_of_host(host) < OF_HOST_MAX {
+            return Ok(());
+        }
+        Err(Rejection::Invalid(format!(
+            "{host} has {OF_HOST_MAX} ACME bindings and accounts: declare the host anew, and let \
+             its clients keep their accounts"
+        )))
+    }
+
     fn add_binding(&self, id: &AcmeId, binding: &AcmeBinding) -> Events {
         if self.state.role(&binding.host).is_none() {
             return Err(Rejection::NotFound { resource: binding.host.clone() });
@@ -127,6 +139,7 @@ impl CaDecision<'_> {
         if self.cas().acme().binding(id).is_some() {
             return Err(exists("binding", id.id.clone()));
         }
+        self.check_count(&binding.host)?;
         let (id, binding) = (id.clone(), binding.clone());
         Ok(vec![event(AcmeEvent::BindingSet { id, binding })])
     }
@@ -164,6 +177,7 @@ impl CaDecision<'_> {
         if self.state.role(&account.host).is_none() {
             return Err(Rejection::Unauthenticated);
         }
+        self.check_count(&account.host)?;
         let binding = AcmeBinding { uses_left: binding.uses_left - 1, ..binding.clone() };
         Ok(vec![
             spent,

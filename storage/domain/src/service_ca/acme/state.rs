@@ -29,6 +29,12 @@ pub struct AcmeState {
 
 /// Queries.
 impl AcmeState {
+    /// How many bindings and accounts a host has.
+    pub(crate) fn count_of_host(&self, host: &RoleId) -> usize {
+        let first = AcmeId { account: host.account().clone(), id: String::new() };
+        self.of_host.range((host.clone(), first)..).take_while(|(other, _)| other == host).count()
+    }
+
     /// A binding.
     pub fn binding(&self, id: &AcmeId) -> Option<&AcmeBinding> {
         self.bindings.get(id)
