@@ -3,26 +3,33 @@
 import { address, go, link } from './lib/address.js';
 import { Dialog } from './lib/dialog.js';
 import { health, isSilent, loadHealth, problems } from './lib/health.js';
+import { followChanges } from './lib/live.js';
 import { LogIn } from './lib/login.js';
 import { Waiting } from './lib/parts.js';
 import { endsSoon, logOut, session, stage, start, stay, trouble, watch } from './lib/session.js';
-import { h, html, render, signal, useEffect, useRef, useState } from './lib/ui.js';
+import { h, html, render, signal, useEffect, useLayoutEffect, useRef, useState } from './lib/ui.js';
 
-/** @typedef {(props: {address: import('./lib/address.js').Address}) => import('preact').VNode} Page */
+/** @typedef {(props: PageProps) => import('preact').VNode} Page */
 
-/** @type {{name: string, title: string, isOperation?: boolean, load: () => Promise<Page>}[]} */
+/**
+ * `needs`: it stands under "Running it", for those who see that. `of`: it shows one item of that page.
+ * @type {{name: string, title?: string, needs?: keyof Session['sees'], of?: string, load: () => Promise<Page>}[]}
+ */
 const PAGES = [
   { name: 'overview', title: 'Overview', load: async () => (await import('./pages/overview.js')).Overview },
   { name: 'secrets', title: 'Secrets', load: async () => (await import('./pages/secrets.js')).Secrets },
+  { name: 'secret', of: 'secrets', load: async () => (await import('./pages/secret.js')).Secret },
+  { name: 'identities', title: 'Identities', load: async () => (await import('./pages/identities.js')).Identities },
+  { name: 'identity', of: 'identities', load: async () => (await import('./pages/identities.js')).Identity },
+  { name: 'policies', title: 'Policy', load: async () => (await import('./pages/policy.js')).Policies },
+  { name: 'policy', of: 'policies', load: async () => (await import('./pages/policy.js')).Policy },
   { name: 'audit', title: 'Audit', load: async () => (await import('./pages/audit.js')).Audit },
-  {
-    name: 'certificates',
-    title: 'Certificates',
-    isOperation: true,
-    load: async () => (await import('./pages/certificates.js')).Certificates,
-  },
+  { name: 'cluster', title: 'Cluster', needs: 'cluster', load: async () => (await import('./pages/cluster.js')).Cluster },
+  { name: 'certificates', title: 'Certificates', needs: 'certificates', load: async () => (await import('./pages/certificates.js')).Certificates },
+  { name: 'authenticators', title: 'Log-in ways', needs: 'authenticators', load: async () => (await import('./pages/authenticators.js')).Authenticators },
+  { name: 'ldap-sync', title: 'LDAP Sync', needs: 'ldap_sync', load: async () => (await import('./pages/ldap-sync.js')).Profiles },
+  { name: 'ldap-profile', of: 'ldap-sync', load: async () => (await import('./pages/ldap-sync.js')).Profile },
 ];
-const SECRET = { name: 'secret', title: 'Secret', load: async () => (await import('./pages/secret.js')).Secret };
 
 /** @type {Map<string, Page>} */
 const loaded = new Map();
@@ -41,7 +48,7 @@ async function reloadAfterUpgrade() {
 /** The page of the address; focus moves to its heading. */
 function Current() {
   const now = address.value;
-  const known = [...PAGES, SECRET].find((page) => page.name === now.page);
+  const known = PAGES.find((page) => page.name === now.page);
   const [failure, setFailure] = useState('');
   const [, setTurn] = useState(0);
   const page = loaded.get(now.page);
@@ -56,8 +63,8 @@ function Current() {
       async () => setFailure((await reloadAfterUpgrade()) ? '' : 'This page cannot be loaded. The server was upgraded, or cannot be reached.'),
     );
   }, [now.page]);
-  useEffect(() => {
-    document.title = `${now.page === 'secret' ? now.rest : (known?.title ?? 'Not found')} - Conclave`;
+  useLayoutEffect(() => {
+    document.title = `${known?.of ? now.rest : (known?.title ?? 'Not found')} - Conclave`;
     if (page) document.querySelector('main')?.querySelector('h1')?.focus({ preventScroll: true });
     scrollTo(0, 0);
     void loadHealth();
@@ -67,7 +74,7 @@ function Current() {
       <p><a href=${link('overview')}>Overview</a></p>`;
   }
   if (failure) {
-    return html`<h1 tabindex="-1">${known.title}</h1>
+    return html`<h1 tabindex="-1">${known.title ?? now.rest}</h1>
       <div class="trouble" role="alert"><p>${failure}</p><button type="button" onClick=${() => location.reload()}>Load again</button></div>`;
   }
   return page ? h(page, { address: now, key: `${now.page}/${now.rest}` }) : h(Waiting, { rows: 6 });
@@ -140,22 +147,20 @@ function LogOut() {
       Dialog,
       { label: 'Not logged out', close: () => setFailure('') },
       html`<h2>You are still logged in</h2>
-        <p>The log-out could not be recorded: ${failure}</p>
+        <p>${failure}</p>
         <p>The session ends by itself when it is not used. Close the browser if others use this computer.</p>
         <button type="button" onClick=${() => setFailure('')}>Close</button>`,
     )}`;
 }
 
 function Navigation() {
+  const here = PAGES.find((page) => page.name === address.value.page);
   /** @param {typeof PAGES[0]} page */
-  const item = (page) => {
-    const isHere = address.value.page === page.name || (page.name === 'secrets' && address.value.page === 'secret');
-    return html`<li><a href=${link(page.name)} aria-current=${isHere ? 'page' : undefined}>${page.title}</a></li>`;
-  };
+  const item = ({ name, title }) => html`<li><a href=${link(name)} aria-current=${name === (here?.of ?? here?.name) ? 'page' : undefined}>${title}</a></li>`;
+  const operations = PAGES.filter((page) => page.needs && session.value?.sees[page.needs]);
   return html`<nav aria-label="Pages">
-    <ul>${PAGES.filter((page) => !page.isOperation).map(item)}</ul>
-    <h2 id="running">Running it</h2>
-    <ul aria-labelledby="running">${PAGES.filter((page) => page.isOperation).map(item)}</ul>
+    <ul>${PAGES.filter((page) => page.title && !page.needs).map(item)}</ul>
+    ${operations.length > 0 && html`<h2 id="running">Running it</h2><ul aria-labelledby="running">${operations.map(item)}</ul>`}
   </nav>`;
 }
 
@@ -237,3 +242,4 @@ root.replaceChildren();
 render(h(App, {}), root);
 watch();
 void start();
+void followChanges();

@@ -17,7 +17,6 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::routing::get;
-use conclave_domain::id::ResourceId;
 use conclave_domain::time::Timestamp;
 use futures::FutureExt as _;
 use http::header::{
@@ -31,7 +30,7 @@ use tokio::time::Instant;
 
 use crate::audit::{AuditEvent, Record, SpoolError};
 use crate::authn::Registry;
-use crate::console::session::{Session, is_from_page};
+use crate::console::session::{Session, is_from_page, may_use};
 use crate::credentials::access_token::{TokenError, VerifiedToken};
 use crate::credentials::address_rules::is_disabled;
 use crate::credentials::random::fill_random;
@@ -48,6 +47,7 @@ use crate::request::route_info::V2_MEDIA_TYPE;
 use crate::router::{Access, Auth, Handler, PathClass, ROUTES, Route, RouteTable, redact_path};
 use crate::routes::acme::directory::add_headers;
 use crate::routes::connect::fallback;
+use crate::routes::console::session::confirm;
 use crate::routes::vault::login::AUDIENCE;
 use crate::services::{AppError, Dependencies, Services};
 use crate::settings::{Settings, SettingsError};
@@ -183,7 +183,10 @@ impl App {
             // Without an audit record the client must not learn the outcome.
             response = ApiError::unavailable(error.to_string()).into_response();
         }
-        if let Some(cookie) = visit.cookie.take() {
+        // A refused session is not prolonged.
+        if let Some(cookie) =
+            visit.cookie.take().filter(|_| response.status() != StatusCode::UNAUTHORIZED)
+        {
             response.headers_mut().append(SET_COOKIE, cookie);
         }
         let index = visit.log_index.max(self.state.applied_index());
@@ -235,7 +238,8 @@ impl App {
             return (ApiError::Empty(StatusCode::BAD_REQUEST).into_response(), Vec::new());
         }
         let principal = match session {
-            Some(session) => Ok(Some(session).filter(|_| class != PathClass::Open)),
+            // Its caller is confirmed before the handler runs, since that may ask a directory.
+            Some(_) => Ok(None),
             None => self.authenticate(class, &inner.headers, visit),
         };
         let principal = match principal {
@@ -257,6 +261,7 @@ impl App {
         let found = self.routes.find(&inner.method, &inner.path, &inner.query);
         let is_there = |route: &Route| {
             route.feature.is_none_or(|feature| feature.is_enabled(&self.settings()))
+                && (session.is_none() || may_use(route.name))
         };
         let Some((route_index, route, params)) = found.filter(|(_, route, _)| is_there(route))
         else {
@@ -271,7 +276,7 @@ impl App {
             return (ApiError::NOT_FOUND.into_response(), Vec::new());
         };
         visit.route = Some(route_index);
-        if route.auth == Auth::Token && principal.is_none() {
+        if route.auth == Auth::Token && principal.is_none() && session.is_none() {
             discard_body(inner.body, &inner.headers).await;
             return visit.reject_token(TokenError::Missing, &inner.headers);
         }
@@ -291,6 +296,7 @@ impl App {
             now: visit.now,
             deadline: inner.started + self.settings().request_time_max,
             principal,
+            session,
             audit_events: Vec::new(),
             audit_reason: None,
             token_lifetime_seconds: None,
@@ -328,12 +334,12 @@ impl App {
         }
     }
 
-    /// Turns a request of the web console's pages into one of the API, with the rights of the session.
+    /// Turns a request of the web console's pages into one of the API, and reads its session.
     fn enter_from_console(
         &self,
         visit: &mut RequestMeta,
         inner: &mut IncomingRequest,
-    ) -> Result<Option<Arc<VerifiedToken>>, ApiError> {
+    ) -> Result<Option<Arc<Session>>, ApiError> {
         let rest = inner.path.strip_prefix("/ui/api").filter(|rest| rest.starts_with('/'));
         let Some(rest) = rest.map(str::to_owned) else { return Ok(None) };
         if !self.settings().console.enabled {
@@ -345,16 +351,11 @@ impl App {
         let vault = self.vault()?;
         let session = Session::read(&vault, &inner.headers, visit.now);
         let session = session.ok_or(ApiError::UNAUTHENTICATED)?;
-        let caller = read_state(&self.state, |view| {
-            let is_enabled = |id: &ResourceId| self.authenticators.is_enabled(view.state, id);
-            session.caller(&vault, view.state, visit.client_ip, is_enabled)
-        });
-        let caller = caller.ok_or(ApiError::UNAUTHENTICATED)?;
         visit.cookie = session.renewed(&vault, &inner.headers, visit.now);
         inner.path = rest;
         inner.headers.remove(AUTHORIZATION);
         inner.headers.remove(COOKIE);
-        Ok(Some(Arc::new(caller)))
+        Ok(Some(Arc::new(session)))
     }
 
     /// Checks the request's token, as the path's class requires.
@@ -491,7 +492,12 @@ async fn run_and_audit(
         });
     }
     let ip = call.client_ip.to_string();
-    let events = std::mem::take(&mut call.audit_events);
+    let mut events = std::mem::take(&mut call.audit_events);
+    if call.session.is_some() {
+        for event in &mut events {
+            event.authenticator.get_or_insert_with(|| "console".to_owned());
+        }
+    }
     let records = events
         .into_iter()
         .map(|event| event.into_record(call.now, &call.request_id, &ip, refused.as_deref()))
@@ -524,13 +530,11 @@ async fn run_handler(
     handler: Handler,
     authenticators: &Registry,
 ) -> Result<ApiResponse, ApiError> {
-    let part = call.services.proposer.role();
-    if call.route.access == Access::Write
-        && part == RaftRole::Follower
-        && !call.services.settings().forward_writes
-    {
-        let leader = call.services.proposer.status().leader_url;
-        return Err(ApiError::ReadOnly { leader });
+    if let Some(session) = call.session.clone() {
+        call.principal = Some(Arc::new(confirm(call, authenticators, &session).await?));
+    }
+    if call.route.access == Access::Write {
+        call.services.check_takes_writes()?;
     }
     let required_index: Option<u64> =
         call.header(INDEX_HEADER.as_str()).and_then(|text| text.trim().parse().ok());

@@ -1,5 +1,6 @@
 //! Every metric of the HTTP API, with name, unit and help text.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use http::StatusCode;
@@ -116,10 +117,21 @@ pub const ALL: &[Metric] = &[
 /// The classes of status codes that requests are counted by.
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
+/// Requests that a node has answered.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RequestCounts {
+    /// All of them.
+    pub requests: u64,
+    /// Those with a status from 500 on.
+    pub errors: u64,
+}
+
 /// The metrics, registered once, so that requests need no look-up.
 pub(crate) struct ApiMetrics {
     /// By index of the route in the table; the last one is for requests without a route.
     routes: Vec<RouteMetrics>,
+    requests: AtomicU64,
+    errors: AtomicU64,
     written: Gauge,
     synced: Gauge,
     shipped: Gauge,
@@ -130,6 +142,8 @@ pub(crate) struct ApiMetrics {
 }
 
 struct RouteMetrics {
+    /// Its 5xx answers are findings, not errors.
+    is_health_check: bool,
     requests: [Counter; 5],
     duration: Histogram,
 }
@@ -137,6 +151,7 @@ struct RouteMetrics {
 impl RouteMetrics {
     fn new(route: &'static str) -> Self {
         Self {
+            is_health_check: route.contains("health"),
             requests: CLASSES
                 .map(|class| metrics::counter!(REQUESTS.name, "route" => route, "status" => class)),
             duration: metrics::histogram!(DURATION.name, "route" => route),
@@ -166,6 +181,8 @@ impl ApiMetrics {
         let names = routes.into_iter().chain(["none"]);
         Self {
             routes: names.map(RouteMetrics::new).collect(),
+            requests: AtomicU64::new(0),
+            errors: AtomicU64::new(0),
             written: metrics::gauge!(AUDIT_WRITTEN.name),
             synced: metrics::gauge!(AUDIT_SYNCED.name),
             shipped: metrics::gauge!(AUDIT_SHIPPED.name),
@@ -183,6 +200,18 @@ impl ApiMetrics {
         let class = usize::from(status.as_u16() / 100).clamp(1, CLASSES.len()) - 1;
         meters.requests[class].increment(1);
         meters.duration.record(took.as_secs_f64());
+        if !meters.is_health_check {
+            self.requests.fetch_add(1, Ordering::Relaxed);
+            if status.is_server_error() {
+                self.errors.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+    }
+
+    pub(crate) fn take_counts(&self) -> RequestCounts {
+        let [requests, errors] =
+            [&self.requests, &self.errors].map(|count| count.swap(0, Ordering::Relaxed));
+        RequestCounts { requests, errors }
     }
 
     /// Updates the gauges, which are read only when metrics are requested.

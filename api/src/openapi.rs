@@ -35,6 +35,13 @@ fn operations() -> Vec<Operation> {
     let load = |name, about| {
         operation(name, about)
             .query("dryRun", Words, DRY_RUN)
+            .query("access", Words, "With true a dry run also tells who gains and loses access")
+            .query(
+                "expected_version",
+                Number,
+                "Loads only if this is the policy's newest version; 0 for none",
+            )
+            .responds(409, Text, "The newest version is not the expected one")
             .accepts(Yaml, "A policy text")
             .responds(201, Json("PolicyLoaded"), "Loaded")
             .responds(200, Json("DryRun"), "What the load would change")
@@ -86,6 +93,9 @@ fn operations() -> Vec<Operation> {
     let list = |name, about| {
         operation(name, about)
             .query("search", Words, "Words that stand in the id, the kind or an annotation")
+            .query("words", Words, "Beginnings of words in the id or an annotation")
+            .query("under", Words, "Only what is below this branch, by its id")
+            .query("branches", Words, "With true a count also says how many are in each branch")
             .query("owner", Words, "Only what this role or one that it holds owns")
             .query("role", Words, "As this role, which the caller holds, would see it")
             .query("acting_as", Words, "The same as role")
@@ -102,6 +112,12 @@ fn operations() -> Vec<Operation> {
             .query("procid", Words, "The request's id")
             .query("msgid", Words, "The sort of record, such as fetch")
             .query("subject@43868/resource", Words, "Any part of sdata, as element/parameter")
+            .query("since", Words, "Only records from this time on, in ISO 8601")
+            .query("until", Words, "Only records before this time")
+            .query("words", Words, "Texts that stand in the message or the client's address")
+            .query("except", Words, "Sorts of records to leave out, separated by commas")
+            .query("paged", Words, "With true an object that says how far the search went")
+            .responds(200, Json("AuditPage"), "With paged=true; send next as before to go on")
             .query("before", Number, "Only records whose number in the chain is less")
             .query("limit", Number, "Most records, 1 to 1000")
             .query("offset", Number, "Records to pass over")
@@ -344,6 +360,8 @@ fn operations() -> Vec<Operation> {
         .responds(200, Events, "What is told on the way; last the policy or the error")
         .errors([403, 406, 422]),
         operation("ldap_sync.show", "What a profile of LDAP Sync would change now")
+            .query("user_filter", Words, "A filter to try in place of the profile's; for its owner")
+            .query("group_filter", Words, "The same for groups")
             .responds(200, Json("LdapSyncDraft"), "The policy, and what of it is not so yet")
             .errors([403, 404, 422, 502, 504]),
         operation("ldap_sync.apply", "Runs a profile of LDAP Sync")
@@ -424,6 +442,11 @@ fn operations() -> Vec<Operation> {
             .responds(200, List("Id"), "Full role ids")
             .errors([403, 404, 422]),
         operation("resources.show", "One resource")
+            .query(
+                "details",
+                Words,
+                "With true also the caller's privileges and the times of versions",
+            )
             .responds(200, Json("Resource"), "The resource")
             .errors([403, 404]),
         // Roles.
@@ -709,7 +732,7 @@ fn object(members: &Value) -> Value {
 /// All schemas of bodies.
 fn all_schemas() -> Value {
     let mut all = schemas();
-    for more in [more_schemas(), connect::schemas(), certificates::schemas()] {
+    for more in [more_schemas(), connect::schemas(), certificates::schemas(), console::schemas()] {
         if let (Some(all), Value::Object(more)) = (all.as_object_mut(), more) {
             all.extend(more);
         }

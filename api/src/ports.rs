@@ -10,6 +10,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use futures::future::BoxFuture;
 use ipnet::IpNet;
+use serde_json::Value;
 use zeroize::Zeroizing;
 
 use conclave_domain::id::RoleId;
@@ -195,6 +196,27 @@ pub trait SeedIssuer: Send + Sync + 'static {
         order: FollowerSeedRequest,
     ) -> BoxFuture<'_, Result<Zeroizing<Vec<u8>>, SeedError>>;
 }
+
+/// Tells about the whole cluster, as JSON documents; implemented by the node. It answers without a leader,
+/// too, with what it last heard.
+pub trait ClusterReporter: Send + Sync + 'static {
+    /// The leader and the members.
+    fn members(&self) -> BoxFuture<'_, Result<Value, ReportError>>;
+
+    /// Samples and elections of the last day.
+    fn history(&self) -> Result<Value, ReportError>;
+
+    /// The cluster's own certificates.
+    fn certificates(&self) -> BoxFuture<'_, Result<Value, ReportError>>;
+
+    /// A number that changes when the leader, the members or their health do, and with each new sample.
+    fn revision(&self) -> u64;
+}
+
+/// Why there is no report about the cluster at the moment.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ReportError(pub String);
 
 /// The type of node-to-node call that asks for [`NodeHealth`].
 pub const SERVICE_HEALTH: u8 = 4;

@@ -367,12 +367,22 @@ pub static ROUTES: &[Route] = &[
         "certificates.revoke" => routes::certificates::change::revoke),
     route!(POST "/certificates/:account/:issuer/renew", Token Write, "certificate" "renew",
         "certificates.renew" => routes::certificates::change::renew),
+    route!(GET "/ca/:account", Token Read, "certificate" "list-cas", "ca.list"
+        => routes::ca::authorities::list),
+    route!(GET "/access/:account/:kind/*id" [RESOURCES], Token Read, "resource" "access", "access.show"
+        => routes::access::show),
+    route!(GET "/changes", Token Watch, "audit" "watch", "changes.show" => routes::changes::show),
+    route!(GET "/cluster", Token Read, "cluster" "show", "cluster.members" => routes::cluster::members),
+    route!(GET "/cluster/history", Token Read, "cluster" "show", "cluster.history"
+        => routes::cluster::history),
+    route!(GET "/cluster/certificates", Token Read, "cluster" "show", "cluster.certificates"
+        => routes::cluster::certificates),
     route!(GET "/ui/session", Open Read, "authn" "show-session", "console.session"
         => @logins routes::console::session::show, Console),
     route!(POST "/ui/session", Open ExternalEffect, "authn" "login", "console.log_in"
         => @logins routes::console::log_in::create, Console),
-    route!(DELETE "/ui/session", Open Write, "authn" "logout", "console.log_out"
-        => @logins routes::console::session::delete, Console),
+    route!(DELETE "/ui/session", Open ExternalEffect, "authn" "logout", "console.log_out"
+        => routes::console::log_out::delete, Console),
     route!(GET "/ui", Open Read, "status" "show", "console.page" => routes::console::files::page, Console),
     route!(GET "/ui/:name/*id", Open Read, "status" "show", "console.file"
         => routes::console::files::show, Console),

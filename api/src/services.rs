@@ -15,6 +15,7 @@ use crate::certificates::fetches::FetchLog;
 use crate::certificates::inventory::count_behind;
 use crate::certificates::port::CertificateIssuer;
 use crate::connect::port::ServiceCaSigner;
+use crate::console::directory_checks::DirectoryChecks;
 use crate::credentials::error::CredentialError;
 use crate::credentials::passwords::PasswordService;
 use crate::credentials::token_service::TokenService;
@@ -22,9 +23,11 @@ use crate::disk_space::StorageStatus;
 use crate::error::ApiError;
 use crate::http::limits::{CONNECTIONS_MAX, FailureLimiter};
 use crate::load_queue::LoadQueue;
-use crate::metrics::ApiMetrics;
+use crate::metrics::{ApiMetrics, RequestCounts};
 use crate::outbound::OutboundClient;
-use crate::ports::{Clock, Proposer, SeedIssuer, StateStore, Vault, VaultSource};
+use crate::ports::{
+    Clock, ClusterReporter, Proposer, RaftRole, SeedIssuer, StateStore, Vault, VaultSource,
+};
 use crate::settings::{Settings, SettingsError};
 
 /// Most requests that wait for a change at the same time: as many as there are connections.
@@ -89,6 +92,9 @@ pub struct Services {
     seed_issuer: OnceLock<Arc<dyn SeedIssuer>>,
     ca_signer: OnceLock<Arc<dyn ServiceCaSigner>>,
     certificate_issuer: OnceLock<Arc<dyn CertificateIssuer>>,
+    cluster_reporter: OnceLock<Arc<dyn ClusterReporter>>,
+    /// What directories last said about people in the web console.
+    pub(crate) directory_checks: DirectoryChecks,
     /// Who has fetched declared certificates.
     pub(crate) fetches: FetchLog,
     /// The index of the last change of the mesh's CA, for those who wait for one.
@@ -132,6 +138,8 @@ impl Services {
             seed_issuer: OnceLock::new(),
             ca_signer: OnceLock::new(),
             certificate_issuer: OnceLock::new(),
+            cluster_reporter: OnceLock::new(),
+            directory_checks: DirectoryChecks::default(),
             fetches: FetchLog::default(),
             ca_changes: watch::Sender::default(),
             waiting: Arc::new(Semaphore::new(WAITING_MAX)),
@@ -187,6 +195,31 @@ impl Services {
         if self.seed_issuer.set(seeds).is_err() {
             tracing::error!("a seed issuer is already set; ignoring the new one");
         }
+    }
+
+    /// Sets who tells about the cluster. Only the first call has an effect.
+    pub fn set_cluster_reporter(&self, reporter: Arc<dyn ClusterReporter>) {
+        if self.cluster_reporter.set(reporter).is_err() {
+            tracing::error!("a cluster reporter is already set; ignoring the new one");
+        }
+    }
+
+    pub(crate) fn cluster_reporter(&self) -> Result<Arc<dyn ClusterReporter>, ApiError> {
+        let reporter = self.cluster_reporter.get().cloned();
+        reporter.ok_or(ApiError::unavailable("this node is still starting"))
+    }
+
+    /// The requests since the last call, without health checks.
+    pub fn take_request_counts(&self) -> RequestCounts {
+        self.metrics.take_counts()
+    }
+
+    /// The refusal of writes by a follower that does not forward them.
+    pub(crate) fn check_takes_writes(&self) -> Result<(), ApiError> {
+        if self.proposer.role() == RaftRole::Follower && !self.settings().forward_writes {
+            return Err(ApiError::ReadOnly { leader: self.proposer.status().leader_url });
+        }
+        Ok(())
     }
 
     /// Sets the signer of service CAs. Only the first call has an effect.

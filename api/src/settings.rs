@@ -93,6 +93,9 @@ pub struct Settings {
     /// Accounts whose policies may allow roles to get seeds for followers. A follower has the data
     /// of all accounts, so without any account here the route returns 404.
     pub seed_accounts: Vec<AccountName>,
+    /// Accounts whose policies may allow roles to see members and certificates of the cluster. If empty: the
+    /// only account, as long as there is one.
+    pub cluster_accounts: Vec<AccountName>,
     /// Whether `/metrics` is enabled.
     pub metrics: bool,
     /// Roles on which `/health` can be 200; on others it is 502, so that load balancers find the
@@ -130,11 +133,13 @@ pub struct ConsoleSettings {
     /// The ways in: `password`, or authenticator services such as `authn-ldap/corp`. By default, they follow
     /// from the services that are enabled.
     pub log_in: Vec<String>,
+    /// A directory whose files are served in place of the embedded ones, for work on the console.
+    pub files: Option<PathBuf>,
 }
 
 impl Default for ConsoleSettings {
     fn default() -> Self {
-        Self { enabled: true, account: None, log_in: Vec::new() }
+        Self { enabled: true, account: None, log_in: Vec::new(), files: None }
     }
 }
 
@@ -345,6 +350,7 @@ impl Default for Settings {
             host_factories_enabled: true,
             dynamic_secrets_enabled: false,
             seed_accounts: Vec::new(),
+            cluster_accounts: Vec::new(),
             metrics: true,
             health_ok_for: HealthyRoles::ALL,
             forward_writes: false,

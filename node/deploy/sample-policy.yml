@@ -53,3 +53,7 @@
   resources:
     - !variable app/db/password
     - !variable app/db/url
+
+# Who has read on these sees the audit trail and the cluster, also in the web console. Admin owns them.
+- !webservice conjur/audit
+- !webservice conjur/cluster

@@ -24,6 +24,7 @@ pub(crate) fn settings(config: &Config, node_name: &str) -> Result<Settings, Fai
         host_factories_enabled: config.api.host_factories_enabled,
         dynamic_secrets_enabled: config.api.dynamic_secrets_enabled,
         seed_accounts: config.api.seed_accounts.clone(),
+        cluster_accounts: config.api.cluster_accounts.clone(),
         outbound_networks: config.api.outbound_networks.clone(),
         outbound_proxy: outbound_proxy(&config.api.outbound_proxy)?,
         jwt_missing_issuer_ignored: config.api.jwt_missing_issuer_ignored,

@@ -36,6 +36,7 @@ use crate::jobs::member_monitor::MemberMonitor;
 use crate::jobs::reseal_progress::ResealProgress;
 use crate::jobs::rotation::rotations::Rotations;
 use crate::members::KnownMemberRecord;
+use crate::monitor::members::ClusterMonitor;
 use crate::node_dir::{NodeDir, NodeFile};
 use crate::peer_service::PeerService;
 use crate::running_node::{Core, RunningNode};
@@ -174,6 +175,7 @@ impl RunningNode {
         folder.ensure_not_recovering()?;
         folder.clear_setup_marker();
         // First of all: on a full disk, the stores need the reserved space to open.
+        let cluster_monitor = ClusterMonitor::new(&config.node.name);
         let mut reserve = DiskReserve::new(&config.node.data, config.node.disk_reserve);
         if let Err(error) = reserve.adjust() {
             tracing::warn!(%error, "disk.room: cannot check the disk space");
@@ -249,6 +251,7 @@ impl RunningNode {
             rotations,
             reseal_progress: resealing,
             member_monitor: MemberMonitor::default(),
+            cluster_monitor,
             disk_reserve: Mutex::new(reserve),
             tls,
             loaded_certificates: loaded,

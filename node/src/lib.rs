@@ -18,6 +18,7 @@
 //! | [`unseal`] | how a node gets its master key, and what it answers until then |
 //! | [`certificates`] | the cluster's certificate authority and its certificates |
 //! | `service_ca` | certificate authorities for services |
+//! | [`monitor`] | the state of all members and their last day, as each node keeps them |
 //! | [`admin`] | the admin socket |
 //! | [`backup`] | the whole cluster in one file |
 //! | [`jobs`] | background tasks, such as membership changes and rotations |
@@ -48,6 +49,7 @@ pub mod lifecycle;
 mod local_socket;
 pub mod members;
 pub mod metrics;
+pub mod monitor;
 pub mod node_dir;
 pub mod peer_client;
 pub mod peer_service;

@@ -16,6 +16,7 @@ use crate::config::Config;
 use crate::exit::{Context, Exit, Failure};
 use crate::jobs;
 use crate::local_socket;
+use crate::monitor::reporter::monitor_cluster;
 use crate::node_dir::NodeDir;
 use crate::reload::reload;
 use crate::running_node::RunningNode;
@@ -91,6 +92,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     jobs.spawn(jobs::remember_addresses(node.clone()));
     jobs.spawn(jobs::membership(node.clone()));
     jobs.spawn(jobs::autopilot(node.clone()));
+    jobs.spawn(monitor_cluster(node.clone()));
     jobs.spawn(jobs::sweep(node.clone()));
     jobs.spawn(jobs::rotation(node.clone()));
     jobs.spawn(jobs::ldap_sync(node.clone()));

@@ -112,3 +112,11 @@ pub async fn report_certificates(
         .context(Exit::Unavailable, "report")?;
     serde_json::from_slice(&answer).context(Exit::Failed, "response to a report")
 }
+
+/// What all members have loaded; without a leader, what this node knows itself.
+pub async fn certificate_reports(node: &RunningNode, within: Duration) -> ReportSnapshot {
+    let report = node.loaded_certificates.load().as_deref().map(CertificateReport::from);
+    let Some(report) = report else { return ReportSnapshot::default() };
+    let reports = report_certificates(node, &report, false, within).await;
+    reports.unwrap_or_else(|_| node.core.certificate_reports.snapshot(REPORT_TTL))
+}

@@ -27,6 +27,7 @@ use crate::certificates::inventory::{
 use crate::clock::SystemClock;
 use crate::disk_space::ClusterDiskSpace;
 use crate::join::JoinService;
+use crate::monitor::members::Observations;
 use crate::propose::propose_audit;
 use crate::refusals::{Refusal, RefusalRecorder};
 
@@ -46,6 +47,13 @@ pub(crate) const SERVICE_CERTIFICATES: u8 = 5;
 /// empty. Response: a [`PeerStatus`], JSON. Versions without feature levels do not support this
 /// call.
 pub(crate) const SERVICE_STATUS: u8 = 6;
+
+/// Asks the leader what it knows about the members. No body. Response: [`Observations`], JSON. A leader
+/// of a version without this call refuses it.
+pub(crate) const SERVICE_MEMBERS: u8 = 7;
+
+/// Tells what this node knows about the members, if it leads.
+type Observe = Box<dyn Fn() -> Option<Observations> + Send + Sync>;
 
 /// How long the leader's last message about disk space is valid; it sends one every two seconds.
 const DISK_SPACE_TTL: Duration = Duration::from_secs(10);
@@ -73,6 +81,7 @@ pub struct PeerService {
     /// The HTTP API, with the feature level that this node offers; set once the node serves. It is
     /// weak because the API holds Raft, which holds this service.
     app: OnceLock<(Weak<App>, u32)>,
+    observe: OnceLock<Observe>,
     certificate_reports: Arc<CertificateReports>,
     /// The disk space of all members as the leader last sent it, and when.
     disk_space: Mutex<Option<(ClusterDiskSpace, Instant)>>,
@@ -96,6 +105,7 @@ impl PeerService {
             raft,
             refusals,
             app: OnceLock::new(),
+            observe: OnceLock::new(),
             certificate_reports: reports,
             disk_space: disks,
         })
@@ -157,6 +167,17 @@ impl PeerService {
         drop(self.app.set((Arc::downgrade(app), level)));
     }
 
+    /// Answers calls about the members from now on.
+    pub(crate) fn serve_observations(&self, observe: Observe) {
+        drop(self.observe.set(observe));
+    }
+
+    fn observations(&self) -> Result<Vec<u8>, ServiceError> {
+        let found = self.observe.get().and_then(|observe| observe());
+        let found = found.ok_or_else(|| ServiceError("this node is not the leader".to_owned()))?;
+        serde_json::to_vec(&found).map_err(|error| ServiceError(error.to_string()))
+    }
+
     fn app(&self) -> Result<(Arc<App>, u32), ServiceError> {
         let known = self.app.get().and_then(|(app, level)| Some((app.upgrade()?, *level)));
         known.ok_or_else(|| ServiceError("this node does not serve yet".to_owned()))
@@ -176,20 +197,25 @@ impl PeerService {
     }
 
     fn status(&self, caller: u64, body: &[u8]) -> Result<Vec<u8>, ServiceError> {
-        let (app, level) = self.app()?;
+        let about = self.own_status()?;
         if self.raft.leader() == Some(caller)
             && let Ok(disks) = serde_json::from_slice(body)
         {
             let mut received = self.disk_space.lock().unwrap_or_else(PoisonError::into_inner);
             *received = Some((disks, Instant::now()));
         }
-        let about = PeerStatus {
+        serde_json::to_vec(&about).map_err(|error| ServiceError(error.to_string()))
+    }
+
+    /// What this node reports about itself.
+    pub(crate) fn own_status(&self) -> Result<PeerStatus, ServiceError> {
+        let (app, level) = self.app()?;
+        Ok(PeerStatus {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             level,
             unhealthy_reason: app.unhealthy_reason().map(str::to_owned),
             disk: Some(app.storage_status().disk).filter(|disk| *disk != DiskSpace::default()),
-        };
-        serde_json::to_vec(&about).map_err(|error| ServiceError(error.to_string()))
+        })
     }
 
     async fn transfer(&self, body: &[u8]) -> Result<Vec<u8>, ServiceError> {
@@ -243,6 +269,7 @@ impl Service for PeerService {
                 }
                 (SERVICE_TRANSFER, PeerKind::Member(_)) => self.transfer(&body).await,
                 (SERVICE_HEALTH, PeerKind::Member(_)) => self.health(),
+                (SERVICE_MEMBERS, PeerKind::Member(_)) => self.observations(),
                 (SERVICE_STATUS, PeerKind::Member(caller)) => self.status(caller, &body),
                 (SERVICE_AUDIT, PeerKind::Member(caller)) => {
                     self.append_audit(from, caller, &body).await

@@ -22,6 +22,7 @@ use crate::exit::{Context, Exit, Failure};
 use crate::jobs::member_monitor::MemberMonitor;
 use crate::jobs::reseal_progress::ResealProgress;
 use crate::jobs::rotation::rotations::Rotations;
+use crate::monitor::members::ClusterMonitor;
 use crate::node_dir::{NodeDir, NodeFile};
 use crate::peer_service::PeerService;
 
@@ -117,6 +118,8 @@ pub struct RunningNode {
     pub reseal_progress: ResealProgress,
     /// Health of the other members while this node leads.
     pub member_monitor: MemberMonitor,
+    /// The members and their last day, as the leader has told them.
+    pub cluster_monitor: ClusterMonitor,
     /// Disk space reserved for this node.
     pub disk_reserve: Mutex<DiskReserve>,
     /// TLS towards clients.

@@ -1,46 +1,84 @@
-//! Tests of the web console with a real browser, against a cluster of `conclave dev`.
+//! Tests of the web console in Chromium, each against its own cluster of `conclave dev`.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail loudly")]
 
-#[path = "support/package.rs"]
-mod package;
+#[path = "support/python.rs"]
+mod python;
 
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Mutex, OnceLock, PoisonError};
 
-use package::{ensure_package, run};
+use python::{ensure_program, python_environment, run};
 
-/// Runs the browser's tests in a cluster of this many voters.
-fn run_in_browser(voters: u8, script: &str) {
-    for (package, program) in [("nodejs", "node"), ("npm", "npm"), ("chromium", "chromium")] {
-        let probe = ["sh", "-c", &format!("command -v {program}")];
-        ensure_package(package, &probe, "this test uses the web console in a browser");
-    }
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("console");
-    let mut install = Command::new("npm");
-    install.args(["install", "--no-audit", "--no-fund", "--silent", "--prefix"]).arg(&folder);
-    install.args(["playwright-core@1.66.0", "axe-core@4.14.1"]);
-    run(&mut install, "this test needs the package index of npm");
+fn source(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+}
+
+/// A copy of the console outside the checkout, with the packages that check and test it.
+fn installed_console() -> &'static Path {
+    static FOLDER: OnceLock<PathBuf> = OnceLock::new();
+    FOLDER.get_or_init(|| {
+        ensure_program("npm");
+        ensure_program("chromium");
+        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("console");
+        let script = "rm -rf \"$1\"; cp -r \"$0\" \"$1\"; cd \"$1\"; \
+                      npm ci --silent --no-audit --no-fund --ignore-scripts --prefer-offline";
+        let mut install = Command::new("sh");
+        install.args(["-ec", script]).arg(source("../api/console")).arg(&folder);
+        run(&mut install, "this test needs the package index of npm");
+        folder
+    })
+}
+
+/// Runs a script in a cluster of this many voters and followers.
+fn run_script(voters: u8, followers: u8, interpreter: &Path, script: &str) {
+    // A browser and a cluster take two cores, and some tests measure.
+    static TURN: Mutex<()> = Mutex::new(());
+    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let mut command = Command::new(env!("CARGO_BIN_EXE_conclave"));
-    command.stdin(Stdio::null());
-    command.args([
-        "dev",
-        "--voters",
-        &voters.to_string(),
-        "--followers",
-        "0",
-        "--run",
-        "sh",
-        "-ec",
-    ]);
-    // The address is known inside the cluster only.
-    command.arg("exec node \"$0\" \"$CONJUR_APPLIANCE_URL\" \"$1\"");
-    command.arg(root.join("tests/console").join(script)).arg(folder.join("node_modules"));
-    run(&mut command, script);
+    command.env("CONCLAVE", env!("CARGO_BIN_EXE_conclave"));
+    command.env("NODE_PATH", installed_console().join("node_modules"));
+    command.args(["dev", "--voters", &voters.to_string(), "--followers", &followers.to_string()]);
+    run(command.arg("--run").arg(interpreter).arg(source("tests/console").join(script)), script);
 }
 
 #[test]
-fn pages_of_the_console_work_in_a_browser() {
-    run_in_browser(1, "run.mjs");
+fn pages_work_full_empty_refused_failing_and_by_keyboard() {
+    run_script(1, 0, Path::new("node"), "run.mjs");
+}
+
+#[test]
+fn people_come_from_a_real_directory_and_a_real_provider() {
+    let python = python_environment("cryptography-48", &[&["install", "cryptography==48.0.0"]]);
+    run_script(1, 0, &python, "partners.py");
+}
+
+#[test]
+fn forms_outlive_the_leader_and_a_follower_serves_without_voters() {
+    run_script(3, 1, Path::new("node"), "outages.mjs");
+}
+
+#[test]
+fn budgets_hold_with_100_000_secrets() {
+    run_script(1, 0, Path::new("node"), "budgets.mjs");
+}
+
+/// With `BLESS=1` it replaces those in the README.
+#[test]
+fn screenshots_show_an_api_platform_after_an_election() {
+    run_script(3, 1, Path::new("node"), "screenshots.mjs");
+}
+
+#[test]
+fn types_are_right_and_the_vendored_file_is_that_of_its_packages() {
+    for script in ["check", "vendor"] {
+        run(
+            Command::new("npm").args(["run", "--silent", script]).current_dir(installed_console()),
+            script,
+        );
+    }
+    let [made, committed] = [installed_console(), &source("../api/console")]
+        .map(|folder| std::fs::read(folder.join("vendor.js")).unwrap());
+    assert!(made == committed, "make vendor.js anew, as api/console/vendor.md says");
 }

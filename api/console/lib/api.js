@@ -1,7 +1,7 @@
 // Requests to the public API, with the rights of the session.
 
-import { HEADERS, ended, used } from './session.js';
-import { useEffect, useRef, useState } from './ui.js';
+import { HEADERS, REFRESH, ROOT, ended, used } from './session.js';
+import { signal, useEffect, useRef, useState } from './ui.js';
 
 /** An answer other than yes, or none at all (status 0). */
 export class Refusal extends Error {
@@ -11,6 +11,8 @@ export class Refusal extends Error {
     this.status = status;
     this.code = code;
     this.requestId = requestId;
+    /** Whether a change may have been made all the same. */
+    this.isUnknown = false;
   }
 
   /** Whether a missing right can be the reason: what one may not see looks absent. */
@@ -23,11 +25,28 @@ export class Refusal extends Error {
  * @typedef {object} Options
  * @property {string} [method]
  * @property {Record<string, string | number | undefined>} [query] empty values are left out
- * @property {string} [body]
+ * @property {string | URLSearchParams} [body]
  * @property {string} [accept]
  * @property {AbortSignal} [signal]
  * @property {number[]} [also] further statuses that are answers
  */
+
+/** @typedef {'audit' | 'certificates' | 'cluster' | 'policy'} Topic */
+
+/** How often each topic has changed since the page was loaded. @type {Record<Topic, {value: number}>} */
+export const changes = { audit: signal(0), certificates: signal(0), cluster: signal(0), policy: signal(0) };
+
+/** Signals of requests that nobody has asked for. @type {WeakSet<AbortSignal>} */
+const refreshes = new WeakSet();
+/** Log index of the last change from this page, so that any node shows its result. */
+let writtenIndex = '';
+
+/** Controls requests that do not prolong the session. */
+export function refreshController() {
+  const controller = new AbortController();
+  refreshes.add(controller.signal);
+  return controller;
+}
 
 /** An id as a part of a path. @param {string} id */
 export const part = encodeURIComponent;
@@ -38,19 +57,22 @@ export const part = encodeURIComponent;
  */
 export async function send(path, options = {}) {
   const { method = 'GET', query = {}, body, accept, signal, also = [] } = options;
-  const pairs = Object.entries(query).flatMap(([name, value]) => (value ? [[name, String(value)]] : []));
-  const url = `/ui/api${path}${pairs.length ? `?${new URLSearchParams(pairs)}` : ''}`;
+  const pairs = Object.entries(query).flatMap(([name, value]) => (value !== undefined && value !== '' ? [[name, String(value)]] : []));
+  const url = `${ROOT}api${path}${pairs.length ? `?${new URLSearchParams(pairs)}` : ''}`;
+  const isRefresh = signal !== undefined && refreshes.has(signal);
+  const isChange = method !== 'GET' && !query.dryRun;
   /** @type {Record<string, string>} */
-  const headers = { ...HEADERS };
+  const headers = { ...(isRefresh ? REFRESH : HEADERS) };
+  if (writtenIndex) headers['X-Conclave-Index'] = writtenIndex;
   if (accept) headers.Accept = accept;
-  if (body !== undefined) headers['Content-Type'] = 'application/octet-stream';
+  if (typeof body === 'string') headers['Content-Type'] = 'application/octet-stream';
   for (;;) {
     let answer;
     try {
       answer = await fetch(url, { method, headers, body, signal, cache: 'no-store' });
     } catch (error) {
       if (signal?.aborted) throw error;
-      throw new Refusal(0, 'unreachable', 'The server cannot be reached.', '');
+      throw Object.assign(new Refusal(0, 'unreachable', 'The server cannot be reached.', ''), { isUnknown: isChange });
     }
     if (answer.status === 401) {
       const back = ended();
@@ -58,18 +80,29 @@ export async function send(path, options = {}) {
       await back;
       continue;
     }
-    used();
+    if (!isRefresh) used();
+    if (isChange && answer.ok) writtenIndex = answer.headers.get('x-conclave-index') ?? '';
     if (answer.ok || also.includes(answer.status)) return answer;
-    const text = await answer.text();
-    let error;
-    try {
-      error = JSON.parse(text).error;
-    } catch {
-      error = undefined;
-    }
-    const reason = error?.message ?? answer.headers.get('x-conclave-reason') ?? `The server answers ${answer.status}.`;
-    throw new Refusal(answer.status, error?.code ?? (text ? 'other' : ''), reason, answer.headers.get('x-request-id') ?? '');
+    throw Object.assign(await refusal(answer), { isUnknown: isChange && answer.status >= 500 && answer.status !== 507 });
   }
+}
+
+/** @param {Response} answer */
+async function refusal(answer) {
+  const { status, headers } = answer;
+  const text = await answer.text();
+  const type = headers.get('content-type') ?? '';
+  const json = text && type.includes('json') ? JSON.parse(text) : {};
+  const said = json.error?.message ?? json.error ?? json.message ?? (type.startsWith('text/plain') && text);
+  const reason = said || headers.get('x-conclave-reason') || `The server answers ${status}.`;
+  return new Refusal(status, json.error?.code ?? (text ? 'other' : ''), String(reason), headers.get('x-request-id') ?? '');
+}
+
+/** Any other error is a fault of the console. @param {unknown} error */
+function asRefusal(error) {
+  if (error instanceof Refusal) return error;
+  console.error(error);
+  return new Refusal(0, 'console', 'The console cannot read the answer.', '');
 }
 
 /** @param {string} path @param {Options} [options] @returns {Promise<any>} */
@@ -84,29 +117,54 @@ export async function get(path, options) {
  */
 
 /**
- * Loads data, and again when the key changes.
+ * Loads data, and again when the key or one of the topics changes.
  * @template T
- * @param {string} key @param {(signal: AbortSignal) => Promise<T>} load
+ * @param {string} key @param {(signal: AbortSignal) => Promise<T>} load @param {Topic[]} [topics]
  * @returns {Loaded<T>}
  */
-export function useLoaded(key, load) {
+export function useLoaded(key, load, topics = []) {
   const [turn, setTurn] = useState(0);
-  const [state, setState] = useState(/** @type {{data?: T, error?: Refusal, isBusy: boolean}} */ ({ isBusy: true }));
-  const latest = useRef(load);
-  latest.current = load;
+  const [state, setState] = useState(/** @type {{key?: string, data?: T, error?: Refusal, isBusy: boolean}} */ ({ isBusy: true }));
+  const asked = useRef('');
+  const seen = useRef('');
+  const changed = topics.map((topic) => changes[topic].value).join();
+  // A change waits for the load that runs, or a slow one would never end.
+  if (!state.isBusy || !asked.current) seen.current = changed;
   useEffect(() => {
-    const stop = new AbortController();
-    setState((old) => ({ data: old.data, isBusy: true }));
-    latest.current(stop.signal).then(
-      (data) => stop.signal.aborted || setState({ data, isBusy: false }),
-      (error) => {
+    const stop = asked.current === `${turn} ${key}` ? refreshController() : new AbortController();
+    asked.current = `${turn} ${key}`;
+    setState((old) => ({ ...old, isBusy: true }));
+    load(stop.signal).then(
+      (data) => stop.signal.aborted || setState({ key, data, isBusy: false }),
+      (thrown) => {
         if (stop.signal.aborted) return;
-        if (!(error instanceof Refusal)) console.error(error);
-        const known = error instanceof Refusal ? error : new Refusal(0, 'console', 'The console cannot read the answer.', '');
-        setState({ error: known, isBusy: false });
+        const error = asRefusal(thrown);
+        // Forms stand among the data, and must outlive an outage.
+        setState((old) => ({ key, data: old.key === key && !error.isForRights ? old.data : undefined, error, isBusy: false }));
       },
     );
     return () => stop.abort();
-  }, [key, turn]);
-  return { ...state, again: () => setTurn(turn + 1) };
+  }, [key, turn, seen.current]);
+  return { ...state, again: () => setTurn((last) => last + 1) };
+}
+
+/**
+ * What a button does, one thing at a time.
+ * @typedef {{run: (work: () => Promise<string | void>) => Promise<void>, isBusy: boolean, said: string, error?: Refusal}} Action
+ */
+
+/** The work returns what to tell afterwards. @returns {Action} */
+export function useAction() {
+  const [state, setState] = useState(/** @type {Omit<Action, 'run'>} */ ({ isBusy: false, said: '' }));
+  /** @type {Action['run']} */
+  async function run(work) {
+    if (state.isBusy) return;
+    setState({ isBusy: true, said: '' });
+    try {
+      setState({ isBusy: false, said: (await work()) ?? '' });
+    } catch (error) {
+      setState({ isBusy: false, said: '', error: asRefusal(error) });
+    }
+  }
+  return { ...state, run };
 }

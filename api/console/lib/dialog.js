@@ -1,6 +1,6 @@
 // Dialogs of the browser: the rest of the page is inert while one is open, and focus returns afterwards.
 
-import { html, useEffect, useRef } from './ui.js';
+import { h, html, useLayoutEffect, useRef, useState } from './ui.js';
 
 /**
  * @param {{label: string, close?: () => void, isCover?: boolean, children?: import('./ui.js').Children}} props
@@ -8,7 +8,7 @@ import { html, useEffect, useRef } from './ui.js';
  */
 export function Dialog({ label, close, isCover, children }) {
   const self = /** @type {{current: HTMLDialogElement | null}} */ (useRef(null));
-  useEffect(() => {
+  useLayoutEffect(() => {
     const dialog = self.current;
     const before = document.activeElement;
     dialog?.showModal();
@@ -31,4 +31,30 @@ export function Dialog({ label, close, isCover, children }) {
   >
     ${children}
   </dialog>`;
+}
+
+/**
+ * Asks for a name before something is done that cannot be undone.
+ * @param {{title: string, name: string, confirm: () => void, close: () => void, children?: import('./ui.js').Children}} props
+ */
+export function Confirm({ title, name, confirm, close, children }) {
+  const [typed, setTyped] = useState('');
+  /** @param {SubmitEvent} event */
+  function submit(event) {
+    event.preventDefault();
+    close();
+    confirm();
+  }
+  return h(
+    Dialog,
+    { label: title, close },
+    html`<h2>${title}</h2>
+      <p>${children}</p>
+      <form onSubmit=${submit}>
+        <label>Type <code>${name}</code> to go on
+          <input autocomplete="off" spellcheck=${false} onInput=${(/** @type {FieldEvent} */ event) => setTyped(event.target.value)} />
+        </label>
+        <p class="buttons"><button class="main" disabled=${typed.trim() !== name}>Go on</button><button type="button" onClick=${close}>Cancel</button></p>
+      </form>`,
+  );
 }

@@ -1,19 +1,26 @@
-// The health of the node that serves this page, for the bar at the top, the overview and forms that write.
+// The health of the node that serves this page and of its cluster, for the bar at the top, the overview and forms that write.
 
-import { get } from './api.js';
+import { get, refreshController } from './api.js';
+import { session } from './session.js';
 import { signal } from './ui.js';
 
 /** @type {import('@preact/signals').Signal<Health | null>} */
 export const health = signal(/** @type {Health | null} */ (null));
 export const isSilent = signal(false);
+/** Empty for those who may not see the cluster. */
+const members = signal(/** @type {Member[]} */ ([]));
 let loadedAt = 0;
 
-/** Loads it, unless it is from the last half minute. @param {boolean} [isForced] */
+/** Loads it, unless it is recent. @param {boolean} [isForced] */
 export async function loadHealth(isForced = false) {
-  if (!isForced && Date.now() - loadedAt < 30_000) return;
+  if (!isForced && Date.now() - loadedAt < 20_000) return;
   loadedAt = Date.now();
   try {
-    health.value = await get('/health', { also: [502] });
+    const { signal } = refreshController();
+    // Each look at the members is recorded, so it waits for a change.
+    const isDue = session.value?.sees.cluster && (isForced || !members.value.length);
+    const cluster = isDue ? get('/cluster', { signal }).then((found) => found.members, () => []) : members.value;
+    [health.value, members.value] = await Promise.all([get('/health', { also: [502], signal }), cluster]);
     isSilent.value = false;
   } catch {
     isSilent.value = true;
@@ -28,20 +35,30 @@ export function problems(of) {
   if (of.sealed) found.push({ tone: 'bad', text: 'This node is sealed: it has no master key, so it serves no data.' });
   if (cluster.message && !of.sealed) found.push({ tone: 'bad', text: `This node should get no requests: ${cluster.message}.` });
   if (raft && !raft.leader_known) {
-    found.push({ tone: 'bad', text: 'No leader is known. Secrets can still be read here; nothing can be changed.' });
+    const where = of.role === 'follower' ? 'here' : 'at followers';
+    found.push({ tone: 'bad', text: `No leader is known. Secrets can still be read ${where}; nothing can be changed.` });
   }
-  if (raft?.silent_members) found.push({ tone: 'warn', text: `Members that do not answer: ${raft.silent_members}.` });
+  for (const member of members.value.filter(memberProblem)) found.push({ tone: 'warn', text: `Member ${member.name}: ${memberProblem(member)}.` });
+  if (raft?.silent_members && !members.value.length) found.push({ tone: 'warn', text: `Members that do not answer: ${raft.silent_members}.` });
   if (services.audit && services.audit !== 'ok') found.push({ tone: 'bad', text: `Audit trail: ${services.audit}.` });
   if (disk && !disk.ok) found.push({ tone: 'bad', text: `The disk of this node is ${disk.status}.` });
   if (writes && !writes.ok) found.push({ tone: 'bad', text: `Nothing can be changed: ${writes.message}.` });
-  if (of.degraded) found.push({ tone: 'warn', text: 'This follower is behind, so it may show old data.' });
+  if (of.degraded) found.push({ tone: 'warn', text: 'This follower does not hear from a leader. Log-ins and secrets still work here, with the data that it has.' });
   return found;
 }
 
-/** Why nothing can be changed now, or nothing. */
+/** Why this node takes no changes, or nothing. An outage is no such reason: it may be over when one tries. */
 export function writesRefused() {
-  const now = health.value;
-  if (now?.raft && !now.raft.leader_known) return 'No leader is known, so nothing can be changed now.';
-  if (now?.writes && !now.writes.ok) return `Nothing can be changed now: ${now.writes.message}.`;
-  return '';
+  const now = session.value;
+  if (!now || now.takes_writes) return '';
+  return `This follower takes no changes. ${now.leader_url ? `The leader is at ${now.leader_url}/ui/.` : 'It knows no leader.'}`;
+}
+
+/** A clock that differs by more makes tokens and certificates fail. */
+const CLOCK_OFF_MS = 30_000;
+
+/** What is wrong with a member, or nothing. @param {Member} member */
+export function memberProblem({ contact, unhealthy_reason: reason, disk, clock_ahead_ms: ahead }) {
+  if (contact === 'silent') return 'silent';
+  return reason ?? (disk?.is_low ? 'disk nearly full' : Math.abs(ahead ?? 0) > CLOCK_OFF_MS ? 'clock is off' : '');
 }

@@ -1,7 +1,7 @@
 // The log-in form: as a page, and over a page whose session has ended.
 
 import { account, goTo, logIn, session, trouble, ways } from './session.js';
-import { html, useEffect, useRef, useState } from './ui.js';
+import { html, useLayoutEffect, useRef, useState } from './ui.js';
 
 /** @param {{isCover?: boolean}} props */
 export function LogIn({ isCover = false }) {
@@ -9,7 +9,7 @@ export function LogIn({ isCover = false }) {
   const [service, setService] = useState('');
   const name = /** @type {{current: HTMLInputElement | null}} */ (useRef(null));
   const password = /** @type {{current: HTMLInputElement | null}} */ (useRef(null));
-  useEffect(() => (isCover ? password : name).current?.focus(), []);
+  useLayoutEffect(() => name.current?.focus(), []);
 
   const byPassword = ways.value.filter((way) => way.type !== 'oidc');
   const byProvider = ways.value.flatMap((way) => (way.type === 'oidc' ? [way] : []));
@@ -50,7 +50,7 @@ export function LogIn({ isCover = false }) {
       </label>
       <label>
         ${chosen.type === 'ldap' ? `Password in ${chosen.service}` : 'Password or API key'}
-        <input ref=${password} name="password" type="password" required autocomplete="current-password" />
+        <input ref=${password} name="password" type="password" autofocus=${isCover} required autocomplete="current-password" />
       </label>
       <button class="main" aria-disabled=${isBusy ? 'true' : 'false'}>${isBusy ? 'Logging in' : 'Log in'}</button>
     </form>`}

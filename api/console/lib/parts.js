@@ -1,6 +1,9 @@
-// Parts that several pages use: states of loading, times, roles, tags.
+// Parts that several pages use: states of loading, tables, filters, times, ids, tags.
 
-import { h, html, useEffect, useRef, useState } from './ui.js';
+import { go, link } from './address.js';
+import { writesRefused } from './health.js';
+import { account } from './session.js';
+import { h, html, useLayoutEffect, useRef, useState } from './ui.js';
 
 /** @typedef {import('./ui.js').Children} Children */
 
@@ -21,7 +24,7 @@ export function Trouble({ error, again, needs }) {
   const request = error.requestId && html`<p class="soft">Request ${error.requestId}</p>`;
   if (error.isForRights && needs) return html`<div class="refused" role="status"><p>${needs}</p>${request}</div>`;
   return html`<div class="trouble" role="alert">
-    <p><strong>This did not work.</strong> ${error.message}</p>
+    <p><strong>${error.isUnknown ? 'Whether this was done is not known.' : 'This did not work.'}</strong> ${error.message}</p>
     ${request}
     ${again && html`<button type="button" onClick=${again}>Try again</button>`}
   </div>`;
@@ -33,9 +36,75 @@ export function Trouble({ error, again, needs }) {
  * @param {{from: import('./api.js').Loaded<T>, rows?: number, needs?: Children, show: (data: T) => Children}} what
  */
 export function shown({ from, rows, needs, show }) {
-  if (from.error) return h(Trouble, { error: from.error, again: from.again, needs });
-  if (from.data === undefined) return h(Waiting, { rows });
-  return html`<div aria-busy=${from.isBusy ? 'true' : 'false'}>${show(from.data)}</div>`;
+  const { data, error, again, isBusy } = from;
+  if (data === undefined) return error ? h(Trouble, { error, again, needs }) : h(Waiting, { rows });
+  return html`<div aria-busy=${isBusy ? 'true' : 'false'}>${error && h(Trouble, { error, again })}${show(data)}</div>`;
+}
+
+/** What came of an action. @param {{of: import('./api.js').Action, needs?: Children}} props */
+export function Result({ of: { said, error }, needs }) {
+  return html`<p role="status">${said}</p>${error && h(Trouble, { error, needs })}`;
+}
+
+/**
+ * A button that changes something; without `onClick` it sends its form.
+ * @param {{action: import('./api.js').Action, text: string, onClick?: () => void, isMain?: boolean}} props
+ */
+export function ChangeButton({ action, text, onClick, isMain }) {
+  const refused = writesRefused();
+  return html`<button type=${onClick ? 'button' : 'submit'} class=${isMain ? 'main' : ''} disabled=${Boolean(refused)}
+      aria-disabled=${action.isBusy ? 'true' : undefined} onClick=${onClick}>${text}</button>
+    ${refused && html` <span class="soft">${refused}</span>`}`;
+}
+
+/**
+ * A table that scrolls by itself. The first cell of a row is its header.
+ * @template T
+ * @param {string} label @param {string[]} columns @param {T[]} items @param {(item: T) => Children[]} cells
+ * @param {(item: T) => unknown} [key]
+ */
+export function table(label, columns, items, cells, key) {
+  return html`<div class="wide" tabindex="0" role="region" aria-label=${label}>
+    <table>
+      <thead><tr>${columns.map((name) => html`<th scope="col">${name}</th>`)}</tr></thead>
+      <tbody>
+        ${items.map((item) => html`<tr key=${key?.(item)}>
+          ${cells(item).map((cell, at) => (at ? html`<td>${cell}</td>` : html`<th scope="row">${cell}</th>`))}
+        </tr>`)}
+      </tbody>
+    </table>
+  </div>`;
+}
+
+/** Rows of a list on one page. */
+export const PAGE = 100;
+
+/** @param {{offset: number, hasMore: boolean, to: (offset: number) => string}} props */
+export function Pages({ offset, hasMore, to }) {
+  if (!offset && !hasMore) return null;
+  return html`<p class="pages">
+    ${offset > 0 && html`<a href=${to(Math.max(0, offset - PAGE))}>Previous</a>`}
+    ${hasMore && html`<a href=${to(offset + PAGE)}>Next</a>`}
+  </p>`;
+}
+
+/** Such as "1,200 secrets". @param {number} count @param {string} noun */
+export const counted = (count, noun) => `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`;
+
+/** @param {Children} text */
+export const soft = (text) => html`<span class="soft">${text}</span>`;
+
+/** @param {Resource} resource @param {string} name */
+export const annotation = (resource, name) => resource.annotations.find((one) => one.name === name)?.value;
+
+/** @param {{of: Resource, children?: Children}} props */
+export function About({ of, children }) {
+  return html`<dl class="facts">
+    <dt>Owner</dt><dd>${h(IdLink, { id: of.owner })}</dd>
+    ${of.policy && html`<dt>Declared in</dt><dd>${h(IdLink, { id: of.policy })}</dd>`}
+    <dt>Since</dt><dd>${h(Time, { at: of.created_at })}</dd>
+    ${children} ${of.annotations.map((note) => html`<dt>${note.name}</dt><dd>${note.value}</dd>`)}
+  </dl>`;
 }
 
 /** @param {{tone: 'good' | 'warn' | 'bad' | 'plain', children?: Children}} props */
@@ -56,9 +125,9 @@ const words = new Intl.RelativeTimeFormat('en');
 export function relative(at, now = Date.now()) {
   const seconds = (Date.parse(at) - now) / 1000;
   for (const [unit, size, least] of UNITS) {
-    if (Math.abs(seconds) >= size * least) return words.format(Math.trunc(seconds / size), unit);
+    if (Math.abs(seconds) >= size * least) return words.format((unit === 'year' ? Math.round : Math.trunc)(seconds / size), unit);
   }
-  return seconds > 0 ? 'in less than a minute' : 'just now';
+  return seconds > 5 ? 'in less than a minute' : 'just now';
 }
 
 /** Local time, such as 2026-12-21 22:50:34. @param {string} at */
@@ -80,9 +149,11 @@ export function split(id) {
 }
 
 /** @param {{id: string}} props */
-export function Role({ id }) {
+export function IdLink({ id }) {
   const [kind, name] = split(id);
-  return html`<span class="role"><span class="soft">${kind}</span> ${name}</span>`;
+  const isIdentity = ['user', 'host', 'group', 'layer'].includes(kind);
+  const to = isIdentity ? link('identity', `${kind}/${name}`) : kind === 'policy' ? link('policy', name) : kind === 'variable' && link('secret', name);
+  return html`<span class="id">${soft(kind)}${kind && '\u00a0'}${to && id.startsWith(`${account.value}:`) ? html`<a href=${to}>${name}</a>` : name}</span>`;
 }
 
 /** What does the same on the command line. @param {{text: string}} props */
@@ -110,12 +181,25 @@ export function useFirst(items, what, first = 20) {
 }
 
 /**
- * Gives the fields of a form their first values again when the address changes. Until then they are the user's, so
- * they get `defaultValue`, which nothing puts back while somebody types.
- * @param {string} key @returns {{current: HTMLFormElement | null}}
+ * A form whose fields go into the address, and come from there when it changes.
+ * @param {{address: import('./address.js').Address, again: () => void, text?: string, children?: Children}} props
  */
-export function useReset(key) {
-  const form = /** @type {{current: HTMLFormElement | null}} */ (useRef(null));
-  useEffect(() => form.current?.reset(), [key]);
-  return form;
+export function Filters({ address: { page, rest, query }, again, text = 'Search', children }) {
+  const form = /** @type {{current: HTMLFormElement}} */ (useRef(/** @type {unknown} */ (null)));
+  useLayoutEffect(() => {
+    for (const field of /** @type {NodeListOf<HTMLInputElement>} */ (form.current.querySelectorAll('[name]'))) {
+      if (field.type === 'checkbox') field.checked = query.has(field.name);
+      else field.value = query.get(field.name) ?? '';
+    }
+  }, [String(query)]);
+  /** @param {SubmitEvent} event */
+  function submit(event) {
+    event.preventDefault();
+    const to = link(page, rest, Object.fromEntries([...new FormData(form.current)].map(([name, value]) => [name, String(value).trim()])));
+    if (to === location.hash) again();
+    else go(to);
+  }
+  return html`<form ref=${form} class="filters" autocomplete="off" spellcheck=${false} onSubmit=${submit}>
+    ${children}<button>${text}</button>${query.size > 0 && html`<a href=${link(page, rest)}>Clear</a>`}
+  </form>`;
 }

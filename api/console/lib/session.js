@@ -1,5 +1,6 @@
 // Who is logged in, and how that begins and ends. The session itself is a cookie that scripts cannot read.
 
+import { go } from './address.js';
 import { signal } from './ui.js';
 
 /**
@@ -18,31 +19,37 @@ export const trouble = signal('');
 /** Seconds left, once the page has to ask; otherwise 0. */
 export const endsSoon = signal(0);
 
+const WARNING_MS = 120_000;
+
 /** Requests that wait until somebody has logged in again. @type {(() => void)[]} */
 let waiting = [];
 let endsAt = Infinity;
-let warningMs = 120_000;
 let lastUse = 0;
 /** Whether somebody knows of the end, which no use puts off any more. */
 let isTold = false;
 
+/** Where the console is, also below a path of a proxy. */
+export const ROOT = new URL('../../', import.meta.url).href;
+
 export const HEADERS = { 'X-Conclave-Console': '1' };
 
 /** Such a request does not prolong the session: nobody has done anything. */
-const REFRESH = { 'X-Conclave-Console': 'refresh' };
+export const REFRESH = { 'X-Conclave-Console': 'refresh' };
 
 /** @param {string} method @param {unknown} [body] @param {Record<string, string>} [own] */
 async function ask(method, body, own = HEADERS) {
   const headers = body ? { ...own, 'Content-Type': 'application/json' } : own;
-  const answer = await fetch('/ui/session', { method, headers, body: body ? JSON.stringify(body) : undefined });
+  const answer = await fetch(`${ROOT}session`, { method, headers, body: body ? JSON.stringify(body) : undefined });
   const json = await answer.json().catch(() => ({}));
-  return { status: answer.status, json };
+  const reason = json.error?.message ?? answer.headers.get('x-conclave-reason') ?? `The server answers ${answer.status}.`;
+  return { status: answer.status, json, reason };
 }
 
 /** @param {Session} found */
 function begin(found) {
   if (session.value && session.value.role !== found.role) {
     // What stands on the page belongs to somebody else.
+    stage.value = 'starting';
     location.reload();
     return;
   }
@@ -50,11 +57,10 @@ function begin(found) {
   account.value = found.account;
   ways.value = found.ways;
   trouble.value = '';
-  warningMs = Math.min(120_000, found.ends_in * 250);
   isTold = false;
   keep(found.ends_in);
   stage.value = 'in';
-  for (const go of waiting.splice(0)) go();
+  for (const resume of waiting.splice(0)) resume();
 }
 
 /** @param {number} seconds */
@@ -69,7 +75,7 @@ function arrival() {
   if (!query.size) return null;
   const page = sessionStorage.getItem('conclave.page') ?? location.hash;
   sessionStorage.removeItem('conclave.page');
-  history.replaceState(null, '', location.pathname + page);
+  go(location.pathname + page, true);
   return { code: query.get('code'), state: query.get('state'), error: query.get('error_description') ?? query.get('error') };
 }
 
@@ -78,13 +84,16 @@ const arrived = arrival();
 /** Finds out whether somebody is logged in. */
 export async function start() {
   try {
-    const { status, json } = await ask('GET');
-    if (status === 200) return begin(json);
-    if (status !== 401) throw new Error(json.error?.message ?? `The server answers ${status}.`);
+    const { status, json, reason } = await ask('GET');
+    if (status !== 200) throw new Error(reason);
+    if (json.role) return begin(json);
     account.value = json.account;
     ways.value = json.ways;
     if (arrived?.code && stage.value === 'starting') await logIn({ code: arrived.code, state: arrived.state });
     else if (arrived?.error) trouble.value = `The provider says: ${arrived.error}`;
+    const unrecorded = sessionStorage.getItem('conclave.unrecorded');
+    sessionStorage.removeItem('conclave.unrecorded');
+    if (unrecorded) trouble.value = `This browser is logged out, but a copy of its cookie would still count. The log-out could not be recorded: ${unrecorded}`;
     if (!session.value) stage.value = 'out';
   } catch (error) {
     trouble.value = error instanceof TypeError ? 'The server cannot be reached.' : String(/** @type {Error} */ (error).message);
@@ -99,12 +108,12 @@ export async function start() {
 export async function logIn(proof) {
   trouble.value = '';
   try {
-    const { status, json } = await ask('POST', proof);
+    const { status, json, reason } = await ask('POST', proof);
     if (status === 200) return begin(json);
-    const reason = json.error?.message;
-    if (status === 401) trouble.value = 'code' in proof ? 'The log-in was not accepted. Start again.' : 'Name or password is wrong.';
-    else if (status === 429) trouble.value = reason ?? 'Too many attempts. Wait a minute.';
-    else trouble.value = reason ?? `The server answers ${status}.`;
+    if (status === 400 || status === 401) trouble.value = 'code' in proof ? 'The log-in was not accepted. The audit trail says why.' : 'Name or password is wrong.';
+    else if (status === 403) trouble.value = 'You lack the privilege authenticate on this service.';
+    else if (status === 429) trouble.value = 'Too many attempts. Wait a minute.';
+    else trouble.value = `No log-in now: ${reason}`;
   } catch {
     trouble.value = 'The server cannot be reached.';
   }
@@ -114,9 +123,9 @@ export async function logIn(proof) {
 export async function goTo(service) {
   trouble.value = '';
   try {
-    const { status, json } = await ask('POST', { start: service });
+    const { status, json, reason } = await ask('POST', { start: service });
     if (status !== 200) {
-      trouble.value = json.error?.message ?? `The server answers ${status}.`;
+      trouble.value = reason;
       return;
     }
     if (stage.value === 'ended') {
@@ -134,12 +143,12 @@ export async function goTo(service) {
 /** Logs out; returns why that failed, if it did. */
 export async function logOut() {
   try {
-    const { status, json } = await ask('DELETE');
-    if (status === 204 || status === 401) {
-      location.reload();
-      return '';
-    }
-    return json.error?.message ?? `The server answers ${status}.`;
+    const { status, json, reason } = await ask('DELETE');
+    if (status !== 200) return reason;
+    if (!json.is_recorded) sessionStorage.setItem('conclave.unrecorded', json.reason);
+    stage.value = 'starting';
+    location.reload();
+    return '';
   } catch {
     return 'The server cannot be reached.';
   }
@@ -151,8 +160,9 @@ export function ended() {
     endsSoon.value = 0;
     trouble.value = '';
     stage.value = 'ended';
+    void look().catch(() => null);
   }
-  return /** @type {Promise<void>} */ (new Promise((go) => waiting.push(go)));
+  return /** @type {Promise<void>} */ (new Promise((resume) => waiting.push(resume)));
 }
 
 /** Notes a request that counts as use. */
@@ -160,19 +170,22 @@ export function used() {
   lastUse = Date.now();
 }
 
-/** Asks the server how long the session still is. */
-async function look() {
+/** Asks the server how long the session still is, and what it sees now. */
+export async function look() {
   const { status, json } = await ask('GET', undefined, REFRESH);
-  if (status === 401) void ended();
   if (status !== 200) return;
+  ways.value = json.ways;
+  if (!json.role) return void ended();
+  if (json.role !== session.value?.role) return begin(json);
+  session.value = json;
   keep(json.ends_in);
-  if (json.ends_in * 1000 <= warningMs) endsSoon.value = json.ends_in;
+  if (json.ends_in * 1000 <= WARNING_MS && !isTold) endsSoon.value = json.ends_in;
 }
 
 /** Puts the end off by use: any request will do. */
 export async function stay() {
   used();
-  await fetch('/ui/api/whoami', { headers: HEADERS }).catch(() => null);
+  await fetch(`${ROOT}api/whoami`, { headers: HEADERS }).catch(() => null);
   await look().catch(() => null);
   isTold = endsSoon.value > 0;
   endsSoon.value = 0;
@@ -183,13 +196,13 @@ export function watch() {
   setInterval(() => {
     if (stage.value !== 'in') return;
     const left = endsAt - Date.now();
-    if (left <= 0 || (left <= warningMs && !endsSoon.value && !isTold)) look().catch(() => null);
+    if (left <= 0 || (left <= WARNING_MS && !endsSoon.value && !isTold)) look().catch(() => null);
     else if (endsSoon.value) endsSoon.value = Math.ceil(left / 1000);
   }, 5000);
   addEventListener('focus', async () => {
     if (stage.value !== 'ended') return;
     const found = await ask('GET').catch(() => null);
-    if (found?.status === 200) begin(found.json);
+    if (found?.json.role) begin(found.json);
   });
   addEventListener('input', () => {
     if (stage.value === 'in' && Date.now() - lastUse > 60_000) void stay();

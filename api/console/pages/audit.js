@@ -1,24 +1,31 @@
 // The audit trail: who did what, with filters, and an export of what they find.
 
-import { go, link } from '../lib/address.js';
+import { link } from '../lib/address.js';
 import { Refusal, useLoaded } from '../lib/api.js';
-import { Command, quoted, shown, useReset } from '../lib/parts.js';
+import { Command, Filters, PAGE, local, quoted, shown } from '../lib/parts.js';
 import { NEEDS, Records, findRecords } from '../lib/records.js';
 import { account } from '../lib/session.js';
-import { h, html, useRef, useState } from '../lib/ui.js';
+import { h, html, useEffect, useRef, useState } from '../lib/ui.js';
 
-const PAGE = 100;
+/** How often a search that finds nothing goes on by itself. */
+const REQUESTS_MAX = 10;
 /** One request answers at most this many. */
 const EXPORTED_AT_ONCE = 1000;
 /** Sorts of records that people look for; the field takes others, too. */
-const SORTS = ['authn', 'fetch', 'update', 'policy', 'password', 'api-key', 'list', 'check', 'certificate', 'cluster'];
+const SORTS = ['authn', 'fetch', 'update', 'policy', 'password', 'api-key', 'list', 'check', 'certificate', 'cluster', 'audit'];
 
 /** The filters of the address as the route takes them. @param {URLSearchParams} from */
 function filters(from) {
+  const [since, until] = ['since', 'until'].map((name) => from.get(name) ?? '').map((text) => new Date(text).toJSON() ?? text);
   return {
-    'auth@43868/user': from.get('user') ?? '',
+    'auth@43868/user': fullId(from.get('user') ?? '', 'user'),
     msgid: from.get('sort') ?? '',
+    // A live page would fill with its own requests.
+    except: from.get('sort') || from.get('failed') ? '' : 'audit',
     severity: from.get('failed') ? 4 : undefined,
+    words: from.get('words') ?? '',
+    since,
+    until,
   };
 }
 
@@ -29,59 +36,69 @@ function fullId(text, kind) {
   return colons ? `${account.value}:${text}` : `${account.value}:${kind}:${text}`;
 }
 
-/** @param {{address: import('../lib/address.js').Address}} props */
-export function Audit({ address: { query } }) {
-  const about = query.get('about') ?? '';
+/** @param {PageProps} props */
+export function Audit({ address }) {
+  const { query } = address;
+  const about = fullId(query.get('about') ?? '', 'variable');
   const before = Number(query.get('before')) || undefined;
-  const found = useLoaded(String(query), (signal) => findRecords(about, { ...filters(query), before, limit: PAGE }, signal));
-  const older = (/** @type {number} */ from) => link('audit', '', { ...Object.fromEntries(query), before: from });
-
-  const form = useReset(String(query));
-
-  /** @param {SubmitEvent} event */
-  function submit(event) {
-    event.preventDefault();
-    const fields = new FormData(/** @type {HTMLFormElement} */ (event.currentTarget));
-    const text = (/** @type {string} */ name) => String(fields.get(name) ?? '').trim();
-    const to = link('audit', '', {
-      user: fullId(text('user'), 'user'),
-      about: fullId(text('about'), 'variable'),
-      sort: text('sort'),
-      failed: text('failed'),
-    });
-    if (to === location.hash) found.again();
-    else go(to);
+  const [isLive, setLive] = useState(true);
+  const mayBeLive = !before && !query.has('until');
+  const searched = useRef('');
+  /** @param {AbortSignal} signal */
+  async function search(signal) {
+    let page = await findRecords(about, { ...filters(query), before, limit: PAGE }, signal);
+    // Older records do not change, so a refresh keeps what was found among them.
+    if (!page.records.length && searched.current === `?${query}` && found.data) return found.data;
+    for (let turn = 1; turn < REQUESTS_MAX && page.next && !page.records.length; turn += 1) {
+      page = await findRecords(about, { ...filters(query), before: page.next, limit: PAGE }, signal);
+    }
+    searched.current = `?${query}`;
+    return page;
   }
+  /** @type {import('../lib/api.js').Loaded<AuditPage>} */
+  const found = useLoaded(String(query), search, isLive && mayBeLive ? ['audit'] : []);
+  const from = (/** @type {number} */ number) => link('audit', '', { ...Object.fromEntries(query), before: number });
 
   return html`<h1 tabindex="-1">Audit</h1>
-    <form ref=${form} class="filters" onSubmit=${submit}>
-      <label>Who <input name="user" defaultValue=${query.get('user') ?? ''} placeholder="alice or host:app/web" autocomplete="off" spellcheck=${false} /></label>
-      <label>About <input name="about" defaultValue=${about} placeholder="app/db/password or user:bob" autocomplete="off" spellcheck=${false} /></label>
-      <label>Sort of record <input name="sort" defaultValue=${query.get('sort') ?? ''} list="sorts" placeholder="fetch" autocomplete="off" spellcheck=${false} /></label>
-      <datalist id="sorts">${SORTS.map((sort) => html`<option value=${sort}></option>`)}</datalist>
-      <label class="check"><input type="checkbox" name="failed" value="1" defaultChecked=${Boolean(query.get('failed'))} /> Failed only</label>
-      <button>Search</button>
-      <a href=${link('audit')}>Clear</a>
-    </form>
-    ${shown({
-      from: found,
-      rows: 12,
-      needs: NEEDS,
-      show: ({ records, from }) => html`
-        ${records.length ? h(Records, { records }) : html`<p role="status">${from > 1 ? `Nothing back to record ${from}.` : 'There are no such records.'}</p>`}
-        <p class="pages">
-          ${before && html`<a href=${link('audit', '', { ...Object.fromEntries(query), before: '' })}>Newest</a>`}
-          ${from > 1 && html`<a href=${older(from)}>${records.length ? 'Older' : 'Search on'}</a>`}
-        </p>
-        ${records.length > 0 && h(Export, { about, query })}`,
-    })}
+    ${h(
+      Filters,
+      { address, again: found.again },
+      html`<label>Words <input name="words" /></label>
+        <label>Who <input name="user" placeholder="alice or host:app/web" /></label>
+        <label>About <input name="about" placeholder="app/db/url or user:bob" /></label>
+        <label>Sort of record <input name="sort" list="sorts" placeholder="all but audit" /></label>
+        <datalist id="sorts">${SORTS.map((sort) => html`<option value=${sort}></option>`)}</datalist>
+        <label>Since <input name="since" type="datetime-local" /></label>
+        <label>Until <input name="until" type="datetime-local" /></label>
+        <label class="check"><input type="checkbox" name="failed" value="1" /> Failed only</label>`,
+    )}
+    <section>
+      ${shown({
+        from: found,
+        rows: 12,
+        needs: NEEDS,
+        show: ({ records, next, searched_back_to: since }) => html`
+          <div class="buttons">
+            ${mayBeLive && html`<label class="check"><input type="checkbox" checked=${isLive} onChange=${() => setLive(!isLive)} /> Live</label>`}
+            ${records.length > 0 && h(Export, { about, query })}
+          </div>
+          ${records.length ? h(Records, { records }) : html`<p role="status">${next ? `Nothing back to ${local(since)}.` : 'There are no such records.'}</p>`}
+          <p class="pages">
+            ${before && html`<a href=${from(0)}>Newest</a>`}
+            ${next && html`<a href=${from(next)}>${records.length ? 'Older' : 'Search on'}</a>`}
+          </p>`,
+      })}
+    </section>
     ${h(Command, { text: command(query, about) })}`;
 }
 
 /** @param {URLSearchParams} query @param {string} about */
 function command(query, about) {
+  const { 'auth@43868/user': user, since, until } = filters(query);
   const options = [
-    ['--user', query.get('user')],
+    ['--user', user],
+    ['--since', since],
+    ['--until', until],
     ['--subject', about],
     ['--result', query.get('failed') && 'failure'],
   ];
@@ -92,6 +109,7 @@ function command(query, about) {
 function Export({ about, query }) {
   const [said, say] = useState('');
   const stop = /** @type {{current: AbortController | null}} */ (useRef(null));
+  useEffect(() => () => stop.current?.abort(), []);
 
   async function run() {
     const control = new AbortController();
@@ -104,9 +122,9 @@ function Export({ about, query }) {
       do {
         const found = await findRecords(about, { ...filters(query), before, limit: EXPORTED_AT_ONCE }, control.signal);
         lines.push(...found.records.map((record) => `${JSON.stringify(record)}\n`));
-        before = found.from;
+        before = found.next ?? undefined;
         say(`${lines.length} records so far.`);
-      } while (before > 1);
+      } while (before);
       const file = URL.createObjectURL(new Blob(lines, { type: 'application/x-ndjson' }));
       const anchor = document.createElement('a');
       anchor.href = file;
@@ -120,10 +138,8 @@ function Export({ about, query }) {
     stop.current = null;
   }
 
-  return html`<p class="buttons">
-    ${stop.current
+  return html`${stop.current
       ? html`<button type="button" onClick=${() => stop.current?.abort()}>Stop</button>`
       : html`<button type="button" onClick=${run}>Export as JSON lines</button>`}
-    <span role="status">${said}</span>
-  </p>`;
+    <span role="status">${said}</span>`;
 }

@@ -1,115 +1,141 @@
-// Certificates that services have got: which end soon, which fail and why, and who uses them.
+// Certificates from root to leaf: those of services, and the cluster's own.
 
-import { go, link } from '../lib/address.js';
-import { get, useLoaded } from '../lib/api.js';
-import { Command, Role, Tag, Time, local, quoted, relative, shown, useReset } from '../lib/parts.js';
-import { account } from '../lib/session.js';
-import { h, html } from '../lib/ui.js';
+import { link } from '../lib/address.js';
+import { get, part, useLoaded } from '../lib/api.js';
+import { CertificateTable, Life, State } from '../lib/certificates.js';
+import { Command, Filters, Tag, quoted, shown, soft } from '../lib/parts.js';
+import { account, session } from '../lib/session.js';
+import { h, html, useState } from '../lib/ui.js';
 
 const STATES = ['Ready', 'Expiring', 'Failed', 'Issuing', 'Superseded', 'Expired', 'Revoked'];
-/** @type {Record<string, 'good' | 'warn' | 'bad' | 'plain'>} */
-const TONES = { Ready: 'good', Expiring: 'warn', Failed: 'bad', Expired: 'bad', Revoked: 'bad' };
+const IN_USE = 'Ready,Expiring,Failed,Issuing';
 
-/** @param {{address: import('../lib/address.js').Address}} props */
-export function Certificates({ address: { query } }) {
-  const state = query.get('state') ?? '';
-  const name = query.get('name') ?? '';
-  const after = query.get('after') ?? '';
-  const found = useLoaded(String(query), (signal) => get(`/certificates/${account.value}`, { query: { state, name, after }, signal }));
-
-  const form = useReset(String(query));
-
-  /** @param {SubmitEvent} event */
-  function submit(event) {
-    event.preventDefault();
-    const fields = new FormData(/** @type {HTMLFormElement} */ (event.currentTarget));
-    const to = link('certificates', '', { state: String(fields.get('state')), name: String(fields.get('name')).trim() });
-    if (to === location.hash) found.again();
-    else go(to);
-  }
-
+/** @param {PageProps} props */
+export function Certificates({ address }) {
+  const [state, name, issuer, after] = ['state', 'name', 'issuer', 'after'].map((key) => address.query.get(key) ?? '');
+  const found = useIssued({ state: state || IN_USE, name, issuer, after });
+  /** @type {import('../lib/api.js').Loaded<{cas: Authority[]}>} */
+  const authorities = useLoaded('', (signal) => get(`/ca/${part(account.value)}`, { signal }), ['certificates', 'policy']);
   return html`<h1 tabindex="-1">Certificates</h1>
-    <form ref=${form} class="filters" onSubmit=${submit}>
-      <label>Part of a name <input name="name" defaultValue=${name} autocomplete="off" spellcheck=${false} /></label>
-      <label>
-        State
-        <select name="state">
-          <option value="">Any</option>
-          ${STATES.map((one) => html`<option value=${one} defaultSelected=${one === state}>${one}</option>`)}
-        </select>
-      </label>
-      <button>Search</button>
-      <a href=${link('certificates')}>Clear</a>
-    </form>
-    ${shown({
-      from: found,
-      rows: 10,
-      show: ({ certificates, next }) => html`
-        ${certificates.length ? h(CertificateTable, { certificates }) : h(Nothing, { isFiltered: query.size > 0 })}
-        <p class="pages">
-          ${after && html`<a href=${link('certificates', '', { state, name })}>First to end</a>`}
-          ${next && html`<a href=${link('certificates', '', { state, name, after: next })}>Next</a>`}
-        </p>`,
-    })}
-    ${h(Command, { text: `conclave cert list --issued${name ? ` --name ${quoted(name)}` : ''}` })}`;
-}
-
-/** @param {{isFiltered: boolean}} props */
-function Nothing({ isFiltered }) {
-  if (isFiltered) return html`<p role="status">No certificate that you may see is like this.</p>`;
-  return html`<p role="status">There are no certificates that you may see.</p>
-    <p>
-      You see those of CAs and profiles on which you have <code>read</code>. Policy declares a CA: the page <code>issuing.md</code> has
-      one to copy.
-    </p>`;
-}
-
-/** @param {{certificates: Certificate[]}} props */
-export function CertificateTable({ certificates }) {
-  return html`<div class="wide" tabindex="0" role="region" aria-label="Certificates">
-    <table>
-      <thead><tr><th scope="col">Names</th><th scope="col">Issuer</th><th scope="col">Life</th><th scope="col">State</th><th scope="col">Used by</th></tr></thead>
-      <tbody>
-        ${certificates.map(
-          (one) => html`<tr key=${one.serial_number ?? one.policy}>
-            <th scope="row">
-              ${one.names?.length ? one.names.map((name) => html`<div>${name.replace(/^(dns|ip|uri):/i, '')}</div>`) : (one.policy ?? `CA ${one.profile}`)}
-              ${one.policy && one.names?.length ? html`<div class="soft">${one.policy}</div>` : ''}
-            </th>
-            <td>${one.issuer}${one.profile && html`<div class="soft">${one.profile}${one.usage && `, ${one.usage}`}</div>`}</td>
-            <td>${h(Life, { of: one })}</td>
-            <td>${h(Tag, { tone: TONES[one.state] ?? 'plain' }, one.state)}${one.reason && html`<div>${one.reason}</div>`}</td>
-            <td>${h(Consumers, { of: one })}</td>
-          </tr>`,
-        )}
-      </tbody>
-    </table>
-  </div>`;
-}
-
-/** The part of its life that is over, as a bar. @param {{of: Certificate}} props */
-function Life({ of: { not_before: from, not_after: to, renew_at: renewal } }) {
-  if (!from || !to) return html`<span class="soft">not issued yet</span>`;
-  const [start, end] = [Date.parse(from), Date.parse(to)];
-  const over = Math.min(100, Math.max(0, ((Date.now() - start) / (end - start)) * 100));
-  return html`<svg class=${over > 83 ? 'life late' : 'life'} viewBox="0 0 100 4" preserveAspectRatio="none" aria-hidden="true">
-      <rect width="100" height="4" /><rect class="over" width=${over.toFixed(1)} height="4" />
-    </svg>
-    <div title=${`${local(from)} to ${local(to)}`}>${Date.parse(to) < Date.now() ? 'ended' : 'ends'} ${h(Time, { at: to, isRelative: true })}</div>
-    ${renewal && html`<div class="soft">${Date.parse(renewal) < Date.now() ? 'renewal is due' : `renewal ${relative(renewal)}`}</div>`}`;
-}
-
-/** @param {{of: Certificate}} props @returns {import('preact').VNode<any> | null} */
-function Consumers({ of: { consumers, host } }) {
-  if (!consumers?.length) return host ? h(Role, { id: host }) : null;
-  const fetched = consumers.filter((one) => one.fetched_at).length;
-  const behind = consumers.filter((one) => one.is_behind).length;
-  return html`<details>
-    <summary>${fetched} of ${consumers.length} fetched it${behind ? html` ${h(Tag, { tone: 'warn' }, `${behind} behind`)}` : ''}</summary>
-    <ul>
-      ${consumers.map(
-        (one) => html`<li>${h(Role, { id: one.role })}: ${one.fetched_at ? h(Time, { at: one.fetched_at, isRelative: true }) : 'not yet'}${one.is_behind && ', behind'}</li>`,
+    <section>
+      <h2>Authorities for services</h2>
+      ${shown({
+        from: authorities,
+        show: ({ cas }) =>
+          cas.length
+            ? h(Authorities, { generations: cas.flatMap((ca) => ca.generations.map((one) => ({ ...one, ca }))), depth: 0 })
+            : html`<p>None that you may see. Policy declares one as the webservice <code>conjur/NAME/ca</code>.</p>`,
+      })}
+    </section>
+    ${session.value?.sees.cluster && h(OfCluster, {})}
+    <section>
+      <h2>Issued, the first to end first</h2>
+      ${h(
+        Filters,
+        { address, again: found.again },
+        html`<label>Part of a name <input name="name" /></label>
+          <label>Issuer <input name="issuer" /></label>
+          <label>State <select name="state"><option value="">In use</option>${STATES.map((one) => html`<option>${one}</option>`)}</select></label>`,
       )}
-    </ul>
+      ${shown({
+        from: found,
+        rows: 10,
+        show: ({ certificates, next }) => html`
+          ${certificates.length
+            ? h(CertificateTable, { label: 'Certificates', certificates })
+            : address.query.size
+              ? html`<p role="status">No certificate that you may see is like this.</p>`
+              : html`<p role="status">There are no certificates that you may see. That needs <code>read</code> on their CA or profile.</p>`}
+          <p class="pages">
+            ${after && html`<a href=${link('certificates', '', { state, name, issuer })}>First to end</a>`}
+            ${next && html`<a href=${link('certificates', '', { state, name, issuer, after: next })}>Next</a>`}
+          </p>`,
+      })}
+      ${h(Command, { text: `conclave cert list --issued${name ? ` --name ${quoted(name)}` : ''}` })}
+    </section>`;
+}
+
+/** @param {Record<string, string>} query @returns {import('../lib/api.js').Loaded<CertificatePage>} */
+function useIssued(query) {
+  const path = `/certificates/${part(account.value)}`;
+  return useLoaded(JSON.stringify(query), (signal) => get(path, { query: { ...query, details: 'true' }, signal }), ['certificates', 'policy']);
+}
+
+/**
+ * Chains that are equal down to this depth, merged into a tree.
+ * @param {{generations: (Authority['generations'][0] & {ca: Authority})[], depth: number}} props
+ * @returns {import('preact').VNode | null}
+ */
+function Authorities({ generations, depth }) {
+  const groups = Map.groupBy(generations.filter((one) => one.chain[depth]), (one) => one.chain[depth].fingerprint);
+  if (!groups.size) return null;
+  return html`<ul class="chain">
+    ${[...groups].map(([fingerprint, group]) => {
+      const certificate = group[0].chain[depth];
+      const signers = group.filter((one) => one.chain.length === depth + 1);
+      const own = signers.at(-1);
+      return html`<li key=${fingerprint}>
+        <div class="certificate">
+          <div><strong>${own?.ca.name}</strong> ${soft(own && `generation ${own.generation}`)}<div class="soft">${certificate.subject}</div></div>
+          <div>${h(Life, { of: certificate })}</div>
+          <div>${own?.ca.failure ? h(State, { state: 'Failed', reason: own.ca.failure }) : own && h(Tag, { tone: own.status === 'active' ? 'good' : 'plain' }, own.status)}</div>
+        </div>
+        ${own && own.ca.name !== 'root' && h(Leaves, { issuer: own.ca.name, generations: signers.map((one) => one.generation) })}
+        ${h(Authorities, { generations: group, depth: depth + 1 })}
+      </li>`;
+    })}
+  </ul>`;
+}
+
+/** @param {{issuer: string, generations: number[]}} props */
+function Leaves(props) {
+  const [isOpen, setOpen] = useState(false);
+  return html`<details onToggle=${(/** @type {ToggleEvent} */ event) => setOpen(event.newState === 'open')}>
+    <summary>Certificates of ${props.issuer}</summary>
+    ${isOpen && h(LeafTable, props)}
   </details>`;
+}
+
+/** @param {{issuer: string, generations: number[]}} props */
+function LeafTable({ issuer, generations }) {
+  return shown({
+    from: useIssued({ issuer, state: IN_USE }),
+    show: (page) => {
+      const certificates = page.certificates.filter((one) => generations.includes(one.generation ?? 0));
+      return html`${certificates.length > 0 && h(CertificateTable, { label: `Issued by ${issuer}, generation ${generations}`, certificates })}
+        ${page.next ? html`<p><a href=${link('certificates', '', { issuer })}>All of ${issuer}</a></p>` : !certificates.length && html`<p>None in use that you may see.</p>`}`;
+    },
+  });
+}
+
+function OfCluster() {
+  /** @type {import('../lib/api.js').Loaded<{certificates: ClusterCertificate[]}>} */
+  const found = useLoaded('', (signal) => get('/cluster/certificates', { signal }), ['cluster']);
+  const all = found.data?.certificates ?? [];
+  /** @param {ClusterCertificate} one */
+  const issuerOf = (one) => all.find((other) => other !== one && `${other.name}, generation ${other.revision}` === one.issuer);
+  /** @param {ClusterCertificate} [issuer] @returns {import('preact').VNode | null} */
+  const below = (issuer) => {
+    const here = all.filter((one) => issuerOf(one) === issuer);
+    return here.length ? html`<ul class="chain">${here.map((one) => html`<li>${h(OwnCertificate, { of: one })}${below(one)}</li>`)}</ul>` : null;
+  };
+  return html`<section>
+    <h2>Certificates of the cluster</h2>
+    ${shown({ from: found, rows: 5, show: () => below() })} ${h(Command, { text: 'conclave cert list --config FILE' })}
+  </section>`;
+}
+
+/** @param {{of: ClusterCertificate}} props */
+function OwnCertificate({ of }) {
+  const nodes = (/** @type {boolean} */ loaded) => of.consumers.filter((one) => one.loaded === loaded).map((one) => one.node).join(', ');
+  return html`<div class="certificate">
+    <div><strong>${of.name}</strong> ${soft(`generation ${of.revision}, ${of.usage}`)}<div class="soft">${of.names.join(', ') || of.subject.split(', ').at(-1)}</div></div>
+    <div>${h(Life, { of })}</div>
+    <div>
+      ${h(State, of)}
+      ${nodes(true) && html`<div class="soft">loaded by ${nodes(true)}</div>`}
+      ${nodes(false) && of.state !== 'Superseded' && html`<div class="warn">not reported by ${nodes(false)}</div>`}
+      ${of.state === 'Failed' && h(Command, { text: `conclave cert renew ${quoted(of.name)} --config FILE` })}
+    </div>
+  </div>`;
 }

@@ -1,99 +1,70 @@
-// Whether all is well: problems first, then what was refused and what changed.
+// Whether all is well: problems and what ends soon first, then what was refused and what changed.
 
 import { link } from '../lib/address.js';
-import { get, useLoaded } from '../lib/api.js';
+import { get, part, useLoaded } from '../lib/api.js';
+import { CertificateTable } from '../lib/certificates.js';
 import { health, isSilent, loadHealth, problems } from '../lib/health.js';
-import { Role, Tag, Time, shown, split } from '../lib/parts.js';
-import { NEEDS, Records, findRecords } from '../lib/records.js';
-import { account } from '../lib/session.js';
-import { h, html, useEffect } from '../lib/ui.js';
-import { CertificateTable } from './certificates.js';
+import { IdLink, Tag, Time, counted, relative, shown, table } from '../lib/parts.js';
+import { NEEDS, Records, actor, field, findRecords } from '../lib/records.js';
+import { account, session } from '../lib/session.js';
+import { h, html } from '../lib/ui.js';
 
-/** States in which somebody has to do something. */
-const URGENT = ['Failed', 'Expiring', 'Expired'];
-const ROWS = 8;
+const ROWS = 5;
+/** Syslog severities of audit records. */
+const [FAILED, POLICY_CHANGED] = [4, 5];
 
 export function Overview() {
-  useEffect(() => void loadHealth(true), []);
-  const certificates = useLoaded('', async (signal) => {
-    const query = { ends_before: 'P30D', limit: 1000 };
-    /** @type {{certificates: Certificate[]}} */
-    const answer = await get(`/certificates/${account.value}`, { query, signal });
-    return answer.certificates.filter((one) => URGENT.includes(one.state) || one.consumers?.some((user) => user.is_behind));
-  });
-  const refused = useLoaded('', async (signal) => {
-    const { records } = await findRecords('', { severity: 4, limit: 100 }, signal);
-    // A search of the trail that finds nothing is recorded as failed, too.
-    return records.filter((record) => record.msgid !== 'audit').slice(0, ROWS);
-  });
-  const changed = useLoaded('', async (signal) => loads((await findRecords('', { severity: 5, limit: 200 }, signal)).records));
+  /** @type {import('../lib/api.js').Loaded<CertificatePage>} */
+  const ending = useLoaded('', (signal) => {
+    const query = { ends_before: 'P30D', state: 'Ready,Expiring,Failed', details: 'true', limit: ROWS };
+    return get(`/certificates/${part(account.value)}`, { query, signal });
+  }, ['certificates']);
+  const refused = useLoaded('', (signal) => findRecords('', { severity: FAILED, limit: ROWS }, signal), ['audit']);
+  const changed = useLoaded('', (signal) => findRecords('', { severity: POLICY_CHANGED, msgid: 'policy', limit: 200 }, signal), ['audit']);
+  const failing = ending.data?.certificates.filter((one) => one.state === 'Failed').length ?? 0;
   return html`<h1 tabindex="-1">Overview</h1>
-    <section><h2>Now</h2>${h(Now, {})}</section>
+    ${h(Now, { failing })}
     <section>
-      <h2>Certificates that need attention</h2>
+      <h2>Ends within 30 days</h2>
       ${shown({
-        from: certificates,
-        show: (urgent) =>
-          urgent.length
-            ? html`${h(CertificateTable, { certificates: urgent.slice(0, ROWS) })}
-                ${urgent.length > ROWS && html`<p>${urgent.length - ROWS} more: <a href=${link('certificates')}>all certificates</a></p>`}`
-            : html`<p>None of those that you may see.</p>`,
+        from: ending,
+        show: ({ certificates, next }) =>
+          certificates.length
+            ? html`${h(CertificateTable, { label: 'Certificates', certificates })}${next && html`<p><a href=${link('certificates')}>More certificates</a></p>`}`
+            : html`<p>None of the certificates that you may see.</p>`,
       })}
     </section>
     <section>
       <h2>Refused and failed</h2>
-      ${shown({
-        from: refused,
-        needs: NEEDS,
-        show: (records) => (records.length ? h(Records, { records }) : html`<p>Nothing lately.</p>`),
-      })}
+      ${shown({ from: refused, needs: NEEDS, show: ({ records }) => (records.length ? h(Records, { records }) : html`<p>Nothing lately.</p>`) })}
     </section>
     <section>
       <h2>Policy changes</h2>
-      ${shown({
-        from: changed,
-        needs: NEEDS,
-        show: (all) => (all.length ? h(Loads, { all: all.slice(0, ROWS) }) : html`<p>None lately.</p>`),
-      })}
+      ${shown({ from: changed, needs: NEEDS, show: ({ records }) => (records.length ? loads(records) : html`<p>None lately.</p>`) })}
     </section>`;
 }
 
-/** @typedef {{first: AuditRecord, count: number}} Load one request that changed policy, and how much */
-
 /** Each thing that a request changed is a record. @param {AuditRecord[]} records */
 function loads(records) {
-  /** @type {Map<string, Load>} */
-  const found = new Map();
-  for (const record of records) {
-    const load = found.get(record.procid);
-    if (load) load.count += 1;
-    else found.set(record.procid, { first: record, count: 1 });
-  }
-  return [...found.values()];
+  const requests = [...Map.groupBy(records, (record) => record.procid || record.timestamp).values()];
+  return table('Policy changes', ['When', 'Who', 'What'], requests.slice(0, ROWS), ([record]) => {
+    const id = field(record, 'policy', 'id');
+    return [h(Time, { at: record.timestamp }), actor(record), id ? html`${h(IdLink, { id })}, version ${field(record, 'policy', 'version')}` : record.message];
+  });
 }
 
-/** @param {{all: Load[]}} props */
-function Loads({ all }) {
-  return html`<div class="wide" tabindex="0" role="region" aria-label="Policy changes">
-    <table>
-      <thead><tr><th scope="col">When</th><th scope="col">Who</th><th scope="col">Policy</th><th scope="col">Changes</th></tr></thead>
-      <tbody>
-        ${all.map(({ first, count }) => {
-          const policy = first.sdata['policy@43868'];
-          const who = first.sdata['auth@43868']?.user;
-          return html`<tr key=${first.procid}>
-            <td class="number">${h(Time, { at: first.timestamp })}</td>
-            <td>${who ? h(Role, { id: who }) : 'the cluster'}</td>
-            <td>${policy ? `${split(policy.id)[1]}, version ${policy.version}` : first.message}</td>
-            <td>${count}</td>
-          </tr>`;
-        })}
-      </tbody>
-    </table>
-  </div>`;
+/** @param {AbortSignal} signal @returns {Promise<string[]>} */
+async function certificateProblems(signal) {
+  if (!session.value?.sees.cluster) return [];
+  /** @type {{certificates: ClusterCertificate[]}} */
+  const { certificates } = await get('/cluster/certificates', { signal });
+  const urgent = certificates.filter((one) => ['Failed', 'Expiring', 'Expired'].includes(one.state));
+  return urgent.map((one) => `The cluster's certificate ${one.name} (${one.state}) ends ${relative(one.not_after)}. ${one.reason ?? ''}`);
 }
 
-function Now() {
+/** @param {{failing: number}} props */
+function Now({ failing }) {
+  const ofCluster = useLoaded('', certificateProblems, ['cluster']);
   if (isSilent.value) {
     return html`<div class="trouble" role="alert">
       <p><strong>This did not work.</strong> The server cannot be reached.</p>
@@ -101,14 +72,16 @@ function Now() {
     </div>`;
   }
   const now = health.value;
-  if (!now) return html`<p class="soft">Checking</p>`;
-  const found = problems(now);
-  const { raft } = now;
-  return html`${found.length
-      ? html`<ul class="problems">${found.map(({ tone, text }) => html`<li>${h(Tag, { tone }, tone === 'bad' ? 'Trouble' : 'Attention')} ${text}</li>`)}</ul>`
-      : html`<p>${h(Tag, { tone: 'good' }, 'All well')} This node is healthy and takes changes.</p>`}
-    ${raft &&
-    html`<p class="soft">
-      This node: ${now.role}. Voters: ${raft.voters}. Followers: ${raft.learners}.
-    </p>`}`;
+  /** @param {string[]} texts */
+  const show = (texts) => {
+    if (!now) return null;
+    const warnings = failing ? [...texts, `${counted(failing, 'certificate')} cannot be issued.`] : texts;
+    const found = [...problems(now), ...warnings.map((text) => ({ tone: /** @type {const} */ ('warn'), text }))];
+    const size = now.raft && `${counted(now.raft.voters, 'voter')}, ${counted(now.raft.learners, 'follower')}.`;
+    return html`<ul class="problems" aria-live="polite">
+      ${found.map(({ tone, text }) => html`<li>${h(Tag, { tone }, tone === 'bad' ? 'Trouble' : 'Attention')} ${text}</li>`)}
+      ${!found.length && html`<li>${h(Tag, { tone: 'good' }, 'All well')} ${size} This node is ${now.role === 'leader' ? 'the' : 'a'} ${now.role}.</li>`}
+    </ul>`;
+  };
+  return shown({ from: ofCluster, rows: 1, show });
 }

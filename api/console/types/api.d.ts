@@ -16,6 +16,9 @@ interface Session {
   /** Seconds until it ends without further use. */
   ends_in: number;
   ways: Way[];
+  sees: Record<'audit' | 'cluster' | 'certificates' | 'authenticators' | 'ldap_sync' | 'root_policy', boolean>;
+  takes_writes: boolean;
+  leader_url: string | null;
 }
 
 /** `GET /resources/{account}/{kind}/{identifier}` */
@@ -26,16 +29,77 @@ interface Resource {
   created_at: string;
   permissions: { privilege: string; role: string; policy?: string }[];
   annotations: { name: string; value: string; policy?: string }[];
-  secrets?: { version: number; expires_at: string | null }[];
+  secrets?: SecretVersion[];
+  policy_versions?: PolicyVersion[];
+  /** Of users and hosts only. */
+  restricted_to?: string[];
+  /** Of the caller, with `details=true`. */
+  privileges?: string[];
+}
+
+interface SecretVersion {
+  version: number;
+  expires_at: string | null;
+  created_at?: string;
+}
+
+interface PolicyVersion {
+  version: number;
+  created_at: string;
+  policy_text: string;
+  role: string;
+  client_ip: string;
+}
+
+/** `GET /resources/{account}/{kind}?count=true&branches=true` */
+interface Counts {
+  count: number;
+  branch_count: number;
+  branches: { name: string; count: number }[];
+}
+
+/** `GET /access/{account}/{kind}/{identifier}` */
+interface Access {
+  privilege: string;
+  count: number;
+  roles: {
+    role: string;
+    chain: { grant: 'member' | 'owner' | 'permit'; of: string; policy: string | null }[];
+    is_partly_hidden: boolean;
+    has_other_chains: boolean;
+  }[];
+}
+
+/** The privilege `*` is ownership. */
+interface AccessChanges {
+  changes: { role: string; resource: string; before: string[]; after: string[] }[];
+  hidden_resources: number;
+  is_truncated: boolean;
+}
+
+/** `POST /policies/…?dryRun=true&access=true` */
+interface DryRun {
+  created?: { items: { identifier: string }[] };
+  updated?: { after: { items: { identifier: string }[] } };
+  deleted?: { items: { identifier: string }[] };
+  access?: AccessChanges;
+  errors?: { line: number | null; message: string }[];
+  error?: { line?: undefined; message: string };
 }
 
 /** `GET /branches/{account}` */
 interface Branches {
-  branches: { branch: string; name: string }[];
+  branches: { branch: string; name: string; owner: { kind: string; id: string }; annotations: Record<string, string> }[];
   count: number;
 }
 
-/** `GET /audit` */
+/** `GET /audit?paged=true` */
+interface AuditPage {
+  records: AuditRecord[];
+  next: number | null;
+  searched_back_to: string;
+}
+
 interface AuditRecord {
   timestamp: string;
   facility: number;
@@ -47,6 +111,11 @@ interface AuditRecord {
 }
 
 /** `GET /certificates/{account}` */
+interface CertificatePage {
+  certificates: Certificate[];
+  next: string | null;
+}
+
 interface Certificate {
   /** Absent until the first one is issued. */
   serial_number: string | null;
@@ -54,6 +123,7 @@ interface Certificate {
   reason?: string;
   names?: string[];
   issuer?: string;
+  generation?: number;
   profile?: string;
   usage?: string;
   host?: string | null;
@@ -76,4 +146,92 @@ interface Health {
   raft?: { leader_known: boolean; voters: number; learners: number; silent_members: number };
   disk?: { ok: boolean; status: string; free_bytes: number };
   writes?: { ok: boolean; message: string | null };
+}
+
+/** `GET /ca/{account}` */
+interface Authority {
+  name: string;
+  failure: string | null;
+  generations: {
+    generation: number;
+    status: 'published' | 'active' | 'retired';
+    chain: { subject: string; fingerprint: string; not_before: string; not_after: string }[];
+  }[];
+}
+
+/** `GET /cluster/certificates` */
+interface ClusterCertificate {
+  name: string;
+  revision: number;
+  issuer: string;
+  usage: string;
+  subject: string;
+  names: string[];
+  not_before: string;
+  not_after: string;
+  renew_at: string;
+  state: string;
+  reason: string | null;
+  consumers: { node: string; loaded: boolean }[];
+}
+
+/** `GET /cluster` */
+interface ClusterMembers {
+  node: string;
+  leader: string | null;
+  term: number;
+  members: Member[];
+}
+
+interface Member {
+  name: string;
+  role: 'leader' | 'standby' | 'follower';
+  api_url: string;
+  contact: 'heard' | 'silent' | 'unknown';
+  last_heard: string | null;
+  lag_entries: number | null;
+  version: string | null;
+  unhealthy_reason: string | null;
+  disk: { free_bytes: number; is_low: boolean } | null;
+  clock_ahead_ms: number | null;
+}
+
+/** `GET /cluster/history` */
+interface ClusterHistory {
+  node: string;
+  samples: Sample[];
+  elections: { at: string; term: number; leader: string }[];
+}
+
+interface Sample {
+  at: string;
+  leader: string | null;
+  lag_entries: number;
+  silent_members: number;
+  requests: number;
+  errors: number;
+}
+
+/** `GET /ldap-sync/{account}/{name}` */
+interface SyncPreview {
+  people: number;
+  groups: number;
+  changes: string;
+  created: string[];
+  updated: string[];
+  deleted: string[];
+  removed: string[];
+  skipped: { what: string; reason: string }[];
+  guard?: string;
+}
+
+/** `GET /ldap-sync/{account}/{name}/runs` */
+interface SyncRun {
+  at: string;
+  by: string;
+  outcome: 'applied' | 'unchanged' | 'stopped' | 'failed';
+  reason?: string;
+  created: number;
+  updated: number;
+  removed: number;
 }

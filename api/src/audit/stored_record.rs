@@ -4,6 +4,7 @@
 use std::fmt;
 
 use conclave_domain::audit::{AuditCheckpoint, AuditRecord};
+use conclave_domain::id::AccountName;
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 
@@ -55,6 +56,17 @@ impl StoredRecord {
     /// Parses a record; `None` for a gap, a checkpoint, or an unknown format.
     pub(crate) fn from_text(text: &str) -> Option<Self> {
         serde_json::from_str(text).ok()
+    }
+
+    /// Whether the caller or the subject belongs to the account.
+    pub(crate) fn concerns(&self, account: &AccountName) -> bool {
+        let account = account.as_str();
+        let is_of = |id: &str| id.strip_prefix(account).is_some_and(|rest| rest.starts_with(':'));
+        self.user.as_deref().is_some_and(is_of)
+            || self
+                .subject
+                .iter()
+                .any(|(name, value)| is_of(value) || name == "account" && value == account)
     }
 
     fn fields(&self) -> SyslogFields<'_> {

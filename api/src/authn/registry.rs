@@ -133,6 +133,18 @@ impl Registry {
         Ok(role)
     }
 
+    /// Checks that the directory of an `authn-ldap` service still has a user; returns the user's groups.
+    pub(crate) async fn confirm_directory_user(
+        &self,
+        call: &mut RequestContext,
+        service: &str,
+        role: &RoleId,
+    ) -> Result<Vec<RoleId>, Denied> {
+        let (service, account) = (Some(service.to_owned()), Some(role.account().clone()));
+        let attempt = Attempt { authenticator: LDAP.to_owned(), service, account, login: None };
+        self.ldap.confirm_user(call, &attempt, role).await
+    }
+
     /// Writes a certificate into the pod that requested it.
     pub(crate) async fn inject_certificate(
         &self,

@@ -1,6 +1,6 @@
 //! The inventory of certificates: which there are, in which state, and who is behind with a new one.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use conclave_domain::id::{AccountName, ResourceId};
 use conclave_domain::rbac::{Subject, is_visible};
@@ -87,6 +87,7 @@ impl Filter {
         state: &State,
         id: &CertificateId,
         record: &IssuedCertificate,
+        has_failed: bool,
         now: Timestamp,
     ) -> bool {
         let has_name = |wanted: &String| {
@@ -102,10 +103,14 @@ impl Filter {
         };
         self.name.as_ref().is_none_or(has_name)
             && self.host.as_ref().is_none_or(is_of_host)
-            && self
-                .state
-                .as_ref()
-                .is_none_or(|wanted| wanted.eq_ignore_ascii_case(state_of(state, id, record, now)))
+            && self.has_state(if has_failed { "Failed" } else { state_of(state, id, record, now) })
+    }
+
+    /// Whether a state is among those asked for, which commas separate.
+    pub(crate) fn has_state(&self, state: &str) -> bool {
+        let is_named =
+            |wanted: &String| wanted.split(',').any(|one| one.trim().eq_ignore_ascii_case(state));
+        self.state.as_ref().is_none_or(is_named)
     }
 
     /// The certificates of an account that match, the first to end first; one more than the limit if there
@@ -119,6 +124,9 @@ impl Filter {
     ) -> Vec<Entry<'a>> {
         let cas = state.service_cas();
         let from = self.after.unwrap_or((Timestamp(i64::MIN), Serial([0; 20])));
+        let failed = cas.declarations().filter(|(_, one)| one.failure.is_some());
+        let failed: HashSet<&CertificateId> =
+            failed.filter_map(|(_, one)| Some(&one.current.as_ref()?.id)).collect();
         let mut found = Vec::new();
         for (ca, _) in cas.cas_in(account) {
             if self.ca.as_ref().is_some_and(|wanted| *wanted != ca.name) {
@@ -131,7 +139,10 @@ impl Filter {
                 }
                 let id = CertificateId { ca: ca.clone(), serial: *serial };
                 let is_next = self.after.is_none_or(|after| (end, *serial) > after);
-                if is_next && sight.sees(ca, record) && self.matches(state, &id, record, now) {
+                if is_next
+                    && sight.sees(ca, record)
+                    && self.matches(state, &id, record, failed.contains(&id), now)
+                {
                     count += 1;
                     found.push(Entry { id, record });
                 }

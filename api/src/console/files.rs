@@ -24,18 +24,29 @@ pub(super) const FILES: &[(&str, &[u8])] = embed![
     "app.css",
     "app.js",
     "icon.svg",
+    "lib/access.js",
     "lib/address.js",
     "lib/api.js",
+    "lib/certificates.js",
+    "lib/chart.js",
     "lib/dialog.js",
+    "lib/diff.js",
+    "lib/editor.js",
     "lib/health.js",
+    "lib/live.js",
     "lib/login.js",
     "lib/parts.js",
     "lib/records.js",
     "lib/session.js",
     "lib/ui.js",
     "pages/audit.js",
+    "pages/authenticators.js",
     "pages/certificates.js",
+    "pages/cluster.js",
+    "pages/identities.js",
+    "pages/ldap-sync.js",
     "pages/overview.js",
+    "pages/policy.js",
     "pages/secret.js",
     "pages/secrets.js",
     "vendor.js",
@@ -54,9 +65,10 @@ pub(crate) fn digest() -> &'static str {
     })
 }
 
-/// The page, which names the files of this program.
-pub(crate) fn index() -> String {
-    INDEX.replace(BASE, &format!("/ui/{}", digest()))
+/// The page, which names the files of this program. Their addresses are relative to `directory`, so that
+/// a proxy may serve the console below any path.
+pub(crate) fn index(directory: &str) -> String {
+    INDEX.replace(BASE, &format!("{directory}/{}", digest()))
 }
 
 /// A file with its media type.
@@ -98,6 +110,6 @@ mod tests {
         assert_eq!(embedded, found);
         let bytes: usize = FILES.iter().map(|(_, content)| content.len()).sum();
         assert!(bytes <= 400 << 10, "{bytes} bytes");
-        assert!(INDEX.contains(BASE) && !index().contains(BASE));
+        assert!(INDEX.contains(BASE) && !index(".").contains(BASE));
     }
 }

@@ -3,6 +3,7 @@
 //! no access to the API itself.
 
 use conclave_domain::id::{AccountName, ResourceId, RoleId};
+use conclave_domain::rbac::is_allowed;
 use conclave_domain::records::Credential;
 use conclave_domain::service_ca::acme::records::SpentId;
 use conclave_domain::state::State;
@@ -29,9 +30,38 @@ const SITE_HEADER: &str = "sec-fetch-site";
 /// A session ends after so many seconds without use, and after so many in all.
 const IDLE_SECONDS: i64 = 15 * 60;
 const LIFE_SECONDS: i64 = 8 * 3600;
+/// Seconds for which a log-in or a check of it counts, like a token.
+pub(super) const CHECK_SECONDS: i64 = 8 * 60;
 /// Seconds of use after which the cookie is written anew.
 const RENEWAL_SECONDS: i64 = 60;
 const PURPOSE: &str = "console session";
+
+/// The routes that a session may use, by the beginning of their names. None hands out a key or a token.
+const ROUTES: [&str; 18] = [
+    "access.",
+    "audit.",
+    "authenticators.list",
+    "authn.administer",
+    "authn.key_age",
+    "authn.status",
+    "ca.list",
+    "certificates.",
+    "changes.",
+    "cluster.",
+    "health.",
+    "ldap_sync.",
+    "policies.",
+    "resources.",
+    "roles.",
+    "secrets.",
+    "v2.branches.list",
+    "whoami.",
+];
+
+/// Whether a session may use the route with this name.
+pub(crate) fn may_use(route: &str) -> bool {
+    ROUTES.iter().any(|beginning| route.starts_with(beginning))
+}
 
 /// What the cookie says.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -144,6 +174,11 @@ impl Session {
         (self.used + IDLE_SECONDS).min(self.began + LIFE_SECONDS) - now.seconds()
     }
 
+    /// Whether a token from its log-in would still be valid.
+    pub(crate) fn is_new(&self, now: Timestamp) -> bool {
+        now.seconds() < self.began + CHECK_SECONDS
+    }
+
     /// When it ends at the latest.
     pub(crate) fn end(&self) -> Timestamp {
         Timestamp((self.began + LIFE_SECONDS) * 1000)
@@ -172,7 +207,10 @@ impl Session {
             && credentials_digest(vault, credential) == self.credentials;
         let service = super::ways::webservice(role.account(), &self.way);
         let is_spent = state.service_cas().acme().is_spent(&self.spent_id(role.account())?);
-        if !is_same || is_spent || service.is_some_and(|service| !is_enabled(&service)) {
+        let is_admitted = |service: ResourceId| {
+            is_enabled(&service) && is_allowed(state, &role, "authenticate", &service)
+        };
+        if !is_same || is_spent || !service.is_none_or(is_admitted) {
             return None;
         }
         let groups = self.groups.iter().filter_map(|group| group.parse().ok()).collect();

@@ -23,6 +23,8 @@ use crate::outbound::OutboundClient;
 
 /// The placeholder for the login in a filter.
 pub(crate) const LOGIN_PLACEHOLDER: &str = "%s";
+/// Deepest nesting of a filter.
+const FILTER_DEPTH_MAX: usize = 32;
 /// How long the check of a reused connection may take before a new one is opened.
 const REUSE_CHECK_TIMEOUT_MAX: Duration = Duration::from_secs(1);
 /// The least time that a server gets to respond before the next one is tried.
@@ -34,7 +36,12 @@ const VALUES_MAX: usize = 4_000_000;
 
 /// Whether a text is a valid filter.
 pub(crate) fn is_valid_filter(text: &str) -> bool {
-    parse_filter(text).is_ok()
+    // The parser recurses for each level.
+    let mut depths = text.bytes().scan(0_usize, |depth, byte| {
+        *depth = (*depth + usize::from(byte == b'(')).saturating_sub(usize::from(byte == b')'));
+        Some(*depth)
+    });
+    depths.all(|depth| depth <= FILTER_DEPTH_MAX) && parse_filter(text).is_ok()
 }
 
 /// The filter for one login, which is escaped, so that it can only be a value (RFC 4515).

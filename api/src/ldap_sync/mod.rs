@@ -166,13 +166,28 @@ pub(crate) async fn fetch_directory(
     webservice: &ResourceId,
     deadline: Instant,
 ) -> Result<FetchedDirectory, LdapSyncError> {
-    let profile = Arc::new(SyncProfile::read(services, webservice)?);
+    fetch_by_profile(services, SyncProfile::read(services, webservice)?, deadline).await
+}
+
+async fn fetch_by_profile(
+    services: &Services,
+    profile: SyncProfile,
+    deadline: Instant,
+) -> Result<FetchedDirectory, LdapSyncError> {
+    let profile = Arc::new(profile);
     let fetched = tokio::time::timeout_at(deadline, fetch_snapshot(services, &profile)).await;
     let snapshot = Arc::new(fetched.unwrap_or_else(|_elapsed| {
         let reason = "it did not give all in time".to_owned();
         Err(LdapSyncError::Directory(DirectoryError { reason, is_timeout: true }))
     })?);
     Ok(FetchedDirectory { profile, snapshot })
+}
+
+/// Filters to try in place of those of a profile.
+#[derive(Debug, Default)]
+pub(crate) struct TrialFilters {
+    pub(crate) users: Option<String>,
+    pub(crate) groups: Option<String>,
 }
 
 /// What a run would do now.
@@ -182,11 +197,15 @@ pub(crate) async fn fetch_directory(
 pub(crate) async fn preview(
     services: &Arc<Services>,
     webservice: &ResourceId,
+    trial: TrialFilters,
     deadline: Instant,
 ) -> Result<SyncPlan, LdapSyncError> {
-    let FetchedDirectory { profile, snapshot: holding } =
-        fetch_directory(services, webservice, deadline).await?;
-    plan_sync(services, &profile, &holding).await
+    let mut profile = SyncProfile::read(services, webservice)?;
+    profile.people.1 = trial.users.unwrap_or(profile.people.1);
+    profile.groups.1 = trial.groups.unwrap_or(profile.groups.1);
+    let FetchedDirectory { profile, snapshot } =
+        fetch_by_profile(services, profile, deadline).await?;
+    plan_sync(services, &profile, &snapshot).await
 }
 
 /// Reads the directory.

@@ -184,6 +184,7 @@ fn inventory() -> Vec<Operation> {
         .query("ends_before", Words, "A date, or a duration from now such as P30D")
         .query("limit", Number, "Most certificates, 1 to 1000")
         .query("after", Words, "What `next` was, for those that follow")
+        .query("details", ParameterType::Text, "With true also the usage of each")
         .responds(200, Json("Certificates"), "The certificates")
         .errors([422]),
         operation("certificates.show", "One certificate by its serial number")
@@ -211,7 +212,6 @@ pub(super) fn schemas() -> Value {
         "VaultErrors": object(&["errors"]),
         "VaultAnswer": object(&["request_id", "data", "auth", "warnings"]),
         "VaultStatus": object(&["initialized"]),
-        "ConsoleSession": object(&[]),
         "Certificate": object(&["certificate"]),
         "AcmeBinding": object(&["kid", "hmac_key", "expires"]),
         "WorkloadToken": object(&["spiffe_id", "svid", "expires"]),

@@ -1,8 +1,9 @@
 //! Permission checks: applies the domain's rules to this request's view and maps denials to errors.
 
-use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::id::{AccountName, ResourceId, RoleId};
 use conclave_domain::rbac::{self, Denial, Permit, Subject};
 use conclave_domain::state::State;
+use http::StatusCode;
 
 use crate::error::ApiError;
 
@@ -30,6 +31,23 @@ pub(crate) fn require_visible(
     } else {
         Err(ApiError::not_found(resource))
     }
+}
+
+/// Requires the right to see what concerns all accounts: the operator says which accounts can grant it.
+pub(crate) fn require_cluster_read(
+    state: &State,
+    subject: Subject<'_>,
+    cluster_accounts: &[AccountName],
+) -> Result<Permit, ApiError> {
+    let account = subject.role.account();
+    let permit = require_privilege(state, subject, "read", &rbac::cluster_resource(account))?;
+    let is_only = || state.accounts().all(|(name, _)| name == account || name.is_internal());
+    if cluster_accounts.contains(account) || cluster_accounts.is_empty() && is_only() {
+        return Ok(permit);
+    }
+    let text =
+        format!("the account {account} may not see the cluster: add it to api.cluster_accounts");
+    Err(ApiError::Plain(StatusCode::FORBIDDEN, text))
 }
 
 /// The role whose permissions are checked.

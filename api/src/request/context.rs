@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -9,13 +10,14 @@ use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use http::header::{AUTHORIZATION, HeaderValue};
-use http::{HeaderMap, Method};
+use http::{HeaderMap, Method, StatusCode};
 use rustls::pki_types::CertificateDer;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use crate::audit::AuditEvent;
+use crate::console::session::Session;
 use crate::credentials::access_token::{TokenError, VerifiedToken};
 use crate::error::ApiError;
 use crate::http::limits;
@@ -59,6 +61,8 @@ pub(crate) struct RequestContext {
     pub(crate) now: Timestamp,
     pub(crate) deadline: Instant,
     pub(crate) principal: Option<Arc<VerifiedToken>>,
+    /// The session, if the request comes from the web console.
+    pub(crate) session: Option<Arc<Session>>,
     /// What to record. The handler adds this before it decides.
     pub(crate) audit_events: Vec<AuditEvent>,
     /// The reason for the audit record, where it differs from the error's own.
@@ -80,9 +84,10 @@ impl RequestContext {
         self.principal.as_ref().ok_or_else(|| TokenError::Missing.into())
     }
 
-    /// The caller's role id for audit records; empty without a token.
+    /// The caller's role id for audit records; empty without a token or a session.
     pub(crate) fn user(&self) -> String {
-        self.principal.as_ref().map_or_else(String::new, |caller| caller.role_text.clone())
+        let role = self.principal.as_ref().map(|caller| &caller.role_text);
+        role.or(self.session.as_ref().map(|session| &session.role)).cloned().unwrap_or_default()
     }
 
     /// The account in the path.
@@ -105,6 +110,22 @@ impl RequestContext {
         self.headers.get(name)?.to_str().ok()
     }
 
+    /// A query parameter that is a whole number in a range.
+    pub(crate) fn number(
+        &self,
+        name: &str,
+        range: RangeInclusive<u32>,
+    ) -> Result<Option<u32>, ApiError> {
+        let Some(text) = self.query.non_blank(name) else { return Ok(None) };
+        let number = text.trim().parse().ok().filter(|number| range.contains(number));
+        number.map(Some).ok_or_else(|| {
+            let (min, max) = range.into_inner();
+            ApiError::InvalidArgument(format!(
+                "'{name}' is {text:?}: write a number from {min} to {max}"
+            ))
+        })
+    }
+
     /// The `Authorization` header.
     pub(crate) fn authorization(&self) -> Option<&[u8]> {
         self.headers.get(AUTHORIZATION).map(HeaderValue::as_bytes)
@@ -124,6 +145,17 @@ impl RequestContext {
             Some(body) => limits::read_body(body, bytes_max, time_max).await,
             None => Ok(Zeroizing::default()),
         }
+    }
+
+    /// Before a request waits for a change: it gives up its place among the requests in progress.
+    pub(crate) fn begin_waiting(&mut self) -> Result<OwnedSemaphorePermit, ApiError> {
+        self.permit = None;
+        self.services.waiting.clone().try_acquire_owned().map_err(|_full| {
+            ApiError::Plain(
+                StatusCode::TOO_MANY_REQUESTS,
+                "too many requests wait for changes".to_owned(),
+            )
+        })
     }
 
     /// Adds an audit event. Call this before deciding, so that errors are recorded too.

@@ -10,7 +10,8 @@ use http::header::{ACCEPT, HeaderValue};
 use serde_json::json;
 
 use crate::error::ApiError;
-use crate::ldap_sync::{self, SyncRequest};
+use crate::ldap::client::is_valid_filter;
+use crate::ldap_sync::{self, SyncRequest, TrialFilters};
 use crate::request::authorize;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
@@ -31,17 +32,44 @@ fn add_audit_event(call: &mut RequestContext, operation: &'static str, webservic
     call.add_audit_event("ldap-sync", operation, subject, did, tried);
 }
 
-/// `GET /ldap-sync/{account}/{profile}`.
+/// A filter to try, which goes into the audit record.
+fn trial_filter(call: &mut RequestContext, name: &'static str) -> Result<Option<String>, ApiError> {
+    let Some(filter) = call.query.non_blank(name).map(str::trim) else { return Ok(None) };
+    if let Some(event) = call.audit_events.first_mut() {
+        event.subject.push((name.into(), filter.to_owned()));
+    }
+    if !is_valid_filter(filter) {
+        return Err(ApiError::InvalidArgument(format!(
+            "'{name}' is {filter:?}: write an LDAP filter such as (objectClass=posixAccount)"
+        )));
+    }
+    Ok(Some(filter.to_owned()))
+}
+
+/// `GET /ldap-sync/{account}/{profile}[?user_filter=…&group_filter=…]`.
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let webservice = webservice_in_path(call)?;
     add_audit_event(call, "show", &webservice);
-    let _permit = call
+    let is_owner = call
         .with_view(|view, caller| {
-            authorize::require_privilege(view.state, caller.as_subject(), "execute", &webservice)
+            let (state, subject) = (view.state, caller.as_subject());
+            let _permit = authorize::require_privilege(state, subject, "execute", &webservice)?;
+            Ok(state
+                .resource(&webservice)
+                .is_some_and(|one| rbac::holds(state, subject, &one.owner)))
         })
         .await?;
+    let trial = TrialFilters {
+        users: trial_filter(call, "user_filter")?,
+        groups: trial_filter(call, "group_filter")?,
+    };
+    // A filter can ask about every attribute that the profile's account in the directory may read.
+    if !is_owner && (trial.users.is_some() || trial.groups.is_some()) {
+        let text = format!("only the owner of {webservice} may try other filters");
+        return Err(ApiError::Plain(StatusCode::FORBIDDEN, text));
+    }
     let services = call.services.clone();
-    let draft = ldap_sync::preview(&services, &webservice, call.deadline).await;
+    let draft = ldap_sync::preview(&services, &webservice, trial, call.deadline).await;
     let draft = draft.map_err(|failure| failure.into_refusal(&webservice))?;
     Ok(ApiResponse::json(&draft.to_json()))
 }
@@ -126,7 +154,7 @@ pub(crate) async fn policy(call: &mut RequestContext) -> Result<ApiResponse, Api
         json!({"timestamp": timestamp, "severity": severity, "message": message})
     };
     event(&log("info", &format!("querying the directory of {webservice}")));
-    match ldap_sync::preview(&services, &webservice, call.deadline).await {
+    match ldap_sync::preview(&services, &webservice, TrialFilters::default(), call.deadline).await {
         Ok(draft) => {
             for skipped in draft.skipped() {
                 event(&log("warn", &format!("{}: {}", skipped.what, skipped.reason)));

@@ -1,12 +1,15 @@
 //! The request handlers: a directory for each resource, a file for each operation. The table of
 //! routes is in [`crate::router`].
 
+pub(crate) mod access;
 pub(crate) mod accounts;
 pub(crate) mod acme;
 pub(crate) mod audit;
 pub(crate) mod authn;
 pub(crate) mod ca;
 pub(crate) mod certificates;
+pub(crate) mod changes;
+pub(crate) mod cluster;
 pub(crate) mod connect;
 pub(crate) mod console;
 pub(crate) mod host_factories;

@@ -55,6 +55,9 @@ pub(crate) struct ResourceDocument {
     layers: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     restricted_to: Option<Vec<String>>,
+    /// Those of the caller; see [`ResourceDocument::add_details`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    privileges: Option<Vec<&'static str>>,
 }
 
 #[derive(Serialize)]
@@ -78,6 +81,8 @@ struct AnnotationDocument {
 struct SecretDocument {
     version: u32,
     expires_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    created_at: Option<String>,
 }
 
 /// One host factory token. The token itself is omitted unless it was added with
@@ -141,6 +146,7 @@ pub(crate) fn resource(state: &State, id: &ResourceId, at: Timestamp) -> Option<
         layers: (id.kind() == ResourceKind::HostFactory)
             .then(|| ids(&host_factory::layers(state, id))),
         restricted_to: id.kind().has_credentials().then(|| restricted_to(state, id)),
+        privileges: None,
     })
 }
 
@@ -150,6 +156,7 @@ fn secrets(state: &State, id: &ResourceId) -> Vec<SecretDocument> {
         .map(|(version, record)| SecretDocument {
             version: version.0,
             expires_at: record.expires_at.map(time::with_offset),
+            created_at: None,
         })
         .collect()
 }
@@ -184,6 +191,15 @@ fn tokens(state: &State, id: &ResourceId, at: Timestamp) -> Vec<TokenDocument> {
 }
 
 impl ResourceDocument {
+    /// Adds what Conjur's documents lack: the time of each version, and the caller's privileges.
+    pub(crate) fn add_details(&mut self, state: &State, privileges: Vec<&'static str>) {
+        let versions = state.secret(&self.id).into_iter().flat_map(|secret| secret.versions.iter());
+        for (document, (_, record)) in self.secrets.iter_mut().flatten().zip(versions) {
+            document.created_at = Some(time::with_offset(record.created_at));
+        }
+        self.privileges = Some(privileges);
+    }
+
     /// Adds the tokens themselves, for callers who may create or revoke them.
     pub(crate) fn show_tokens(&mut self, open: impl Fn(&Digest) -> Option<Secret>) {
         for token in self.tokens.iter_mut().flatten() {

@@ -69,6 +69,11 @@ impl Query {
         self.value(name).filter(|value| !value.trim().is_empty())
     }
 
+    /// Whether the value is `true`.
+    pub(crate) fn is_true(&self, name: &str) -> bool {
+        self.value(name) == Some("true")
+    }
+
     /// The items of a comma-separated value. Clients escape either all commas or none, so an
     /// escaped comma belongs to an item only if others are not escaped.
     pub(crate) fn items(&self, name: &str) -> Vec<String> {

@@ -1,8 +1,11 @@
 //! Sends a request to every route: without a token, with a token of another account, and without
 //! any privilege. A new route fails these tests until it is listed here.
 
+use std::sync::Arc;
+
 use conclave_api::audit::syslog_line;
 use conclave_api::credentials::api_keys::seal_api_key;
+use conclave_api::ports::{ClusterReporter, ReportError};
 use conclave_api::router::{Access, Auth, ROUTES};
 use conclave_domain::audit::{AuditRecord, RECORD_BYTES_MAX};
 use conclave_domain::command::{Actor, Command};
@@ -10,7 +13,9 @@ use conclave_domain::feature_level;
 use conclave_domain::id::{AccountName, Id};
 use conclave_domain::records::Digest;
 use conclave_domain::time::Timestamp;
+use futures::future::BoxFuture;
 use http::{Method, StatusCode};
+use serde_json::{Value, json};
 
 use crate::harness::TestServer;
 
@@ -28,6 +33,12 @@ const REQUESTS: &[(&str, &str)] = &[
     ("openapi.show", "/openapi.json"),
     ("authenticators.list", "/authenticators"),
     ("whoami.show", "/whoami"),
+    ("access.show", "/access/demo/variable/x"),
+    ("ca.list", "/ca/demo"),
+    ("changes.show", "/changes"),
+    ("cluster.members", "/cluster"),
+    ("cluster.history", "/cluster/history"),
+    ("cluster.certificates", "/cluster/certificates"),
     ("vault.health", "/v1/sys/health"),
     ("vault.init", "/v1/sys/init"),
     ("vault.seal_status", "/v1/sys/seal-status"),
@@ -189,6 +200,8 @@ const OPEN_TO_ANY_TOKEN: &[&str] = &[
     "v2.authenticators.list",
     "v2.branches.list",
     "certificates.list",
+    "ca.list",
+    "changes.show",
 ];
 
 /// Routes for the clients of a CA, which these tests do not have, and for browsers.
@@ -218,7 +231,7 @@ const EXPECTED_ERRORS: &[(&str, u16)] = &[
     ("certificates.renew", 404),
 ];
 
-const POLICY: &str = "- !variable x\n- !group g\n- !user bob\n- !user eve\n- !layer l\n- !policy conjur/authn-jwt\n- !policy conjur/issuers\n- !host-factory {id: hf, layers: !layer l}\n- !webservice conjur/audit\n- !webservice conjur/seed-generation\n- !policy\n  id: conjur/ldap-sync/corp\n  body:\n  - !webservice\n  - !variable runs\n";
+const POLICY: &str = "- !variable x\n- !group g\n- !user bob\n- !user eve\n- !layer l\n- !policy conjur/authn-jwt\n- !policy conjur/issuers\n- !host-factory {id: hf, layers: !layer l}\n- !webservice conjur/audit\n- !webservice conjur/cluster\n- !webservice conjur/seed-generation\n- !policy\n  id: conjur/ldap-sync/corp\n  body:\n  - !webservice\n  - !variable runs\n";
 
 fn path_of(name: &str) -> &'static str {
     REQUESTS
@@ -251,12 +264,35 @@ fn body_of(name: &str, other: &'static str) -> &'static str {
     }
 }
 
+/// These servers are no members of a cluster; node/tests/console.rs has real ones.
+struct EmptyCluster;
+
+impl ClusterReporter for EmptyCluster {
+    fn members(&self) -> BoxFuture<'_, Result<Value, ReportError>> {
+        Box::pin(async { Ok(json!({"node": "n1", "leader": null, "term": 1, "members": []})) })
+    }
+
+    fn history(&self) -> Result<Value, ReportError> {
+        Ok(json!({"node": "n1", "samples": [], "elections": []}))
+    }
+
+    fn certificates(&self) -> BoxFuture<'_, Result<Value, ReportError>> {
+        Box::pin(async { Ok(json!({"certificates": []})) })
+    }
+
+    fn revision(&self) -> u64 {
+        0
+    }
+}
+
 async fn start_server() -> TestServer {
     let server = TestServer::with_settings(|settings| {
         settings.dynamic_secrets_enabled = true;
         settings.seed_accounts = vec![AccountName::new("demo").unwrap()];
+        settings.cluster_accounts = settings.seed_accounts.clone();
     });
     server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    server.app.set_cluster_reporter(Arc::new(EmptyCluster));
     server.load_policy("demo", POLICY).await;
     server.send_as("demo/admin", &Method::POST, "/secrets/demo/variable/x", "canary-4711").await;
     let factory: Id = "demo:host_factory:hf".parse().unwrap();
@@ -377,6 +413,7 @@ async fn hidden_resource_looks_like_a_missing_one() {
     for path in [
         "/secrets/demo/variable/x",
         "/resources/demo/variable/x",
+        "/access/demo/variable/x",
         "/resources/demo/variable/x?check&privilege=read",
         "/resources/demo/variable/x?permitted_roles&privilege=read",
     ] {

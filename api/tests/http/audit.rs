@@ -137,3 +137,51 @@ async fn audit_search_is_bounded_and_reports_where_it_stopped() {
     let reply = ask("/audit?auth@43868/user=demo:user:alice&before=501").await;
     assert_eq!((record_numbers(&reply), reply.header("x-conclave-audit-from")), (vec![1], "1"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn audit_search_filters_by_time_and_words() {
+    let records: Vec<String> =
+        (1..=5).map(|at| audit_record("demo:user:bob", "demo:variable:x", at)).collect();
+    let server = server_with_records(&records).await;
+    let search = async |query: &str| {
+        server.send_as("demo/alice", &Method::GET, &format!("/audit?{query}"), "").await
+    };
+    let times = "since=2026-11-22T05:28:02Z&until=2026-11-22T06:28:04%2B01:00";
+    assert_eq!(record_numbers(&search(times).await), [3, 2]);
+    assert_eq!(record_numbers(&search("words=M+::1").await).len(), 5);
+    let none = json!({"records": [], "next": null, "searched_back_to": "2026-11-22T05:28:01.123Z"});
+    for query in ["words=m+other", "except=list,fetch", "since=2026-11-23"] {
+        assert_eq!(search(&format!("{query}&paged=true")).await.json(), none, "{query}");
+    }
+    assert_eq!(search("limit=2&paged=true").await.json()["next"], 4);
+    assert!(search("since=yesterday").await.text().contains("write a time such as"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changes_name_the_topics_that_the_caller_may_read() {
+    let own = audit_record("demo:user:bob", "demo:variable:x", 1);
+    let foreign = audit_record("other:user:bob", "other:variable:x", 1);
+    for (who, record, topics) in [
+        ("demo/alice", own.clone(), json!(["audit"])),
+        ("demo/alice", own.replace("fetch", "audit"), json!([])),
+        ("demo/alice", foreign, json!([])),
+        ("demo/bob", own, json!([])),
+    ] {
+        let server = TestServer::new();
+        server.load_policy("demo", POLICY).await;
+        let after = async |last: &Value, wait: u8| {
+            let path = format!(
+                "/changes?wait={wait}&after={}",
+                last["cursor"].as_str().unwrap_or_default()
+            );
+            server.send_as(who, &Method::GET, &path, "").await.json()
+        };
+        let first = after(&Value::Null, 25).await;
+        server.append_audit_records(&[record]);
+        let second = after(&first, 0).await;
+        assert_eq!(second["topics"], topics, "{who}");
+        let (third, ()) =
+            tokio::join!(after(&second, 25), server.load_policy("demo", "- !variable y"));
+        assert_eq!(third["topics"], json!(["policy"]));
+    }
+}

@@ -102,13 +102,14 @@ async fn session_ends_without_use_after_log_out_and_with_another_key() {
     let copy = second.clone();
     let headers = [&PAGE[..], &[("cookie", second.as_str())]].concat();
     let reply = send(&server, &Method::DELETE, "/ui/session", &headers, &Value::Null).await;
-    assert_eq!(reply.status, StatusCode::NO_CONTENT);
+    assert_eq!(reply.json()["is_recorded"], true);
     assert_eq!(ask(&server, &copy, "/ui/api/whoami").await.status, StatusCode::UNAUTHORIZED);
 
     let third = cookie(&log_in(&server, &alice).await);
     let path = "/authn/demo/api_key?role=user:alice";
     assert_eq!(server.send_as("demo/admin", &Method::PUT, path, "").await.status, StatusCode::OK);
-    assert_eq!(ask(&server, &third, "/ui/session").await.status, StatusCode::UNAUTHORIZED);
+    assert_eq!(ask(&server, &third, "/ui/session").await.json()["role"], Value::Null);
+    assert_eq!(ask(&server, &third, "/ui/api/whoami").await.status, StatusCode::UNAUTHORIZED);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -116,12 +117,14 @@ async fn people_log_in_by_ldap_alone_where_that_is_enabled() {
     let fixture = LdapFixture::new().await;
     let server = &fixture.server;
     let reply = ask(server, "", "/ui/session").await;
-    assert_eq!(reply.status, StatusCode::UNAUTHORIZED);
+    assert_eq!(reply.json()["role"], Value::Null);
     assert_eq!(reply.json()["ways"], json!([{ "type": "ldap", "service": "corp" }]));
     let key = server.api_key("demo/admin");
     let reply = log_in(server, &json!({ "login": "admin", "password": key })).await;
     assert_eq!(reply.status, StatusCode::UNPROCESSABLE_ENTITY);
     let mut alice = json!({ "login": "alice", "password": "wrong", "service": "corp" });
+    assert_eq!(log_in(server, &alice).await.status, StatusCode::UNAUTHORIZED);
+    alice["password"] = server.api_key("demo/alice").into();
     assert_eq!(log_in(server, &alice).await.status, StatusCode::UNAUTHORIZED);
     alice["password"] = "alice-Secret1!".into();
     let reply = log_in(server, &alice).await;
@@ -164,4 +167,47 @@ async fn browser_that_comes_back_from_its_provider_is_logged_in() {
     assert_eq!((reply.status, &reply.json()["login"]), (StatusCode::OK, &json!("alice")));
     let reply = ask(server, &cookie(&reply), "/ui/api/whoami").await;
     assert_eq!(reply.status, StatusCode::OK);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn session_ends_within_eight_minutes_when_the_directory_disables_its_user() {
+    let fixture = LdapFixture::with_key_recheck("people", &[]).await;
+    let server = &fixture.server;
+    let alice = json!({ "login": "alice", "password": "alice-Secret1!", "service": "people" });
+    let cookie = cookie(&log_in(server, &alice).await);
+    fixture.set_disabled("alice", true).await;
+    for (minutes, status) in [(7, StatusCode::OK), (1, StatusCode::UNAUTHORIZED)] {
+        server.clock.advance(minutes * MINUTE);
+        assert_eq!(ask(server, &cookie, "/ui/api/whoami").await.status, status);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn session_by_password_ends_once_a_directory_is_the_only_way() {
+    let (server, alice) = server_with_alice().await;
+    let cookie = cookie(&log_in(&server, &alice).await);
+    server.load_policy("demo", "- !webservice conjur/authn-ldap/corp").await;
+    server.send_as("demo/admin", &Method::PATCH, "/authn-ldap/corp/demo", "enabled=true").await;
+    for (minutes, status) in [(7, StatusCode::OK), (1, StatusCode::UNAUTHORIZED)] {
+        server.clock.advance(minutes * MINUTE);
+        assert_eq!(ask(&server, &cookie, "/ui/api/whoami").await.status, status);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn session_gets_no_api_key_and_no_token_from_any_route() {
+    let (server, _alice) = server_with_alice().await;
+    let admin = json!({ "login": "admin", "password": server.api_key("demo/admin") });
+    let cookie = cookie(&log_in(&server, &admin).await);
+    let headers = [&PAGE[..], &[("cookie", cookie.as_str())]].concat();
+    for (method, path) in [
+        (Method::PUT, "/authn/demo/api_key?role=user:alice"),
+        (Method::GET, "/authn/demo/login"),
+        (Method::GET, "/authenticators/demo"),
+        (Method::POST, "/host_factory_tokens"),
+        (Method::POST, "/acme/demo/bindings"),
+    ] {
+        let reply = send(&server, &method, &format!("/ui/api{path}"), &headers, &Value::Null).await;
+        assert_eq!((reply.status, reply.text()), (StatusCode::NOT_FOUND, String::new()), "{path}");
+    }
 }

@@ -51,6 +51,7 @@ const SCENARIOS: &[&str] = &[
     "authenticators",
     "v2",
     "issuers",
+    "access",
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

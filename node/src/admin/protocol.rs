@@ -15,6 +15,7 @@ pub use super::results::{
 };
 use crate::config::ReloadResult;
 use crate::exit::{Exit, Failure};
+use crate::monitor::history::ClusterHistory;
 use crate::seed::{Seed, SeedRole};
 
 /// A request to a node.
@@ -23,6 +24,8 @@ use crate::seed::{Seed, SeedRole};
 pub enum Request {
     /// The status of this node and its cluster.
     Status,
+    /// The last day of the cluster, as this node saw it.
+    ClusterHistory,
     /// Issues a seed for one node.
     Seed {
         /// The name the node must take.
@@ -170,6 +173,8 @@ impl Drop for PrivateText {
 pub enum Response {
     /// To [`Request::Status`].
     Status(Box<AdminStatus>),
+    /// To [`Request::ClusterHistory`].
+    ClusterHistory(ClusterHistory),
     /// To [`Request::Seed`].
     Seed(Box<Seed>),
     /// To [`Request::CreateAccount`].
@@ -262,6 +267,7 @@ impl Response {
                 message,
             ),
             Self::Status(_)
+            | Self::ClusterHistory(_)
             | Self::Seed(_)
             | Self::Account(_)
             | Self::Accounts { .. }

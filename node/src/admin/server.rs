@@ -72,6 +72,7 @@ pub async fn serve(node: Arc<RunningNode>, stopped: watch::Receiver<bool>) -> Re
 async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failure> {
     match request {
         Request::Status => Ok(Response::Status(Box::new(status(node)))),
+        Request::ClusterHistory => Ok(Response::ClusterHistory(node.cluster_monitor.history())),
         Request::Seed { name, role, life_s, group, names, cidr } => {
             let mut subject = vec![("name", name.clone()), ("role", role.as_str().to_owned())];
             let mut text = format!("the operator issued a seed for the {} {name}", role.as_str());
@@ -350,14 +351,7 @@ fn member_report(node: &RunningNode, member: u64) -> Option<protocol::MemberRepo
 }
 
 async fn list_certificates(node: &RunningNode) -> Result<Response, Failure> {
-    let report = node.loaded_certificates.load().as_deref().map(inventory::CertificateReport::from);
-    let reports = match report {
-        // Without a leader, show at least what this node has loaded itself.
-        Some(report) => peer_client::report_certificates(node, &report, false, REPORT_DEADLINE)
-            .await
-            .unwrap_or_else(|_| node.core.certificate_reports.snapshot(inventory::REPORT_TTL)),
-        None => inventory::ReportSnapshot::default(),
-    };
+    let reports = peer_client::certificate_reports(node, REPORT_DEADLINE).await;
     let (rows, clocks) = node.core.state.read(|view| {
         let rows = inventory::list_certificates(view.state, &reports, SystemClock.now());
         (rows, inventory::clock_offsets(view.state, &reports))

@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use conclave_domain::policy::parse_range;
 use serde_json::json;
 
+use super::cluster_history;
 use super::config_arg::ConfigArg;
 use super::output::{OutputFormat, print_note, refuse_journal, table};
 use super::unseal::PassphraseArg;
@@ -34,6 +35,11 @@ pub enum ClusterCommand {
     Status(ConfigArg),
     /// List the members and their replication lag.
     Members(ConfigArg),
+    /// Show the last day as one node saw it: elections, lag, silent members and errors.
+    ///
+    /// With a configuration it asks that node; otherwise the server that you are logged in to, which needs
+    /// `read` on the webservice conjur/cluster. A node forgets its history when it restarts.
+    History(ConfigArg),
     /// Transfer leadership to another voter, without failing requests.
     TransferLeader(TransferArgs),
     /// Take this node out of service before you stop it: its health check fails and it gives up leadership.
@@ -272,6 +278,7 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<()
             let status = client::status(&config.load()?.node.data).await?;
             output.show(&status.members, || members_text(&status))
         }
+        ClusterCommand::History(config) => cluster_history::show(&config, output).await,
         ClusterCommand::TransferLeader(args) => {
             let data = args.config.load()?.node.data;
             let response =

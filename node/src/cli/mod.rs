@@ -4,6 +4,7 @@ pub mod audit;
 pub mod backup;
 pub mod cert;
 pub mod cluster;
+mod cluster_history;
 pub mod config;
 pub mod config_arg;
 pub mod history;
@@ -199,6 +200,12 @@ Examples:
   conclave check variable:app/db/password execute -r host:app/web-01
   conclave check -e webservice:ci authenticate && ...      exit code 6 for false")]
     Check(client::CheckArgs),
+    /// Show who has a privilege on a resource, and by which grants.
+    #[command(after_help = "\
+Examples:
+  conclave access variable:app/db/password              who may read its value, and why
+  conclave access policy:app update")]
+    Access(client::AccessArgs),
     /// Show roles, their members and their memberships.
     #[command(
         subcommand,
@@ -282,6 +289,9 @@ pub struct DevArgs {
     /// Number of followers.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=9))]
     followers: u8,
+    /// Serve the web console from this directory, such as api/console, so that changes need no build.
+    #[arg(long, value_name = "DIR")]
+    console: Option<PathBuf>,
     /// Run this command with the CONJUR_* variables set, then stop and return its exit code.
     #[arg(
         long,
@@ -318,6 +328,7 @@ pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
                 data: args.data,
                 voters: args.voters,
                 followers: args.followers,
+                console: args.console,
                 run: args.run,
                 output,
             };
@@ -333,6 +344,7 @@ pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
         Command::List(args) => client::list(args, output).await?,
         Command::Resource(command) => client::resource(command, output).await?,
         Command::Check(args) => client::check(args, output).await?,
+        Command::Access(args) => client::access(args, output).await?,
         Command::Role(command) => client::role(command, output).await?,
         Command::User(command) => client::user(command, output).await?,
         Command::Host(command) => client::host(command, output).await?,

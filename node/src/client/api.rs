@@ -386,7 +386,7 @@ impl HttpsClient {
             escape_segment(branch)
         );
         let ask = ClientRequest::new(method, path).bytes(text);
-        let ask = ask.query_opt("dryRun", dry_run.then_some("true"));
+        let ask = if dry_run { ask.query("dryRun", "true").query("access", "true") } else { ask };
         self.send(Caller::Token(token), ask).await
     }
 

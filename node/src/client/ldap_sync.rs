@@ -41,6 +41,12 @@ pub struct LdapSyncShowArgs {
     /// Print the complete policy generated from the directory, not only the changes.
     #[arg(long)]
     whole: bool,
+    /// Try this filter for users in place of the profile's; only its owner may.
+    #[arg(long, value_name = "FILTER")]
+    user_filter: Option<String>,
+    /// The same for groups.
+    #[arg(long, value_name = "FILTER")]
+    group_filter: Option<String>,
 }
 
 /// Arguments of `ldap-sync apply`.
@@ -67,7 +73,10 @@ pub async fn ldap_sync(command: LdapSyncCommand, output: OutputFormat) -> Result
     match command {
         LdapSyncCommand::Show(args) => {
             let answer = session::send(|api| {
-                Ok(ClientRequest::new(Method::GET, args.profile.path(api)).timeout(TIMEOUT))
+                Ok(ClientRequest::new(Method::GET, args.profile.path(api))
+                    .query_opt("user_filter", args.user_filter.as_ref())
+                    .query_opt("group_filter", args.group_filter.as_ref())
+                    .timeout(TIMEOUT))
             })
             .await?
             .success()?;

@@ -2,6 +2,7 @@
 //! from the environment and `.conjurrc` ([`settings`]), credentials from the environment and `.netrc`
 //! ([`netrc`]); [`api`] is the HTTPS client.
 
+mod access;
 pub mod api;
 mod authenticators;
 pub mod authn;
@@ -23,10 +24,11 @@ pub mod netrc;
 mod policies;
 mod resources;
 mod roles;
-mod session;
+pub(crate) mod session;
 pub mod settings;
 mod variables;
 
+pub use access::{AccessArgs, access};
 pub use authenticators::{AuthenticatorArgs, AuthenticatorCommand, authenticator};
 pub use connect::{CA_EXAMPLES, CaArgs, CaCommand, ConnectCommand, ca, connect, print_key_token};
 pub use credentials::{ChangePasswordArgs, HostCommand, RotateArgs, UserCommand, host, user};

@@ -60,7 +60,7 @@ pub struct PolicyLoadArgs {
     /// YAML file, `-` for standard input.
     #[arg(short, long)]
     file: PathBuf,
-    /// Preview the changes; change nothing.
+    /// Preview the changes, and who gains and loses access by them; change nothing.
     #[arg(long)]
     dry_run: bool,
 }

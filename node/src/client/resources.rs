@@ -19,6 +19,12 @@ pub struct ListArgs {
     /// Only resources that match this full-text search.
     #[arg(short, long)]
     search: Option<String>,
+    /// Only resources with words that begin like these, in their id or an annotation.
+    #[arg(short, long)]
+    words: Option<String>,
+    /// Only resources below this branch, such as app/db.
+    #[arg(short, long, value_name = "BRANCH")]
+    under: Option<String>,
     /// Maximum number of results; all by default.
     #[arg(short, long)]
     limit: Option<u32>,
@@ -134,6 +140,8 @@ pub async fn list(args: ListArgs, output: OutputFormat) -> Result<(), Failure> {
     let role = args.role.map(|role| FullId::parse(api.account(), None, &role)).transpose()?;
     let ask = ClientRequest::new(Method::GET, path)
         .query_opt("search", args.search)
+        .query_opt("words", args.words)
+        .query_opt("under", args.under)
         .query_opt("acting_as", role);
     if args.count {
         let ask = ask

@@ -221,7 +221,7 @@ pub(super) async fn send(
 ///
 /// # Errors
 /// As [`send`], and when the server refuses.
-pub(super) async fn get(
+pub(crate) async fn get(
     make: impl FnOnce(&HttpsClient) -> Result<String, Failure>,
 ) -> Result<Zeroizing<Vec<u8>>, Failure> {
     send(|api| Ok(ClientRequest::new(Method::GET, make(api)?))).await?.success()

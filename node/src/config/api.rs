@@ -50,6 +50,8 @@ pub struct ApiConfig {
     pub dynamic_secrets_enabled: bool,
     /// Accounts whose policy can permit roles to get seeds for followers.
     pub seed_accounts: Vec<AccountName>,
+    /// Accounts whose policy can permit roles to see the cluster.
+    pub cluster_accounts: Vec<AccountName>,
     /// The networks to which authenticators may connect; if empty, all except local ones.
     pub outbound_networks: Vec<IpNet>,
     /// The HTTP proxy for these connections.
@@ -160,6 +162,9 @@ pub(super) fn validate_api(
             .and_then(|name| checker.check(parse_account("api.account", &name))),
         host_factories_enabled: raw.host_factories_enabled.unwrap_or(true),
         dynamic_secrets_enabled: raw.dynamic_secrets_enabled.unwrap_or(false),
+        cluster_accounts: checker.check_all(
+            raw.cluster_accounts.iter().map(|name| parse_account("api.cluster_accounts", name)),
+        ),
         seed_accounts: checker.check_all(
             raw.seed_accounts.iter().map(|name| parse_account("api.seed_accounts", name)),
         ),

@@ -22,9 +22,17 @@ pub(super) fn validate_console(raw: RawConsole, checker: &mut Checker<'_>) -> Co
             checker.refuse(&invalid("console.log_in", way, remedy));
         }
     }
+    let files = raw.files.filter(|path| !path.as_os_str().is_empty());
+    if let Some(path) =
+        files.as_ref().filter(|path| path.is_relative() || !path.join("app.js").exists())
+    {
+        let remedy = "write the absolute path of the directory api/console";
+        checker.refuse(&invalid("console.files", path.display(), remedy));
+    }
     ConsoleSettings {
         enabled: raw.enabled.unwrap_or(true),
         account: account.and_then(|name| checker.check(parse_account("console.account", &name))),
         log_in,
+        files,
     }
 }

@@ -71,6 +71,7 @@ pub(super) struct RawApi {
     pub(super) host_factories_enabled: Option<bool>,
     pub(super) dynamic_secrets_enabled: Option<bool>,
     pub(super) seed_accounts: Vec<String>,
+    pub(super) cluster_accounts: Vec<String>,
     pub(super) outbound_networks: Vec<String>,
     pub(super) outbound_proxy: Option<String>,
     pub(super) outbound_proxy_except: Vec<String>,
@@ -180,6 +181,7 @@ pub(super) struct RawConsole {
     pub(super) enabled: Option<bool>,
     pub(super) account: Option<String>,
     pub(super) log_in: Option<Vec<String>>,
+    pub(super) files: Option<PathBuf>,
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -133,6 +133,7 @@ fn keys(config: &Config) -> Vec<ConfigKey> {
         live("api.host_factories_enabled", api.host_factories_enabled.to_string()),
         live("api.dynamic_secrets_enabled", api.dynamic_secrets_enabled.to_string()),
         live("api.seed_accounts", list(&api.seed_accounts)),
+        live("api.cluster_accounts", list(&api.cluster_accounts)),
         fixed("api.outbound_networks", list(&api.outbound_networks)),
         fixed("api.outbound_proxy", optional(api.outbound_proxy.redacted_url())),
         fixed("api.outbound_proxy_except", text(&api.outbound_proxy.no_proxy)),
@@ -187,6 +188,7 @@ fn keys(config: &Config) -> Vec<ConfigKey> {
         live("console.enabled", console.enabled.to_string()),
         live("console.account", optional(console.account.as_ref())),
         live("console.log_in", list(&console.log_in)),
+        live("console.files", optional(console.files.as_ref().map(|path| path.display()))),
         fixed("log.format", text(name_of(&log.format, &FORMAT_NAMES))),
         live("log.level", text(&log.level)),
     ]

@@ -91,6 +91,8 @@ pub struct ClusterOptions {
     pub account: String,
     /// How to start nodes.
     pub reexec: Reexec,
+    /// The setting `console.files` of the nodes.
+    pub console_files: Option<PathBuf>,
     /// Raft timing.
     pub timing: RaftTiming,
     /// Additional environment variables for the nodes.
@@ -112,6 +114,7 @@ impl ClusterOptions {
             nodes,
             account: "dev".to_owned(),
             reexec,
+            console_files: None,
             timing: RaftTiming::default(),
             environment: Vec::new(),
         }
@@ -668,7 +671,7 @@ fn reuse_layout(mut layout: Layout, options: &ClusterOptions) -> Result<Layout, 
     }
     let names = certificate_names(&layout.nodes);
     for node in &layout.nodes {
-        node.write_config(&names, options.timing)?;
+        node.write_config(&names, options.timing, options.console_files.as_deref())?;
     }
     Ok(layout)
 }
@@ -692,7 +695,7 @@ fn create_layout(folder: &Path, options: &ClusterOptions) -> Result<Layout, Fail
         .collect();
     let names = certificate_names(&nodes);
     for node in &nodes {
-        node.write_config(&names, options.timing)?;
+        node.write_config(&names, options.timing, options.console_files.as_deref())?;
     }
     let layout = Layout {
         account: options.account.clone(),

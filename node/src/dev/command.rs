@@ -43,6 +43,8 @@ pub struct DevOptions {
     pub voters: u8,
     /// Number of followers.
     pub followers: u8,
+    /// A directory with the files of the web console.
+    pub console: Option<PathBuf>,
     /// Command to run; its exit code is returned.
     pub run: Vec<OsString>,
     /// Output format.
@@ -68,6 +70,12 @@ pub async fn command(options: DevOptions) -> Result<ExitCode, Failure> {
     let reexec = Reexec::current(Vec::new());
     let cluster_options = ClusterOptions {
         dir: options.data.clone(),
+        console_files: options
+            .console
+            .as_ref()
+            .map(std::path::absolute)
+            .transpose()
+            .context(Exit::Usage, "--console")?,
         ..ClusterOptions::loopback(options.voters, options.followers, reexec)
     };
     let cluster = tokio::select! {
@@ -316,6 +324,8 @@ fn welcome_text(
         "
 All files are in {folder}: nodes.json (always current), root.pem, policy.yml (the loaded policy),
 created_roles.json (API keys of its users and hosts), and a directory for each node.
+
+The web console is at {url}/ui/ (name admin, password {key}).
 
 Paste this to log in with the command line and every Conjur client:
 

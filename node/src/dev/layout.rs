@@ -65,7 +65,12 @@ impl NodeLayout {
     }
 
     /// Writes the node's configuration.
-    pub(super) fn write_config(&self, names: &[String], timing: RaftTiming) -> Result<(), Failure> {
+    pub(super) fn write_config(
+        &self,
+        names: &[String],
+        timing: RaftTiming,
+        console_files: Option<&Path>,
+    ) -> Result<(), Failure> {
         use std::fmt::Write as _;
         let mut text = format!(
             "[node]\nname = {}\ndata = \"data\"\nmaster_key_file = \"master.key\"\n{DISK_RESERVE_CONFIG}\n\
@@ -85,6 +90,9 @@ impl NodeLayout {
             if let Some(value) = value {
                 writeln!(text, "{key} = {value}").context(Exit::Failed, key)?;
             }
+        }
+        if let Some(path) = console_files {
+            text.extend(["\n[console]\nfiles = ", &toml_string(&path.to_string_lossy()), "\n"]);
         }
         create_private_dir(&self.home)?;
         replace_private_file(&self.config(), text.as_bytes())

@@ -1,4 +1,4 @@
-// An OpenID provider (npm's oidc-provider) for codes.py, with one client for authorization codes with PKCE and one for
+// An OpenID provider (npm's oidc-provider) for tests, with one client for authorization codes with PKCE and one for
 // device codes. It accepts every user name. Arguments: the directory of its packages, the directory of its certificate,
 // its port, the client secret, and the redirect URI.
 
@@ -15,7 +15,7 @@ const provider = new Provider(`https://localhost:${port}`, {
   clients: [{
     client_id: 'conclave',
     client_secret: secret,
-    application_type: 'native',
+    application_type: back.startsWith('https:') ? 'web' : 'native',
     token_endpoint_auth_method: 'client_secret_basic',
     grant_types: ['authorization_code'],
     response_types: ['code'],

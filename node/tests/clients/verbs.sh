@@ -173,6 +173,15 @@ $conclave authenticator list | grep -q '^enabled .*authn-jwt/ci'
 $conclave authenticator disable -i authn-jwt/ci
 test "$(code $conclave authenticator enable -i authn-jwt/none)" = 6
 
+# Access with its grants, searches, and the history of the cluster.
+$conclave access variable:app/db/password | grep -Eq '^host:app/web-01 +member of layer:app +policy:root$'
+$conclave access variable:app/db/password read --output json | grep -q '"of": "dev:group:developers"'
+test "$(code $conclave access variable:nothing)" = 6
+test "$($conclave list -k variable --under app/db --words pass)" = dev:variable:app/db/password
+echo '- !grant {role: !layer app, member: !user bob}' | $conclave policy load -b root -f - --dry-run | grep -q '"role": "dev:user:bob"'
+$conclave cluster history | grep -Eq '^[0-9TZ:-]+ +n[0-9] '
+$conclave cluster history --config "$CONCLAVE_DEV_DIR/n1/conclave.toml" --output json | grep -q '"node": "n1"'
+
 # Help texts contain examples.
 for verb in 'policy load' 'variable get' list check role 'user rotate-api-key' 'hostfactory tokens create' import login; do
   $conclave $verb --help | grep -qi example

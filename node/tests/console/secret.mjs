@@ -1,10 +1,10 @@
 // The page of a secret: values are fetched when asked for, hidden again, and set.
 
 import assert from 'node:assert/strict';
-import { call, test } from './support.mjs';
+import { button, call, row, sees, test, visit } from './support.mjs';
 
 export async function testSecret(browser, { admin, reader, account, id }) {
-  const page = await browser.openAs(admin, `#/secret/${id}/password`, { permissions: ['clipboard-read', 'clipboard-write'] });
+  const page = await browser.openAs(admin, `#/secret/${id}/password`, { meetsErrors: true, permissions: ['clipboard-read', 'clipboard-write'] });
   const value = page.getByRole('region', { name: 'Value', exact: true });
   const show = page.getByRole('button', { name: 'Show', exact: true });
   const fetches = () => browser.urls.filter((url) => url.includes('/ui/api/secrets/')).length;
@@ -30,7 +30,7 @@ export async function testSecret(browser, { admin, reader, account, id }) {
     await browser.check(page, 'value shown');
     await page.getByRole('button', { name: 'Hide' }).click();
     assert.equal(await value.textContent(), 'hidden');
-    await page.getByRole('region', { name: 'Records' }).getByRole('cell', { name: 'fetch', exact: true }).waitFor();
+    await row(page, 'Records', 'fetch in the console').waitFor();
   });
   await test('copying shows nothing', async () => {
     await page.getByRole('button', { name: 'Copy' }).click();
@@ -38,14 +38,23 @@ export async function testSecret(browser, { admin, reader, account, id }) {
     assert.equal(await value.textContent(), 'hidden');
     assert.equal(await page.evaluate(() => navigator.clipboard.readText()), second);
   });
+  await test('two versions are compared by two recorded reads', async () => {
+    const before = fetches();
+    await button(page, 'Compare with 1').click();
+    assert.equal(await page.locator('del').textContent(), `-${first}\n`);
+    assert.deepEqual(await page.locator('ins').allTextContents(), second.split('\n').map((line) => `+${line}\n`));
+    assert.equal(fetches(), before + 2);
+    await browser.check(page, 'values compared');
+  });
   await test('an older version has an address of its own', async () => {
     await page.getByLabel('Version').selectOption('1');
     await page.waitForURL(/version=1$/);
+    await sees(page, '--version 1');
     await show.click();
     await page.getByText(first).waitFor();
   });
   await test('a refusal to show is said where the value would be', async () => {
-    await page.goto(`${browser.base}#/secret/${id}/password?version=99`);
+    await visit(page, `secret/${id}/password?version=99`);
     await show.click();
     await page.locator('section').filter({ has: value }).getByRole('alert').waitFor();
   });
@@ -59,7 +68,7 @@ export async function testSecret(browser, { admin, reader, account, id }) {
         }),
       [account, id],
     );
-    await page.goto(`${browser.base}#/secret/${id}/bytes`);
+    await visit(page, `secret/${id}/bytes`);
     await show.click();
     await page.getByText('The value is 4 bytes that are not text.').waitFor();
   });
@@ -78,7 +87,7 @@ export async function testSecret(browser, { admin, reader, account, id }) {
     await own.context().close();
   });
   await test('who may only see that it exists gets no buttons, but the privileges that are needed', async () => {
-    const own = await browser.openAs(reader, `#/secret/${id}/password`);
+    const own = await browser.openAs(reader, `#/secret/${id}/password`, { meetsErrors: true });
     await own.getByText('execute, which you lack').waitFor();
     await own.getByText('update, which you lack').waitFor();
     assert.equal(await own.getByRole('button', { name: /^(Show|Copy|Set)$/ }).count(), 0);

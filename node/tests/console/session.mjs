@@ -1,48 +1,11 @@
-// Log-in by each way, what happens when a session ends, and log-out.
+// Log-in by password, what happens when a session ends, and log-out.
 
 import assert from 'node:assert/strict';
-import { call, heading, logIn, test } from './support.mjs';
+import { call, heading, logIn, settled, test } from './support.mjs';
 
-const MARKUP = '<img src=x onerror=alert(1)><b>bold</b>';
-
-/** Users without rights and with few, and something for each page to show. */
-const policy = (id) => `
-- !webservice conjur/audit
-- !policy
-  id: conjur/${id}/ca
-  body:
-  - !webservice
-  - !webservice {id: web, annotations: {ca/dns: .${id}.example, ca/ttl: P30D}}
-- !policy
-  id: ${id}
-  body:
-  - !user nobody
-  - !user reader
-  - !variable {id: password, annotations: {description: "${MARKUP}"}}
-  - !variable "<i>odd</i> name?#%2F"
-  - !variable unset
-  - !variable bytes
-  - !permit {role: !user reader, privileges: [read], resource: !variable password}
-  - !policy
-    id: x-many
-    body:
-${Array.from({ length: 120 }, (_, at) => `    - !variable number-${at + 1}`).join('\n')}
-  - !policy
-    id: web
-    annotations: {certificate/profile: ${id}/web, certificate/names: shop.${id}.example}
-    body:
-    - &files [!variable tls.crt, !variable tls.key, !variable ca.crt]
-    - !group consumers
-    - !permit {role: !group consumers, privileges: [read, execute], resources: *files}
-  - !host shop
-  - !grant {role: !group web/consumers, member: !host shop}
-- !permit {role: !policy ${id}, privileges: [issue], resource: !webservice conjur/${id}/ca/web}
-`;
-
-/** Tests the log-in; returns who can log in, and the policy that was made for the tests. */
-export async function testLogIn(browser, admin) {
-  const page = await browser.open('#/secrets?search=nothing');
-  browser.confidential.add(admin.key);
+export async function testLogIn(browser, { admin }) {
+  const page = await browser.open('#/secrets?search=nothing', { meetsErrors: true });
+  await heading(page, 'Log in').waitFor();
   await test('a wrong password is refused, and the name stays', async () => {
     await browser.check(page, 'log-in');
     browser.confidential.add('wrong-password');
@@ -56,48 +19,14 @@ export async function testLogIn(browser, admin) {
     await heading(page, 'Secrets').waitFor();
     await page.getByText('With “nothing”').waitFor();
   });
-  await test('a first visit loads at most 20 files and 160 KB', async () => {
-    const sizes = await page.evaluate(() => performance.getEntriesByType('resource').filter((one) => /\.\w+$/.test(one.name)).map((one) => one.decodedBodySize));
-    assert.ok(sizes.length > 5 && sizes.length <= 20, `${sizes.length} files`);
-    assert.ok(sizes.reduce((sum, size) => sum + size) <= 160 << 10, `${sizes}`);
-  });
   await test('another tab is logged in already', async () => {
     const tab = await page.context().newPage();
     await tab.goto(`${browser.base}#/overview`);
     await heading(tab, 'Overview').waitFor();
     await tab.close();
   });
-
-  const { account } = await page.evaluate(async () => (await fetch('/ui/session', { headers: { 'X-Conclave-Console': '1' } })).json());
-  const id = `t${Date.now().toString(36)}`;
-  const { created_roles: roles } = JSON.parse(await call(page, 'POST', `policies/${account}/policy/root`, policy(id)));
-  const person = (name) => {
-    const key = roles[`${account}:user:${name}@${id}`].api_key;
-    browser.confidential.add(key);
-    return { login: `${name}@${id}`, key };
-  };
-  const people = { admin, nobody: person('nobody'), reader: person('reader'), account, id, markup: MARKUP };
   await page.context().close();
 
-  await test('only the ways that the server lists are offered, and each sends what it needs', async () => {
-    const sent = [];
-    const other = await browser.chromium.newContext({ ignoreHTTPSErrors: true });
-    const tab = await other.newPage();
-    const ways = [{ type: 'ldap', service: 'corp' }, { type: 'oidc', service: 'idp', name: 'Company login' }];
-    await tab.route('**/ui/session', (route) => {
-      if (route.request().method() === 'GET') return route.fulfill({ status: 401, json: { account, ways } });
-      sent.push(route.request().postDataJSON());
-      return route.fulfill({ status: 503, json: { error: { code: 'x', message: 'The directory does not answer.' } } });
-    });
-    await tab.goto(`${browser.base}?code=c0de&state=st4te#/audit`);
-    await tab.getByText('The directory does not answer.').waitFor();
-    assert.equal(tab.url(), `${browser.base}#/audit`);
-    await logIn(tab, 'alice', 'secret');
-    await tab.getByRole('button', { name: 'Company login' }).click();
-    await tab.getByText('The directory does not answer.').waitFor();
-    assert.deepEqual(sent, [{ code: 'c0de', state: 'st4te' }, { login: 'alice', password: 'secret', service: 'corp' }, { start: 'idp' }]);
-    await other.close();
-  });
   await test('a node that can log nobody in says why, and a new try works', async () => {
     const context = await browser.chromium.newContext({ ignoreHTTPSErrors: true });
     const tab = await context.newPage();
@@ -109,15 +38,18 @@ export async function testLogIn(browser, admin) {
     await tab.getByLabel('Name').waitFor();
     await context.close();
   });
-  return people;
 }
 
 /** Tests how sessions end. */
 export async function testSession(browser, { admin, id }) {
-  const page = await browser.openAs(admin, `#/secret/${id}/unset`);
+  const page = await browser.openAs(admin, `#/secret/${id}/unset`, { meetsErrors: true });
+  // The tests say which request finds the session ended.
+  await page.route('**/api/changes*', () => {});
+  await page.reload();
   const field = page.getByLabel('New value, taken as it is');
   await test('a session that has ended covers the page; after log-in in place the form is still there', async () => {
     await field.fill('typed before the end');
+    await settled(page);
     await page.context().clearCookies();
     await page.getByRole('button', { name: 'Set', exact: true }).click();
     const cover = page.getByRole('dialog', { name: 'Your session has ended' });
@@ -147,10 +79,10 @@ export async function testSession(browser, { admin, id }) {
     await cover.waitFor({ state: 'detached' });
     await page.getByRole('region', { name: 'Certificates' }).waitFor();
   });
-  await test('a log-out that could not be recorded says so', async () => {
-    await page.route('**/ui/session', (route) => route.fulfill({ status: 503, json: { error: { code: 'x', message: 'No leader is known.' } } }));
+  await test('a log-out that does not reach the server says so', async () => {
+    await page.route('**/ui/session', (route) => route.abort());
     await page.getByRole('button', { name: 'Log out' }).click();
-    await page.getByRole('dialog').getByText('No leader is known.').waitFor();
+    await page.getByRole('dialog').getByText('You are still logged in').waitFor();
     await browser.check(page, 'not-logged-out');
     await page.keyboard.press('Escape');
     await page.getByRole('dialog').waitFor({ state: 'detached' });
@@ -166,6 +98,7 @@ export async function testSession(browser, { admin, id }) {
   await test('two minutes before the end the page asks, and a key press keeps the session', async () => {
     const own = await browser.open();
     await own.clock.install();
+    await own.route('**/api/changes*', () => {});
     await own.reload();
     await logIn(own, admin.login, admin.key);
     await heading(own, 'Overview').waitFor();

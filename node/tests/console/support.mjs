@@ -1,15 +1,21 @@
-// What the tests share: the browser with its guards, and the lines that are printed.
+// What the tests share: the browser with its guards, and the lines that are printed. Packages come from NODE_PATH.
+// With CONSOLE_SCREENSHOTS, a directory, pictures of all states are kept for people to look at.
 
 import assert from 'node:assert/strict';
-import { mkdirSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { join, resolve } from 'node:path';
+import { delimiter, join } from 'node:path';
+import { credentials, firstUrl, nodes } from './cluster.mjs';
 
+/** @typedef {import('playwright-core').Page} Page */
+
+const require = createRequire(import.meta.url);
+const AXE = readFileSync(require.resolve('axe-core/axe.min.js'), 'utf8');
 const counts = { passed: 0, failed: 0 };
-/** @type {(() => Promise<void>)[]} */
-const closers = [];
+/** @type {() => Page[]} */
+let openPages = () => [];
 
-/** Runs a test and prints a line; the name says what is tried and what comes out. */
+/** Runs a test and prints a line. @param {string} name what is tried and what comes out @param {() => unknown} run */
 export async function test(name, run) {
   const begin = Date.now();
   try {
@@ -19,120 +25,164 @@ export async function test(name, run) {
   } catch (error) {
     counts.failed += 1;
     console.log(`FAILED  ${name}\n${String(error.stack ?? error).replace(/^/gm, '        ')}`);
+    for (const page of openPages()) console.log(`        ${page.url()}: ${JSON.stringify(await page.innerText('body').catch(String)).slice(0, 1000)}`);
   }
 }
 
-export function summary() {
+/** Runs tests with a browser, checks what all its pages did, and exits. @param {(browser: Browser) => Promise<void>} tests */
+export async function inBrowser(tests) {
+  const browser = new Browser();
+  browser.chromium = await require('playwright-core').chromium.launch({
+    executablePath: process.env.PATH.split(delimiter).map((folder) => join(folder, 'chromium')).find(existsSync),
+    args: ['--ignore-certificate-errors', '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1'],
+  });
+  openPages = () => browser.chromium.contexts().flatMap((context) => context.pages());
+  try {
+    await tests(browser);
+    await browser.testTraces();
+  } finally {
+    await browser.chromium.close();
+  }
   console.log(`${counts.passed} passed, ${counts.failed} failed`);
-  return counts.failed ? 1 : 0;
-}
-
-export async function closeAll() {
-  for (const close of closers) await close();
+  process.exit(counts.failed ? 1 : 0);
 }
 
 /** Chromium; it notes what no page may do. */
-export class Browser {
-  /** Text that must stay out of addresses, storage and cookies. */
+class Browser {
+  base = `${firstUrl}/ui/`;
+  /** Secret values: a page may get them, but not keep them. */
   confidential = new Set();
   urls = [];
+  foreignUrls = [];
   complaints = [];
   stored = [];
+  answers = [];
 
-  static async start(base, modules) {
-    const require = createRequire(modules ? join(resolve(modules), 'x') : import.meta.url);
-    const load = (name) => require(modules ? join(resolve(modules), name) : name);
-    const self = new Browser();
-    self.base = new URL('/ui/', base).href;
-    const axe = modules ? join(resolve(modules), 'axe-core/axe.min.js') : require.resolve('axe-core/axe.min.js');
-    self.axe = readFileSync(axe, 'utf8');
-    self.chromium = await load('playwright-core').chromium.launch({
-      executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
-      args: ['--no-sandbox', '--disable-dev-shm-usage'],
-    });
-    closers.push(() => self.chromium.close());
-    return self;
-  }
-
-  /** A page of its own session. */
-  async open(address = '', options = {}) {
+  /**
+   * A page of its own session. The browser itself complains of each answer that is no success, which only tests
+   * with `meetsErrors` accept.
+   * @returns {Promise<Page>}
+   */
+  async open(address = '', { base = this.base, meetsErrors = false, ...options } = {}) {
     const context = await this.chromium.newContext({ ignoreHTTPSErrors: true, viewport: { width: 1280, height: 800 }, ...options });
-    context.setDefaultTimeout(10_000);
-    context.on('request', (request) => this.urls.push(request.url()));
+    context.setDefaultTimeout(Number(process.env.CONCLAVE_WITHIN_S ?? 60) * 1000);
     const page = await context.newPage();
+    const isConsole = () => page.url().startsWith(base);
+    page.on('request', (request) => {
+      this.urls.push(request.url());
+      if (isConsole() && !request.isNavigationRequest() && !request.url().startsWith(base)) this.foreignUrls.push(request.url());
+    });
+    page.on('requestfinished', (request) => {
+      if (request.resourceType() !== 'fetch') return;
+      // The page may be gone by then.
+      request.response().then((answer) => answer.text()).then((text) => this.answers.push(text), () => {});
+    });
     page.on('pageerror', (error) => this.complaints.push(String(error.stack)));
     page.on('console', (message) => {
-      // The browser itself notes each answer that is no 2xx; that is no fault of the page.
-      const isFault = ['error', 'warning'].includes(message.type()) && !message.text().startsWith('Failed to load resource');
-      if (isFault) this.complaints.push(message.text());
+      const isExpected = meetsErrors && message.text().startsWith('Failed to load resource');
+      if (['error', 'warning'].includes(message.type()) && isConsole() && !isExpected) this.complaints.push(`${message.text()} ${message.location().url}`);
     });
     page.on('framenavigated', (frame) => this.urls.push(frame.url()));
-    await page.goto(this.base + address);
+    await page.goto(base + address);
     return page;
   }
 
-  /** A page on which this person is logged in. */
+  /** A page on which this person is logged in. @param {{login: string, key: string}} person */
   async openAs({ login, key }, address = '', options = {}) {
     const page = await this.open(address, options);
     await logIn(page, login, key);
-    await page.getByRole('button', { name: 'Log out' }).waitFor();
+    await button(page, 'Log out').waitFor();
     return page;
   }
 
-  /** Notes what the page has stored, to be searched at the end. */
-  async lookAtStorage(page) {
-    this.stored.push(await page.evaluate(() => JSON.stringify([{ ...localStorage }, { ...sessionStorage }, document.cookie, location.href])));
-  }
-
-  /** Checks the page as it is now in both themes, and keeps pictures. */
+  /** Checks the page as it is now in both themes, and keeps pictures. @param {Page} page @param {string} name */
   async check(page, name) {
-    for (const colorScheme of ['light', 'dark']) {
+    await settled(page);
+    if (!(await page.evaluate('Boolean(window.axe)'))) await page.evaluate(AXE);
+    for (const colorScheme of ['dark', 'light']) {
       await page.emulateMedia({ colorScheme });
-      // Only contrast depends on the theme; all rows of a table are alike.
-      const rules = colorScheme === 'dark' ? ", runOnly: ['color-contrast']" : '';
-      const found = await page.evaluate(`${this.axe}; axe.run({ exclude: [['tbody tr:nth-child(n + 9)']] }, { resultTypes: ['violations']${rules} })`);
-      const faults = found.violations.map(({ id, nodes }) => `${id}: ${nodes.map((node) => `${node.html} ${node.failureSummary}`).join('; ')}`);
-      assert.deepEqual(faults, [], `axe, ${colorScheme}`);
       const folder = process.env.CONSOLE_SCREENSHOTS;
-      if (folder) {
-        mkdirSync(folder, { recursive: true });
-        await page.screenshot({ path: join(folder, `${name.replace(/\W+/g, '-')}-${colorScheme}.png`), fullPage: true });
-      }
+      if (folder) await page.screenshot({ path: join(folder, `${name.replace(/\W+/g, '-')}-${colorScheme}.png`), fullPage: true, caret: 'initial' });
+      // Only contrast depends on the theme; all rows of a table are alike.
+      const rules = colorScheme === 'dark' ? "runOnly: ['color-contrast']" : "rules: { 'target-size': { enabled: true } }";
+      const found = await page.evaluate(`axe.run({ exclude: [['tbody tr:nth-child(n + 9)']] }, { resultTypes: ['violations'], ${rules} })`);
+      const faults = found.violations.map(({ id, nodes }) => `${id}: ${nodes.map((node) => `${node.html} ${node.failureSummary}`).join('; ')}`);
+      assert.deepEqual(faults, [], `axe, ${name}, ${colorScheme}: ${faults}`);
     }
-    await this.lookAtStorage(page);
+    assert.equal(await page.locator('#app :is(img, b, u)').count(), 0, 'markup of users stays text');
+    this.stored.push(await page.evaluate(() => JSON.stringify([{ ...localStorage }, { ...sessionStorage }, location.href])));
+    assert.equal(await page.evaluate(() => document.cookie), '');
   }
 
   /** What all pages together did. */
   async testTraces() {
-    const { origin } = new URL(this.base);
-    await test('no page asks another origin', () => {
-      assert.deepEqual(this.urls.filter((url) => !/^(blob|about):/.test(url) && new URL(url).origin !== origin), []);
-    });
-    await test('no value, key or password is in an address, in storage or in a cookie that scripts see', () => {
-      const places = [...this.urls, ...this.stored].map((text) => decodeURIComponent(text.replace(/%(?![\da-f]{2})/gi, '%25')));
-      assert.ok(this.stored.length > 10 && this.confidential.size > 3);
-      for (const text of this.confidential) assert.deepEqual(places.filter((place) => place.includes(text)), []);
+    await test('no request leaves the node', () => assert.deepEqual(this.foreignUrls, []));
+    await test('no value, key or password is in an address, in storage or in a log, and no key or password in an answer', () => {
+      const logs = nodes().map((node) => readFileSync(node.log, 'utf8'));
+      const places = [...this.urls.map(unescape), ...this.stored, ...logs];
+      assert.ok(this.stored.length > 0 && this.answers.length > 0);
+      for (const text of [...this.confidential, ...credentials]) assert.deepEqual(places.filter((place) => place.includes(text)), []);
+      for (const text of [...credentials, '"api_key"', '"protected"']) assert.deepEqual(this.answers.filter((answer) => answer.includes(text)), []);
     });
     await test('the console of the browser has no complaint', () => assert.deepEqual(this.complaints, []));
   }
 }
 
+/** @param {Page} page @param {string} login @param {string} password */
 export async function logIn(page, login, password) {
-  await page.getByLabel('Name').fill(login);
+  await page.getByLabel('Name', { exact: true }).fill(login);
   await page.getByLabel(/^Password/).fill(password);
-  await page.getByRole('button', { name: 'Log in' }).click();
+  await button(page, 'Log in').click();
 }
 
-/** Calls the API from within the page, with its session. */
-export function call(page, method, path, body) {
+/** Calls the API from within the page, with its session. @param {Page} page @param {string} method @param {string} path */
+export function call(page, method, path) {
   return page.evaluate(
-    async ([method, path, body]) => {
-      const answer = await fetch(`/ui/api/${path}`, { method, body, headers: { 'X-Conclave-Console': '1' } });
+    async ([method, path]) => {
+      const answer = await fetch(`/ui/api/${path}`, { method, headers: { 'X-Conclave-Console': '1' } });
       if (!answer.ok) throw new Error(`${path}: ${answer.status} ${await answer.text()}`);
       return answer.text();
     },
-    [method, path, body],
+    [method, path],
   );
 }
 
+/** Opens another page of the console anew. @param {Page} page @param {string} address */
+export async function visit(page, address) {
+  await page.evaluate(() => (location.hash = '#/none'));
+  await heading(page, 'There is no such page').waitFor();
+  await page.evaluate((to) => (location.hash = to), `#/${address}`);
+}
+
+/** Presses Tab until this has the focus. @param {import('playwright-core').Locator} target */
+export async function tabTo(target) {
+  for (let turn = 0; turn < 300; turn += 1) {
+    const key = await target.evaluate((element) => {
+      const now = document.activeElement;
+      return element !== now && (now.compareDocumentPosition(element) & Node.DOCUMENT_POSITION_PRECEDING ? 'Shift+Tab' : 'Tab');
+    });
+    if (!key) return target.page().keyboard;
+    await target.page().keyboard.press(key);
+  }
+  throw new Error(`${target} cannot be reached by keyboard`);
+}
+
+/** Uses a control by keyboard alone: types the text, and presses Enter. @param {import('playwright-core').Locator} target */
+export async function enter(target, text = '') {
+  const keyboard = await tabTo(target.and(target.page().locator(':not([aria-disabled="true"])')));
+  await keyboard.type(text);
+  await keyboard.press('Enter');
+}
+
+/** @param {Page} page */
+export const settled = (page) => page.locator('.waiting').first().waitFor({ state: 'detached' });
+/** @param {Page} page @param {string | RegExp} text */
+export const sees = (page, text) => page.getByText(text).filter({ visible: true }).first().waitFor();
+/** @param {Page} page @param {string} name */
 export const heading = (page, name) => page.getByRole('heading', { level: 1, name, exact: true });
+/** @param {Page} page @param {string} name */
+export const button = (page, name) => page.getByRole('button', { name, exact: true });
+/** @param {Page} page @param {string} name */
+export const link = (page, name) => page.getByRole('link', { name, exact: true }).first();
+/** The first row of a table with this text. @param {Page} page @param {string} table @param {string | RegExp} hasText */
+export const row = (page, table, hasText) => page.getByRole('region', { name: table, exact: true }).locator('tr', { hasText }).first();

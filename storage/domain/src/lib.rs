@@ -1,7 +1,8 @@
 //! Domain logic of Conclave as pure code: no async, clock, randomness, files, sockets or database.
 //!
 //! Suggested reading order: [`id`] and [`time`], [`records`] (the rows of the state), [`state`]
-//! (the state in memory and its queries), [`rbac`] (permissions), [`command`] (requests in the
+//! (the state in memory and its queries), [`rbac`] (permissions), [`access`] and [`access_change`]
+//! (why a role has one, and what a plan changes about that), [`command`] (requests in the
 //! log), [`decide`] (command to events, or a rejection), [`event`], [`evolve`] (event to effects),
 //! [`effect`] (writes), [`host_factory`] (hosts that enrol themselves), [`policy`] (policy text to
 //! events), [`audit`] (the audit hash chain), [`service_ca`] (certificates for services). [`codec`] holds what the binary formats share,
@@ -11,6 +12,8 @@
 //! same log has the same state; a rejected command changes nothing; permissions are checked again
 //! here, even if the HTTP API has already checked them.
 
+pub mod access;
+pub mod access_change;
 pub mod audit;
 pub mod certificates;
 pub mod codec;

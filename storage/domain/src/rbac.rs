@@ -154,10 +154,9 @@ pub fn visible_resources<'a, 's>(
     let reachable: usize =
         sides().map(|side| side.owned_resources.len() + side.permitted_resources.len()).sum();
     if reachable > COLLECT_RESOURCES_MAX {
-        let resources = state.resources(account, kind);
-        return Box::new(resources.filter(move |(id, _)| {
-            existing_slot(state, id).is_some_and(|slot| is_visible_to(&roles, slot))
-        }));
+        let handles = state.resource_handles(account, kind);
+        let visible = handles.filter(move |handle| is_visible_to(&roles, state.slot(*handle)));
+        return Box::new(visible.filter_map(|handle| state.resource_row(handle)));
     }
     let handles: HashSet<Handle> = sides()
         .flat_map(|side| side.owned_resources.iter().chain(&side.permitted_resources))
@@ -202,8 +201,16 @@ pub fn held_roles(state: &State, role: &RoleId) -> Vec<RoleId> {
 pub fn permitted_roles(state: &State, privilege: &str, resource: &ResourceId) -> Vec<RoleId> {
     let Some(slot) = existing_slot(state, resource) else { return Vec::new() };
     let granted = slot.permissions.iter().filter(|grant| *grant.privilege == *privilege);
-    let mut pending: Vec<Handle> =
-        slot.owner.into_iter().chain(granted.map(|grant| grant.role)).collect();
+    with_members(state, slot.owner.into_iter().chain(granted.map(|grant| grant.role)).collect())
+}
+
+/// The owner of a resource with its direct and indirect members, sorted.
+pub fn owning_roles(state: &State, resource: &ResourceId) -> Vec<RoleId> {
+    let owner = existing_slot(state, resource).and_then(|slot| slot.owner);
+    with_members(state, owner.into_iter().collect())
+}
+
+fn with_members(state: &State, mut pending: Vec<Handle>) -> Vec<RoleId> {
     let mut seen: HashSet<Handle> = pending.iter().copied().collect();
     while let Some(next) = pending.pop() {
         pending.extend(state.slot(next).members().filter(|member| seen.insert(*member)));
@@ -243,6 +250,16 @@ pub fn accounts_resource() -> ResourceId {
 /// The webservice that issues seeds for followers. A client needs `execute` on it.
 pub fn seed_service_resource(account: &AccountName) -> ResourceId {
     ResourceId::well_known(account.clone(), ResourceKind::Webservice, "conjur/seed-generation")
+}
+
+/// The webservice on which a client needs `read` for the account's audit records.
+pub fn audit_resource(account: &AccountName) -> ResourceId {
+    ResourceId::well_known(account.clone(), ResourceKind::Webservice, "conjur/audit")
+}
+
+/// The webservice on which a client needs `read` for the cluster's members and certificates.
+pub fn cluster_resource(account: &AccountName) -> ResourceId {
+    ResourceId::well_known(account.clone(), ResourceKind::Webservice, "conjur/cluster")
 }
 
 /// A check of one subject's access to one resource, both of which exist.

@@ -59,6 +59,28 @@ impl LdapAuthenticator {
         let directories = Arc::new(Directories::new(outbound));
         Self { recheck: UserRecheck::new(directories.clone()), directories }
     }
+
+    /// Checks that the directory of a service still has a user; returns the user's groups.
+    pub(super) async fn confirm_user(
+        &self,
+        call: &mut RequestContext,
+        attempt: &Attempt,
+        role: &RoleId,
+    ) -> Result<Vec<RoleId>, Denied> {
+        let webservice = &attempt.webservice()?;
+        let name = call
+            .with_unauthenticated_view(|view| Ok(directory_login(view.state, webservice, role)))?;
+        let name = name.ok_or(Denied::new(INVALID_CREDENTIALS))?;
+        let directory = read_client(call, webservice)?;
+        let question = DirectoryQuery::FindUser { name: &name };
+        if let QueryOutcome::Rejected(why) =
+            self.directories.query(webservice, &directory, &question).await?
+        {
+            return Err(Denied::new(format!("{INVALID_CREDENTIALS}: {why}")));
+        }
+        self.load_groups(call, attempt, role).await?;
+        Ok(std::mem::take(&mut call.token_groups))
+    }
 }
 
 impl Authenticator for LdapAuthenticator {

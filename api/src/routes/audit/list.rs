@@ -4,8 +4,8 @@
 //! Needs `read` on the account's webservice `conjur/audit`, since records are about everybody.
 
 use conclave_domain::audit::AuditHead;
-use conclave_domain::id::{AccountName, Id, ResourceKind};
-use conclave_domain::rbac::Permit;
+use conclave_domain::id::AccountName;
+use conclave_domain::rbac::{Permit, audit_resource};
 use conclave_storage::{StateStore, StorageError};
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
@@ -17,9 +17,8 @@ use crate::request::authorize;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
 use crate::wire::query::Query;
+use crate::wire::time;
 
-/// The webservice whose permissions apply to an account's records.
-const WEBSERVICE: &str = "conjur/audit";
 /// Number of the oldest record searched. To continue, send it as `before`.
 const SEARCHED_FROM_HEADER: HeaderName = HeaderName::from_static("x-conclave-audit-from");
 
@@ -48,8 +47,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let search = Search::from_query(account.clone(), call.route.name, about, &call.query)?;
     let (permit, head) = call
         .with_view(|view, caller| {
-            let webservice = Id::new(account.clone(), ResourceKind::Webservice, WEBSERVICE)
-                .map_err(|_too_long| ApiError::NOT_FOUND)?;
+            let webservice = audit_resource(&account);
             let permit =
                 authorize::require_privilege(view.state, caller.as_subject(), "read", &webservice)?;
             Ok((permit, view.state.audit_head()))
@@ -57,18 +55,31 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         .await?;
     let state = call.services.state.clone();
     let found = tokio::task::spawn_blocking(move || search.run(&state, head, &permit)).await;
-    let (from, found) = match found {
+    let Found { records, from, from_time } = match found {
         Ok(Ok(found)) => found,
         Ok(Err(fault)) => return Err(ApiError::Internal(format!("the audit chain: {fault}"))),
         Err(error) => {
             return Err(ApiError::Internal(format!("searching the audit chain: {error}")));
         }
     };
-    // 404 only if everything has been searched.
-    if found.is_empty() && from <= head.first {
+    let is_complete = from <= head.first;
+    if call.query.is_true("paged") {
+        let next = (!is_complete).then_some(from);
+        return Ok(ApiResponse::json(
+            &json!({ "records": records, "next": next, "searched_back_to": from_time }),
+        ));
+    }
+    if records.is_empty() && is_complete {
         return Err(ApiError::Empty(StatusCode::NOT_FOUND));
     }
-    Ok(ApiResponse::json(&found).header(SEARCHED_FROM_HEADER, HeaderValue::from(from)))
+    Ok(ApiResponse::json(&records).header(SEARCHED_FROM_HEADER, HeaderValue::from(from)))
+}
+
+/// The result of a search, with number and time of the last record searched.
+struct Found {
+    records: Vec<Value>,
+    from: u64,
+    from_time: String,
 }
 
 /// A parsed search.
@@ -79,6 +90,12 @@ struct Search {
     facility: Option<u8>,
     severity: Option<u8>,
     subject: Option<SubjectFilter>,
+    since: Option<String>,
+    until: Option<String>,
+    /// In lower case.
+    words: Vec<String>,
+    /// Message ids to leave out.
+    except: Vec<String>,
     before: Option<u64>,
     limit: usize,
     offset: usize,
@@ -106,6 +123,15 @@ impl Search {
                 ))
             }),
         };
+        let moment = |name: &str| {
+            let Some(text) = query.non_blank(name) else { return Ok(None) };
+            time::parse_iso8601(text).map(|at| Some(time::milliseconds(at))).ok_or_else(|| {
+                ApiError::InvalidArgument(format!(
+                    "'{name}' is {text:?}: write a time such as 2026-05-03 or 2026-05-03T14:00:00Z"
+                ))
+            })
+        };
+        let words = query.value("words").unwrap_or_default().split_whitespace();
         let small = |number: u64| u8::try_from(number).unwrap_or(u8::MAX);
         let size = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
         let limit = number("limit")?.map_or(LIMIT_MAX, size);
@@ -128,23 +154,27 @@ impl Search {
             facility: number("facility")?.map(small),
             severity: number("severity")?.map(small),
             subject: about,
+            since: moment("since")?,
+            until: moment("until")?,
+            words: words.map(str::to_lowercase).collect(),
+            except: query.items("except"),
             before: number("before")?,
             limit,
             offset: number("offset")?.map_or(0, size),
         })
     }
 
-    /// Searches from the newest record to the oldest. Also returns the number of the last record
-    /// searched.
+    /// Searches from the newest record to the oldest.
     fn run(
         &self,
         state: &StateStore,
         head: AuditHead,
         _may: &Permit,
-    ) -> Result<(u64, Vec<Value>), StorageError> {
+    ) -> Result<Found, StorageError> {
         let end = self.before.map_or(head.last + 1, |before| before.min(head.last + 1));
         let stop = head.first.max(end.saturating_sub(SEARCHED_MAX));
         let (mut next, mut skip, mut found) = (end.max(stop), self.offset, Vec::new());
+        let mut from_time = String::new();
         while next > stop {
             let from = stop.max(next.saturating_sub(PAGE));
             let count = usize::try_from(next - from).unwrap_or(0);
@@ -152,7 +182,11 @@ impl Search {
             for (number, record) in records.into_iter().rev() {
                 next = number;
                 let Some(stored) = StoredRecord::from_text(&record.text) else { continue };
-                if !self.concerns_account(&stored) || !self.matches_subject(&stored) {
+                from_time.clone_from(&stored.at);
+                if !stored.concerns(&self.account)
+                    || !self.matches_subject(&stored)
+                    || !self.matches_time_and_words(&stored)
+                {
                     continue;
                 }
                 let (node, sequence) = record.origin();
@@ -166,23 +200,23 @@ impl Search {
                 }
                 found.push(document);
                 if found.len() == self.limit {
-                    return Ok((next, found));
+                    return Ok(Found { records: found, from: next, from_time });
                 }
             }
             next = from;
         }
-        Ok((next, found))
+        Ok(Found { records: found, from: next, from_time })
     }
 
-    /// Whether the caller or the subject belongs to the account.
-    fn concerns_account(&self, record: &StoredRecord) -> bool {
-        let account = self.account.as_str();
-        let is_of = |id: &str| id.strip_prefix(account).is_some_and(|rest| rest.starts_with(':'));
-        record.user.as_deref().is_some_and(is_of)
-            || record
-                .subject
-                .iter()
-                .any(|(name, value)| is_of(value) || name == "account" && value == account)
+    fn matches_time_and_words(&self, record: &StoredRecord) -> bool {
+        // Records have their times in one format, whose order is that of the text.
+        let is_in_time = self.since.as_ref().is_none_or(|since| record.at >= *since)
+            && self.until.as_ref().is_none_or(|until| record.at < *until);
+        let has_words = || {
+            let text = format!("{} {}", record.message, record.client_ip).to_lowercase();
+            self.words.iter().all(|word| text.contains(word))
+        };
+        is_in_time && !self.except.contains(&record.msgid) && (self.words.is_empty() || has_words())
     }
 
     fn matches_subject(&self, record: &StoredRecord) -> bool {

@@ -1,6 +1,7 @@
 //! `/ca/{account}/{ca}…`: what Conjur's clients ask of a CA, its revocation lists and chain, and its
 //! keys.
 
+pub(crate) mod authorities;
 pub(crate) mod keys;
 pub(crate) mod lists;
 pub(crate) mod sign;

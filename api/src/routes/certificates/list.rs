@@ -64,6 +64,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         format!("{user} failed to list the certificates of {account}"),
     );
     let filter = Filter::from_query(&call.query, now)?;
+    let wants_details = call.query.is_true("details");
     update_fetches(call.services.clone()).await?;
     let services = call.services.clone();
     let document = call
@@ -90,20 +91,36 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
                     let mut row = json!({ "state": "Issuing", "serial_number": null });
                     let known = declaration.cloned().unwrap_or_default();
                     add_declaration(&mut row, state, policy, &known, fetches, now);
-                    let wanted = filter.state.as_ref();
-                    let matches = |wanted: &String| {
-                        row["state"].as_str().is_some_and(|is| is.eq_ignore_ascii_case(wanted))
-                    };
-                    if wanted.is_none_or(matches) {
+                    if row["state"].as_str().is_some_and(|state| filter.has_state(state)) {
                         rows.push(row);
                     }
                 }
             }
-            rows.extend(found.iter().map(|entry| {
-                document(state, entry, declared.get(&entry.id).copied(), fetches, now)
-            }));
+            for entry in &found {
+                let mut row =
+                    document(state, entry, declared.get(&entry.id).copied(), fetches, now);
+                if wants_details {
+                    let der = view.certificate_der(&entry.id);
+                    let der =
+                        der.map_err(|fault| ApiError::Internal(format!("a certificate: {fault}")))?;
+                    row["usage"] = der.and_then(|der| usage(&der)).into();
+                }
+                rows.push(row);
+            }
             Ok(json!({ "certificates": rows, "next": next }))
         })
         .await?;
     Ok(ApiResponse::json(&document))
+}
+
+/// What a certificate is for, as it says itself: policy may have changed since.
+fn usage(der: &[u8]) -> Option<&'static str> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
+    let usages = certificate.extended_key_usage().ok()?;
+    match usages.map(|usages| (usages.value.client_auth, usages.value.server_auth)) {
+        None | Some((true, true)) => Some("both"),
+        Some((true, false)) => Some("client"),
+        Some((false, true)) => Some("server"),
+        Some((false, false)) => None,
+    }
 }

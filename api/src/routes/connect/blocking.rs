@@ -10,7 +10,7 @@ use serde_json::ser::PrettyFormatter;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use super::caller::{bad_request, plain};
+use super::caller::bad_request;
 use crate::credentials::random::fill_random;
 use crate::error::ApiError;
 use crate::ports::RaftRole;
@@ -55,17 +55,6 @@ impl Wait {
         let jitter =
             if has_jitter { wait / 16 * u32::from(random_byte()) / 255 } else { Duration::ZERO };
         Ok(Self { index, until: Instant::now() + wait + jitter })
-    }
-
-    /// Before a request waits: it gives up its place among the requests in progress.
-    pub(super) fn begin(
-        call: &mut RequestContext,
-    ) -> Result<tokio::sync::OwnedSemaphorePermit, ApiError> {
-        call.permit = None;
-        let waiting = call.services.waiting.clone();
-        waiting.try_acquire_owned().map_err(|_full| {
-            plain(http::StatusCode::TOO_MANY_REQUESTS, "too many requests wait for changes")
-        })
     }
 }
 

@@ -59,7 +59,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             return Ok(with_index(document(call, &found), found.modify_index));
         }
         if place.is_none() {
-            place = Some(Wait::begin(call)?);
+            place = Some(call.begin_waiting()?);
         }
         let woken = tokio::time::timeout_at(wait.until, changes.changed()).await;
         if !matches!(woken, Ok(Ok(()))) {

@@ -120,7 +120,7 @@ impl LeafRequest {
                 return self.open(call, &current, now);
             }
             if place.is_none() {
-                place = Some(Wait::begin(call)?);
+                place = Some(call.begin_waiting()?);
             }
             let due = current.due_while_waiting(&self.id.profile);
             if now >= due && Instant::now() >= next_try {

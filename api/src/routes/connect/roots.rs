@@ -58,7 +58,7 @@ async fn wait_for_roots(call: &mut RequestContext) -> Result<RootsDocument, ApiE
     if found.index > wait.index {
         return Ok(found);
     }
-    let _place = Wait::begin(call)?;
+    let _place = call.begin_waiting()?;
     loop {
         let woken = timeout_at(wait.until, changes.changed()).await;
         let found = read(call, &ca)?;

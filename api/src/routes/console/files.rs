@@ -15,8 +15,9 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
                       connect-src 'self'; form-action 'none'; base-uri 'none'; frame-ancestors \
                       'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 
-pub(crate) async fn page(_call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let mut response = ApiResponse::text(files::index());
+pub(crate) async fn page(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let directory = if call.path.ends_with('/') { "." } else { "ui" };
+    let mut response = ApiResponse::text(files::index(directory));
     response.content_type = Some(HeaderValue::from_static("text/html; charset=utf-8"));
     let policy = HeaderName::from_static("cross-origin-opener-policy");
     Ok(response
@@ -30,6 +31,14 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let name = call.params.identifier.as_deref().unwrap_or_default();
     let found = files::find(name).ok_or(ApiError::Empty(StatusCode::NOT_FOUND));
     let (content, media_type) = found?;
+    let on_disk =
+        call.services.settings().console.files.as_ref().map(|directory| directory.join(name));
+    if let Some(path) = on_disk {
+        let content = tokio::fs::read(&path).await;
+        let content =
+            content.map_err(|error| ApiError::Internal(format!("{}: {error}", path.display())))?;
+        return Ok(ApiResponse { content_type: Some(media_type), ..ApiResponse::text(content) });
+    }
     let response = ApiResponse { content_type: Some(media_type), ..ApiResponse::text(content) };
     if digest != files::digest() {
         // While the cluster is being upgraded, the page may come from another node.

@@ -8,12 +8,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::session::{account, document, require_page, ways};
+use super::session::{account, document, explain_directory_error, require_page, ways};
 use crate::authenticator_names::{DEFAULT, LDAP};
 use crate::authn::oidc::code_flow::OidcCodeConfig;
 use crate::authn::{Attempt, Registry};
 use crate::console::session::{Session, read_cookie, set_cookie, signed};
 use crate::console::ways::{OIDC, PASSWORD, webservice};
+use crate::credentials::api_keys::matches_digest;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
@@ -23,6 +24,8 @@ use crate::wire::base64;
 use crate::wire::query::Query;
 
 const BODY_BYTES_MAX: usize = 64 << 10;
+/// Browsers drop larger cookies without a word.
+const COOKIE_BYTES_MAX: usize = 4096;
 /// The cookie that connects a browser that comes back from a provider with its own request.
 const PROVIDER_COOKIE: &str = "provider";
 const PROVIDER_SECONDS: i64 = 600;
@@ -81,10 +84,30 @@ pub(crate) async fn create(
         call.params.authenticator = Some(authenticator.to_owned());
         call.params.service = body.service;
         set_credentials(&mut call.headers, &body.login, &password)?;
-        let (role, _key) = log_in(call, logins).await?;
+        let (role, _key) = log_in(call, logins).await.map_err(explain_directory_error)?;
+        if authenticator == LDAP {
+            refuse_api_key(call, &role, &password)?;
+        }
         (role, way)
     };
-    begin(call, logins, &role, &way)
+    begin(call, logins, &role, &way).await
+}
+
+/// For Conjur's clients `authn-ldap` takes API keys, too, which would bypass the directory here.
+fn refuse_api_key(
+    call: &mut RequestContext,
+    role: &RoleId,
+    password: &str,
+) -> Result<(), ApiError> {
+    let digest = call.with_unauthenticated_view(|view| {
+        Ok(view.state.credential(role).map(|one| one.api_key_digest))
+    })?;
+    if digest.is_some_and(|digest| matches_digest(password.as_bytes(), &digest)) {
+        call.audit_reason =
+            Some("the console takes the directory's password, not an API key".into());
+        return Err(ApiError::UNAUTHENTICATED);
+    }
+    Ok(())
 }
 
 /// As the header by which other clients log in.
@@ -97,7 +120,7 @@ fn set_credentials(headers: &mut HeaderMap, login: &str, password: &str) -> Resu
     Ok(())
 }
 
-fn begin(
+async fn begin(
     call: &mut RequestContext,
     logins: &Registry,
     role: &RoleId,
@@ -107,8 +130,15 @@ fn begin(
     let session = call.with_unauthenticated_view(|view| {
         Session::begin(&vault, view.state, role, &groups, way.to_owned(), now)
     })?;
-    let mut response = ApiResponse::json(&document(call, logins, &session)?);
-    response.headers.extend(session.cookie(&vault, now).map(|cookie| (SET_COOKIE, cookie)));
+    let mut response = ApiResponse::json(&document(call, logins, &session).await?);
+    let cookie = session.cookie(&vault, now).filter(|cookie| cookie.len() <= COOKIE_BYTES_MAX);
+    let cookie = cookie.ok_or_else(|| {
+        let count = groups.len();
+        ApiError::Unprocessable(format!(
+            "{count} groups do not fit into a cookie: let the provider send fewer"
+        ))
+    })?;
+    response.headers.push((SET_COOKIE, cookie));
     Ok(response)
 }
 

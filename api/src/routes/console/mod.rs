@@ -2,4 +2,5 @@
 
 pub(crate) mod files;
 pub(crate) mod log_in;
+pub(crate) mod log_out;
 pub(crate) mod session;

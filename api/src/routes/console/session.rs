@@ -1,18 +1,19 @@
-//! `GET /ui/session` says who is logged in, or how one may log in; `DELETE` logs out on all nodes.
+//! `GET /ui/session` says who is logged in, or how one may log in.
 
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::id::{AccountName, ResourceId, RoleId};
-use conclave_domain::service_ca::acme::command::AcmeCommand;
-use conclave_domain::service_ca::command::CaCommand;
+use conclave_domain::id::{AccountName, ResourceId, ResourceKind};
+use conclave_domain::rbac;
+use conclave_domain::state::State;
 use http::StatusCode;
-use http::header::SET_COOKIE;
 use serde_json::{Value, json};
 
+use crate::authenticator_names::LDAP;
 use crate::authn::Registry;
 use crate::authn::oidc::code_flow::OidcCodeConfig;
-use crate::console::session::{Session, is_from_page, set_cookie};
+use crate::console::session::{Session, is_from_page};
 use crate::console::ways::{OIDC, PASSWORD, ways_in};
+use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
+use crate::request::authorize::require_cluster_read;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
 
@@ -66,34 +67,92 @@ fn way_documents(call: &mut RequestContext, account: &AccountName, ways: &[Strin
     documents
 }
 
+/// The caller of a session, if role, credentials, service and directory still say yes.
+pub(crate) async fn confirm(
+    call: &mut RequestContext,
+    logins: &Registry,
+    session: &Session,
+) -> Result<VerifiedToken, ApiError> {
+    let (vault, from) = (call.services.vault()?, call.client_ip);
+    let mut caller = call.with_unauthenticated_view(|view| {
+        let is_enabled = |id: &ResourceId| logins.is_enabled(view.state, id);
+        session.caller(&vault, view.state, from, is_enabled).ok_or(ApiError::UNAUTHENTICATED)
+    })?;
+    // Until then, who has enabled a directory that does not work can take that back.
+    if !session.is_new(call.now) {
+        call.check_staleness()?;
+        if !ways(call, logins, &caller.account)?.contains(&session.way) {
+            return Err(ApiError::UNAUTHENTICATED);
+        }
+    }
+    let Some((LDAP, service)) = session.way.split_once('/') else { return Ok(caller) };
+    if let Some(groups) = call.services.directory_checks.groups(&session.id, call.now) {
+        caller.groups = groups;
+        return Ok(caller);
+    }
+    let confirmed = logins.confirm_directory_user(call, service, &caller.role).await;
+    caller.groups = confirmed.map_err(|denied| {
+        call.audit_reason = Some(denied.reason);
+        explain_directory_error(denied.refusal)
+    })?;
+    call.services.directory_checks.record(&session.id, caller.groups.clone(), call.now);
+    Ok(caller)
+}
+
+/// Conjur's clients get an empty answer when a directory is down; people get a sentence.
+pub(super) fn explain_directory_error(error: ApiError) -> ApiError {
+    if matches!(error, ApiError::Empty(StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT)) {
+        return ApiError::unavailable(
+            "the directory does not answer; with an API key, conclave login still works",
+        );
+    }
+    error
+}
+
 /// What a page needs to know about a session.
-pub(super) fn document(
+pub(super) async fn document(
     call: &mut RequestContext,
     logins: &Registry,
     session: &Session,
 ) -> Result<Value, ApiError> {
-    let role: RoleId = session.role.parse().map_err(|_no_id| ApiError::UNAUTHENTICATED)?;
-    let ways = ways(call, logins, role.account())?;
+    let caller = confirm(call, logins, session).await?;
+    let ways = ways(call, logins, &caller.account)?;
+    let cluster_accounts = call.services.settings().cluster_accounts.clone();
+    let sees =
+        call.with_unauthenticated_view(|view| Ok(sight(view.state, &caller, &cluster_accounts)))?;
     Ok(json!({
-        "account": role.account().as_str(),
-        "login": role.to_login(),
+        "account": caller.account.as_str(),
+        "login": caller.role.to_login(),
         "role": session.role,
         "way": session.way,
         "ends_in": session.seconds_left(call.now),
-        "ways": way_documents(call, role.account(), &ways),
+        "ways": way_documents(call, &caller.account, &ways),
+        "sees": sees,
+        "takes_writes": call.services.check_takes_writes().is_ok(),
+        "leader_url": call.services.proposer.status().leader_url,
     }))
 }
 
-/// The session of the request, if it still counts.
-fn current(call: &mut RequestContext, logins: &Registry) -> Result<Option<Session>, ApiError> {
-    let vault = call.services.vault()?;
-    let Some(session) = Session::read(&vault, &call.headers, call.now) else { return Ok(None) };
-    let from = call.client_ip;
-    let is_valid = call.with_unauthenticated_view(|view| {
-        let is_enabled = |id: &ResourceId| logins.is_enabled(view.state, id);
-        Ok(session.caller(&vault, view.state, from, is_enabled).is_some())
-    })?;
-    Ok(is_valid.then_some(session))
+/// Which pages have something for a caller, so that the console offers no others. Their routes check for
+/// themselves.
+fn sight(state: &State, caller: &VerifiedToken, cluster_accounts: &[AccountName]) -> Value {
+    let (subject, account) = (caller.as_subject(), &caller.account);
+    let services = state.resources_with_prefix(account, "conjur/").map(|(id, _)| id);
+    let services: Vec<&str> = services
+        .filter(|id| id.kind() == ResourceKind::Webservice && rbac::is_visible(state, subject, id))
+        .map(ResourceId::identifier)
+        .collect();
+    let may_declare = rbac::is_allowed(state, subject, "create", &rbac::root_policy(account));
+    let sees = |is_wanted: fn(&str) -> bool| may_declare || services.iter().copied().any(is_wanted);
+    let cluster = require_cluster_read(state, subject, cluster_accounts).is_ok();
+    json!({
+        "audit": rbac::is_allowed(state, subject, "read", &rbac::audit_resource(account)),
+        "cluster": cluster,
+        "root_policy": rbac::is_visible(state, subject, &rbac::root_policy(account)),
+        "certificates": cluster || sees(|id| id.split('/').any(|segment| segment == "ca")),
+        "authenticators": sees(|id| id.starts_with("conjur/authn-")),
+        "ldap_sync": sees(|id| id.starts_with("conjur/ldap-sync/")),
+    })
 }
 
 pub(crate) async fn show(
@@ -101,43 +160,15 @@ pub(crate) async fn show(
     logins: &Registry,
 ) -> Result<ApiResponse, ApiError> {
     require_page(call)?;
-    if let Some(session) = current(call, logins)? {
-        return Ok(ApiResponse::json(&document(call, logins, &session)?));
+    let vault = call.services.vault()?;
+    if let Some(session) = Session::read(&vault, &call.headers, call.now) {
+        let found = document(call, logins, &session).await;
+        if found != Err(ApiError::UNAUTHENTICATED) {
+            return Ok(ApiResponse::json(&found?));
+        }
     }
     let account = account(call)?;
     let ways = ways(call, logins, &account)?;
     let ways = way_documents(call, &account, &ways);
-    let document = json!({ "account": account.as_str(), "ways": ways });
-    Ok(ApiResponse::json(&document).status(StatusCode::UNAUTHORIZED))
-}
-
-pub(crate) async fn delete(
-    call: &mut RequestContext,
-    logins: &Registry,
-) -> Result<ApiResponse, ApiError> {
-    require_page(call)?;
-    let vault = call.services.vault()?;
-    if let Some(session) = current(call, logins)? {
-        let role: RoleId = session.role.parse().map_err(|_no_id| ApiError::UNAUTHENTICATED)?;
-        call.add_audit_event(
-            "authn",
-            "logout",
-            vec![("role".into(), session.role.clone())],
-            format!("{role} logged out of the console"),
-            format!("{role} failed to log out of the console"),
-        );
-        if let Some(event) = call.audit_events.first_mut() {
-            event.user = Some(session.role.clone());
-        }
-        if let Some(id) = session.spent_id(role.account()) {
-            let command = AcmeCommand::SpendToken { id, expires_at: session.end() };
-            let command = Command::ServiceCa(CaCommand::Acme(Box::new(command)));
-            let id = call.command_id(&[0; 32])?;
-            call.propose(id, Actor::Role(role), command).await??;
-        }
-    }
-    let mut response = ApiResponse::empty(StatusCode::NO_CONTENT);
-    let removed = set_cookie(&vault, Session::COOKIE, "", 0);
-    response.headers.extend(removed.map(|cookie| (SET_COOKIE, cookie)));
-    Ok(response)
+    Ok(ApiResponse::json(&json!({ "account": account.as_str(), "ways": ways })))
 }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use conclave_domain::access_change::{AccessChanges, AccessScope};
 use conclave_domain::effect::Row;
 use conclave_domain::event::Event;
 use conclave_domain::evolve::evolve;
@@ -15,7 +16,7 @@ use conclave_domain::rbac::{self, Subject};
 use conclave_domain::records::{Digest, NewApiKey, Sealed};
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
@@ -26,6 +27,7 @@ use crate::wire::documents::{DryRunItem, dry_run_item as item};
 pub(super) fn response(
     plan: Plan,
     before: Vec<Row>,
+    scope: Option<AccessScope>,
     actor: &VerifiedToken,
     at: Timestamp,
 ) -> ApiResponse {
@@ -55,7 +57,7 @@ pub(super) fn response(
     };
     let was = |id: &ResourceId| before.resource(id).is_some();
     let will_be = |id: &ResourceId| after.resource(id).is_some();
-    ApiResponse::json(&json!({
+    let mut document = json!({
         "status": "Valid YAML",
         "created": items(&after, &|id| !was(id) && will_be(id)),
         "updated": {
@@ -63,7 +65,27 @@ pub(super) fn response(
             "after": items(&after, &|id| was(id) && will_be(id)),
         },
         "deleted": items(&before, &|id| was(id) && !will_be(id)),
-    }))
+    });
+    if let Some(scope) = scope {
+        document["access"] = access_document(&scope.compare(&changes, actor.as_subject()));
+    }
+    ApiResponse::json(&document)
+}
+
+fn access_document(found: &AccessChanges) -> Value {
+    let changes = found.changes.iter().map(|change| {
+        json!({
+            "role": change.role.to_string(),
+            "resource": change.resource.to_string(),
+            "before": change.before,
+            "after": change.after,
+        })
+    });
+    json!({
+        "changes": changes.collect::<Value>(),
+        "hidden_resources": found.hidden_resources,
+        "is_truncated": found.is_truncated,
+    })
 }
 
 /// The response to a dry run of an invalid policy.

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use conclave_domain::access_change::AccessScope;
 use conclave_domain::command::{Actor, Command, LoadMode};
 use conclave_domain::id::ResourceId;
 use conclave_domain::outcome::{Outcome, Rejection};
@@ -88,17 +89,23 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
     })?;
     if dry {
         call.read_barrier().await?;
-        let rows = |state: &State, plan: &Plan, caller: &VerifiedToken| {
+        let wants_access = call.query.is_true("access");
+        let rows = move |state: &State, plan: &Plan, caller: &VerifiedToken| {
             let ids = dry_run::affected_ids(state, &plan.changes, caller.as_subject());
-            state.rows_related_to(&ids)
+            let scope = wants_access.then(|| AccessScope::of(state, &plan.changes, &caller.role));
+            (state.rows_related_to(&ids), scope)
         };
         let planned = plan(call, &target, mode, &text, &mut None, true, rows).await;
-        let (plan, before) = planned.map_err(|error| match error {
+        let (plan, (before, scope)) = planned.map_err(|error| match error {
             PlanError::Policy(error) => dry_run::invalid_policy(&error, &target),
             PlanError::Refused(refusal) => refusal,
         })?;
-        return Ok(dry_run::response(plan, before, call.caller()?, call.now));
+        let (caller, now) = (Arc::clone(call.caller()?), call.now);
+        let compare = move || dry_run::response(plan, before, scope, &caller, now);
+        let response = tokio::task::spawn_blocking(compare).await;
+        return response.map_err(|error| ApiError::Internal(format!("a dry run: {error}")));
     }
+    let expected_version = call.number("expected_version", 0..=u32::MAX)?;
     let command_id = call.command_id(&sha256(text.as_bytes()))?;
     let text_sha256 = hex(&sha256(text.as_bytes()));
     let vault = call.services.vault()?;
@@ -121,14 +128,25 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
                 event.policy = Some((target.to_string(), version));
             }
             let active_keys = active_keys_of_load(call, &vault, &target, version)?;
-            return Ok(response(&active_keys, version, &[]));
+            return Ok(response(call, &active_keys, version, &[]));
         }
         let is_large = text.len() > LARGE_TEXT_BYTES;
-        let planned = plan(call, &target, mode, &text, &mut prepared, is_large, |_, _, _| ()).await;
-        let (plan, ()) = planned.map_err(|error| match error {
+        let policy = target.clone();
+        let newest = move |state: &State, _: &Plan, _: &VerifiedToken| {
+            let versions = state.policy_versions(&policy);
+            versions.and_then(|all| all.keys().next_back().copied()).unwrap_or(0)
+        };
+        let planned = plan(call, &target, mode, &text, &mut prepared, is_large, newest).await;
+        let (plan, newest) = planned.map_err(|error| match error {
             PlanError::Policy(error) => policy_error(&error),
             PlanError::Refused(refusal) => refusal,
         })?;
+        if let Some(expected) = expected_version.filter(|expected| *expected != newest) {
+            let text = format!(
+                "{target} has version {newest}, not {expected}: look at what was loaded meanwhile"
+            );
+            return Err(ApiError::Plain(StatusCode::CONFLICT, text));
+        }
         let (warnings, ignored) = (plan.warnings.clone(), plan.ignored.clone());
         let based_on = plan.based_on;
         let (changes, keys) = complete_plan(&call.services, &vault, plan).await?;
@@ -156,7 +174,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
                         active_keys = active_keys_of_load(call, &vault, &target, version)?;
                     }
                 }
-                let answer = response(&active_keys, version, &warnings);
+                let answer = response(call, &active_keys, version, &warnings);
                 let shown = call.services.settings().ignored_changes_header && !ignored.is_empty();
                 return Ok(if shown {
                     answer.header(IGNORED_CHANGES_HEADER, ignored_changes_value(&ignored))
@@ -317,8 +335,14 @@ async fn plan<T: Send + 'static>(
     planned
 }
 
-/// `{"created_roles":{…},"version":N[,"warnings":[…]]}`, zeroized after sending.
-fn response(keys: &[FreshKey], version: u32, warnings: &[String]) -> ApiResponse {
+/// `{"created_roles":{…},"version":N[,"warnings":[…]]}`, zeroized after sending. A browser
+/// gets no API keys.
+fn response(
+    call: &RequestContext,
+    keys: &[FreshKey],
+    version: u32,
+    warnings: &[String],
+) -> ApiResponse {
     let size: usize =
         keys.iter().map(|(role, key)| key.len() + role.identifier().len() * 12 + 1024).sum();
     let mut body = Zeroizing::new(Vec::with_capacity(size + 256));
@@ -331,8 +355,10 @@ fn response(keys: &[FreshKey], version: u32, warnings: &[String]) -> ApiResponse
         json::write(&mut body, &id);
         body.extend_from_slice(b":{\"id\":");
         json::write(&mut body, &id);
-        body.extend_from_slice(b",\"api_key\":");
-        json::write(&mut body, &key.as_str());
+        if call.session.is_none() {
+            body.extend_from_slice(b",\"api_key\":");
+            json::write(&mut body, &key.as_str());
+        }
         body.push(b'}');
     }
     body.extend_from_slice(b"},\"version\":");

@@ -1,6 +1,7 @@
 //! `GET /resources[/{account}[/{kind}]]`: lists the resources that the caller may see, filtered,
 //! sorted by id, in pages.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use conclave_domain::id::{Id, IdError, ResourceId, ResourceKind, RoleId};
@@ -10,6 +11,7 @@ use conclave_domain::time::Timestamp;
 use serde_json::json;
 
 use super::stem::stem;
+use super::words::Words;
 use crate::error::ApiError;
 use crate::request::authorize;
 use crate::request::context::RequestContext;
@@ -21,6 +23,8 @@ use crate::wire::{documents, json};
 const LIMIT_WITH_OFFSET: usize = 10;
 /// Conjur always allows this limit, even above the maximum.
 const LIMIT_ALWAYS_ALLOWED: usize = 10_000;
+/// Most branches that a count names.
+const BRANCHES_MAX: usize = 1000;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let parameters = parameters(call);
@@ -62,7 +66,11 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
                 None => None,
             };
             let terms = query.non_blank("search").map(search_terms);
+            let words = Words::parse(query.value("words").unwrap_or_default());
+            let branch = query.non_blank("under").map(|name| name.trim_end_matches('/'));
+            let prefix = branch.map_or_else(String::new, |branch| format!("{branch}/"));
             let found = rbac::visible_resources(state, role.subject(), account.as_ref(), kind)
+                .filter(|(id, _)| id.identifier().starts_with(&prefix) && words.matches(state, id))
                 .filter(|(_, record)| {
                     owners.as_ref().is_none_or(|owners| owners.contains(&record.owner))
                 })
@@ -70,6 +78,9 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
                     terms.as_ref().is_none_or(|terms| matches_search(state, id, terms))
                 })
                 .map(|(id, _)| id);
+            if page.count && query.is_true("branches") {
+                return Ok(count_by_branch(found, &prefix));
+            }
             Ok(page.write(state, found))
         })
         .await?;
@@ -149,6 +160,22 @@ impl Page {
     }
 }
 
+/// How many resources there are, and how many of them in each branch directly below the prefix.
+fn count_by_branch<'a>(found: impl Iterator<Item = &'a ResourceId>, prefix: &str) -> Vec<u8> {
+    let mut count = 0_usize;
+    let mut branches = BTreeMap::<&str, usize>::new();
+    for id in found {
+        count += 1;
+        if let Some((branch, _)) = id.identifier()[prefix.len()..].split_once('/') {
+            *branches.entry(branch).or_default() += 1;
+        }
+    }
+    let listed = branches.iter().take(BRANCHES_MAX);
+    let listed: Vec<_> =
+        listed.map(|(name, count)| json!({"name": name, "count": count})).collect();
+    json::to_vec(&json!({"count": count, "branch_count": branches.len(), "branches": listed}))
+}
+
 /// The given role, and every role that it holds.
 fn owner_roles(
     state: &State,
@@ -191,7 +218,18 @@ fn parameters(call: &RequestContext) -> Vec<(String, String)> {
         ("account", call.params.account.as_ref().map(ToString::to_string)),
         ("kind", call.params.kind.map(|kind| kind.to_string())),
     ];
-    let known = ["kind", "search", "limit", "offset", "count", "owner", "role", "acting_as"];
+    let known = [
+        "kind",
+        "search",
+        "words",
+        "under",
+        "limit",
+        "offset",
+        "count",
+        "owner",
+        "role",
+        "acting_as",
+    ];
     let query = call.query.iter().filter(|(name, _)| known.contains(name));
     path.into_iter()
         .filter_map(|(name, value)| Some((name.to_owned(), value?)))

@@ -5,3 +5,4 @@ pub(crate) mod list;
 pub(crate) mod permitted_roles;
 pub(crate) mod show;
 mod stem;
+mod words;

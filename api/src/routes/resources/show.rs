@@ -21,7 +21,9 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         format!("{user} successfully fetched resource details."),
         format!("{user} failed to fetch resource details"),
     );
-    let (now, vault) = (call.now, call.services.vault().ok());
+    // A browser gets no tokens.
+    let vault = call.services.vault().ok().filter(|_| call.session.is_none());
+    let (now, wants_details) = (call.now, call.query.is_true("details"));
     let body = call
         .with_view(|view, caller| {
             let state = view.state;
@@ -37,6 +39,10 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
                     vault.filter(|_| is_entitled("update") || is_entitled("execute"))
             {
                 document.show_tokens(|digest| host_factories::open_token(&vault, state, digest));
+            }
+            if wants_details {
+                let privileges = ["read", "execute", "update", "create"].into_iter();
+                document.add_details(state, privileges.filter(|name| is_entitled(*name)).collect());
             }
             Ok(Zeroizing::new(json::to_vec(&document)))
         })

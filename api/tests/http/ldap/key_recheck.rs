@@ -21,7 +21,7 @@ const RECHECK: Duration = Duration::from_mins(5);
 
 impl LdapFixture {
     /// A service that checks whether its users still exist.
-    async fn with_key_recheck(name: &str, more: &[(&str, &str)]) -> Self {
+    pub(crate) async fn with_key_recheck(name: &str, more: &[(&str, &str)]) -> Self {
         let fixture = Self::new().await;
         let uri = fixture.slapd.start_tls_url();
         let defaults = [
@@ -43,7 +43,7 @@ impl LdapFixture {
             .await
     }
 
-    async fn set_disabled(&self, person: &str, is_disabled: bool) {
+    pub(crate) async fn set_disabled(&self, person: &str, is_disabled: bool) {
         let value = if is_disabled { "disabled" } else { "staff" };
         let dn = format!("cn={person},ou=people,dc=example,dc=org");
         let change = Mod::Replace("employeeType", HashSet::from([value]));

@@ -81,6 +81,11 @@ impl CaEntry {
 
 /// Queries.
 impl CaState {
+    /// How many certificates of a CA the inventory has, and how many of them are revoked.
+    pub fn certificate_counts(&self, ca: &CaId) -> (usize, usize) {
+        self.cas.get(ca).map_or((0, 0), |entry| (entry.certificates.len(), entry.revoked.len()))
+    }
+
     /// A CA.
     pub fn ca(&self, id: &CaId) -> Option<&ServiceCa> {
         self.cas.get(id)?.ca.as_ref()

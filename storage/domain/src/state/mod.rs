@@ -278,6 +278,14 @@ impl State {
         account: Option<&AccountName>,
         kind: Option<ResourceKind>,
     ) -> impl Iterator<Item = (&ResourceId, &Resource)> {
+        self.resource_handles(account, kind).filter_map(|handle| self.resource_row(handle))
+    }
+
+    pub(crate) fn resource_handles(
+        &self,
+        account: Option<&AccountName>,
+        kind: Option<ResourceKind>,
+    ) -> impl Iterator<Item = Handle> {
         let range = match account {
             Some(name) => (Bound::Included(name), Bound::Included(name)),
             None => (Bound::Unbounded, Bound::Unbounded),
@@ -291,7 +299,7 @@ impl State {
                     .filter(matches_kind)
                     .flat_map(|kind| kinds[kind as usize].values())
             })
-            .filter_map(|handle| self.resource_row(*handle))
+            .copied()
     }
 
     /// Resources of all accounts with ids greater than `after`, sorted by id.

@@ -1,0 +1,59 @@
+// Who has a privilege on a resource and why, and whose access a policy would change.
+
+import { link } from './address.js';
+import { get, part, useLoaded } from './api.js';
+import { Command, IdLink, PAGE, Pages, Tag, counted, quoted, shown, soft, split, table, useFirst } from './parts.js';
+import { account } from './session.js';
+import { h, html } from './ui.js';
+
+const PRIVILEGES = { execute: 'Read the value', update: 'Set it', read: 'See it' };
+
+/** @param {PageProps} props the page of a secret */
+export function WhoMay({ address: { rest: name, query } }) {
+  const privilege = query.get('privilege') ?? 'execute';
+  const offset = Number(query.get('offset')) || 0;
+  const path = `/access/${part(account.value)}/variable/${part(name)}`;
+  /** @type {import('./api.js').Loaded<Access>} */
+  const found = useLoaded(`${privilege} ${offset}`, (signal) => get(path, { query: { privilege, offset }, signal }), ['policy']);
+  return html`<p class="tabs">
+      ${Object.entries(PRIVILEGES).map(([one, text]) => html`<a href=${link('secret', name, { privilege: one })} aria-current=${one === privilege ? 'true' : undefined}>${text}</a>`)}
+    </p>
+    ${shown({
+      from: found,
+      show: (access) => html`${table('Access', [counted(access.count, 'role'), 'Why'], access.roles, (one) => [h(IdLink, { id: one.role }), why(one, access.privilege)])}
+        ${h(Pages, { offset, hasMore: offset + PAGE < access.count, to: (to) => link('secret', name, { privilege, offset: to }) })}`,
+    })}
+    ${h(Command, { text: `conclave access ${quoted(`variable:${name}`)} ${quoted(privilege)}` })}`;
+}
+
+/** @param {Access['roles'][0]} access @param {string} privilege */
+function why({ chain, is_partly_hidden: isHidden, has_other_chains: hasOthers }, privilege) {
+  const steps = chain.map(({ grant, of, policy }, at) => {
+    const isLast = !isHidden && at === chain.length - 1;
+    const text = grant === 'permit' ? `permitted to ${privilege}` : isLast ? 'owns it' : html`${grant} of ${h(IdLink, { id: of })}`;
+    return html`<li>${text}${policy && soft(` (policy ${split(policy)[1]})`)}</li>`;
+  });
+  return html`<ol class="steps">${steps}${isHidden && html`<li>${soft('by roles that you may not see')}</li>`}</ol>
+    ${hasOthers && soft('and by other grants')}`;
+}
+
+/** @param {{access: AccessChanges}} props */
+export function GainsAndLosses({ access: { changes, hidden_resources: hidden, is_truncated: isTruncated } }) {
+  const { some, more } = useFirst(changes, 'changes', PAGE);
+  /** @param {'warn' | 'bad'} tone @param {string} verb @param {string[]} these @param {string[]} others */
+  const difference = (tone, verb, these, others) => {
+    const only = others.includes('*') ? [] : these.filter((one) => !others.includes(one));
+    return only.length > 0 && html`<div>${h(Tag, { tone }, verb)} ${only.includes('*') ? 'ownership' : only.join(', ')}</div>`;
+  };
+  /** @param {AccessChanges['changes'][0]} change */
+  const cells = ({ role, resource, before, after }) => [
+    h(IdLink, { id: role }),
+    html`${difference('warn', 'gains', after, before)}${difference('bad', 'loses', before, after)}`,
+    h(IdLink, { id: resource }),
+    after.includes('*') ? 'everything' : after.join(', ') || soft('nothing'),
+  ];
+  return html`${changes.length > 0 && table('Changes of access', ['Who', 'Change', 'On', 'May then'], some, cells)} ${more}
+    ${!changes.length && !hidden && !isTruncated && html`<p>Nobody gains or loses access.</p>`}
+    ${hidden > 0 && html`<p class="warn">Access also changes on ${counted(hidden, 'resource')} that you may not see.</p>`}
+    ${isTruncated && html`<p class="warn">This list is not complete: too much is affected.</p>`}`;
+}

@@ -1,0 +1,113 @@
+// The editor of a policy. A text is loaded only after its dry run, and only if nobody has loaded another since.
+
+import { GainsAndLosses } from './access.js';
+import { get, part, useAction } from './api.js';
+import { Confirm } from './dialog.js';
+import { Diff } from './diff.js';
+import { ChangeButton, Command, IdLink, Result, counted, quoted, split, useFirst } from './parts.js';
+import { account, stage } from './session.js';
+import { h, html, signal, useRef, useState } from './ui.js';
+
+/** By their verbs on the command line. @type {Record<string, {method: string, needs: string, text: string}>} */
+const MODES = {
+  load: { method: 'POST', needs: 'create', text: 'Add: nothing is changed or deleted' },
+  update: { method: 'PATCH', needs: 'update', text: 'Update: also changes, and deletes what the text names' },
+  replace: { method: 'PUT', needs: 'update', text: 'Replace: deletes all that the text does not declare' },
+};
+
+/** @typedef {{text: string, mode: string, base: number}} Draft `base`: the newest version that its author knows of */
+
+/** By policy, so that they outlive a look at another page. In memory only: a text may have passwords. */
+const drafts = signal(/** @type {Map<string, Draft>} */ (new Map()));
+
+addEventListener('beforeunload', (event) => {
+  if (stage.value !== 'starting' && [...drafts.value.values()].some((draft) => draft.text)) event.preventDefault();
+});
+
+/** @param {{name: string, versions: PolicyVersion[], privileges: string[], reload: () => void}} props */
+export function Editor({ name, versions, privileges, reload }) {
+  const newest = versions.at(-1);
+  const version = newest?.version ?? 0;
+  const modes = Object.keys(MODES).filter((mode) => privileges.includes(MODES[mode].needs));
+  const draft = drafts.value.get(name) ?? { text: '', mode: modes[0], base: version };
+  const [tried, setTried] = useState(/** @type {{draft: Draft, result: DryRun} | null} */ (null));
+  const [isAsking, setAsking] = useState(false);
+  const field = /** @type {{current: HTMLTextAreaElement | null}} */ (useRef(null));
+  const action = useAction();
+  const isOvertaken = draft.text !== '' && draft.base < version;
+  const result = tried?.draft === draft && !isOvertaken ? tried.result : null;
+  const deleted = result?.deleted?.items.length ?? 0;
+
+  /** @param {Partial<Draft>} change */
+  function edit(change) {
+    const base = draft.text ? draft.base : Math.max(draft.base, version);
+    drafts.value = new Map(drafts.value).set(name, { ...draft, base, ...change });
+  }
+  /** @param {import('./api.js').Options} options */
+  const request = (options) => get(`/policies/${part(account.value)}/policy/${part(name)}`, { method: MODES[draft.mode].method, body: draft.text, ...options });
+
+  /** @param {SubmitEvent} event */
+  function dryRun(event) {
+    event.preventDefault();
+    void action.run(async () => setTried({ draft, result: await request({ query: { dryRun: 'true', access: 'true' }, also: [422] }) }));
+  }
+  const load = () =>
+    action.run(async () => {
+      /** @type {{version: number, created_roles: object, warnings?: string[]}} */
+      const loaded = await request({ query: { expected_version: draft.base } }).finally(reload);
+      const typedSince = drafts.value.get(name) === draft ? { text: '' } : drafts.value.get(name);
+      edit({ ...typedSince, base: loaded.version });
+      field.current?.focus();
+      const hasKeys = Object.keys(loaded.created_roles).length > 0;
+      const keys = hasKeys ? 'The console shows no API keys: conclave user rotate-api-key and conclave host rotate-api-key give those of the new roles.' : '';
+      return [`Loaded as version ${loaded.version}.`, ...(loaded.warnings ?? []), keys].join(' ');
+    });
+  /** @param {number} line */
+  function select(line) {
+    const lines = draft.text.split('\n');
+    const start = lines.slice(0, line - 1).reduce((sum, one) => sum + one.length + 1, 0);
+    field.current?.setSelectionRange(start, start + (lines[line - 1]?.length ?? 0));
+    field.current?.focus();
+  }
+
+  return html`<form onSubmit=${dryRun}>
+      <label>
+        Policy text
+        <textarea ref=${field} rows="12" wrap="off" required autocapitalize="none" spellcheck=${false} placeholder="- !variable db/password"
+          value=${draft.text} onInput=${(/** @type {FieldEvent} */ { target }) => edit({ text: target.value })}></textarea>
+      </label>
+      <div class="buttons">
+        <select aria-label="How to load it" value=${draft.mode} onChange=${(/** @type {FieldEvent} */ { target }) => edit({ mode: target.value })}>
+          ${modes.map((mode) => html`<option value=${mode}>${MODES[mode].text}</option>`)}
+        </select>
+        ${!isOvertaken && h(ChangeButton, { action, text: 'Dry run' })}
+        ${newest && !draft.text && html`<button type="button" onClick=${() => edit({ text: newest.policy_text })}>Begin with version ${version}</button>`}
+      </div>
+    </form>
+    ${isOvertaken && newest &&
+    html`<div class="refused">
+      <p role="alert">${h(IdLink, { id: newest.role })} has loaded version ${version} meanwhile. Its lines (-) beside yours (+):</p>
+      ${h(Diff, { label: 'Both texts', before: newest.policy_text, after: draft.text })}
+      <button type="button" onClick=${() => edit({ base: version })}>Go on with my text</button>
+    </div>`}
+    ${(result?.errors ?? (result?.error ? [result.error] : [])).map(({ line, message }) => html`<div class="trouble" role="alert">
+      <p>${line && html`<strong>Line ${line}: </strong>`}${message}</p>
+      ${line && html`<pre>${draft.text.split('\n')[line - 1]}</pre><button type="button" onClick=${() => select(line)}>Go to line ${line}</button>`}
+    </div>`)}
+    <div aria-live="polite">${result?.access && html`<h3>Who gains and who loses access</h3>`}</div>
+    ${result?.access &&
+    html`${h(GainsAndLosses, { access: result.access })}
+      ${h(Items, { title: 'Created', items: result.created?.items })} ${h(Items, { title: 'Changed', items: result.updated?.after.items })}
+      ${h(Items, { title: 'Deleted', items: result.deleted?.items })}
+      <p class="buttons">${h(ChangeButton, { action, text: 'Load', isMain: true, onClick: deleted ? () => setAsking(true) : load })}</p>`}
+    ${isAsking && h(Confirm, { title: `Delete ${counted(deleted, 'record')}?`, name, confirm: load, close: () => setAsking(false) }, 'Values and keys of deleted records are gone for good.')}
+    ${h(Result, { of: action, needs: html`This needs <code>${MODES[draft.mode].needs}</code> on the policy; replacing needs it on all below it, too.` })}
+    ${h(Command, { text: `conclave policy ${draft.mode} -b ${quoted(name)} -f FILE --dry-run` })}`;
+}
+
+/** @param {{title: string, items?: {identifier: string}[]}} props */
+function Items({ title, items = [] }) {
+  const { some, more } = useFirst(items, 'records');
+  if (!items.length) return null;
+  return html`<h3>${title}: ${items.length}</h3><ul class="list">${some.map((one) => html`<li>${split(one.identifier).join(' ')}</li>`)}</ul>${more}`;
+}

@@ -1,0 +1,147 @@
+// LDAP Sync: its profiles, and for one of them what a run would change, other filters on trial, and the last runs.
+
+import { link } from '../lib/address.js';
+import { get, part, useAction, useLoaded } from '../lib/api.js';
+import { Confirm } from '../lib/dialog.js';
+import { ChangeButton, Command, Filters, IdLink, PAGE, Result, Tag, Time, annotation, counted, quoted, shown, soft, split, table, useFirst } from '../lib/parts.js';
+import { account } from '../lib/session.js';
+import { h, html, useState } from '../lib/ui.js';
+
+const BRANCH = 'conjur/ldap-sync';
+const FIRST_PROFILE = `- !policy
+  id: conjur/ldap-sync/corp
+  body:
+  - !webservice
+    annotations:
+      ldap-sync/uri: ldap://dc1.example.com
+      ldap-sync/base_dn: dc=example,dc=com
+      ldap-sync/bind_dn: cn=conclave,dc=example,dc=com
+  - !variable bind-password
+  - !variable runs
+- !policy
+  id: ldap-sync/corp
+  owner: !policy conjur/ldap-sync/corp`;
+/** @type {Record<SyncRun['outcome'], 'good' | 'warn' | 'bad' | 'plain'>} */
+const TONES = { applied: 'good', unchanged: 'plain', stopped: 'warn', failed: 'bad' };
+
+export function Profiles() {
+  /** @type {import('../lib/api.js').Loaded<Resource[]>} */
+  const found = useLoaded('', (signal) => get(`/resources/${part(account.value)}/webservice`, { query: { under: BRANCH }, signal }), ['policy']);
+  /** @param {Resource} profile */
+  const cells = (profile) => {
+    const name = split(profile.id)[1].slice(BRANCH.length + 1);
+    const setting = (/** @type {string} */ key) => annotation(profile, `ldap-sync/${key}`);
+    return [html`<a href=${link('ldap-profile', name)}>${name}</a>`, setting('uri') ?? setting('host'), setting('base_dn'), setting('schedule') ?? soft('none')];
+  };
+  return html`<h1 tabindex="-1">LDAP Sync</h1>
+    <section>
+      ${shown({
+        from: found,
+        show: (profiles) =>
+          profiles.length
+            ? table('Profiles', ['Profile', 'Directory', 'Base', 'Schedule'], profiles, cells)
+            : html`<p role="status">There is no profile on which you have <code>read</code>. Fill this in, and load it into <a href=${link('policy', 'root')}>the root policy</a>:</p>
+                <pre>${FIRST_PROFILE}</pre>`,
+      })}
+    </section>`;
+}
+
+/** @param {PageProps} props */
+export function Profile({ address }) {
+  const name = address.rest;
+  const path = `/resources/${part(account.value)}/webservice/${part(`${BRANCH}/${name}`)}`;
+  /** @type {import('../lib/api.js').Loaded<Resource>} */
+  const found = useLoaded(name, (signal) => get(path, { query: { details: 'true' }, signal }), ['policy']);
+  return html`<p class="path"><a href=${link('ldap-sync')}>LDAP Sync</a></p>
+    <h1 tabindex="-1">${name}</h1>
+    ${shown({
+      from: found,
+      rows: 8,
+      needs: html`There is no profile <code>${name}</code>, or you lack <code>read</code> on it.`,
+      show: (profile) => h(Details, { address, profile }),
+    })}`;
+}
+
+/** @param {PageProps & {profile: Resource}} props */
+function Details({ address, profile }) {
+  const name = address.rest;
+  const path = `/ldap-sync/${part(account.value)}/${part(name)}`;
+  const trial = [...address.query].filter(([key]) => key === 'user_filter' || key === 'group_filter');
+  /** @type {import('../lib/api.js').Loaded<SyncPreview>} */
+  const preview = useLoaded(String(trial), (signal) => get(path, { query: Object.fromEntries(trial), signal }));
+  /** @type {import('../lib/api.js').Loaded<SyncRun[]>} */
+  const runs = useLoaded('', (signal) => get(`${path}/runs`, { signal }), ['policy']);
+  const [isAsking, setAsking] = useState(false);
+  const action = useAction();
+  /** @param {boolean} isForced */
+  const run = (isForced) =>
+    action.run(async () => {
+      /** @type {SyncRun} */
+      const done = await get(path, { method: 'POST', query: { force: String(isForced) } }).finally(() => {
+        preview.again();
+        runs.again();
+      });
+      return `Done: ${summary(done)}.`;
+    });
+  /** @param {SyncPreview} plan */
+  function next({ guard, deleted }) {
+    if (trial.length) {
+      return html`<p>A run uses the filters of policy. To keep these, give the profile's webservice the annotations:</p>
+        <pre>${trial.map(([key, value]) => `ldap-sync/${key}: ${JSON.stringify(value)}`).join('\n')}</pre>`;
+    }
+    if (!profile.privileges?.includes('update')) return html`<p>Running it needs the privilege <code>update</code>, which you lack.</p>`;
+    const warning = guard ? 'This removes more than the guard allows.' : deleted.length > 0 && `${counted(deleted.length, 'record')} will be deleted for good.`;
+    const onClick = () => (warning ? setAsking(true) : run(false));
+    return html`<p class="buttons">${h(ChangeButton, { action, text: guard ? 'Run past the guard' : 'Run', isMain: !guard, onClick })}</p>
+      ${isAsking && h(Confirm, { title: `Run ${name}?`, name, confirm: () => run(Boolean(guard)), close: () => setAsking(false) }, warning)}`;
+  }
+  /** @param {SyncRun} one */
+  const cells = (one) => [h(Time, { at: one.at }), h(IdLink, { id: one.by }), h(Tag, { tone: TONES[one.outcome] }, one.outcome), one.reason ?? summary(one)];
+
+  return html`<section>
+      <h2>What a run would change</h2>
+      ${h(
+        Filters,
+        { address, again: preview.again, text: 'Preview' },
+        html`<label>Try a filter for users <input name="user_filter" placeholder=${annotation(profile, 'ldap-sync/user_filter')} /></label>
+          <label>Try a filter for groups <input name="group_filter" placeholder=${annotation(profile, 'ldap-sync/group_filter')} /></label>`,
+      )}
+      ${shown({
+        from: preview,
+        needs: html`A preview needs the privilege <code>execute</code> on the profile; only its owner may try other filters.`,
+        show: (plan) => html`${h(Preview, plan)}${!preview.isBusy && !preview.error && next(plan)}`,
+      })}
+      ${h(Result, { of: action })}
+      ${h(Command, { text: `conclave ldap-sync show ${quoted(name)}${trial.map(([key, value]) => ` --${key.replace('_', '-')} ${quoted(value)}`).join('')}` })}
+    </section>
+    <section>
+      <h2>Last runs</h2>
+      ${shown({
+        from: runs,
+        needs: html`Seeing runs needs the privilege <code>read</code> on the profile.`,
+        show: (all) => (all.length ? table('Runs', ['When', 'By', 'Outcome', 'What'], all, cells) : html`<p>It has not run yet.</p>`),
+      })}
+      ${h(Command, { text: `conclave ldap-sync history ${quoted(name)}` })}
+    </section>`;
+}
+
+/** @param {SyncRun} run */
+const summary = ({ created, updated, removed }) => `${created} created, ${updated} changed, ${removed} removed`;
+
+/** @param {SyncPreview} props */
+function Preview({ people, groups, guard, created, updated, removed, skipped, changes }) {
+  const gone = new Set(removed);
+  /** @param {string[]} ids @param {'good' | 'plain' | 'bad'} tone @param {string} text */
+  const rows = (ids, tone, text) => ids.map((id) => [split(id).join(' '), h(Tag, { tone }, text)]);
+  const all = [
+    ...rows(removed, 'bad', 'removed'),
+    ...rows(created, 'good', 'created'),
+    ...rows(updated.filter((id) => !gone.has(id)), 'plain', 'changed'),
+    ...skipped.map(({ what, reason }) => [what, html`${h(Tag, { tone: 'warn' }, 'left out')} ${reason}`]),
+  ];
+  const { some, more } = useFirst(all, 'rows', PAGE);
+  return html`<p role="status">The directory has ${counted(people, 'user')} and ${counted(groups, 'group')}.${!changes && ' There is nothing to change.'}</p>
+    ${guard && html`<p class="trouble"><strong>The guard would stop this run:</strong> ${guard}</p>`}
+    ${all.length > 0 && table('Preview', ['Record', 'Change'], some, (row) => row)} ${more}
+    ${changes && html`<details><summary>As policy</summary><pre class="text" tabindex="0" role="region" aria-label="Changes as policy">${changes}</pre></details>`}`;
+}

@@ -1,0 +1,94 @@
+// Policies: a list, and for one of them its editor, its versions with their differences, and what holds now.
+
+import { link } from '../lib/address.js';
+import { get, part, send, useAction, useLoaded } from '../lib/api.js';
+import { Diff } from '../lib/diff.js';
+import { Editor } from '../lib/editor.js';
+import { Command, IdLink, PAGE, Pages, Result, Time, quoted, shown, table } from '../lib/parts.js';
+import { account, session } from '../lib/session.js';
+import { h, html, useState } from '../lib/ui.js';
+
+const V2 = 'application/x.secretsmgr.v2beta+json';
+
+/** @param {PageProps} props */
+export function Policies({ address }) {
+  const offset = Number(address.query.get('offset')) || 0;
+  const query = { offset, limit: PAGE };
+  /** @type {import('../lib/api.js').Loaded<Branches>} */
+  const found = useLoaded(String(offset), (signal) => get(`/branches/${part(account.value)}`, { accept: V2, query, signal }), ['policy']);
+  /** @param {Branches['branches'][0]} policy */
+  const cells = ({ branch, name, owner, annotations }) => {
+    const id = `${branch}/${name}`.replace(/^\/+/, '');
+    return [html`<a href=${link('policy', id)}>${id}</a>`, annotations.description, `${owner.kind} ${owner.id}`];
+  };
+  // The route lists only what is below the root.
+  const root = session.value?.sees.root_policy && !offset ? [[html`<a href=${link('policy', 'root')}>root</a>`, 'Above all others', 'user admin']] : [];
+  return html`<h1 tabindex="-1">Policy</h1>
+    <section>
+      ${shown({
+        from: found,
+        rows: 10,
+        show: ({ branches, count }) => html`${branches.length || root.length
+            ? table('Policies', ['Name', 'Description', 'Owner'], [...root, ...branches.map(cells)], (row) => row)
+            : html`<p role="status">There are no policies that you may see. Seeing one needs the privilege <code>read</code>.</p>`}
+          ${h(Pages, { offset, hasMore: offset + PAGE < count, to: (to) => link('policies', '', { offset: to }) })}`,
+      })}
+    </section>
+    ${h(Command, { text: 'conclave list -k policy' })}`;
+}
+
+/** @param {PageProps} props */
+export function Policy({ address }) {
+  const name = address.rest;
+  const path = `${part(account.value)}/policy/${part(name)}`;
+  /** @type {import('../lib/api.js').Loaded<Resource>} */
+  const found = useLoaded(name, (signal) => get(`/resources/${path}`, { query: { details: 'true' }, signal }), ['policy']);
+  /** @param {Resource} resource */
+  const show = ({ policy_versions: versions = [], privileges = [], policy }) => html`<section>
+      <h2>Change it</h2>
+      ${privileges.includes('create') || privileges.includes('update')
+        ? h(Editor, { name, versions, privileges, reload: found.again })
+        : html`<p>Loading a text needs the privilege <code>create</code> or <code>update</code>, which you lack.</p>`}
+    </section>
+    <section>
+      <h2>Versions</h2>
+      ${versions.length
+        ? h(Versions, { address, versions })
+        : html`<p>No text was loaded into it.${policy && html` It is declared in ${h(IdLink, { id: policy })}.`}</p>`}
+    </section>
+    <section><h2>What holds now</h2>${h(Effective, { key: versions.at(-1)?.version, name, path })}</section>`;
+  return html`<p class="path"><a href=${link('policies')}>Policy</a></p>
+    <h1 tabindex="-1">${name}</h1>
+    ${shown({ from: found, rows: 12, needs: html`There is no policy <code>${name}</code>, or you lack <code>read</code> on it.`, show })}`;
+}
+
+/** @param {PageProps & {versions: PolicyVersion[]}} props */
+function Versions({ address: { rest, query }, versions }) {
+  const chosen = versions.find((one) => one.version === Number(query.get('version'))) ?? versions[versions.length - 1];
+  const earlier = versions.findLast((one) => one.version < chosen.version);
+  /** @param {PolicyVersion} one */
+  const cells = (one) => [
+    html`<a href=${link('policy', rest, { version: one.version })} aria-current=${one === chosen ? 'true' : undefined}>Version ${one.version}</a>`,
+    h(Time, { at: one.created_at }),
+    h(IdLink, { id: one.role }),
+    one.client_ip,
+  ];
+  return html`${table('Versions', ['Text', 'Loaded', 'By', 'From'], versions.toReversed(), cells)}
+    ${earlier &&
+    html`<h3>How the text of version ${chosen.version} differs from that of ${earlier.version}</h3>
+      ${h(Diff, { label: 'Difference', before: earlier.policy_text, after: chosen.policy_text })}`}
+    <details open=${!earlier}>
+      <summary>The whole text of version ${chosen.version}</summary>
+      <pre class="text" tabindex="0" role="region" aria-label="Text of the version">${chosen.policy_text}</pre>
+    </details>`;
+}
+
+/** @param {{name: string, path: string}} props */
+function Effective({ name, path }) {
+  const [text, setText] = useState('');
+  const action = useAction();
+  const load = () => action.run(async () => setText(await (await send(`/policies/${path}`)).text()));
+  return html`<p><button type="button" onClick=${load}>Show all loads as one text</button></p>
+    ${text && html`<pre class="text" tabindex="0" role="region" aria-label="What holds now">${text}</pre>`}
+    ${h(Result, { of: action, needs: 'Only an owner of the policy may see this.' })} ${h(Command, { text: `conclave policy show -b ${quoted(name)}` })}`;
+}

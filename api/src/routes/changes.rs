@@ -1,0 +1,133 @@
+//! `GET /changes?after=CURSOR`: waits until something has changed, and names the topics, so that a client
+//! knows what to ask for again. It is a long poll, since proxies buffer event streams. A cursor is good at
+//! every node.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
+
+use conclave_domain::id::AccountName;
+use conclave_domain::rbac;
+use conclave_domain::state::State;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use crate::audit::StoredRecord;
+use crate::error::ApiError;
+use crate::request::authorize::require_cluster_read;
+use crate::request::context::RequestContext;
+use crate::request::response::ApiResponse;
+
+const WAIT_SECONDS_MAX: u32 = 25;
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// More new audit records than this count as a change unread.
+const RECORDS_READ_MAX: u16 = 256;
+
+/// A number for each topic; 0 for those that the caller may not read.
+#[derive(Debug, Clone, Copy)]
+struct Cursor {
+    audit: u64,
+    certificates: u64,
+    cluster: u64,
+    policy: u64,
+}
+
+impl Cursor {
+    fn parse(text: &str) -> Result<Self, ApiError> {
+        let numbers: Option<Vec<u64>> =
+            text.split('.').map(|one| u64::from_str_radix(one, 16).ok()).collect();
+        let Some(&[audit, certificates, cluster, policy]) = numbers.as_deref() else {
+            let text = format!("'after' is {text:?}: send the cursor of the last answer, or none");
+            return Err(ApiError::InvalidArgument(text));
+        };
+        Ok(Self { audit, certificates, cluster, policy })
+    }
+
+    fn to_text(self) -> String {
+        format!("{:x}.{:x}.{:x}.{:x}", self.audit, self.certificates, self.cluster, self.policy)
+    }
+
+    fn now(call: &mut RequestContext) -> Result<Self, ApiError> {
+        let cluster = call.services.cluster_reporter().map_or(0, |reporter| reporter.revision());
+        let settings = call.services.settings();
+        call.with_local_view(|view, caller| {
+            let (state, subject, account) = (view.state, caller.as_subject(), &caller.account);
+            let reads_audit =
+                rbac::is_allowed(state, subject, "read", &rbac::audit_resource(account));
+            let reads_cluster =
+                require_cluster_read(state, subject, &settings.cluster_accounts).is_ok();
+            Ok(Self {
+                audit: if reads_audit { state.audit_head().last } else { 0 },
+                certificates: certificates_revision(state, account),
+                cluster: if reads_cluster { cluster } else { 0 },
+                policy: state.account(account).map_or(0, |account| account.revision.0),
+            })
+        })
+    }
+}
+
+pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let user = call.user();
+    let (did, tried) =
+        (format!("{user} waited for changes"), format!("{user} failed to wait for changes"));
+    call.add_audit_event("audit", "watch", Vec::new(), did, tried);
+    let respond = |cursor: Cursor, topics: &[&str]| {
+        ApiResponse::json(&json!({ "cursor": cursor.to_text(), "topics": topics }))
+    };
+    let seconds = call.number("wait", 0..=WAIT_SECONDS_MAX)?.unwrap_or(WAIT_SECONDS_MAX);
+    let Some(mut known) = call.query.non_blank("after").map(Cursor::parse).transpose()? else {
+        return Ok(respond(Cursor::now(call)?, &[]));
+    };
+    let deadline = Instant::now() + Duration::from_secs(seconds.into());
+    let _place = call.begin_waiting()?;
+    loop {
+        let now = Cursor::now(call)?;
+        let changed = [
+            ("audit", has_new_records(call, known.audit, now.audit).await?),
+            ("certificates", now.certificates != known.certificates),
+            ("cluster", now.cluster != known.cluster),
+            ("policy", now.policy != known.policy),
+        ];
+        let topics: Vec<&str> =
+            changed.iter().filter(|(_, is)| *is).map(|(topic, _)| *topic).collect();
+        if !topics.is_empty() || Instant::now() >= deadline || call.services.is_draining() {
+            return Ok(respond(now, &topics));
+        }
+        known = now;
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Records of reading the trail do not count, or a client that follows it would wake itself.
+async fn has_new_records(
+    call: &mut RequestContext,
+    known: u64,
+    last: u64,
+) -> Result<bool, ApiError> {
+    let count = last.saturating_sub(known);
+    if count == 0 || count > RECORDS_READ_MAX.into() {
+        return Ok(count > 0);
+    }
+    let (state, account) = (call.services.state.clone(), call.caller()?.account.clone());
+    let read = move || state.audit_records(known + 1, RECORDS_READ_MAX.into(), usize::MAX);
+    let records = tokio::task::spawn_blocking(read).await;
+    let records = records.map_err(|error| ApiError::Internal(error.to_string()))?;
+    let records =
+        records.map_err(|fault| ApiError::Internal(format!("the audit chain: {fault}")))?;
+    let mut records =
+        records.iter().filter_map(|(_, record)| StoredRecord::from_text(&record.text));
+    Ok(records.any(|record| record.msgid != "audit" && record.concerns(&account)))
+}
+
+fn certificates_revision(state: &State, account: &AccountName) -> u64 {
+    let cas = state.service_cas();
+    let mut hasher = DefaultHasher::new();
+    for (id, ca) in cas.cas_in(account) {
+        (ca.generations_modified.0, ca.failure.is_some(), cas.certificate_counts(id))
+            .hash(&mut hasher);
+    }
+    let failed = cas
+        .declarations()
+        .filter(|(policy, one)| one.failure.is_some() && policy.account() == account);
+    failed.count().hash(&mut hasher);
+    hasher.finish()
+}

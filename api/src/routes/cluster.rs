@@ -1,0 +1,46 @@
+//! `GET /cluster`, `/cluster/history` and `/cluster/certificates`: the members, their last day, and the
+//! cluster's own certificates. Rights are checked on the local view, since these routes are needed most when
+//! there is no leader.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use crate::error::ApiError;
+use crate::ports::{ClusterReporter, ReportError};
+use crate::request::authorize::require_cluster_read;
+use crate::request::context::RequestContext;
+use crate::request::response::ApiResponse;
+
+pub(crate) async fn members(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    respond(authorize(call, "members")?.members().await)
+}
+
+pub(crate) async fn history(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    respond(authorize(call, "history")?.history())
+}
+
+pub(crate) async fn certificates(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    respond(authorize(call, "certificates")?.certificates().await)
+}
+
+fn authorize(call: &mut RequestContext, what: &str) -> Result<Arc<dyn ClusterReporter>, ApiError> {
+    let user = call.user();
+    call.add_audit_event(
+        "cluster",
+        "show",
+        vec![("report".into(), what.to_owned())],
+        format!("{user} looked at the {what} of the cluster"),
+        format!("{user} failed to look at the {what} of the cluster"),
+    );
+    let accounts = call.services.settings().cluster_accounts.clone();
+    let _permit = call.with_local_view(|view, caller| {
+        require_cluster_read(view.state, caller.as_subject(), &accounts)
+    })?;
+    call.services.cluster_reporter()
+}
+
+fn respond(report: Result<Value, ReportError>) -> Result<ApiResponse, ApiError> {
+    let document = report.map_err(|error| ApiError::unavailable(error.0))?;
+    Ok(ApiResponse::json(&document))
+}

@@ -1,0 +1,59 @@
+//! `DELETE /ui/session` removes the cookie, and ends its copies on all nodes if this node can write.
+
+use std::time::Duration;
+
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::id::RoleId;
+use conclave_domain::service_ca::acme::command::AcmeCommand;
+use conclave_domain::service_ca::command::CaCommand;
+use http::header::SET_COOKIE;
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::session::require_page;
+use crate::audit::AuditEvent;
+use crate::console::session::{Session, set_cookie};
+use crate::error::ApiError;
+use crate::request::context::RequestContext;
+use crate::request::response::ApiResponse;
+
+/// How long somebody who wants to leave waits for a leader.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+
+pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    require_page(call)?;
+    let vault = call.services.vault()?;
+    let mut reason = None;
+    if let Some(session) = Session::read(&vault, &call.headers, call.now) {
+        reason = revoke(call, &session).await.err().map(|error| error.reason().into_owned());
+        let limit = if reason.is_some() { ", in the browser only" } else { "" };
+        call.audit_events.push(AuditEvent {
+            message_id: "authn",
+            operation: "logout".into(),
+            success_message: format!("{} logged out of the console{limit}", session.role),
+            subject: vec![("role".into(), session.role.clone())],
+            user: Some(session.role),
+            ..AuditEvent::default()
+        });
+    }
+    let mut response =
+        ApiResponse::json(&json!({ "is_recorded": reason.is_none(), "reason": reason }));
+    let removed = set_cookie(&vault, Session::COOKIE, "", 0);
+    response.headers.extend(removed.map(|cookie| (SET_COOKIE, cookie)));
+    Ok(response)
+}
+
+async fn revoke(call: &mut RequestContext, session: &Session) -> Result<(), ApiError> {
+    let role: RoleId = session.role.parse()?;
+    let id = session.spent_id(role.account()).ok_or(ApiError::UNAUTHENTICATED)?;
+    if call.with_unauthenticated_view(|view| Ok(view.state.service_cas().acme().is_spent(&id)))? {
+        return Ok(());
+    }
+    call.services.check_takes_writes()?;
+    let command = AcmeCommand::SpendToken { id, expires_at: session.end() };
+    let command = Command::ServiceCa(CaCommand::Acme(Box::new(command)));
+    call.deadline = call.deadline.min(Instant::now() + WAIT_MAX);
+    let id = call.command_id(&[0; 32])?;
+    call.propose(id, Actor::Role(role), command).await??;
+    Ok(())
+}

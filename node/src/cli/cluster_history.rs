@@ -1,0 +1,47 @@
+//! `conclave cluster history`: the last day of the cluster, as one node saw it.
+
+use super::config_arg::ConfigArg;
+use super::output::{OutputFormat, table};
+use crate::admin::client;
+use crate::admin::protocol::{Request, Response};
+use crate::client::api::parse_response;
+use crate::client::session;
+use crate::config::environment;
+use crate::exit::Failure;
+use crate::monitor::history::ClusterHistory;
+
+pub(super) async fn show(config: &ConfigArg, output: OutputFormat) -> Result<(), Failure> {
+    let history = if config.config.is_some() || environment::config_file().is_some() {
+        let response = client::send(&config.load()?.node.data, &Request::ClusterHistory).await?;
+        let Response::ClusterHistory(history) = response else {
+            return Err(response.into_failure());
+        };
+        history
+    } else {
+        parse_response(&session::get(|_api| Ok("/cluster/history".to_owned())).await?)?
+    };
+    output.show(&history, || text(&history))
+}
+
+fn text(history: &ClusterHistory) -> String {
+    let head = ["MINUTE", "LEADER", "LAG", "SILENT", "REQUESTS", "ERRORS"];
+    let mut rows = vec![head.map(str::to_owned).to_vec()];
+    for sample in &history.samples {
+        let leader = sample.leader.clone().unwrap_or_else(|| "-".to_owned());
+        let numbers = [sample.lag_entries, sample.silent_members, sample.requests, sample.errors];
+        rows.push(
+            [sample.at.clone(), leader]
+                .into_iter()
+                .chain(numbers.map(|one| one.to_string()))
+                .collect(),
+        );
+    }
+    let mut lines = vec![
+        table(&rows),
+        format!("Elections that {} saw: {}", history.node, history.elections.len()),
+    ];
+    let elections = history.elections.iter();
+    lines
+        .extend(elections.map(|one| format!("{}  {} leads term {}", one.at, one.leader, one.term)));
+    lines.join("\n")
+}

@@ -1,0 +1,84 @@
+// Sizes and times of the console, with 100,000 secrets. It prints what it measures.
+
+import assert from 'node:assert/strict';
+import { account, admin, api, load, until } from './cluster.mjs';
+import { inBrowser, link, sees, settled, test, visit } from './support.mjs';
+
+const variables = Array.from({ length: 1000 }, (_, at) => `!variable service-${at}/password`).join(', ');
+for (let team = 0; team < 100; team += 1) await load(`- !policy {id: team-${team}, body: [${variables}]}`);
+await until('the audit records of the loads', async () => /^conclave_audit_spool_lag_records \d$/m.test(await api('GET', '/metrics')), 300);
+assert.equal(JSON.parse(await api('GET', `/resources/${account}/variable?count=true`)).count, 100_003);
+
+/**
+ * Takes the median of five times. Other work on the machine only adds time, so a series may be repeated.
+ * @param {string} what @param {number} limit @param {() => Promise<number>} measure
+ */
+function testTime(what, limit, measure) {
+  return test(`${what} within ${limit} ms`, () =>
+    until(what, async () => {
+      const times = [];
+      while (times.length < 5) times.push(Math.round(await measure()));
+      const median = times.toSorted((a, b) => a - b)[2];
+      console.log(`        ${what}: ${median} ms (${times.join(', ')})`);
+      return median <= limit;
+    }),
+  );
+}
+
+/** In the page: the time at which this secret stands in the list. @param {string} name */
+function whenListed(name) {
+  window.listed = new Promise((resolve) => {
+    const observer = new MutationObserver(() => document.querySelector(`tbody a[href="#/secret/${name}"]`) && resolve(performance.now()));
+    observer.observe(document, { childList: true, subtree: true });
+  });
+}
+
+await inBrowser(async (browser) => {
+  const page = await browser.openAs(admin);
+  const sizes = () => page.evaluate(() => performance.getEntriesByType('resource').filter((one) => /\.(js|css|svg)$/.test(one.name)).map((one) => [one.name, one.decodedBodySize]));
+  /** @param {string} what @param {number} kilobytesMax */
+  async function checkSize(what, kilobytesMax) {
+    const files = new Map(await sizes());
+    const kilobytes = Math.ceil([...files.values()].reduce((sum, size) => sum + size) / 1000);
+    console.log(`        ${what}: ${files.size} files, ${kilobytes} KB`);
+    assert.ok(kilobytes > 50 && kilobytes <= kilobytesMax);
+    return files.size;
+  }
+  await test('a first visit loads at most 16 files and 160 KB, all pages 400 KB', async () => {
+    await sees(page, 'All well');
+    assert.ok((await checkSize('first visit', 160)) <= 16);
+    for (const address of ['secret/app/db/url', 'identities', 'policies', 'audit', 'cluster', 'certificates', 'authenticators', 'ldap-sync', 'secrets']) {
+      await visit(page, address);
+      await page.locator('main section').first().waitFor();
+      await settled(page);
+    }
+    await checkSize('all pages', 400);
+  });
+  await browser.check(page, 'many secrets');
+
+  const tools = await page.context().newCDPSession(page);
+  await page.addInitScript(whenListed, 'app/db/password');
+  async function reload() {
+    await page.reload();
+    const time = await page.evaluate('window.listed');
+    await sees(page, '100,003 secrets');
+    return time;
+  }
+  await testTime('first data with an empty cache', 1000, () => tools.send('Network.clearBrowserCache').then(reload));
+  await testTime('first data again', 500, reload);
+  /** @param {string} query @param {string} name */
+  const timeOf = (query, name) => async () => {
+    await visit(page, 'none');
+    await page.evaluate(whenListed, name);
+    const time = await page.evaluate(async (to) => {
+      const start = performance.now();
+      location.hash = to;
+      return (await window.listed) - start;
+    }, `#/secrets?${query}`);
+    await link(page, 'All').waitFor();
+    return time;
+  };
+  await testTime('the last page', 1000, timeOf('offset=100000', 'team-99/service-999/password'));
+  await testTime('a branch', 1000, timeOf('under=team-99', 'team-99/service-0/password'));
+  await testTime('a search through all', 2000, timeOf('search=98+777+pass', 'team-98/service-777/password'));
+});

@@ -1,0 +1,99 @@
+// The console while nodes are killed, in a cluster of three voters and a follower. `conclave dev` starts them again.
+
+import assert from 'node:assert/strict';
+import { renameSync } from 'node:fs';
+import { admin, api, folder, makeLeader, nodeThatIs, nodes, secretPath, until } from './cluster.mjs';
+import { button, heading, inBrowser, row, sees, settled, test, visit } from './support.mjs';
+
+/** Kills a node, and keeps it down until the result is called. @param {{name: string, pid: number}} node */
+function kill({ name, pid }) {
+  const config = `${folder}/${name}/conclave.toml`;
+  renameSync(config, `${config}.away`);
+  process.kill(pid, 'SIGKILL');
+  return () => renameSync(`${config}.away`, config);
+}
+
+await inBrowser(async (browser) => {
+  const openAt = (node, address) => browser.openAs(admin, address, { base: `${node.url}/ui/`, meetsErrors: true });
+  const [first, standby, follower] = [await nodeThatIs('leader'), await nodeThatIs('standby'), await nodeThatIs('follower')];
+  const [value, policy] = ['typed before the leader died', '- !variable typed-before'];
+  browser.confidential.add(value);
+  const atLeader = await openAt(first, '#/secret/app/db/url');
+  const atStandby = await openAt(standby, '#/policy/app');
+  const atFollower = await openAt(follower, '#/cluster');
+  await atLeader.getByLabel('New value').fill(value);
+  await atStandby.getByLabel('Policy text').fill(policy);
+  await settled(atLeader);
+  // A busy machine may have had an election meanwhile.
+  await makeLeader(first);
+  await row(atFollower, 'Members', new RegExp(`${first.name}.*leaderhealthy`)).waitFor();
+  const restart = kill(first);
+
+  await test('the page of the cluster shows the election, and the silent member with when it was last heard', async () => {
+    await row(atFollower, 'Members', new RegExp(`${first.name}.*silentlast heard`)).waitFor();
+    await row(atFollower, 'Elections', new RegExp(`(?!${first.name})n\\d`)).waitFor();
+    assert.ok((await atFollower.locator('svg .election').count()) >= 4);
+    await atFollower.getByRole('link', { name: 'Attention' }).waitFor();
+    await browser.check(atFollower, 'silent member');
+    await visit(atFollower, 'overview');
+    await sees(atFollower, `Member ${first.name}: silent.`);
+  });
+  await test('a text typed at a standby is loaded by the next leader', async () => {
+    assert.equal(await atStandby.getByLabel('Policy text').inputValue(), policy);
+    await button(atStandby, 'Dry run').click();
+    await button(atStandby, 'Load').click();
+    await sees(atStandby, 'Loaded as version 1.');
+    await atStandby.context().close();
+  });
+  await test('a value typed at the killed leader stays in its form, and is set when that node is back', async () => {
+    await button(atLeader, 'Set').click();
+    await sees(atLeader, 'Whether this was done is not known.');
+    await sees(atLeader, 'Unreachable');
+    await browser.check(atLeader, 'node gone');
+    restart();
+    await sees(atLeader, 'Healthy');
+    assert.equal(await atLeader.getByLabel('New value').inputValue(), value);
+    await button(atLeader, 'Set').click();
+    await sees(atLeader, 'The new value is set.');
+    await until('the value at the follower', () => api('GET', secretPath('app/db/url'), undefined, admin, follower.url).catch(() => ''));
+  });
+  await test('the session counts at another node; a follower names the leader in place of taking changes', async () => {
+    await visit(atFollower, 'secret/app/db/url');
+    await atFollower.context().addCookies(await atLeader.context().cookies());
+    await atFollower.reload();
+    await sees(atFollower, /This follower takes no changes. The leader is at https:/);
+    assert.ok(await button(atFollower, 'Set').isDisabled());
+    await browser.check(atFollower, 'follower');
+  });
+  await test('a log-out ends a copy of the cookie on another node', async () => {
+    await button(atLeader, 'Log out').click();
+    await heading(atLeader, 'Log in').waitFor();
+    await atFollower.getByRole('dialog', { name: 'Your session has ended' }).waitFor();
+    await Promise.all([atLeader, atFollower].map((page) => page.context().close()));
+  });
+
+  await until('all voters', () => nodes().every((node) => node.pid));
+  nodes().filter((node) => node.role === 'voter').forEach(kill);
+  const page = await openAt(follower, '#/secret/app/db/url');
+  await test('with every voter down, a follower logs in, shows secrets and every page, and says what is wrong', async () => {
+    await button(page, 'Show').click();
+    await sees(page, value);
+    for (const [address, text] of Object.entries({
+      cluster: 'No leader answers.',
+      overview: /secrets (can )?still/i,
+      certificates: 'cluster-ca',
+      audit: 'Export as JSON lines',
+      identities: 'alice',
+      'policy/app': policy,
+    })) {
+      await visit(page, address);
+      await sees(page, text);
+      await browser.check(page, `no voters ${address}`);
+    }
+  });
+  await test('a log-out without a leader removes the cookie, and says that it could not be recorded', async () => {
+    await button(page, 'Log out').click();
+    await sees(page, 'The log-out could not be recorded');
+    assert.deepEqual(await page.context().cookies(), []);
+  });
+});

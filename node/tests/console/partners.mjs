@@ -1,0 +1,124 @@
+// Log-in at an OpenID provider and at a directory, LDAP Sync, and a proxy in front. partners.py starts the partners.
+
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { createServer, request } from 'node:https';
+import { admin, ca, credentials, firstUrl, load } from './cluster.mjs';
+import { button, enter, heading, inBrowser, link, logIn, row, sees, test, visit } from './support.mjs';
+
+const [directoryUrl, directoryPid, work, clientSecret] = process.argv.slice(2);
+const carol = { login: 'carol', key: 'password-of-carol' };
+credentials.add(clientSecret).add(carol.key);
+
+await inBrowser(async (browser) => {
+  /** @param {string} name */
+  async function logInAtProvider(name) {
+    const page = await browser.open('#/secret/app/db/url', { meetsErrors: true });
+    await enter(button(page, 'Company login'));
+    await page.getByPlaceholder('Enter any login').fill(name);
+    await page.getByPlaceholder('and password').fill('any');
+    await button(page, 'Sign-in').click();
+    await button(page, 'Continue').click();
+    return page;
+  }
+  await test('log-in at the provider leads back to the page that was asked for, without the code in the address', async () => {
+    const page = await logInAtProvider('alice');
+    await heading(page, 'app/db/url').waitFor();
+    await sees(page, 'execute, which you lack');
+    assert.equal(page.url(), `${browser.base}#/secret/app/db/url`);
+    await browser.check(page, 'after the provider');
+    await page.context().close();
+  });
+  await test('somebody whom only the provider knows is refused', async () => {
+    const page = await logInAtProvider('stranger');
+    await sees(page, 'The log-in was not accepted.');
+    await browser.check(page, 'refused after the provider');
+    await page.context().close();
+  });
+  await test('the console works below any path of a proxy', async () => {
+    const tls = { key: readFileSync(`${work}/server.key`), cert: readFileSync(`${work}/server.pem`) };
+    const proxy = createServer(tls, (from, to) => {
+      const options = { method: from.method, headers: from.headers, ca };
+      from.pipe(request(firstUrl + from.url.replace('/tools/secrets', ''), options, (answer) => answer.pipe(to.writeHead(answer.statusCode, answer.headers))));
+    });
+    await once(proxy.listen(0, '127.0.0.1'), 'listening');
+    const page = await browser.openAs(admin, '#/secrets', { base: `https://127.0.0.1:${proxy.address().port}/tools/secrets/ui` });
+    await link(page, 'app/db/password').waitFor();
+    await page.context().close();
+  });
+
+  const page = await browser.openAs(admin, '#/ldap-sync', { meetsErrors: true });
+  await test('LDAP Sync shows what a run would create, and names with markup stay text', async () => {
+    await enter(link(page, 'corp'));
+    await sees(page, 'The directory has 3 users and 1 group.');
+    await row(page, 'Preview', 'user e<b>rincreated').waitFor();
+    await sees(page, 'It has not run yet.');
+    await browser.check(page, 'sync preview');
+  });
+  await test('a filter is tried at the directory, and cannot be run', async () => {
+    await enter(page.getByLabel('filter for users'), '(uid=c*');
+    await sees(page, 'write an LDAP filter');
+    await enter(page.getByLabel('filter for users'), ')');
+    await sees(page, 'The directory has 1 user and 1 group.');
+    await sees(page, 'ldap-sync/user_filter: "(uid=c*)"');
+    assert.equal(await button(page, 'Run').count(), 0);
+    await enter(link(page, 'Clear'));
+    await sees(page, 'The directory has 3 users');
+  });
+  await test('a run is listed, and leaves nothing to change', async () => {
+    await enter(button(page, 'Run'));
+    await row(page, 'Runs', /applied4 created/).waitFor();
+    await sees(page, 'There is nothing to change.');
+  });
+  await test('the guard stops a large removal until the name is typed; who is gone is disabled', async () => {
+    execFileSync('ldapdelete', ['-Q', '-Y', 'EXTERNAL', '-H', directoryUrl, 'cn=person1,dc=example,dc=org', 'cn=person2,dc=example,dc=org']);
+    await enter(button(page, 'Preview'));
+    await sees(page, 'The guard would stop this run');
+    await browser.check(page, 'sync guard');
+    await enter(button(page, 'Run past the guard'));
+    await enter(page.getByLabel('to go on'), 'corp');
+    await row(page, 'Runs', '2 removed').waitFor();
+    await visit(page, 'identity/user/e<b>rin');
+    await sees(page, 'by LDAP Sync corp');
+    await sees(page, '<img src=x');
+    await browser.check(page, 'disabled user');
+  });
+
+  const early = await browser.open('', { meetsErrors: true });
+  await early.getByLabel('Password or API key').waitFor();
+  await test('once a directory is enabled, the server takes no other way, not even for admin', async () => {
+    await load('- !permit {role: !group ops, privileges: [authenticate], resource: !webservice conjur/authn-ldap/corp}');
+    await visit(page, 'authenticators');
+    await row(page, 'Services', /authn-oidc.*works/).waitFor();
+    await enter(button(page, 'Enable'));
+    await enter(page.getByLabel('to go on'), 'authn-ldap/corp');
+    await row(page, 'Services', /authn-ldap.*works/).waitFor();
+    await sees(page, 'This console takes: authn-ldap/corp.');
+    await logIn(early, admin.login, admin.key);
+    await sees(early, 'this way to log in is not open');
+    await early.reload();
+    await logIn(early, admin.login, admin.key);
+    await early.getByRole('alert').waitFor();
+    assert.deepEqual(await early.getByRole('button').allTextContents(), ['Log in']);
+  });
+  await test('the password of the directory logs in, with the rights of its groups', async () => {
+    const own = await browser.openAs(carol, '#/secret/app/db/password');
+    await enter(button(own, 'Show'));
+    await sees(own, 'correct horse battery staple');
+    await own.context().close();
+  });
+  await test('with the directory down, log-in, status and preview say so', async () => {
+    process.kill(Number(directoryPid), 'SIGKILL');
+    await logIn(early, carol.login, carol.key);
+    await sees(early, /the directory does not answer.*conclave login/);
+    await browser.check(early, 'directory down');
+    await visit(page, 'authenticators');
+    await row(page, 'Services', /authn-ldap.*fails/).waitFor();
+    await browser.check(page, 'failing service');
+    await visit(page, 'ldap-profile/corp');
+    await page.getByRole('alert').filter({ hasText: /directory/i }).waitFor();
+    await browser.check(page, 'failing preview');
+  });
+});

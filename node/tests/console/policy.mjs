@@ -1,0 +1,70 @@
+// The editor of policies, by keyboard alone: errors, dry runs, loads, and somebody else who loads meanwhile.
+
+import assert from 'node:assert/strict';
+import { api, load } from './cluster.mjs';
+import { button, enter, link, row, sees, tabTo, test, visit } from './support.mjs';
+
+export async function testPolicy(browser, { admin, account, id }) {
+  const page = await browser.openAs(admin, '#/policies', { meetsErrors: true });
+  const field = page.getByLabel('Policy text');
+  /** @param {string} text */
+  async function dryRun(text) {
+    const keys = await tabTo(field);
+    await keys.press('Control+A');
+    await keys.insertText(text);
+    await enter(button(page, 'Dry run'));
+  }
+  const exists = (path) => api('GET', `/resources/${account}/${path}`).then(() => true, () => false);
+
+  await test('an error stands at its line', async () => {
+    await enter(link(page, id));
+    await dryRun('- !host a\n- !nonsense b\n');
+    await enter(button(page, 'Go to line 2'));
+    assert.equal(await field.evaluate((area) => area.value.slice(area.selectionStart, area.selectionEnd)), '- !nonsense b');
+    assert.equal(await button(page, 'Load').count(), 0);
+    await browser.check(page, 'policy with an error');
+  });
+  await test('a dry run tells who gains and who loses access, and changes nothing', async () => {
+    await (await tabTo(page.getByLabel('How to load it'))).press('ArrowDown');
+    await dryRun('- !host new\n- !grant {role: !group web/consumers, member: !host new}\n- !delete {record: !group "<u>team"}\n');
+    await row(page, 'Changes of access', `host ${id}/newgains execute, readvariable ${id}/web/tls.key`).waitFor();
+    await row(page, 'Changes of access', `user reader@${id}loses readvariable ${id}/password`).waitFor();
+    assert.ok(!(await exists(`host/${id}/new`)));
+    await browser.check(page, 'dry run');
+  });
+  await test('the load makes a version, and shows no API key', async () => {
+    await enter(button(page, 'Load'));
+    await enter(page.getByLabel('to go on'), id);
+    await sees(page, 'Loaded as version 1. The console shows no API keys');
+    assert.ok(await exists(`host/${id}/new`));
+    await link(page, 'Version 1').waitFor();
+  });
+  await test('a draft outlives a look at another page; after a load by another, both texts are shown', async () => {
+    await dryRun('- !delete {record: !host new}');
+    await visit(page, `policy/${id}`);
+    assert.equal(await field.inputValue(), '- !delete {record: !host new}');
+    await load('- !variable other', id);
+    const both = page.getByRole('region', { name: 'Both texts' });
+    assert.equal(await both.locator('del').textContent(), '-- !variable other\n');
+    assert.equal(await both.locator('ins').textContent(), '+- !delete {record: !host new}\n');
+    await browser.check(page, 'loaded by another');
+  });
+  await test('a load that deletes wants the name typed', async () => {
+    await enter(button(page, 'Go on with my text'));
+    await enter(button(page, 'Dry run'));
+    await enter(button(page, 'Load'));
+    await page.getByRole('dialog', { name: 'Delete 1 record?' }).waitFor();
+    await browser.check(page, 'confirmation');
+    assert.ok(await exists(`host/${id}/new`));
+    await enter(page.getByLabel('to go on'), id);
+    await link(page, 'Version 3').waitFor();
+    assert.ok(!(await exists(`host/${id}/new`)));
+  });
+  await test('versions are compared, and all loads are shown as one text', async () => {
+    await enter(link(page, 'Version 2'));
+    await page.getByRole('region', { name: 'Difference' }).locator('ins', { hasText: '!variable other' }).waitFor();
+    await enter(button(page, 'Show all loads as one text'));
+    await page.getByRole('region', { name: 'What holds now' }).getByText('number-120').waitFor();
+  });
+  await page.context().close();
+}

@@ -1,0 +1,106 @@
+// Each page full, empty, refused and failing, in both themes, and narrow.
+
+import assert from 'node:assert/strict';
+import { button, sees, settled, test, visit } from './support.mjs';
+
+export async function testStates(browser, { admin, nobody, id, markup }) {
+  // The address, its heading, a text when full, a text without rights, and the route that it needs most.
+  const pages = [
+    ['overview', 'Overview', 'All well', 'None of the certificates that you may see.', 'certificates/'],
+    ['secrets', 'Secrets', markup, 'There are no secrets that you may see.', 'resources/'],
+    [`secret/${id}/password`, `${id}/password`, markup, 'There is no secret', 'resources/'],
+    ['identities', 'Identities', markup, 'No users that you may see.', 'resources/'],
+    [`identity/user/reader@${id}`, `reader@${id}`, `${id}/<u>team`, 'There is no user', 'roles/'],
+    ['policies', 'Policy', markup, 'There are no policies that you may see.', 'branches/'],
+    ['policy/root', 'root', markup, 'There is no policy', 'resources/'],
+    ['audit', 'Audit', 'Export as JSON lines', 'read on the webservice conjur/audit', 'audit'],
+    ['cluster', 'Cluster', 'n1 leads in term', 'read on the webservice conjur/cluster', 'cluster'],
+    ['certificates', 'Certificates', `www.${id}.example`, 'There are no certificates that you may see.', 'certificates/'],
+    ['authenticators', 'Log-in ways', markup, 'There are no services that you may see.', 'authenticators'],
+    ['ldap-sync', 'LDAP Sync', markup, 'There is no profile on which you have read', 'resources/'],
+  ].map(([address, title, full, without, route]) => ({ address, title, full, without, route, name: address.split('/')[0] }));
+
+  let page = await browser.openAs(admin);
+  for (const { address, title, full, name } of pages) {
+    await test(`${name}: full, it has the focus on its heading, and does not scroll sideways at a width of 320`, async () => {
+      await page.setViewportSize({ width: 1280, height: 800 });
+      await visit(page, address);
+      await sees(page, full);
+      assert.equal(await page.evaluate(() => document.activeElement?.textContent), title);
+      await browser.check(page, `full ${name}`);
+      await page.setViewportSize({ width: 320, height: 640 });
+      assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 320);
+    });
+  }
+  await page.setViewportSize({ width: 1280, height: 800 });
+  await test('with rights but without data, each page says what is not there', async () => {
+    for (const [address, text] of Object.entries({
+      'secrets?search=nothing': 'No secret that you may see is like this.',
+      [`secret/${id}/unset`]: 'No value yet.',
+      'identities/host?words=nothing': 'No such hosts that you may see.',
+      [`identity/user/nobody@${id}`]: 'No secrets.',
+      [`policy/${id}`]: 'No text was loaded into it.',
+      'audit?words=nowhere': 'There are no such records.',
+      cluster: 'None in this time.',
+      'certificates?state=Revoked': 'No certificate that you may see is like this.',
+    })) {
+      await visit(page, address);
+      await sees(page, text);
+      await browser.check(page, `empty ${address}`);
+    }
+  });
+  await page.context().close();
+
+  page = await browser.openAs(admin, '', { meetsErrors: true });
+  // A change would load the page again before the button does.
+  await page.route('**/api/changes*', () => {});
+  await page.reload();
+  for (const { address, full, route, name } of pages) {
+    await test(`${name}: without an answer it says so, and a new try brings the data`, async () => {
+      const isRoute = (url) => url.pathname.startsWith(`/ui/api/${route}`);
+      await page.route(isRoute, (request) => request.abort());
+      await visit(page, address);
+      await sees(page, 'The server cannot be reached.');
+      await browser.check(page, `failing ${name}`);
+      await page.unroute(isRoute);
+      for (const again of await button(page, 'Try again').elementHandles()) await again.press('Enter');
+      await page.getByRole('alert').first().waitFor({ state: 'detached' });
+      await sees(page, full);
+    });
+  }
+  await test('an error of the server stands with its reason and request id', async () => {
+    await visit(page, 'audit?since=yesterday');
+    await sees(page, 'write a time such as');
+    await sees(page, /^Request [\da-f-]{36}$/);
+  });
+  await test('after an upgrade the page is loaded again, once', async () => {
+    await visit(page, 'cluster');
+    await page.reload();
+    await sees(page, 'Members');
+    const tries = [];
+    await page.route(/\/(app|pages\/audit)\.js$/, (route) => {
+      tries.push(route.request().url());
+      // The new page has its files.
+      return tries.length > 2 ? route.continue() : route.fulfill({ status: 404 });
+    });
+    await visit(page, 'audit');
+    await sees(page, 'Export as JSON lines');
+    assert.equal(tries.length, 4);
+  });
+  await page.context().close();
+
+  page = await browser.openAs(nobody, '', { meetsErrors: true });
+  await test('who has no rights is offered no pages for running the cluster', async () => {
+    await settled(page);
+    const offered = await page.getByRole('navigation', { name: 'Pages' }).getByRole('link').allTextContents();
+    assert.deepEqual(offered, ['Overview', 'Secrets', 'Identities', 'Policy', 'Audit']);
+  });
+  for (const { address, without, name } of [...pages, { address: 'ldap-profile/corp', without: 'There is no profile corp', name: 'ldap-profile' }]) {
+    await test(`${name}: without rights it says what is missing`, async () => {
+      await visit(page, address);
+      await sees(page, without);
+      await browser.check(page, `refused ${name}`);
+    });
+  }
+  await page.context().close();
+}
