@@ -7,15 +7,15 @@ source "$(dirname "$0")/arguments.sh"
 user=65532
 root=$work/root
 mkdir -p "$root"/{usr/bin,etc/conclave,etc/ssl/certs,tmp,var/lib/dpkg/status.d}
-strip --strip-debug -o "$root/usr/bin/conclave" "$binary"
-ldd "$binary" | grep -o '/[^ ]*' | while read -r library; do
+binutils strip --strip-debug -o "$root/usr/bin/conclave" "$binary"
+loader=$(readelf --string-dump=.interp "$binary" | grep -o '/.*')
+on_machine "$loader" --list "$binary" | grep -o '/[^ ]*' | while read -r library; do
   install -D "$library" "$root$library"
 done
 # Not this machine's bundle, which may have private authorities.
 cat /usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
 # Scanners find the versions of the libraries here.
 install -m 0644 /etc/os-release "$root/etc"
-architecture=$(dpkg --print-architecture)
 for package in {libc6,libgcc-s1,libstdc++6}:"$architecture" ca-certificates; do
   name=${package%:*}
   dpkg-query --status "$package" >"$root/var/lib/dpkg/status.d/$name"

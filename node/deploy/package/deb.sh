@@ -10,8 +10,7 @@ mv "$root"/usr/share/zsh/{site-functions,vendor-completions}
 install -D "$deploy/package/after-install.sh" "$root/DEBIAN/postinst"
 install -D "$deploy/package/before-remove.sh" "$root/DEBIAN/prerm"
 touch debian/control
-libraries=$(dpkg-shlibdeps -O "$root/usr/bin/conclave")
-architecture=$(dpkg --print-architecture)
+libraries=$(DEB_HOST_ARCH=$architecture dpkg-shlibdeps -O "$root/usr/bin/conclave")
 # A tilde sorts 1.0.0-rc1 before 1.0.0.
 version=${version//-/\~}-${PACKAGE_REVISION:-1}
 cat >"$root/DEBIAN/control" <<END

@@ -6,7 +6,7 @@ source "$(dirname "$0")/../arguments.sh"
 "$deploy/package/files.sh" "$binary" "$work/files"
 set_times "$work/files"
 cp "$deploy"/package/{after-install,before-remove}.sh "$work"
-rpmbuild -bb --quiet --define "_topdir $work" --define "_dbpath $work/database" \
+rpmbuild -bb --quiet --target "$machine-linux" --define "_topdir $work" --define "_dbpath $work/database" \
   --define "conclave_version ${version//-/\~}" --define "conclave_revision ${PACKAGE_REVISION:-1}" \
   "$deploy/package/conclave.spec" >&2
 package=$(find "$work/RPMS" -name '*.rpm')

@@ -10,20 +10,20 @@ from tools import CONCLAVE, DEPLOY, SCRATCH, code_blocks, from_conda, from_debia
 
 RELEASE = DEPLOY / "release/release.sh"
 
-from_debian("dpkg-dev", "rpm", "umoci", "minisign", "zstd")
+from_debian("dpkg-dev", "rpm", "umoci", "skopeo", "minisign", "zstd")
 from_conda("kubernetes-helm", "mdbook", "lychee", "syft")
 binary, first, second = SCRATCH / "conclave", SCRATCH / "first", SCRATCH / "second"
 run("strip", "-o", binary, CONCLAVE)
 run("minisign", "-G", "-W", "-s", SCRATCH / "minisign.key", "-p", SCRATCH / "minisign.pub")
-assert "SIGNING_KEY_FILE" in refusal(2, RELEASE, binary, first, env={"SIGNING_KEY_FILE": ""})
+assert "SIGNING_KEY_FILE" in refusal(2, RELEASE, first, binary, env={"SIGNING_KEY_FILE": ""})
 os.environ |= {"SIGNING_KEY_FILE": f"{SCRATCH}/minisign.key", "SOURCE_DATE_EPOCH": "1700000000"}
 if "unknown" in run(binary, "--version"):
-    assert "CONCLAVE_COMMIT" in refusal(2, RELEASE, binary, first)
+    assert "CONCLAVE_COMMIT" in refusal(2, RELEASE, first, binary)
 
 for directory in (first, second):
-    run(RELEASE, binary, directory, env={"TRIAL_RELEASE": "1"})
+    run(RELEASE, directory, binary, env={"TRIAL_RELEASE": "1"})
 run("diff", first / "SHA256SUMS", second / "SHA256SUMS")
-assert "not empty" in refusal(2, RELEASE, binary, first)
+assert "not empty" in refusal(2, RELEASE, first, binary)
 assert (first / "RELEASE-NOTES.md").read_text().startswith("### Before you upgrade")
 
 verify = code_blocks("development/release.md")[1]
@@ -40,6 +40,8 @@ assert problem is None, problem
 listed = {component["name"] for component in json.loads(text)["components"]}
 libraries = {"RocksDB", "mimalloc", "aws-lc", "lz4"}
 assert libraries | {"rustls", "openraft"} <= listed and "proptest" not in listed
-scan = run("syft", f"oci-archive:{next(first.glob('*.oci.tar'))}", "-o", "json", env={"SYFT_CHECK_FOR_APP_UPDATE": "false"})
+# Takes the image of this machine's architecture, as a container runtime does.
+run("skopeo", "copy", f"oci-archive:{next(first.glob('*.oci.tar'))}", f"oci:{SCRATCH}/image")
+scan = run("syft", f"oci-dir:{SCRATCH}/image", "-o", "json", env={"SYFT_CHECK_FOR_APP_UPDATE": "false"})
 scanned = {artifact["name"] for artifact in json.loads(scan)["artifacts"]}
 assert (listed - libraries) | {"conclave", "libc6"} <= scanned, listed - scanned

@@ -1,0 +1,25 @@
+#!/usr/bin/env bash
+# Builds the program for ARCHITECTURE, without paths or times of this machine in it, and prints its path.
+set -euo pipefail
+cd -P "$(dirname "$0")/../../.."
+
+case ${1:-} in
+  amd64) machine=x86_64 ;;
+  arm64) machine=aarch64 ;;
+  *)
+    echo "$0: ARCHITECTURE = '${1:-}' is not supported: pass amd64 or arm64" >&2
+    exit 2
+    ;;
+esac
+target=$machine-unknown-linux-gnu
+directory=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+CONCLAVE_COMMIT=$(git rev-parse HEAD)
+# mimalloc compiles the date in. A constant one lets builds of different commits share its object files.
+export CONCLAVE_COMMIT SOURCE_DATE_EPOCH=0 RUSTFLAGS='' CFLAGS=''
+for prefix in "$PWD=/conclave" "${CARGO_HOME:-$HOME/.cargo}=/cargo" "$directory=/target"; do
+  RUSTFLAGS+=" --remap-path-prefix=$prefix"
+  CFLAGS+=" -ffile-prefix-map=$prefix"
+done
+CXXFLAGS=$CFLAGS cargo build --locked --profile dist --package conclave --target "$target" \
+  --config "target.$target.linker='$machine-linux-gnu-gcc'"
+echo "$directory/$target/dist/conclave"
