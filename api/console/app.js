@@ -2,11 +2,11 @@
 
 import { address, go, link } from './lib/address.js';
 import { Dialog } from './lib/dialog.js';
-import { health, isSilent, loadHealth, problems } from './lib/health.js';
+import { health, healthRefusal, loadHealth, problems } from './lib/health.js';
 import { followChanges } from './lib/live.js';
 import { LogIn } from './lib/login.js';
 import { Waiting } from './lib/parts.js';
-import { endsSoon, logOut, session, stage, start, stay, trouble, watch } from './lib/session.js';
+import { ROOT, endsSoon, logOut, session, stage, start, stay, trouble, watch } from './lib/session.js';
 import { h, html, render, signal, useEffect, useLayoutEffect, useRef, useState } from './lib/ui.js';
 
 /** @typedef {(props: PageProps) => import('preact').VNode} Page */
@@ -35,11 +35,12 @@ const PAGES = [
 const loaded = new Map();
 const areKeysShown = signal(false);
 
-/** After an upgrade the files of before are gone: takes the new ones, but not again and again. */
+/** After an upgrade new files may not fit those that are loaded: takes all anew, but not again and again. */
 async function reloadAfterUpgrade() {
-  const answer = await fetch(import.meta.url, { cache: 'no-store' }).catch(() => null);
+  const page = await fetch(ROOT, { cache: 'no-store' }).then((answer) => (answer.ok ? answer.text() : '')).catch(() => '');
+  const digest = import.meta.url.split('/').at(-2);
   const last = Number(sessionStorage.getItem('conclave.reloaded'));
-  if (answer?.status !== 404 || Date.now() - last < 60_000) return false;
+  if (!page || page.includes(`/${digest}/`) || Date.now() - last < 60_000) return false;
   sessionStorage.setItem('conclave.reloaded', String(Date.now()));
   location.reload();
   return true;
@@ -83,8 +84,8 @@ function Current() {
 /** A link to the overview with a word on the node's health. */
 function HealthLink() {
   const found = health.value && problems(health.value);
-  const isBad = isSilent.value || found?.some((problem) => problem.tone === 'bad');
-  const text = isSilent.value ? 'Unreachable' : !found ? 'Checking' : isBad ? 'Trouble' : found.length ? 'Attention' : 'Healthy';
+  const isBad = healthRefusal.value || found?.some((problem) => problem.tone === 'bad');
+  const text = healthRefusal.value?.status === 0 ? 'Unreachable' : isBad ? 'Trouble' : !found ? 'Checking' : found.length ? 'Attention' : 'Healthy';
   const tone = isBad ? 'bad' : found?.length ? 'warn' : found ? 'good' : 'plain';
   return html`<a class=${`tag ${tone}`} href=${link('overview')}>${text}</a>`;
 }

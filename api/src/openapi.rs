@@ -366,6 +366,7 @@ fn operations() -> Vec<Operation> {
             .errors([403, 404, 422, 502, 504]),
         operation("ldap_sync.apply", "Runs a profile of LDAP Sync")
             .query("force", Words, "With true it takes away more than its guard allows, too")
+            .query("removed_max", Number, "It stops if it would remove more, also with force")
             .responds(200, Json("LdapSyncRun"), "What it changed")
             .errors([403, 404, 405, 409, 422, 502, 504]),
         operation("ldap_sync.runs", "The last runs of a profile of LDAP Sync")

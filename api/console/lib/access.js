@@ -11,17 +11,18 @@ const PRIVILEGES = { execute: 'Read the value', update: 'Set it', read: 'See it'
 /** @param {PageProps} props the page of a secret */
 export function WhoMay({ address: { rest: name, query } }) {
   const privilege = query.get('privilege') ?? 'execute';
+  const version = query.get('version') ?? '';
   const offset = Number(query.get('offset')) || 0;
   const path = `/access/${part(account.value)}/variable/${part(name)}`;
   /** @type {import('./api.js').Loaded<Access>} */
   const found = useLoaded(`${privilege} ${offset}`, (signal) => get(path, { query: { privilege, offset }, signal }), ['policy']);
   return html`<p class="tabs">
-      ${Object.entries(PRIVILEGES).map(([one, text]) => html`<a href=${link('secret', name, { privilege: one })} aria-current=${one === privilege ? 'true' : undefined}>${text}</a>`)}
+      ${Object.entries(PRIVILEGES).map(([one, text]) => html`<a href=${link('secret', name, { version, privilege: one })} aria-current=${one === privilege ? 'true' : undefined}>${text}</a>`)}
     </p>
     ${shown({
       from: found,
       show: (access) => html`${table('Access', [counted(access.count, 'role'), 'Why'], access.roles, (one) => [h(IdLink, { id: one.role }), why(one, access.privilege)])}
-        ${h(Pages, { offset, hasMore: offset + PAGE < access.count, to: (to) => link('secret', name, { privilege, offset: to }) })}`,
+        ${h(Pages, { offset, hasMore: offset + PAGE < access.count, to: (to) => link('secret', name, { version, privilege, offset: to }) })}`,
     })}
     ${h(Command, { text: `conclave access ${quoted(`variable:${name}`)} ${quoted(privilege)}` })}`;
 }
@@ -53,7 +54,7 @@ export function GainsAndLosses({ access: { changes, hidden_resources: hidden, is
     after.includes('*') ? 'everything' : after.join(', ') || soft('nothing'),
   ];
   return html`${changes.length > 0 && table('Changes of access', ['Who', 'Change', 'On', 'May then'], some, cells)} ${more}
-    ${!changes.length && !hidden && !isTruncated && html`<p>Nobody gains or loses access.</p>`}
+    ${!changes.length && !hidden && !isTruncated && html`<p>Nobody gains or loses access, apart from owning what is created or deleted.</p>`}
     ${hidden > 0 && html`<p class="warn">Access also changes on ${counted(hidden, 'resource')} that you may not see.</p>`}
     ${isTruncated && html`<p class="warn">This list is not complete: too much is affected.</p>`}`;
 }

@@ -70,6 +70,8 @@ export async function send(path, options = {}) {
     let answer;
     try {
       answer = await fetch(url, { method, headers, body, signal, cache: 'no-store' });
+      // An answer that breaks off is no answer.
+      await answer.clone().arrayBuffer();
     } catch (error) {
       if (signal?.aborted) throw error;
       throw Object.assign(new Refusal(0, 'unreachable', 'The server cannot be reached.', ''), { isUnknown: isChange });
@@ -99,7 +101,7 @@ async function refusal(answer) {
 }
 
 /** Any other error is a fault of the console. @param {unknown} error */
-function asRefusal(error) {
+export function asRefusal(error) {
   if (error instanceof Refusal) return error;
   console.error(error);
   return new Refusal(0, 'console', 'The console cannot read the answer.', '');
@@ -107,7 +109,10 @@ function asRefusal(error) {
 
 /** @param {string} path @param {Options} [options] @returns {Promise<any>} */
 export async function get(path, options) {
-  return (await send(path, options)).json();
+  const answer = await send(path, options);
+  // A proxy answers with some of the statuses in `also`, too.
+  if (!answer.ok && !answer.headers.get('content-type')?.includes('json')) throw await refusal(answer);
+  return answer.json();
 }
 
 /**

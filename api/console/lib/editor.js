@@ -24,6 +24,9 @@ addEventListener('beforeunload', (event) => {
   if (stage.value !== 'starting' && [...drafts.value.values()].some((draft) => draft.text)) event.preventDefault();
 });
 
+/** @param {DryRun | null} result */
+const consequences = (result) => JSON.stringify([result?.access, result?.deleted?.items.map((one) => one.identifier)]);
+
 /** @param {{name: string, versions: PolicyVersion[], privileges: string[], reload: () => void}} props */
 export function Editor({ name, versions, privileges, reload }) {
   const newest = versions.at(-1);
@@ -46,13 +49,22 @@ export function Editor({ name, versions, privileges, reload }) {
   /** @param {import('./api.js').Options} options */
   const request = (options) => get(`/policies/${part(account.value)}/policy/${part(name)}`, { method: MODES[draft.mode].method, body: draft.text, ...options });
 
+  /** @returns {Promise<DryRun>} */
+  const tryIt = () => request({ query: { dryRun: 'true', access: 'true' }, also: [422] });
+
   /** @param {SubmitEvent} event */
   function dryRun(event) {
     event.preventDefault();
-    void action.run(async () => setTried({ draft, result: await request({ query: { dryRun: 'true', access: 'true' }, also: [422] }) }));
+    void action.run(async () => setTried({ draft, result: await tryIt() }));
   }
   const load = () =>
     action.run(async () => {
+      // The expected version covers this policy alone, and others decide about access too.
+      const now = await tryIt();
+      if (consequences(now) !== consequences(result)) {
+        setTried({ draft, result: now });
+        return 'Nothing was loaded: after a change elsewhere, this text does something else. See above what it does now.';
+      }
       /** @type {{version: number, created_roles: object, warnings?: string[]}} */
       const loaded = await request({ query: { expected_version: draft.base } }).finally(reload);
       const typedSince = drafts.value.get(name) === draft ? { text: '' } : drafts.value.get(name);

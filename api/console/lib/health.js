@@ -1,12 +1,12 @@
 // The health of the node that serves this page and of its cluster, for the bar at the top, the overview and forms that write.
 
-import { get, refreshController } from './api.js';
+import { asRefusal, get, refreshController } from './api.js';
 import { session } from './session.js';
 import { signal } from './ui.js';
 
 /** @type {import('@preact/signals').Signal<Health | null>} */
 export const health = signal(/** @type {Health | null} */ (null));
-export const isSilent = signal(false);
+export const healthRefusal = signal(/** @type {import('./api.js').Refusal | null} */ (null));
 /** Empty for those who may not see the cluster. */
 const members = signal(/** @type {Member[]} */ ([]));
 let loadedAt = 0;
@@ -21,9 +21,9 @@ export async function loadHealth(isForced = false) {
     const isDue = session.value?.sees.cluster && (isForced || !members.value.length);
     const cluster = isDue ? get('/cluster', { signal }).then((found) => found.members, () => []) : members.value;
     [health.value, members.value] = await Promise.all([get('/health', { also: [502], signal }), cluster]);
-    isSilent.value = false;
-  } catch {
-    isSilent.value = true;
+    healthRefusal.value = null;
+  } catch (error) {
+    healthRefusal.value = asRefusal(error);
   }
 }
 

@@ -1,4 +1,4 @@
-// Waits for changes on the server, so that pages load again what they show. A hidden tab asks nothing.
+// Waits for changes on the server, so that pages load again what they show. A hidden tab asks only for its first cursor.
 
 import { changes, get, refreshController } from './api.js';
 import { loadHealth } from './health.js';
@@ -16,7 +16,7 @@ export async function followChanges() {
   let stop = refreshController();
   document.addEventListener('visibilitychange', () => document.hidden && stop.abort());
   for (;;) {
-    if (document.hidden || stage.value !== 'in') {
+    if ((document.hidden && (after || hasFailed)) || stage.value !== 'in') {
       await sleep(100);
       continue;
     }

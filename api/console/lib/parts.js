@@ -151,9 +151,10 @@ export function split(id) {
 /** @param {{id: string}} props */
 export function IdLink({ id }) {
   const [kind, name] = split(id);
+  if (kind && !id.startsWith(`${account.value}:`)) return html`<span class="id">${id}</span>`;
   const isIdentity = ['user', 'host', 'group', 'layer'].includes(kind);
   const to = isIdentity ? link('identity', `${kind}/${name}`) : kind === 'policy' ? link('policy', name) : kind === 'variable' && link('secret', name);
-  return html`<span class="id">${soft(kind)}${kind && '\u00a0'}${to && id.startsWith(`${account.value}:`) ? html`<a href=${to}>${name}</a>` : name}</span>`;
+  return html`<span class="id">${soft(kind)}${kind && '\u00a0'}${to ? html`<a href=${to}>${name}</a>` : name}</span>`;
 }
 
 /** What does the same on the command line. @param {{text: string}} props */

@@ -196,7 +196,9 @@ export function watch() {
   setInterval(() => {
     if (stage.value !== 'in') return;
     const left = endsAt - Date.now();
-    if (left <= 0 || (left <= WARNING_MS && !endsSoon.value && !isTold)) look().catch(() => null);
+    // Another tab may have prolonged it. If the server does not say so, it has ended.
+    if (left <= 0) void look().catch(() => null).then(() => endsAt <= Date.now() && void ended());
+    else if (left <= WARNING_MS && !endsSoon.value && !isTold) look().catch(() => null);
     else if (endsSoon.value) endsSoon.value = Math.ceil(left / 1000);
   }, 5000);
   addEventListener('focus', async () => {

@@ -77,7 +77,7 @@ function Details({ address, profile }) {
   const run = (isForced) =>
     action.run(async () => {
       /** @type {SyncRun} */
-      const done = await get(path, { method: 'POST', query: { force: String(isForced) } }).finally(() => {
+      const done = await get(path, { method: 'POST', query: { force: String(isForced), removed_max: preview.data?.removed.length } }).finally(() => {
         preview.again();
         runs.again();
       });

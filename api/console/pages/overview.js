@@ -3,7 +3,7 @@
 import { link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
 import { CertificateTable } from '../lib/certificates.js';
-import { health, isSilent, loadHealth, problems } from '../lib/health.js';
+import { health, healthRefusal, loadHealth, problems } from '../lib/health.js';
 import { IdLink, Tag, Time, counted, relative, shown, table } from '../lib/parts.js';
 import { NEEDS, Records, actor, field, findRecords } from '../lib/records.js';
 import { account, session } from '../lib/session.js';
@@ -21,9 +21,8 @@ export function Overview() {
   }, ['certificates']);
   const refused = useLoaded('', (signal) => findRecords('', { severity: FAILED, limit: ROWS }, signal), ['audit']);
   const changed = useLoaded('', (signal) => findRecords('', { severity: POLICY_CHANGED, msgid: 'policy', limit: 200 }, signal), ['audit']);
-  const failing = ending.data?.certificates.filter((one) => one.state === 'Failed').length ?? 0;
   return html`<h1 tabindex="-1">Overview</h1>
-    ${h(Now, { failing })}
+    ${h(Now, {})}
     <section>
       <h2>Ends within 30 days</h2>
       ${shown({
@@ -62,26 +61,34 @@ async function certificateProblems(signal) {
   return urgent.map((one) => `The cluster's certificate ${one.name} (${one.state}) ends ${relative(one.not_after)}. ${one.reason ?? ''}`);
 }
 
-/** @param {{failing: number}} props */
-function Now({ failing }) {
-  const ofCluster = useLoaded('', certificateProblems, ['cluster']);
-  if (isSilent.value) {
+/** @param {AbortSignal} signal @returns {Promise<string[]>} */
+async function failedRenewals(signal) {
+  /** @type {CertificatePage} */
+  const { certificates, next } = await get(`/certificates/${part(account.value)}`, { query: { state: 'Failed', limit: 100 }, signal });
+  return certificates.length ? [`${next ? 'More than ' : ''}${counted(certificates.length, 'certificate')} cannot be issued.`] : [];
+}
+
+function Now() {
+  const checks = [useLoaded('', certificateProblems, ['cluster']), useLoaded('', failedRenewals, ['certificates'])];
+  if (healthRefusal.value) {
+    const again = () => {
+      for (const check of checks) check.again();
+      void loadHealth(true);
+    };
     return html`<div class="trouble" role="alert">
-      <p><strong>This did not work.</strong> The server cannot be reached.</p>
-      <button type="button" onClick=${() => loadHealth(true)}>Try again</button>
+      <p><strong>This did not work.</strong> ${healthRefusal.value.message}</p>
+      <button type="button" onClick=${again}>Try again</button>
     </div>`;
   }
   const now = health.value;
-  /** @param {string[]} texts */
-  const show = (texts) => {
-    if (!now) return null;
-    const warnings = failing ? [...texts, `${counted(failing, 'certificate')} cannot be issued.`] : texts;
-    const found = [...problems(now), ...warnings.map((text) => ({ tone: /** @type {const} */ ('warn'), text }))];
-    const size = now.raft && `${counted(now.raft.voters, 'voter')}, ${counted(now.raft.learners, 'follower')}.`;
-    return html`<ul class="problems" aria-live="polite">
+  if (!now) return null;
+  const warnings = checks.flatMap((check) => check.data ?? []);
+  const found = [...problems(now), ...warnings.map((text) => ({ tone: /** @type {const} */ ('warn'), text }))];
+  const unanswered = checks.find((check) => check.error || !check.data);
+  const size = now.raft && `${counted(now.raft.voters, 'voter')}, ${counted(now.raft.learners, 'follower')}.`;
+  return html`<ul class="problems" aria-live="polite">
       ${found.map(({ tone, text }) => html`<li>${h(Tag, { tone }, tone === 'bad' ? 'Trouble' : 'Attention')} ${text}</li>`)}
-      ${!found.length && html`<li>${h(Tag, { tone: 'good' }, 'All well')} ${size} This node is ${now.role === 'leader' ? 'the' : 'a'} ${now.role}.</li>`}
-    </ul>`;
-  };
-  return shown({ from: ofCluster, rows: 1, show });
+      ${!found.length && !unanswered && html`<li>${h(Tag, { tone: 'good' }, 'All well')} ${size} This node is ${now.role === 'leader' ? 'the' : 'a'} ${now.role}.</li>`}
+    </ul>
+    ${unanswered && shown({ from: unanswered, rows: 1, show: () => null })}`;
 }

@@ -22,6 +22,11 @@ export function Secret({ address }) {
   const found = useLoaded(name, (signal) => get(path, { query: { details: 'true' }, signal }), ['policy']);
   const version = Number(address.query.get('version')) || 0;
   const branches = name.split('/').slice(0, -1);
+  const [timesSet, setTimesSet] = useState(0);
+  function done() {
+    setTimesSet(timesSet + 1);
+    found.again();
+  }
 
   /** @param {Resource} resource */
   function show(resource) {
@@ -32,13 +37,13 @@ export function Secret({ address }) {
         <h2>Value</h2>
         ${!newest && html`<p>No value yet. Set one, here or by a program.</p>`}
         ${privileges.includes('execute')
-          ? newest && h(Value, { key: newest.version, name, version, versions })
+          ? newest && h(Value, { key: timesSet, name, version, versions, fetched: found.again })
           : html`<p>Reading it needs the privilege <code>execute</code>, which you lack.</p>`}
       </section>
       <section>
         <h2>New value</h2>
         ${privileges.includes('update')
-          ? h(NewValue, { name, done: found.again })
+          ? h(NewValue, { name, done })
           : html`<p>Setting it needs the privilege <code>update</code>, which you lack.</p>`}
       </section>
       <section class="all"><h2>Who may, and why</h2>${h(WhoMay, { address })}</section>
@@ -78,9 +83,9 @@ function useRevealed(version) {
 
 /**
  * Values are fetched when a button asks for them, since each look is recorded.
- * @param {{name: string, version: number, versions: SecretVersion[]}} props version 0 is the newest at that moment
+ * @param {{name: string, version: number, versions: SecretVersion[], fetched: () => void}} props version 0 is the newest at that moment
  */
-function Value({ name, version, versions }) {
+function Value({ name, version, versions, fetched }) {
   const { values, setValues } = useRevealed(version);
   const action = useAction();
   const newest = versions[versions.length - 1].version;
@@ -99,6 +104,8 @@ function Value({ name, version, versions }) {
           return `The value is ${bytes.byteLength} bytes that are not text. Get it by the command line.`;
         }
       }
+      // There may be a newer version than the page knows of.
+      if (wanted.includes(0)) fetched();
       return use(texts);
     });
   /** @param {string[]} texts */

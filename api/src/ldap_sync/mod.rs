@@ -353,6 +353,11 @@ async fn apply_changes(
         }
         let (created, updated) = (draft.created.len(), draft.updated.len());
         let removed = proposal.removed.len();
+        if let Some(max) = order.removed_max.filter(|max| removed > *max as usize) {
+            return Err(LdapSyncError::GuardExceeded(format!(
+                "the run would remove {removed}, but 'removed_max' is {max}: look at a new preview"
+            )));
+        }
         let SyncPlan { sync_changes: proposal, plan, .. } = draft;
         let Some(plan) = plan else {
             run.outcome = SyncOutcome::Unchanged;
@@ -471,6 +476,7 @@ impl Services {
         let order = SyncRequest {
             webservice: webservice.clone(),
             force: false,
+            removed_max: None,
             by: "schedule".to_owned(),
             request_id: String::new(),
             run_event: Some(audit_event(webservice, "conclave")),

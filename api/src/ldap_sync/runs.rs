@@ -31,6 +31,8 @@ pub(crate) struct SyncRequest {
     pub(crate) webservice: ResourceId,
     /// Whether it may remove more than the guard allows.
     pub(crate) force: bool,
+    /// How many removals the caller has seen in a preview.
+    pub(crate) removed_max: Option<u32>,
     /// As it is shown in audit records.
     pub(crate) by: String,
     /// The id of the request that starts it; empty for a scheduled run.

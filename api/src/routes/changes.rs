@@ -22,7 +22,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// More new audit records than this count as a change unread.
 const RECORDS_READ_MAX: u16 = 256;
 
-/// A number for each topic; 0 for those that the caller may not read.
+/// A number for each topic. Those of audit trail and cluster are 0 unless the caller may read them.
 #[derive(Debug, Clone, Copy)]
 struct Cursor {
     audit: u64,

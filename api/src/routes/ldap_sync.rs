@@ -74,7 +74,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     Ok(ApiResponse::json(&draft.to_json()))
 }
 
-/// `POST /ldap-sync/{account}/{profile}[?force=true]`.
+/// `POST /ldap-sync/{account}/{profile}[?force=true&removed_max=N]`.
 pub(crate) async fn apply(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let webservice = webservice_in_path(call)?;
     let user = call.user();
@@ -88,6 +88,7 @@ pub(crate) async fn apply(call: &mut RequestContext) -> Result<ApiResponse, ApiE
     let order = SyncRequest {
         webservice: webservice.clone(),
         force,
+        removed_max: call.number("removed_max", 0..=u32::MAX)?,
         by: user,
         request_id: call.request_id.clone(),
         run_event: None,

@@ -28,6 +28,7 @@ function testTime(what, limit, measure) {
 /** In the page: the time at which this secret stands in the list. @param {string} name */
 function whenListed(name) {
   window.listed = new Promise((resolve) => {
+    setTimeout(resolve, 30_000, Infinity);
     const observer = new MutationObserver(() => document.querySelector(`tbody a[href="#/secret/${name}"]`) && resolve(performance.now()));
     observer.observe(document, { childList: true, subtree: true });
   });
@@ -80,5 +81,5 @@ await inBrowser(async (browser) => {
   };
   await testTime('the last page', 1000, timeOf('offset=100000', 'team-99/service-999/password'));
   await testTime('a branch', 1000, timeOf('under=team-99', 'team-99/service-0/password'));
-  await testTime('a search through all', 2000, timeOf('search=98+777+pass', 'team-98/service-777/password'));
+  await testTime('a search through all', 1000, timeOf('search=98+777+pass', 'team-98/service-777/password'));
 });

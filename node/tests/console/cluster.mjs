@@ -17,13 +17,18 @@ export const credentials = new Set([admin.key]);
 /** @returns {{name: string, role: string, part: string, pid: number, url: string, log: string}[]} */
 export const nodes = () => JSON.parse(readFileSync(join(folder, 'nodes.json'), 'utf8'));
 
-/** Returns what the condition gives once that is true. @param {string} what @param {() => any} condition */
+/** Returns what the condition gives once that is true; an error is not yet. @param {string} what @param {() => any} condition */
 export async function until(what, condition, seconds = 60) {
+  let cause;
   for (const end = Date.now() + seconds * 1000; Date.now() < end; await sleep(100)) {
-    const found = await condition();
-    if (found) return found;
+    try {
+      const found = await condition();
+      if (found) return found;
+    } catch (error) {
+      cause = error;
+    }
   }
-  throw new Error(`${what}: not within ${seconds} s`);
+  throw new Error(`${what}: not within ${seconds} s`, { cause });
 }
 
 /** @param {string} part `leader`, `standby` or `follower` */

@@ -25,8 +25,7 @@ await inBrowser(async (browser) => {
   await atStandby.getByLabel('Policy text').fill(policy);
   await settled(atLeader);
   // A busy machine may have had an election meanwhile.
-  await makeLeader(first);
-  await row(atFollower, 'Members', new RegExp(`${first.name}.*leaderhealthy`)).waitFor();
+  await until('the leader on the page', () => makeLeader(first).then(() => row(atFollower, 'Members', new RegExp(`${first.name}.*leaderhealthy`)).isVisible()));
   const restart = kill(first);
 
   await test('the page of the cluster shows the election, and the silent member with when it was last heard', async () => {

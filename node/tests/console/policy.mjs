@@ -60,6 +60,15 @@ export async function testPolicy(browser, { admin, account, id }) {
     await link(page, 'Version 3').waitFor();
     assert.ok(!(await exists(`host/${id}/new`)));
   });
+  await test('a text that would give more than its dry run showed is not loaded', async () => {
+    await dryRun('- !host late\n- !grant {role: !group web/consumers, member: !host late}\n');
+    await button(page, 'Load').waitFor();
+    await load(`- !permit {role: !group ${id}/web/consumers, privileges: [update], resource: !variable ${id}/other}`);
+    await enter(button(page, 'Load'));
+    await sees(page, 'Nothing was loaded');
+    await row(page, 'Changes of access', `host ${id}/lategains updatevariable ${id}/other`).waitFor();
+    assert.ok(!(await exists(`host/${id}/late`)));
+  });
   await test('versions are compared, and all loads are shown as one text', async () => {
     await enter(link(page, 'Version 2'));
     await page.getByRole('region', { name: 'Difference' }).locator('ins', { hasText: '!variable other' }).waitFor();

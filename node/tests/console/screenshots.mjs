@@ -22,7 +22,7 @@ await makeLeader(await nodeThatIs('standby'));
 await until('some history', async () => JSON.parse(await api('GET', '/cluster/history')).samples.length >= MINUTES, 300);
 
 await inBrowser(async (browser) => {
-  const page = await browser.openAs(admin, '', { viewport: { width: 1280, height: 900 } });
+  const page = await browser.openAs(admin, '', { viewport: { width: 1280, height: 900 }, meetsErrors: true });
   for (const [address, table, text, colorScheme] of [
     ['overview', 'Certificates', '1 of 1 fetched it', 'light'],
     ['secret/app/db/password', 'Records', 'pods/gateway', 'light'],

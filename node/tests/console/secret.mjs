@@ -1,6 +1,7 @@
 // The page of a secret: values are fetched when asked for, hidden again, and set.
 
 import assert from 'node:assert/strict';
+import { api, secretPath, until } from './cluster.mjs';
 import { button, call, row, sees, test, visit } from './support.mjs';
 
 export async function testSecret(browser, { admin, reader, account, id }) {
@@ -27,7 +28,6 @@ export async function testSecret(browser, { admin, reader, account, id }) {
     await page.getByRole('button', { name: 'Hide' }).waitFor();
     assert.equal(await value.textContent(), second);
     assert.equal(fetches(), before + 1);
-    await browser.check(page, 'value shown');
     await page.getByRole('button', { name: 'Hide' }).click();
     assert.equal(await value.textContent(), 'hidden');
     await row(page, 'Records', 'fetch in the console').waitFor();
@@ -74,6 +74,29 @@ export async function testSecret(browser, { admin, reader, account, id }) {
   });
   await page.context().close();
 
+  await test('a value set elsewhere is shown under its own version, and hidden when the tab is left', async () => {
+    const own = await browser.openAs(admin, `#/secret/${id}/bytes`);
+    await button(own, 'Show').waitFor();
+    await api('POST', secretPath(`${id}/bytes`), 'set elsewhere');
+    await button(own, 'Show').click();
+    await own.getByText('2, the newest').waitFor({ state: 'attached' });
+    await sees(own, 'set elsewhere');
+    await own.evaluate(() => document.dispatchEvent(new Event('visibilitychange')));
+    assert.equal(await own.getByText('set elsewhere').count(), 0);
+    await button(own, 'Show').click();
+    await sees(own, 'set elsewhere');
+    await browser.check(own, 'value shown');
+    await own.context().close();
+  });
+  await test('a session that runs out while the node cannot be reached covers the page', async () => {
+    const own = await browser.openAs(admin, `#/secret/${id}/password`, { meetsErrors: true });
+    await own.clock.install();
+    await own.reload();
+    await button(own, 'Show').waitFor();
+    await own.context().setOffline(true);
+    await until('the cover', () => own.clock.fastForward('16:00').then(() => own.getByRole('dialog', { name: 'Your session has ended' }).isVisible()));
+    await own.context().close();
+  });
   await test('a value is hidden again after 30 seconds', async () => {
     const own = await browser.openAs(admin);
     await own.clock.install();

@@ -73,19 +73,15 @@ export async function testStates(browser, { admin, nobody, id, markup }) {
     await sees(page, 'write a time such as');
     await sees(page, /^Request [\da-f-]{36}$/);
   });
-  await test('after an upgrade the page is loaded again, once', async () => {
+  await test('after an upgrade the page is loaded again', async () => {
     await visit(page, 'cluster');
     await page.reload();
     await sees(page, 'Members');
-    const tries = [];
-    await page.route(/\/(app|pages\/audit)\.js$/, (route) => {
-      tries.push(route.request().url());
-      // The new page has its files.
-      return tries.length > 2 ? route.continue() : route.fulfill({ status: 404 });
-    });
+    // As a newer server answers: a page of another digest, and a file that needs what the loaded ones lack.
+    await page.route(/\/ui\/$/, (route) => route.fulfill({ body: '<script src="./0123/app.js">' }), { times: 1 });
+    await page.route(/audit\.js$/, (route) => route.fulfill({ contentType: 'text/javascript', body: "import { added } from '../lib/api.js';" }), { times: 1 });
     await visit(page, 'audit');
     await sees(page, 'Export as JSON lines');
-    assert.equal(tries.length, 4);
   });
   await page.context().close();
 

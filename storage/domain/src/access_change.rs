@@ -81,8 +81,12 @@ impl AccessScope {
                 resources.insert(id);
             }
         }
-        let held: BTreeSet<RoleId> =
-            granted_roles.iter().flat_map(|role| rbac::held_roles(state, role)).collect();
+        let mut held = BTreeSet::new();
+        for role in &granted_roles {
+            if !held.contains(role) {
+                held.extend(rbac::held_roles(state, role));
+            }
+        }
         for role in &held {
             if resources.len() > RESOURCES_MAX {
                 break;

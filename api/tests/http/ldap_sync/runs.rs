@@ -59,6 +59,9 @@ async fn sync_that_fails_or_removes_too_many_users_changes_nothing() {
     assert!(fixture.annotations("user", "dan@ldap-sync-corp").await.is_some());
     // With `force` the guard is skipped.
     fixture.set_annotations("corp", &[("uri", &fixture.slapd.start_tls_url())]).await;
+    let previewed = "/ldap-sync/demo/corp?force=true&removed_max=0";
+    let reply = fixture.send(&Method::POST, previewed, "").await;
+    assert!(reply.text().contains("but 'removed_max' is 0"), "{}", reply.text());
     let run = fixture.send_for_json(&Method::POST, "/ldap-sync/demo/corp?force=true").await;
     assert_eq!(run["removed"].as_u64(), Some(1), "{run}");
     assert_eq!(fixture.annotations("user", "dan@ldap-sync-corp").await, None);
