@@ -77,7 +77,7 @@ fn invalid_config_file_changes_nothing_and_error_names_line_and_key() {
         ("[api]", "[api]\nhealth_ok_for = [\"boss\"]", "api.health_ok_for = \"boss\" is not valid"),
         ("[api]", "[api]\ncolour = 1", "unknown field `colour`"),
         ("[api]", "[api]\nauthenticators = [\"authn-none\"]", "authn-none"),
-        ("[api]", "[api", "line 6"),
+        ("[api]", "[api", "line 7"),
     ];
     let good = std::fs::read_to_string(node.path("conclave.toml")).unwrap();
     for (before, after, expected) in wrong {
