@@ -28,6 +28,11 @@ SHOP = """
 - !permit {role: !host /reader, privileges: [read, execute], resource: !variable "odd: name #1"}
 - !permit {role: !host /reader, privilege: read, resource: !variable binary}
 """
+CHANGED_IN_THE_COPY = """
+- !variable {id: binary, owner: !policy /shop}
+- !host {id: web, restricted_to: 10.0.0.0/8, annotations: {count: "8"}}
+- !permit {role: !user /carol, privilege: execute, resource: !variable binary}
+"""
 # More than one page of the list.
 MANY = "".join(f"- !variable many/{number}\n" for number in range(510))
 BINARY = bytes(range(256))
@@ -84,10 +89,14 @@ def interrupted_import_continues(target: dict[str, str]) -> None:
 def next_import_sets_changed_values_and_reports_differences(target: dict[str, str]) -> None:
     run(CONCLAVE, "variable", "set", "-i", "shop/odd: name #1", "-v", "second", env=SOURCE)
     conclave(target, "policy", "update", "-b", "shop", "-f", "-", text="- !variable {id: binary, owner: !user dave}")
+    assert "owner of variable:shop/binary is user:dave@shop here" in refusal(7, *IMPORT, env=target, input=SOURCE_KEY)
+    assert run(CONCLAVE, "variable", "get", "-i", "shop/odd: name #1", env=target) == "first"
+    conclave(target, "policy", "update", "-b", "shop", "-f", "-", text=CHANGED_IN_THE_COPY)
     done = attempt(*IMPORT, env=target, input=SOURCE_KEY)
     report = json.loads(done.stdout)
     assert (done.returncode, report["values_set"], report["api_keys"]) == (7, 1, 0), done
-    assert report["differences"] == ["owner of variable:shop/binary is user:dave@shop, not policy:shop"]
+    assert report["differences"] == ["annotation count of host:shop/web"]
+    assert report["only_here"] == ["privilege execute of user:carol on variable:shop/binary"]
 
 
 def enrolled_host_is_copied_and_policy_files_keep_working(target: dict[str, str]) -> None:

@@ -1,10 +1,33 @@
-//! Reads the copy back, and compares it with what was read from the source.
+//! Compares the target with what was read from the source, before and after the import.
 
 use super::conjur;
 use super::contents::{Contents, LocalId};
 use crate::client::import::values::ValueEntry;
 use crate::client::session::Session;
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
+
+/// Refuses a target in which another owner would get the values. Returns the rights on records of the source that
+/// only the target has.
+pub(super) async fn check_target(
+    session: &mut Session,
+    source: &Contents,
+) -> Result<Vec<String>, Failure> {
+    let target = conjur::read_without_values(session).await?;
+    for (id, record) in &source.records {
+        if let Some(found) = target.records.get(id).filter(|found| found.owner != record.owner) {
+            let text = format!(
+                "nothing was copied: the owner of {id} is {} here, but {} in the source; change \
+                 one of them, or import into another account",
+                found.owner, record.owner
+            );
+            return Err(Failure::new(Exit::Refused, text));
+        }
+    }
+    let extra = target.relations.keys().filter(|one| {
+        source.records.contains_key(one.ids()[0]) && !source.relations.contains_key(one)
+    });
+    Ok(extra.map(ToString::to_string).collect())
+}
 
 /// What of the source is missing or different in the copy. The copy may have more.
 pub(super) async fn differences(

@@ -78,8 +78,17 @@ pub(super) async fn import(
     for note in &contents.not_copied {
         print_note(format_args!("not copied: {note}"));
     }
+    let only_here = compare::check_target(&mut session, &contents).await?;
+    for right in &only_here {
+        print_note(format_args!("only here: {right}"));
+    }
     if is_check {
-        let result = json!({ "records": records, "values": values.len(), "not_copied": contents.not_copied });
+        let result = json!({
+            "records": records,
+            "values": values.len(),
+            "not_copied": contents.not_copied,
+            "only_here": only_here,
+        });
         return output.show(&result, || {
             format!("{records} records and {} values can be copied", values.len())
         });
@@ -100,6 +109,7 @@ pub(super) async fn import(
     }
     let mut result = summary.to_json();
     result["not_copied"] = json!(contents.not_copied);
+    result["only_here"] = json!(only_here);
     result["differences"] = json!(differences);
     output.show(&result, || {
         let (sent, values, count) = (summary.to_text(), values.len(), differences.len());

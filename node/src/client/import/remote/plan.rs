@@ -65,13 +65,21 @@ fn adapt_records(contents: &mut Contents, built_in: &BTreeSet<LocalId>) {
     let Contents { records, not_copied, .. } = contents;
     for (id, record) in records.extract_if(.., |id, _| built_in.contains(id)) {
         if record.annotations.len() + record.restricted_to.len() + record.public_keys.len() > 0 {
-            not_copied.push(format!("attributes of {id}: every account has its own"));
+            not_copied.push(format!(
+                "annotations, keys and restricted_to of {id}: every account has its own"
+            ));
         }
     }
     let is_dynamic =
         |id: &LocalId| id.kind == "variable" && id.identifier.starts_with(DYNAMIC_PREFIX);
     for (id, _) in records.extract_if(.., |id, _| is_dynamic(id)) {
         not_copied.push(format!("{id}: dynamic secrets are not issued"));
+    }
+    let loses_constraint =
+        |(name, value): (&String, &String)| name.starts_with("authn") && has_parent_segment(value);
+    for (id, _) in records.extract_if(.., |_, one| one.annotations.iter().any(loses_constraint)) {
+        not_copied
+            .push(format!("{id}: a policy would resolve the .. in its conditions for logins"));
     }
     let known: BTreeSet<LocalId> = records.keys().chain(built_in).cloned().collect();
     for (id, record) in records {
