@@ -49,8 +49,17 @@ impl Issuer<'_> {
     /// `status` is older than the requests, so a member in it whose name is requested has lost its data.
     async fn answer_requests(&self, status: &AdminStatus) -> Result<(), Failure> {
         let entries = self.secret.read().await?;
-        if entries.cluster_id() != Some(status.cluster_id.as_str()) {
-            self.secret.record_cluster(&status.cluster_id).await?;
+        match entries.cluster_id() {
+            None => self.secret.record_cluster(&status.cluster_id).await?,
+            Some(id) if id == status.cluster_id => {}
+            Some(id) => {
+                let text = format!(
+                    "cluster-id in the Secret is {id}, but this cluster is {}: make sure that only \
+                     one runs, then delete that key",
+                    status.cluster_id
+                );
+                return Err(Failure::new(Exit::Refused, text));
+            }
         }
         for name in entries.requests() {
             match self.issue(name, status).await {

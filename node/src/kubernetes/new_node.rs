@@ -1,6 +1,8 @@
 //! Sets up the data directory of a pod before its server starts. After a failure, Kubernetes runs this again.
 
-use tokio::time::sleep;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
 
 use super::seed_secret::{POLL_EVERY, SeedSecret};
 use crate::config::Config;
@@ -9,6 +11,8 @@ use crate::node_dir::NodeDir;
 use crate::seed::Seed;
 use crate::{bootstrap, join};
 
+const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Creates or joins the cluster, unless the data directory has a node.
 pub(crate) async fn set_up(
     config: &Config,
@@ -16,6 +20,12 @@ pub(crate) async fn set_up(
     is_first_voter: bool,
 ) -> Result<(), Failure> {
     if NodeDir::new(&config.node.data).is_set_up() {
+        // A request from a start on an empty volume would make the leader remove this member. The node
+        // must start without the API server, too.
+        let withdrawn = timeout(WITHDRAW_TIMEOUT, secret.delete_seed(&config.node.name)).await;
+        if !matches!(withdrawn, Ok(Ok(()))) {
+            tracing::warn!("kubernetes.withdrawing requests for a seed failed");
+        }
         return Ok(());
     }
     // A first voter that has lost its volume must not create a second cluster.

@@ -80,6 +80,16 @@ def follower_cannot_replace_a_voter(follower: Member) -> None:
     until("the request is refused", lambda: any("is a voter" in log.read_text() for log in SCRATCH.glob("*-seeds.log")))
 
 
+def request_is_withdrawn_when_the_volume_is_back(member: Member) -> None:
+    # A leader answers no requests in the Secret of another cluster, so this one stays open.
+    entries = {"cluster-id": "other", f"seed.{member.name}": "requested"}
+    run("kubectl", "patch", "secret", "conclave-voter-seeds", "-p", json.dumps({"stringData": entries}))
+    until("the leader objects", lambda: any("Secret is other" in log.read_text() for log in SCRATCH.glob("*-seeds.log")))
+    member.close()
+    member.start()
+    assert f"seed.{member.name}" not in get("secret", "conclave-voter-seeds")["data"]
+
+
 def form_cluster() -> None:
     with (Member("voter", 0, "127.0.1.1") as first, Member("voter", 1, "127.0.1.2") as second,
           Member("voter", 2, "127.0.1.3") as third, Member("follower", 0, "127.0.1.4") as follower):
@@ -98,6 +108,7 @@ def form_cluster() -> None:
         first.start()
         after = first.status_when_complete()
         assert after["cluster_id"] == before["cluster_id"] and after["node_id"] != before["node_id"]
+        request_is_withdrawn_when_the_volume_is_back(third)
 
 
 require_root()
