@@ -75,6 +75,11 @@ fn notes_of_0_1_0(raw: &RawConfig, config: &Config) -> Vec<UpgradeNote> {
             ),
         ),
         (
+            "console.enabled",
+            raw.console.enabled.is_none(),
+            "not set, so this node serves a web console at /ui/; set it to choose".to_owned(),
+        ),
+        (
             "history.retention_days",
             raw.history.retention_days.is_none(),
             format!(
