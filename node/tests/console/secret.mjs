@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { api, secretPath, until } from './cluster.mjs';
-import { button, call, row, sees, test, visit } from './support.mjs';
+import { button, call, enter, row, sees, tabTo, test, visit } from './support.mjs';
 
 export async function testSecret(browser, { admin, reader, account, id }) {
   const page = await browser.openAs(admin, `#/secret/${id}/password`, { meetsErrors: true, permissions: ['clipboard-read', 'clipboard-write'] });
@@ -33,21 +33,21 @@ export async function testSecret(browser, { admin, reader, account, id }) {
     await row(page, 'Records', 'fetch in the console').waitFor();
   });
   await test('copying shows nothing', async () => {
-    await page.getByRole('button', { name: 'Copy' }).click();
+    await enter(button(page, 'Copy'));
     await page.getByText('Copied.').waitFor();
     assert.equal(await value.textContent(), 'hidden');
     assert.equal(await page.evaluate(() => navigator.clipboard.readText()), second);
   });
   await test('two versions are compared by two recorded reads', async () => {
     const before = fetches();
-    await button(page, 'Compare with 1').click();
+    await enter(button(page, 'Compare with 1'));
     assert.equal(await page.locator('del').textContent(), `-${first}\n`);
     assert.deepEqual(await page.locator('ins').allTextContents(), second.split('\n').map((line) => `+${line}\n`));
     assert.equal(fetches(), before + 2);
     await browser.check(page, 'values compared');
   });
   await test('an older version has an address of its own', async () => {
-    await page.getByLabel('Version').selectOption('1');
+    await (await tabTo(page.getByLabel('Version'))).press('ArrowDown');
     await page.waitForURL(/version=1$/);
     await sees(page, '--version 1');
     await show.click();
