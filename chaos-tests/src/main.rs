@@ -9,8 +9,13 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 use conclave_chaos::drill::report::Verdict;
+use conclave_chaos::process::node::DiskDelay;
 use conclave_chaos::{drill, sim};
 use tokio::signal::unix::{SignalKind, signal};
+
+// The allocator of the real server.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Tests Conclave under injected faults.
 #[derive(Debug, Parser)]
@@ -69,6 +74,16 @@ struct DrillArgs {
     /// Keep all cores busy, for the drill calm.
     #[arg(long)]
     busy: bool,
+    /// Write besides at this share of the highest rate, which is measured first. For leader-kill and calm.
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
+    load: Option<u8>,
+    /// Delay each fsync of the nodes by so many milliseconds. For leader-kill and calm.
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    disk_delay_ms: Option<u32>,
+    /// Delay only one fsync of so many.
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "disk_delay_ms",
+        value_parser = clap::value_parser!(u16).range(1..))]
+    disk_delay_every: u16,
     /// Print the report as JSON.
     #[arg(long)]
     json: bool,
@@ -127,6 +142,8 @@ fn drill_command(args: &DrillArgs) -> ExitCode {
         old_binary: args.old_binary.clone(),
         mixed_logins: args.logins == "mixed",
         busy: args.busy,
+        load: args.load,
+        disk_delay: args.disk_delay_ms.map(|ms| DiskDelay { ms, every: args.disk_delay_every }),
         keep: args.keep,
         replay: replay_command(),
     };

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::background::BackgroundLoad;
 use super::cpu_times::CpuTimes;
 use super::probe::TermMonitor;
 use super::report::DrillReport;
 use super::steps::{DrillOptions, finish, secret_names, verify};
 use crate::checker::Violation;
-use crate::process::cluster::{Cluster, ClusterConfig, Environment};
+use crate::process::cluster::{Cluster, ClusterConfig};
 use crate::process::command::HarnessError;
 use crate::rng::Rng;
 use crate::workload::{Load, Rates, RunClock, secrets_needed};
@@ -24,11 +25,7 @@ pub(super) async fn run(
     options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
-    let mut cluster = Cluster::create(ClusterConfig {
-        environment: Environment::Loopback,
-        ..ClusterConfig::default()
-    })
-    .await?;
+    let mut cluster = Cluster::create(options.adapt(ClusterConfig::default())).await?;
     let clock = RunClock::start();
     let _busy = options.busy.then(CpuLoad::start);
     let processors = CpuTimes::now();
@@ -45,8 +42,12 @@ pub(super) async fn run(
         cluster.declare_secrets(&secrets).await?;
         let (targets, login) = (cluster.targets()?, Arc::clone(&cluster.admin));
         let rng = Rng::new(options.seed).fork(&format!("slice {slice}"));
+        let background = BackgroundLoad::start(&cluster, options, report).await?;
         let load = Load::start(targets, login, secrets, rates, clock, rng);
         sleep(left.min(Duration::from_secs(SLICE_SECONDS))).await;
+        if let Some(background) = background {
+            background.stop(report);
+        }
         let (history, skipped) = load.stop().await;
         report.skipped += skipped;
         verify(&mut cluster, &history, report).await?;

@@ -1,13 +1,15 @@
-//! Runs trial after trial of one fault on one cluster, under a recorded load.
+//! Runs trial after trial of one fault, under a recorded load.
 //!
 //! A trial: wait until healthy → declare secrets → start the load → inject the fault → wait for
 //! recovery → end the fault → wait until healthy → read all versions on all nodes → run the checkers.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::background::BackgroundLoad;
 use super::fault::{Fault, FaultInjector};
 use super::logins::{self, MixedLogins};
 use super::policy_changes::PolicyChanges;
@@ -23,6 +25,10 @@ use crate::workload::{Load, Rates, RunClock, first_acknowledged_after, secrets_n
 
 /// A trial has enough secrets for this many seconds of load.
 const TRIAL_SECONDS_MAX: u64 = 30;
+/// Each trial hashes the whole state, so a new cluster takes over after this many.
+const TRIALS_PER_CLUSTER: u32 = 50;
+/// The same with a background load.
+const TRIALS_PER_LOADED_CLUSTER: u32 = 10;
 /// With fewer acknowledged writes before a fault a trial is inconclusive.
 const MIN_WRITES_BEFORE_FAULT: u64 = 20;
 
@@ -32,16 +38,36 @@ pub(super) async fn run(
     options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
+    let most = if options.load.is_some() { TRIALS_PER_LOADED_CLUSTER } else { TRIALS_PER_CLUSTER };
+    let mut recoveries = Vec::new();
+    while report.trials < options.trials {
+        let end = options.trials.min(report.trials + most);
+        recoveries.extend(run_cluster(fault, report.trials..end, options, report).await?);
+        report.recovery_ms = Percentiles::from_nanos(recoveries.clone());
+        if report.trials < end {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Runs these trials on a new cluster. Returns their recovery times in nanoseconds.
+async fn run_cluster(
+    fault: Fault,
+    trials: Range<u32>,
+    options: &DrillOptions,
+    report: &mut DrillReport,
+) -> Result<Vec<u64>, HarnessError> {
     let config =
         ClusterConfig { environment: fault.environment(), ..logins::cluster_config(options) };
-    let mut cluster = Cluster::create(config).await?;
+    let mut cluster = Cluster::create(options.adapt(config)).await?;
     let mixed = logins::set_up(options, &mut cluster).await?;
     let clock = RunClock::start();
     let watch = TermMonitor::start(&mut cluster).await?;
     let mut recoveries = Vec::new();
-    for number in 0..options.trials {
-        let rng = Rng::new(options.seed).fork(&format!("trial {number}"));
-        match run_trial((&mut cluster, mixed.as_ref()), fault, number, clock, rng, report).await {
+    for number in trials {
+        match run_trial((&mut cluster, mixed.as_ref()), fault, number, clock, options, report).await
+        {
             Ok(recovery) => recoveries.extend(recovery),
             Err(error) => {
                 report.add_inconclusive(format!("trial {number}: {error}"));
@@ -58,10 +84,9 @@ pub(super) async fn run(
         );
     }
     watch.stop(report).await;
-    report.recovery_ms = Percentiles::from_nanos(recoveries);
     drop(mixed);
     finish(cluster, options, report);
-    Ok(())
+    Ok(recoveries)
 }
 
 /// One fault and the recovery from it. Returns the recovery time in nanoseconds.
@@ -70,9 +95,10 @@ async fn run_trial(
     fault: Fault,
     number: u32,
     clock: RunClock,
-    mut rng: Rng,
+    options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<Option<u64>, HarnessError> {
+    let mut rng = Rng::new(options.seed).fork(&format!("trial {number}"));
     cluster.wait_healthy().await?;
     let rates = Rates::default();
     let secrets =
@@ -82,6 +108,7 @@ async fn run_trial(
     let watched = Arc::clone(&secrets[secrets.len() - 1]);
     write_secret(cluster, &watched, "always there").await?;
 
+    let background = BackgroundLoad::start(cluster, options, report).await?;
     let targets = cluster.targets()?;
     let clients: Vec<_> = targets.iter().map(|target| (&*target.client, Duration::ZERO)).collect();
     let logins = mixed.map(|mixed| mixed.start(&clients, clock, rng.fork("logins")));
@@ -135,6 +162,9 @@ async fn run_trial(
         let follower = follower.filter(|_| spared).map(|position| cluster.nodes[position].id);
         let owed = |node: u64, ended: u64| ended < began || Some(node) == follower;
         logins.stop().await.report(&format!("trial {number}"), owed, report);
+    }
+    if let Some(background) = background {
+        background.stop(report);
     }
     let (history, skipped) = load.stop().await;
     report.skipped += skipped;

@@ -4,10 +4,12 @@
 //! - `steps`: the options, and the steps that drills share; [`probe`]: monitors of the cluster;
 //!   [`policy_changes`]: policy changes during the load; [`logins`]: logins with all methods, with
 //!   [`credentials`]; [`report`]: the verdict, with the [`results`] of single drills
+//! - `background`: more writes, to keep the cluster busy
 //! - `fault_trials`: drills with one [`fault`]
 //! - the others: drills with their own structure
 
 pub mod audit;
+mod background;
 mod calm;
 pub mod canary;
 pub mod certificates;
@@ -67,6 +69,12 @@ pub async fn run(name: &str, options: DrillOptions) -> Result<DrillReport, Harne
         return Err(HarnessError(format!(
             "{name} has no mixed logins; these drills have: {names}"
         )));
+    }
+    if (options.load.is_some() || options.disk_delay.is_some())
+        && !matches!(name, "leader-kill" | "calm")
+    {
+        let text = format!("{name} has no --load or --disk-delay-ms; leader-kill and calm have");
+        return Err(HarnessError(text));
     }
     let is_mixed = options.mixed_logins;
     let start = Instant::now();

@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use super::policy_changes::PolicyChangeResult;
 use super::results::{
-    AuditResult, FailoverResult, FollowerOnlyResult, JobResult, LoginStats, Percentiles,
-    UpgradeResult,
+    AuditResult, BackgroundResult, FailoverResult, FollowerOnlyResult, JobResult, LoginStats,
+    Percentiles, UpgradeResult,
 };
 use crate::checker::{CheckResult, Violation};
 
@@ -109,6 +109,9 @@ pub struct DrillReport {
     /// Counts of logins by method; with mixed logins.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub logins: Vec<LoginStats>,
+    /// Further writes; with `--load`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub background: Option<BackgroundResult>,
     /// Number of new terms.
     pub elections: u64,
     /// Operations skipped because too many were in flight.
@@ -160,6 +163,7 @@ impl DrillReport {
             audited: Vec::new(),
             jobs: Vec::new(),
             logins: Vec::new(),
+            background: None,
             elections: 0,
             skipped: 0,
             processors_busy: None,
@@ -245,6 +249,14 @@ impl DrillReport {
             "changes     {} policies loaded, {} revocations, {} API keys replaced\n",
             self.policy_loads, self.revocations, self.rotations
         );
+        if let Some(load) = &self.background {
+            text += &format!(
+                "background  {} writes/s of {} planned; peak {}\n",
+                load.acknowledged * 1000 / load.ms.max(1),
+                load.planned_per_s,
+                load.peak_per_s
+            );
+        }
         if let Some(lag) = self.revocation_on_follower_ms {
             text += &format!(
                 "revoked     on the follower p50 {:.0} ms, p99 {:.0} ms, max {:.0} ms later\n",

@@ -30,6 +30,19 @@ impl Percentiles {
     }
 }
 
+/// The writes beside the recorded load.
+#[derive(Debug, Clone, Serialize)]
+pub struct BackgroundResult {
+    /// The highest rate through all voters, measured before the first trial.
+    pub peak_per_s: u64,
+    /// The rate that was asked for.
+    pub planned_per_s: u64,
+    /// Acknowledged writes.
+    pub acknowledged: u64,
+    /// In so many milliseconds, faults included.
+    pub ms: u64,
+}
+
 /// The results of all trials with one fault.
 #[derive(Debug, Clone, Serialize)]
 pub struct FailoverResult {

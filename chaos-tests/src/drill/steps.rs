@@ -14,14 +14,17 @@ use super::report::{DrillReport, Verdict};
 use crate::checker::{self, Violation, convergence, versions};
 use crate::history::{FinalVersions, History, Value};
 use crate::node_client::NodeClient;
-use crate::process::cluster::Cluster;
+use crate::process::cluster::{Cluster, ClusterConfig};
 use crate::process::command::HarnessError;
+use crate::process::node::DiskDelay;
 use crate::workload::WRITES_PER_SECRET;
 
 /// I11: writes must succeed again within this time after a fault.
 pub(super) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Concurrent reads during the final scan.
 const SCAN_CONCURRENCY: usize = 16;
+/// Log entries between snapshots with a background load: one every few seconds, as without it.
+const LOADED_SNAPSHOT_EVERY: u64 = 50_000;
 /// Prefix of all secrets of drills.
 const SECRET_PREFIX: &str = "chaos";
 
@@ -44,10 +47,24 @@ pub struct DrillOptions {
     pub mixed_logins: bool,
     /// Whether to keep all cores busy.
     pub busy: bool,
+    /// Rate of further writes, in percent of the highest rate.
+    pub load: Option<u8>,
+    /// Slows the syncs of all nodes.
+    pub disk_delay: Option<DiskDelay>,
     /// Whether to keep logs and data when the verdict is not valid.
     pub keep: bool,
     /// The command that repeats the run.
     pub replay: String,
+}
+
+impl DrillOptions {
+    /// Adapts a cluster to the load and the disk delay.
+    pub(super) fn adapt(&self, mut config: ClusterConfig) -> ClusterConfig {
+        if self.load.is_some() {
+            config.snapshot_every = LOADED_SNAPSHOT_EVERY;
+        }
+        ClusterConfig { disk_delay: self.disk_delay, ..config }
+    }
 }
 
 pub(super) fn highest_term(statuses: &[AdminStatus]) -> u64 {

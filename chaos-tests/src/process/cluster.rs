@@ -124,7 +124,14 @@ impl Cluster {
         let name = format!("n{number}");
         let folder = self.folder.path().join(&name);
         let namespace = self.network.as_ref().map(|network| network.namespace(number));
-        NodeSpec { name, role, address: self.address(number), folder, namespace }
+        NodeSpec {
+            name,
+            role,
+            address: self.address(number),
+            folder,
+            namespace,
+            disk_delay: self.config.disk_delay,
+        }
     }
 
     /// Initializes the cluster on the first node and starts it.

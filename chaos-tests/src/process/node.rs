@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use conclave::seed::SeedRole;
 
-use super::command::HarnessError;
+use super::command::{HarnessError, ensure_program};
 
 /// How long a node may take to drain and exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,6 +36,33 @@ pub struct NodeSpec {
     pub folder: PathBuf,
     /// The network namespace it runs in, if any.
     pub namespace: Option<String>,
+    /// Slows the syncs of its server.
+    pub disk_delay: Option<DiskDelay>,
+}
+
+/// A delay of `fsync` and `fdatasync`, injected by strace (N15).
+#[derive(Debug, Clone, Copy)]
+pub struct DiskDelay {
+    /// How long.
+    pub ms: u32,
+    /// One of so many calls of each thread is delayed.
+    pub every: u16,
+}
+
+impl DiskDelay {
+    /// The same command with delays. It keeps its process id, so signals reach the node.
+    fn wrap(self, command: &Command) -> Result<Command, HarnessError> {
+        let Self { ms, every } = self;
+        let mut traced = Command::new(ensure_program("strace")?);
+        traced
+            .args(["--daemonize", "--follow-forks", "--seccomp-bpf", "-qq", "--output=/dev/null"])
+            .arg("--trace=fsync,fdatasync")
+            .arg(format!("--inject=fsync,fdatasync:delay_enter={ms}ms:when={every}+{every}"))
+            .arg(command.as_std().get_program())
+            .args(command.as_std().get_args())
+            .kill_on_drop(true);
+        Ok(traced)
+    }
 }
 
 /// The TCP port of every node's API; nodes differ by address.
@@ -147,9 +174,11 @@ impl NodeProcess {
         let config = self.spec.config();
         let config = config.to_string_lossy();
         let args = ["server", "--config", &config, "--end-with-stdin"];
-        let child = self
-            .spec
-            .command(&self.program, &args)
+        let mut command = self.spec.command(&self.program, &args);
+        if let Some(delay) = self.spec.disk_delay {
+            command = delay.wrap(&command)?;
+        }
+        let child = command
             .stdin(std::process::Stdio::piped())
             .stdout(log.try_clone()?)
             .stderr(log)

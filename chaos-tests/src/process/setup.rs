@@ -9,7 +9,7 @@ use conclave::admin::protocol::Request;
 use conclave::seed::SeedRole;
 
 use super::command::HarnessError;
-use super::node::{API_PORT, NodeSpec, PEER_PORT, Program};
+use super::node::{API_PORT, DiskDelay, NodeSpec, PEER_PORT, Program};
 
 /// The name in the cluster certificate.
 pub(super) const TLS_NAME: &str = "conclave.test";
@@ -36,6 +36,8 @@ pub struct ClusterConfig {
     pub snapshot_every: u64,
     /// The environment of the nodes.
     pub environment: Environment,
+    /// Slows the syncs of all nodes.
+    pub disk_delay: Option<DiskDelay>,
     /// Additional lines for the section `api` of the nodes' configuration.
     pub api_settings: &'static str,
     /// Additional lines at the end of the nodes' configuration.
@@ -49,6 +51,7 @@ impl Default for ClusterConfig {
             followers: 1,
             snapshot_every: 500,
             environment: Environment::Loopback,
+            disk_delay: None,
             api_settings: "",
             settings: "",
         }

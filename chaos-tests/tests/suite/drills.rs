@@ -65,6 +65,13 @@ fn killing_the_leader_loses_no_write() {
 }
 
 #[test]
+fn killing_the_leader_under_load_and_with_slow_disks_loses_no_write() {
+    let report = drill("leader-kill", &["--trials", "2", "--load", "20", "--disk-delay-ms", "20"]);
+    assert_nothing_lost(&report);
+    assert!(report["background"]["acknowledged"].as_u64() > Some(0), "{report:#}");
+}
+
+#[test]
 fn valid_logins_succeed_while_leaders_are_killed() {
     let report = drill("leader-kill", &["--trials", "2", "--seed", "7", "--logins", "mixed"]);
     assert_nothing_lost(&report);
