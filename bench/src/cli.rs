@@ -45,6 +45,8 @@ enum Command {
     Sign(CompareArgs),
     /// Measure how issuing and listing grow from 1,000 to 100,000 certificates, on one node.
     Certificates(CertificatesArgs),
+    /// Measure memory, reads during snapshots and a restart, on one node with 1,000,000 secrets.
+    Capacity(CapacityArgs),
     /// Measure the fsync and RSA rates of this machine.
     Calibrate,
     /// Measure single layers in this process: decide, seal, apply.
@@ -61,6 +63,16 @@ struct ScaleArgs {
     /// Maximum number of resources in the cluster; 0 skips the cluster.
     #[arg(long, default_value_t = 1_000_000)]
     cluster_resources: usize,
+}
+
+#[derive(Debug, clap::Args)]
+struct CapacityArgs {
+    /// Path of the `conclave` to measure. Default: the one built into this program.
+    #[arg(long, value_name = "PATH")]
+    server: Option<PathBuf>,
+    /// Number of secrets.
+    #[arg(long, default_value_t = 1_000_000)]
+    secrets: usize,
 }
 
 #[derive(Debug, clap::Args)]
@@ -191,6 +203,11 @@ async fn run(arguments: &Arguments) -> Result<String, BenchError> {
             let server = args.server.as_deref();
             let say = |line| eprintln!("{line}");
             let report = scale::certificates::run(args.most, server, &scratch, say).await?;
+            if arguments.json { to_json(&report) } else { Ok(report.text()) }
+        }
+        Command::Capacity(args) => {
+            let (server, say) = (args.server.as_deref(), |line| eprintln!("{line}"));
+            let report = scale::capacity::run(args.secrets, server, &scratch, say).await?;
             if arguments.json { to_json(&report) } else { Ok(report.text()) }
         }
         Command::Write(contest) => {

@@ -4,6 +4,7 @@
 //! three voters over HTTPS. Each step is measured at every size. Its slope is the exponent of a power law
 //! through the first and last value (0: constant, 1: linear), its ratio the last value over the first.
 
+pub mod capacity;
 pub mod certificates;
 mod cluster;
 mod policies;
