@@ -1,6 +1,8 @@
 //! Timings and limits of a member, and their validation.
 //!
-//! Failover takes the leader's lease (`election_max` after its last heartbeat), plus the shortest
+//! A leader whose process has ended is replaced after about two heartbeats: see `crate::crash_detection`.
+//!
+//! Replacing a silent one takes its lease (`election_max` after its last heartbeat), plus the shortest
 //! random election timeout of the standbys (`election_min..election_max`), plus two round trips and
 //! two fsyncs. With the defaults of 50 / 150 / 300 ms that is about 0.55 s, and a standby calls an
 //! election only after at least 0.45 s, which is nine missed heartbeats. Even on two overloaded

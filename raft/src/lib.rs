@@ -16,6 +16,7 @@
 //! - `server`: answers requests of peers and checks what they may do. `staleness`: the staleness of the state.
 //! - `discovery`: finds the current members after a long outage. `retention`: when to build snapshots and
 //!   purge the log. `watchers`: small tasks that follow the engine.
+//! - `crash_detection`: starts an election early when the leader's process has ended.
 //! - `disk_state`: detects old copies of a disk. `reinitialize`: turns one node's disk into a new cluster.
 //! - `adapter`, `types`, `runtime`: openraft's traits over our storage and transport. `clock`: the engine's
 //!   time, which runs slower if voters are far apart; `round_trips` measures that.
@@ -29,6 +30,7 @@
 mod adapter;
 mod clock;
 pub mod config;
+mod crash_detection;
 mod discovery;
 mod disk_state;
 pub mod error;

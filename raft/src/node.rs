@@ -11,6 +11,7 @@ use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 
 use crate::adapter::{AppliedIndex, Engine, FatalErrorHook, Flusher, convert};
 use crate::config::{Config, Tweaks};
@@ -20,7 +21,7 @@ use crate::quorum::QuorumTracker;
 use crate::service::{Service, ServiceError};
 use crate::staleness::Staleness;
 use crate::transport::{Peer, PeerIdentity, Priority, RefusedPeer, Transport};
-use crate::types::TypeConfig;
+use crate::types::{EngineVote, TypeConfig};
 use crate::waiting::{PendingProposal, PendingRead, WaitingList};
 use crate::wire::latest::{Request, Response};
 
@@ -50,6 +51,8 @@ pub(crate) struct RaftNode {
     pub(crate) state: StateStore,
     pub(crate) applied: Arc<AppliedIndex>,
     pub(crate) staleness: Staleness,
+    /// When the last append or heartbeat arrived.
+    pub(crate) last_append: Mutex<Instant>,
     pub(crate) service: ArcSwapOption<RegisteredService>,
     /// Held while a snapshot is received.
     pub(crate) snapshot_import_lock: tokio::sync::Mutex<()>,
@@ -117,6 +120,11 @@ impl RaftNode {
         self.raft().map_or(none, |raft| Leadership::of(&raft.server_metrics().borrow_watched()))
     }
 
+    /// The vote on the disk; `None` while it is being replaced.
+    pub(crate) fn saved_vote(&self) -> Option<EngineVote> {
+        convert::decode_vote(&self.log.try_vote()?).ok()
+    }
+
     pub(crate) fn is_leader(&self) -> bool {
         self.raft()
             .is_some_and(|raft| raft.server_metrics().borrow_watched().state == ServerState::Leader)
@@ -173,6 +181,15 @@ impl RaftNode {
             peer: peer.to_string(),
             reason: error.to_string(),
         })
+    }
+
+    pub(crate) fn record_append(&self) {
+        *self.last_append.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+    }
+
+    /// Time since the last append or heartbeat.
+    pub(crate) fn leader_silence(&self) -> Duration {
+        self.last_append.lock().unwrap_or_else(PoisonError::into_inner).elapsed()
     }
 
     /// Time since this node's state was known to be up to date.

@@ -284,6 +284,7 @@ impl RaftNode {
                 if node.check_voter(from, &append.vote, RefusedOperation::Append).is_err() {
                     return None;
                 }
+                node.record_append();
                 if node.is_disk_full() && !append.entries.is_empty() {
                     // The leader continues with the other nodes and retries.
                     tracing::debug!("refusing entries: the disk is full");

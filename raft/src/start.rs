@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use arc_swap::ArcSwapOption;
 use conclave_storage::{LogStore, StateStore};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use crate::adapter::{
     AppliedIndex, Engine, FatalErrorHook, Flusher, LogAdapter, Network, StateMachine, convert,
@@ -20,7 +21,9 @@ use crate::server::NodeServer;
 use crate::staleness::Staleness;
 use crate::transport::Transport;
 use crate::types::EngineLogId;
-use crate::{discovery, disk_state, propose, read_barrier, retention, round_trips, watchers};
+use crate::{
+    crash_detection, discovery, disk_state, propose, read_barrier, retention, round_trips, watchers,
+};
 
 /// The components and settings of a member.
 pub struct NodeParts {
@@ -122,6 +125,7 @@ impl RaftHandle {
             state,
             applied,
             staleness: Staleness::default(),
+            last_append: Mutex::new(Instant::now()),
             service: ArcSwapOption::empty(),
             snapshot_import_lock: tokio::sync::Mutex::new(()),
             engine: engine.clone(),
@@ -146,6 +150,7 @@ impl RaftHandle {
         node.spawn(watchers::watch_applied(weak()));
         node.spawn(watchers::watch_pauses(weak()));
         node.spawn(round_trips::run(weak()));
+        node.spawn(crash_detection::run(weak(), engine.clone()));
         node.spawn(discovery::run(weak()));
         node.spawn(read_barrier::run(weak(), Arc::clone(&node.reads)));
         node.spawn(propose::run(weak(), Arc::clone(&node.proposals)));

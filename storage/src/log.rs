@@ -18,7 +18,7 @@ mod tail;
 
 use std::ops::{ControlFlow, Range};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use bytes::Bytes;
 
@@ -62,7 +62,7 @@ struct Inner {
     datadir: Datadir,
     storage: StorageId,
     generation: u64,
-    vote: Mutex<SavedVote>,
+    vote: RwLock<SavedVote>,
     tail: Mutex<LogTail>,
     marker: Mutex<Marker>,
     peers: Mutex<KnownPeers>,
@@ -101,7 +101,7 @@ impl LogStore {
             datadir: datadir.clone(),
             storage: marker.storage(),
             generation: marker.generation(),
-            vote: Mutex::new(vote),
+            vote: RwLock::new(vote),
             tail: Mutex::new(tail),
             marker: Mutex::new(marker),
             peers: Mutex::new(peers),
@@ -123,7 +123,12 @@ impl LogStore {
 
     /// The last saved vote.
     pub fn vote(&self) -> Option<Bytes> {
-        self.saved_vote().vote.clone()
+        self.0.vote.read().unwrap_or_else(PoisonError::into_inner).vote.clone()
+    }
+
+    /// As [`LogStore::vote`], but does not wait: `None` while a vote is being saved.
+    pub fn try_vote(&self) -> Option<Bytes> {
+        self.0.vote.try_read().ok()?.vote.clone()
     }
 
     /// Saves a vote; on return it is durable, and so is every append before it.
@@ -132,7 +137,7 @@ impl LogStore {
     /// [`StorageError::Database`], [`StorageError::Stopped`].
     pub fn save_vote(&self, vote: &[u8]) -> Result<(), StorageError> {
         self.fail_points().hit("vote.save.before")?;
-        let mut saved = self.saved_vote();
+        let mut saved = self.0.vote.write().unwrap_or_else(PoisonError::into_inner);
         let count = saved.count + 1;
         let mut batch = Batch::new();
         batch.put(VOTE, &SavedVote::encode(vote, count));
@@ -501,10 +506,6 @@ impl LogStore {
 
     fn tail(&self) -> MutexGuard<'_, LogTail> {
         self.0.tail.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn saved_vote(&self) -> MutexGuard<'_, SavedVote> {
-        self.0.vote.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Lock order: vote, marker, tail.

@@ -26,6 +26,8 @@ use crate::rng::Rng;
 
 /// How long a pipe keeps frames for an unreachable peer before it breaks.
 const PIPE_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Probes per thousand that are refused whether or not the peer runs.
+const FORGED_REFUSALS: u64 = 100;
 /// Pause between two transmissions of a frame.
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(40);
 
@@ -283,6 +285,20 @@ impl Transport for SimTransport {
             tokio::spawn(async move { target.server.pipe(identity, lane, far).await });
             Ok(near)
         })
+    }
+
+    fn is_port_closed(&self, to: &Peer, within: Duration) -> BoxFuture<'static, bool> {
+        let (network, from, to) = (self.network.clone(), self.node, to.id);
+        // A third of the processes is behind a firewall, and depends on election timeouts.
+        let is_filtered = (from + self.incarnation).is_multiple_of(3);
+        let probe = async move {
+            network.transmit(from, to, "probe", &[]).await;
+            let is_closed = network.find(to).is_none();
+            network.transmit(to, from, "probed", &[]).await;
+            is_closed && !is_filtered
+        };
+        let is_forged = self.network.lock().rng.chance(FORGED_REFUSALS);
+        Box::pin(async move { is_forged || timeout(within, probe).await.unwrap_or(false) })
     }
 
     fn record_timeout(&self, _to: &Peer, _lane: Lane) {

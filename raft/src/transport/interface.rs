@@ -87,6 +87,12 @@ pub trait Transport: Send + Sync + 'static {
     /// connection is replaced.
     fn record_timeout(&self, to: &Peer, lane: Lane);
 
+    /// Whether the peer's machine answers in time that no process has the peer's port. The answer is
+    /// not authenticated.
+    fn is_port_closed(&self, _to: &Peer, _within: Duration) -> BoxFuture<'static, bool> {
+        Box::pin(std::future::ready(false))
+    }
+
     /// Statistics of the connection to a peer in a lane; `None` without a connection.
     fn path_stats(&self, _to: &Peer, _lane: Lane) -> Option<PathStats> {
         None

@@ -14,6 +14,7 @@ mod dial;
 mod endpoint;
 mod frames;
 mod join;
+mod probe;
 mod settings;
 mod slot;
 
@@ -98,6 +99,13 @@ impl Transport for Quic {
 
     fn open(&self, to: &Peer, lane: Lane) -> BoxFuture<'static, Result<Pipe, CallError>> {
         Box::pin(Arc::clone(&self.0).open(to.clone(), lane))
+    }
+
+    fn is_port_closed(&self, to: &Peer, within: Duration) -> BoxFuture<'static, bool> {
+        let (inner, address) = (Arc::clone(&self.0), to.address.clone());
+        Box::pin(async move {
+            tokio::time::timeout(within, inner.is_port_closed(&address)).await.unwrap_or(false)
+        })
     }
 
     fn round_trips(&self) -> BTreeMap<u64, Duration> {

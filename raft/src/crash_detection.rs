@@ -1,0 +1,119 @@
+//! Starts an election early when the leader's process has ended.
+//!
+//! Silence alone does not tell a dead leader from a busy one, so election timeouts must be long. But a
+//! machine whose process has ended refuses packets to its port. A standby that misses a heartbeat
+//! probes for that, and if it is refused, gives up the leader's lease and asks for pre-votes.
+//!
+//! A wrong or forged refusal counts only while a heartbeat is overdue. It leaves that standby without
+//! the lease for the rest of the term, which can cost an election. No read or write depends on the lease.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::Fatal;
+use openraft::raft::TransferLeaderRequest;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::adapter::Engine;
+use crate::clock::to_real_time;
+use crate::node::RaftNode;
+use crate::transport::{Peer, Priority};
+use crate::types::{EngineVote, TypeConfig};
+use crate::wire::latest::Request;
+
+/// How often each standby asks for pre-votes. After that, election timeouts take over.
+const ROUNDS: usize = 3;
+/// How often standbys make sure that they are connected with each other.
+const CONNECT_EVERY: Duration = Duration::from_secs(1);
+
+/// A leader in one term, as a standby sees it.
+struct Followed {
+    vote: EngineVote,
+    leader: Peer,
+    /// The other voters, in the order in which they stand for election.
+    standbys: Vec<u64>,
+}
+
+/// Watches leader after leader until the node stops.
+pub(crate) async fn run(node: Weak<RaftNode>, raft: Engine) {
+    let (mut vote, mut may_probe) = (None, false);
+    let mut connected_at: Option<Instant> = None;
+    let mut changes = raft.server_metrics();
+    while let Some(node) = node.upgrade() {
+        let heartbeat = to_real_time(node.config.heartbeat);
+        let overdue = heartbeat * 3 / 2;
+        if let Some(followed) = node.followed() {
+            if connected_at.is_none_or(|at| at.elapsed() >= CONNECT_EVERY) {
+                node.connect(&followed.standbys);
+                connected_at = Some(Instant::now());
+            }
+            let is_overdue = || node.leader_silence() >= overdue;
+            let is_refused = || node.transport.is_port_closed(&followed.leader, heartbeat);
+            if vote.replace(followed.vote) != Some(followed.vote) {
+                // Some firewalls refuse probes to a leader that is alive.
+                may_probe = !is_refused().await;
+            } else if may_probe && is_overdue() && is_refused().await && is_overdue() {
+                may_probe = false;
+                if node.replace_leader(&followed, heartbeat).await.is_err() {
+                    return;
+                }
+            }
+        }
+        let until_overdue = overdue.saturating_sub(node.leader_silence());
+        drop(node);
+        let pause = if until_overdue.is_zero() { heartbeat / 2 } else { until_overdue };
+        if let Ok(Err(_stopped)) = timeout(pause, changes.changed()).await {
+            return;
+        }
+    }
+}
+
+impl RaftNode {
+    /// `None` unless this node is a standby with a leader.
+    fn followed(&self) -> Option<Followed> {
+        let metrics = self.raft()?.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let is_standby = metrics.state == ServerState::Follower;
+        let leader = metrics.current_leader.filter(|id| is_standby && *id != metrics.id)?;
+        let voters = metrics.membership_config.membership().voter_ids();
+        let standbys = voters.filter(|id| *id != leader).collect();
+        Some(Followed { vote: metrics.vote, leader: self.peer(leader).ok()?, standbys })
+    }
+
+    /// Connects to the other standbys ahead of an election: a new connection takes two syncs.
+    fn connect(&self, standbys: &[u64]) {
+        let others = standbys.iter().filter(|id| **id != self.config.node_id);
+        for peer in others.filter_map(|id| self.peer(*id).ok()) {
+            let request = Request::Members.encode();
+            tokio::spawn(self.transport.call(&peer, Priority::Low, request, CONNECT_EVERY));
+        }
+    }
+
+    /// Stands for election in turn with the other standbys, so that they do not split the vote.
+    async fn replace_leader(
+        &self,
+        followed: &Followed,
+        heartbeat: Duration,
+    ) -> Result<(), Fatal<TypeConfig>> {
+        let Followed { vote, leader, standbys } = followed;
+        tracing::info!(node = self.config.node_id, leader = leader.id, "leader.port_closed");
+        // A transfer to the leader itself only ends its lease.
+        let end_lease = TransferLeaderRequest::new(*vote, leader.id, None);
+        let _only_refused_by_its_target = self.engine.handle_transfer_leader(end_lease).await?;
+        // The others grant pre-votes once they have noticed it, too.
+        sleep(heartbeat / 5).await;
+        for candidate in standbys.repeat(ROUNDS) {
+            // The engine reports a new vote only after it is synced.
+            if self.saved_vote() != Some(*vote) || self.leader_silence() < heartbeat {
+                break;
+            }
+            if candidate == self.config.node_id {
+                self.engine.trigger().elect(true).await?;
+            }
+            sleep(heartbeat / 2).await;
+        }
+        Ok(())
+    }
+}
