@@ -8,8 +8,8 @@
 //!   *after* the log database has synced them, so a database without them is older than its marker: see
 //!   [`StorageError::OldDisk`].
 //!
-//! The marker is written after each flush of the log, and synced every [`ENTRIES_PER_SYNC`] entries, at
-//! each vote and at each open.
+//! The marker is written after each flush of the log and each vote, and synced every
+//! [`ENTRIES_PER_SYNC`] entries and at each open.
 //!
 //! This detects lost entries and a log directory that was restored alone. If the whole data directory is
 //! restored, only other nodes can detect it. So a node sends its [`DiskState`] to each peer it connects
@@ -256,9 +256,9 @@ impl Marker {
         self.write(DurableState { last_index: index, last_digest: digest, ..self.durable }, true)
     }
 
-    /// Records the number of saved votes; durable on return.
+    /// Records the number of saved votes. Not synced: elections wait for this, and the vote itself is durable.
     pub(crate) fn record_vote_count(&mut self, votes: u64) -> Result<(), StorageError> {
-        self.write(DurableState { vote_count: votes, ..self.durable }, true)
+        self.write(DurableState { vote_count: votes, ..self.durable }, false)
     }
 
     /// Index of the last entry recorded as durable.
