@@ -1,7 +1,7 @@
 //! Proposals: forwarded to the leader, and batched there into groups.
 //!
 //! A proposal may be made on any member; the others forward it to the leader, at most [`HOPS_MAX`] times. The
-//! leader sends a single proposal at once. While [`GROUPS_IN_FLIGHT`] groups are in flight, further proposals
+//! leader sends a single proposal at once. While a group is in flight, further proposals
 //! wait and form the next group: one append, one sync and one message to each peer for all of them (group
 //! commit; Gray and Reuter 1993, section 10.3.7).
 
@@ -32,11 +32,9 @@ use crate::wire::{APPEND_BYTES_TARGET, COMMAND_BYTES_MAX, transfer_time_max};
 pub(crate) const HOPS_MAX: u8 = 2;
 /// Minimum number of bytes that a proposal counts as in flight.
 const PROPOSAL_BYTES_MIN: usize = 512;
-/// Maximum number of groups in flight: while one is replicated, the next is prepared.
-const GROUPS_IN_FLIGHT: usize = 2;
-/// How long a group in flight can block the next ones. So a slow peer or a lost quorum delays later groups,
-/// but does not stop them.
-const GROUP_SLOT_MAX: Duration = Duration::from_millis(20);
+/// How long a group in flight holds back the next one. A group costs as much as ten proposals, so
+/// few large ones are best; with slow disks or distant peers several are in flight.
+const GROUP_SLOT_MAX: Duration = Duration::from_millis(10);
 /// How long proposals may still be answered after this node has lost leadership.
 const LATE_REPLY_MAX: Duration = Duration::from_millis(500);
 /// Commands up to this length are checked inline; longer ones on a blocking thread.
@@ -44,7 +42,7 @@ const CHECK_INLINE_BYTES_MAX: usize = 64 * 1024;
 
 /// Sends group after group to the engine until the node stops.
 pub(crate) async fn run(node: Weak<RaftNode>, proposals: Arc<WaitingList<PendingProposal>>) {
-    let slots = Arc::new(Semaphore::new(GROUPS_IN_FLIGHT));
+    let slots = Arc::new(Semaphore::new(1));
     loop {
         proposals.wait_for_first().await;
         // More proposals join the group meanwhile.

@@ -23,7 +23,7 @@ const BATCH_ENTRIES_MAX: usize = 512;
 /// A batch is closed when it holds this many bytes.
 const BATCH_BYTES_TARGET: usize = 1024 * 1024;
 /// Batches up to this size (entries, bytes) are applied inline, because a switch of threads would cost more.
-const APPLY_INLINE_MAX: (usize, usize) = (32, 64 * 1024);
+const APPLY_INLINE_MAX: (usize, usize) = (128, 64 * 1024);
 
 /// Index of the last applied entry, starting at 1; waiters subscribe to it.
 #[cfg(not(feature = "simulation"))]
