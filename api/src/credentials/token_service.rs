@@ -7,7 +7,7 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 
 use arc_swap::ArcSwap;
@@ -31,6 +31,8 @@ use crate::wire::base64;
 
 /// Longest token accepted, in bytes.
 const TOKEN_BYTES_MAX: usize = 16 << 10;
+/// Most tokens that a thread signs before it answers.
+const GROUP_MAX: usize = 16;
 const SHARDS: usize = 32;
 /// Most verified tokens cached in one shard.
 const SHARD_ENTRIES_MAX: usize = 2048;
@@ -64,18 +66,31 @@ struct SigningJob {
     signer: Arc<RsaKeyPair>,
     protected: Vec<u8>,
     payload: Vec<u8>,
+    /// Logins that waited when it was queued.
+    waiting: usize,
     reply: oneshot::Sender<Option<IssuedToken>>,
 }
 
 /// Signs until the queue is closed. Signing uses its own threads: a signature takes long enough to
 /// block the async runtime, and the blocking pool costs two more context switches.
-fn sign_loop(jobs: &Mutex<mpsc::Receiver<SigningJob>>) {
+///
+/// While many logins wait, a thread answers several together. Their requests then share one wake-up
+/// of the runtime and one write of audit records.
+fn sign_loop(jobs: &Mutex<mpsc::Receiver<SigningJob>>, threads: usize) {
     loop {
-        let job = jobs.lock().unwrap_or_else(PoisonError::into_inner).recv();
-        let Ok(SigningJob { signer, protected, payload, reply: answer }) = job else { return };
-        // Skip it if the caller has disconnected.
-        if !answer.is_closed() {
-            drop(answer.send(sign(&signer, &protected, &payload)));
+        let group: Vec<SigningJob> = {
+            let jobs = jobs.lock().unwrap_or_else(PoisonError::into_inner);
+            let Ok(first) = jobs.recv() else { return };
+            let size = (first.waiting / (2 * threads)).clamp(1, GROUP_MAX);
+            std::iter::once(first).chain(jobs.try_iter()).take(size).collect()
+        };
+        // Skip those whose caller has disconnected.
+        let wanted = group.into_iter().filter(|job| !job.reply.is_closed());
+        let signed: Vec<_> = wanted
+            .map(|job| (sign(&job.signer, &job.protected, &job.payload), job.reply))
+            .collect();
+        for (token, reply) in signed {
+            drop(reply.send(token));
         }
     }
 }
@@ -89,7 +104,7 @@ impl TokenService {
             let queue = queue.clone();
             std::thread::Builder::new()
                 .name(format!("token-sign-{number}"))
-                .spawn(move || sign_loop(&queue))?;
+                .spawn(move || sign_loop(&queue, parallel_max))?;
         }
         Ok(Self {
             checked: (0..SHARDS).map(|_| Mutex::default()).collect(),
@@ -249,7 +264,9 @@ impl TokenService {
         let _waiting = QueueSlot::try_enter(&self.waiting, self.waiting_max)
             .ok_or(ApiError::unavailable("too many logins are waiting for a token signature"))?;
         let (answer, token) = oneshot::channel();
-        let queued = self.jobs.send(SigningJob { signer, protected, payload, reply: answer });
+        let waiting = self.waiting.load(Ordering::Relaxed);
+        let queued =
+            self.jobs.send(SigningJob { signer, protected, payload, waiting, reply: answer });
         queued.map_err(|_no_signer| {
             ApiError::Internal("all token-signing threads have stopped".into())
         })?;
