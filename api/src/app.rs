@@ -33,8 +33,6 @@ use crate::authn::Registry;
 use crate::console::session::{Session, is_from_page, may_use};
 use crate::credentials::access_token::{TokenError, VerifiedToken};
 use crate::credentials::address_rules::is_disabled;
-use crate::credentials::random::fill_random;
-use crate::digest::hex;
 use crate::error::ApiError;
 use crate::http::limits::{URI_BYTES_MAX, discard_body};
 use crate::http::server::Peer;
@@ -42,6 +40,7 @@ use crate::ports::{NodeHealth, RaftRole};
 use crate::request::client_address;
 use crate::request::consistency::read_state;
 use crate::request::context::RequestContext;
+use crate::request::id::request_id;
 use crate::request::response::ApiResponse;
 use crate::request::route_info::V2_MEDIA_TYPE;
 use crate::router::{Access, Auth, Handler, PathClass, ROUTES, Route, RouteTable, redact_path};
@@ -58,8 +57,6 @@ pub(crate) const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static("x-requ
 /// The newest log index that a response depends on. A client that sends it back gets a response
 /// that is at least as new.
 pub(crate) const INDEX_HEADER: HeaderName = HeaderName::from_static("x-conclave-index");
-/// Longest request id accepted from a client.
-const REQUEST_ID_BYTES_MAX: usize = 255;
 
 /// The HTTP application, shared by all listeners.
 pub struct App {
@@ -143,7 +140,7 @@ impl App {
         let may_be_last = parts.version < Version::HTTP_2;
         // Cheap: both are reference-counted.
         let (method, uri) = (parts.method.clone(), parts.uri.clone());
-        let request_id = request_id(&parts.headers);
+        let request_id = request_id(parts.headers.get(REQUEST_ID_HEADER));
         let peer = parts.extensions.get::<Peer>();
         let peer_ip = peer.map_or(IpAddr::V4(Ipv4Addr::LOCALHOST), |peer| peer.address.ip());
         let certificates = peer.map(|peer| peer.certificates.clone()).unwrap_or_default();
@@ -280,7 +277,7 @@ impl App {
             discard_body(inner.body, &inner.headers).await;
             return visit.reject_token(TokenError::Missing, &inner.headers);
         }
-        let mut call = RequestContext {
+        let mut call = Box::new(RequestContext {
             services: self.services.clone(),
             route,
             method: inner.method,
@@ -303,7 +300,7 @@ impl App {
             token_groups: Vec::new(),
             log_index: 0,
             permit: Some(inner.permit),
-        };
+        });
         if matches!(route.access, Access::Read | Access::Watch) {
             let (response, records) =
                 run_and_audit(&mut call, route.handler, &self.authenticators).await;
@@ -531,7 +528,8 @@ async fn run_handler(
     authenticators: &Registry,
 ) -> Result<ApiResponse, ApiError> {
     if let Some(session) = call.session.clone() {
-        call.principal = Some(Arc::new(confirm(call, authenticators, &session).await?));
+        // Boxed, or every request would carry room for a call of a directory.
+        call.principal = Some(Arc::new(Box::pin(confirm(call, authenticators, &session)).await?));
     }
     if call.route.access == Access::Write {
         call.services.check_takes_writes()?;
@@ -556,30 +554,6 @@ async fn run_handler(
         Ok(outcome) => outcome,
         Err(_elapsed) => Err(ApiError::unavailable("the request took too long")),
     }
-}
-
-/// The client's request id, if it is safe to use in a header, a log and a record; otherwise a new
-/// one.
-fn request_id(headers: &HeaderMap) -> String {
-    let sent = headers.get(REQUEST_ID_HEADER).and_then(|value| value.to_str().ok());
-    let usable = |text: &&str| {
-        (1..=REQUEST_ID_BYTES_MAX).contains(&text.len())
-            && text.bytes().all(|b| b.is_ascii_graphic())
-    };
-    if let Some(sent) = sent.filter(usable) {
-        return sent.to_owned();
-    }
-    let mut bytes = [0_u8; 16];
-    if fill_random(&mut bytes).is_err() {
-        return "-".to_owned();
-    }
-    bytes[6] = bytes[6] & 0x0f | 0x40;
-    bytes[8] = bytes[8] & 0x3f | 0x80;
-    let mut text = hex(&bytes);
-    for at in [8, 13, 18, 23] {
-        text.insert(at, '-');
-    }
-    text
 }
 
 /// Sets the headers that every response has; for HEAD, replaces the body with its length.
@@ -616,5 +590,7 @@ pub fn health_router(app: &Arc<App>) -> Router {
 /// Router for the API listeners. Everything goes to [`App`]: axum's own matching decodes before it
 /// splits, so `%2F` in an id would change the route.
 pub fn router(app: Arc<App>) -> Router {
-    Router::new().fallback(move |request: Request<Body>| app.clone().handle_request(request))
+    // The future is large, and each layer around it would copy it.
+    let handle = move |request| Box::pin(app.clone().handle_request(request)).map(Ok);
+    Router::new().fallback_service(tower::service_fn(handle))
 }

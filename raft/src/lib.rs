@@ -12,7 +12,7 @@
 //! - [`service`]: calls between nodes that are not part of consensus.
 //! - [`wire`]: the messages between nodes, by version.
 //! - `propose`: forwards proposals to the leader and batches them. `read_barrier`: shared read barriers.
-//!   `waiting`: the proposals and reads that wait for them.
+//!   `waiting`: the proposals and reads that wait for them. `confirmation`: asks a majority for its term.
 //! - `server`: answers requests of peers and checks what they may do. `staleness`: the staleness of the state.
 //! - `discovery`: finds the current members after a long outage. `retention`: when to build snapshots and
 //!   purge the log. `watchers`: small tasks that follow the engine.
@@ -30,6 +30,7 @@
 mod adapter;
 mod clock;
 pub mod config;
+mod confirmation;
 mod crash_detection;
 mod discovery;
 mod disk_state;

@@ -7,7 +7,7 @@
 //! has a majority, and serve stale reads. Here replies are matched with their appends by their
 //! order on the stream.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -21,12 +21,17 @@ use crate::types::TypeConfig;
 type Metrics =
     openraft::alias::WatchReceiverOf<TypeConfig, openraft::metrics::RaftMetrics<TypeConfig>>;
 
+/// How long other peers are preferred to one that has failed to confirm the term.
+const AVOID_FOR: Duration = Duration::from_secs(1);
+
 /// Tracks the acknowledgements of the peers. It knows the voters once the engine runs.
 #[derive(Default)]
 pub(crate) struct QuorumTracker {
     metrics: OnceLock<Metrics>,
     /// By peer: the term and the send time of the last append that it acknowledged.
     acknowledged: Mutex<HashMap<u64, (u64, Instant)>>,
+    /// By peer: when it last failed to confirm the term.
+    failed: Mutex<HashMap<u64, Instant>>,
     new_acks: Notify,
 }
 
@@ -37,13 +42,18 @@ impl QuorumTracker {
         }
     }
 
-    /// Records that a peer has accepted an append of `term` that was sent at `sent_at`.
+    /// Records that a peer has accepted an append of `term`, or confirmed that term, when asked at `sent_at`.
     pub(crate) fn record_ack(&self, peer: u64, term: u64, sent_at: Instant) {
         let mut followed = self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner);
         let known = followed.entry(peer).or_insert((term, sent_at));
         *known = (*known).max((term, sent_at));
         drop(followed);
         self.new_acks.notify_waiters();
+    }
+
+    /// Records that a peer has not confirmed the term.
+    pub(crate) fn record_failure(&self, peer: u64) {
+        self.failed.lock().unwrap_or_else(PoisonError::into_inner).insert(peer, Instant::now());
     }
 
     /// The term in which this node is the leader, as far as it knows.
@@ -71,11 +81,42 @@ impl QuorumTracker {
             tokio::pin!(news);
             // Register before the check, so that no reply is missed.
             news.as_mut().enable();
-            if self.quorum_acked_at(term).is_some_and(|at| at >= since) {
+            if self.has_quorum_since(term, since) {
                 return;
             }
             news.await;
         }
+    }
+
+    /// Whether a majority has acknowledged this node as leader of `term` after `since`.
+    pub(crate) fn has_quorum_since(&self, term: u64, since: Instant) -> bool {
+        self.quorum_acked_at(term).is_some_and(|at| at >= since)
+    }
+
+    /// The fewest peers that make a majority with this node: the nearest of those that have
+    /// acknowledged something within `silence_max`.
+    pub(crate) fn nearest_majority(
+        &self,
+        round_trips: &BTreeMap<u64, Duration>,
+        silence_max: Duration,
+    ) -> BTreeSet<u64> {
+        let Some(metrics) = self.metrics.get() else { return BTreeSet::new() };
+        let (metrics, now) = (metrics.borrow_watched(), Instant::now());
+        let followed = self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner);
+        let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let rank = |id: &u64| {
+            let is_silent = followed.get(id).is_none_or(|(_, at)| now - *at > silence_max);
+            let has_failed = failed.get(id).is_some_and(|at| now - *at < AVOID_FOR);
+            let round_trip = round_trips.get(id).copied().unwrap_or(Duration::MAX);
+            (*id != metrics.id, is_silent, has_failed, round_trip)
+        };
+        let configs = metrics.membership_config.membership().get_joint_config();
+        let majorities = configs.iter().flat_map(|voters| {
+            let mut nearest: Vec<u64> = voters.iter().copied().collect();
+            nearest.sort_by_key(rank);
+            nearest.into_iter().take(voters.len() / 2 + 1)
+        });
+        majorities.filter(|id| *id != metrics.id).collect()
     }
 
     /// The last time at which a majority (of both configurations during a change) had acknowledged

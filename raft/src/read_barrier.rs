@@ -7,11 +7,13 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::future::join;
 use openraft::ReadPolicy;
 use openraft::errors::RaftError;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
+use crate::clock::to_real_time;
 use crate::error::ReadError;
 use crate::node::RaftNode;
 use crate::transport::Priority;
@@ -26,7 +28,7 @@ const BUSY_READS: usize = 20;
 /// Under load a round starts when this many reads wait for it ...
 const ROUND_READS_MIN: usize = 16;
 /// ... or this long after the last one. This is the latency that load may add to a read.
-const ROUND_INTERVAL: Duration = Duration::from_millis(4);
+const ROUND_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Runs round after round until the node stops.
 pub(crate) async fn run(node: Weak<RaftNode>, reads: Arc<WaitingList<PendingRead>>) {
@@ -72,6 +74,13 @@ impl RaftNode {
             return Err(no_leader());
         };
         let confirmed = async {
+            // The engine vouches for this node's own vote, `confirm_term` for those of the others.
+            // The lease only keeps the engine from starting a round of its own.
+            let index = raft.get_read_log_id(ReadPolicy::LeaseRead);
+            let term_holds = self.confirm_term(term, to_real_time(self.config.heartbeat));
+            if let (true, Ok((read_log_id, _))) = join(term_holds, index).await {
+                return Ok(to_log_index(read_log_id.index()));
+            }
             let index = match raft.get_read_log_id(ReadPolicy::ReadIndex).await {
                 Ok((read_log_id, _)) => to_log_index(read_log_id.index()),
                 Err(RaftError::APIError(_)) => return Err(no_leader()),

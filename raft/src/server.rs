@@ -26,7 +26,7 @@ use crate::disk_state;
 use crate::members::MemberList;
 use crate::node::RaftNode;
 use crate::runtime::run_blocking;
-use crate::service::SERVICE_JOIN;
+use crate::service::{SERVICE_CONFIRM_TERM, SERVICE_JOIN};
 use crate::transport::{
     AdmissionError, Lane, PeerIdentity, PeerKind, PeerServer, Pipe, RefusedOperation, RefusedPeer,
 };
@@ -152,6 +152,9 @@ impl RaftNode {
                 }
             },
             Request::Members => self.committed_members(),
+            Request::Service { kind: SERVICE_CONFIRM_TERM, body } => {
+                self.handle_confirm_term(&body)
+            }
             Request::Service { kind, body } => self.call_service(from, kind, body).await,
         }
     }

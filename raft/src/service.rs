@@ -7,6 +7,8 @@ use crate::transport::peer::{PeerIdentity, RefusedPeer};
 
 /// The only kind of call that a joining node may make.
 pub const SERVICE_JOIN: u8 = 1;
+/// The kind that this crate answers itself; see `confirmation`. Earlier versions refuse it.
+pub(crate) const SERVICE_CONFIRM_TERM: u8 = u8::MAX;
 
 /// Why a service refused a call; the text is sent to the caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

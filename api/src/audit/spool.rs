@@ -3,8 +3,9 @@
 //! ```text
 //! <data>/audit/spool-<start ms>-<number>.jsonl     one JSON object a line: {"seq":N,"node":ID,…}
 //! ```
-//! Requests pass their lines to one writer thread and wait until the batch with them is written,
-//! with one system call for all lines that arrived meanwhile. A second thread makes them durable.
+//! Requests queue their lines. The first lets other ready requests add theirs, then writes them all with
+//! one system call. A thread takes over whenever that could take long: for a new file, a full disk, or
+//! behind another write. A second thread makes the lines durable.
 //! With [`Durability::Os`] the wait ends after the write, and the fsync follows within 100 ms; with
 //! [`Durability::Disk`] it ends after the fsync, shared by all waiting requests; with
 //! [`Durability::Quorum`] it ends when the record is in the cluster's audit chain.
@@ -27,6 +28,7 @@ use std::time::Duration;
 
 use conclave_domain::audit::RECORD_BYTES_MAX;
 use conclave_domain::time::Timestamp;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -100,7 +102,9 @@ pub struct Spool {
 
 struct SpoolState {
     queue: Mutex<Queue>,
-    /// Wakes the writer.
+    /// Locked before `queue`.
+    writer: Mutex<SpoolWriter>,
+    /// Wakes the writer thread.
     filled: Condvar,
     written: watch::Sender<u64>,
     synced: watch::Sender<u64>,
@@ -123,7 +127,8 @@ struct SpoolState {
 struct Queue {
     lines: Vec<u8>,
     last: u64,
-    idle: bool,
+    /// Whether the writer thread has been asked to write.
+    is_handed_over: bool,
     closed: bool,
 }
 
@@ -148,7 +153,16 @@ impl Spool {
         for (_, path) in spool_files(folder)? {
             File::open(path)?.sync_data()?;
         }
+        let mut sink = SpoolWriter {
+            folder: folder.to_owned(),
+            start: now,
+            next: last + 1,
+            open: None,
+            lines: Vec::new(),
+        };
+        sink.rotate()?;
         let shared = Arc::new(SpoolState {
+            writer: Mutex::new(sink),
             queue: Mutex::new(Queue { last, ..Queue::default() }),
             filled: Condvar::new(),
             written: watch::Sender::new(last),
@@ -162,14 +176,11 @@ impl Spool {
             is_paused: AtomicBool::new(false),
             fsyncs: AtomicU64::new(0),
         });
-        let mut sink =
-            SpoolWriter { folder: folder.to_owned(), start: now, next: last + 1, open: None };
-        sink.rotate()?;
         let writer = {
             let shared = shared.clone();
             std::thread::Builder::new()
                 .name("audit-write".into())
-                .spawn(move || write_loop(&shared, sink))?
+                .spawn(move || write_loop(&shared))?
         };
         let syncer = {
             let shared = shared.clone();
@@ -205,12 +216,12 @@ impl Spool {
             bodies[start] = b',';
             ends.push(bodies.len());
         }
-        let last_number = {
+        let (last_number, is_first) = {
             let mut queue = lock(&self.shared.queue);
             if queue.lines.len() > WAITING_BYTES_MAX {
                 return Err(SpoolError::Overloaded);
             }
-            let mut start = 0;
+            let (is_first, mut start) = (queue.lines.is_empty(), 0);
             for end in ends {
                 queue.last += 1;
                 let number = queue.last;
@@ -220,11 +231,12 @@ impl Spool {
                 queue.lines.push(b'\n');
                 start = end;
             }
-            if queue.idle {
-                self.shared.filled.notify_one();
-            }
-            queue.last
+            (queue.last, is_first)
         };
+        if is_first {
+            let _write = WriteOnDrop(&self.shared);
+            tokio::task::yield_now().await;
+        }
         let reached = match self.durability {
             Durability::Os => &self.shared.written,
             Durability::Disk => &self.shared.synced,
@@ -331,7 +343,57 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Writes the queued lines, also if the request that is to write them is cancelled.
+struct WriteOnDrop<'a>(&'a SpoolState);
+
+impl Drop for WriteOnDrop<'_> {
+    fn drop(&mut self) {
+        // A disk that hangs holds up one thread of the runtime, which must not be the only one.
+        let may_block =
+            Handle::try_current().is_ok_and(|runtime| runtime.metrics().num_workers() > 1);
+        let writer =
+            self.0.writer.try_lock().ok().filter(|writer| may_block && !writer.needs_new_file());
+        if writer.is_none_or(|mut writer| self.0.write_queued(&mut writer).is_err()) {
+            lock(&self.0.queue).is_handed_over = true;
+            self.0.filled.notify_one();
+        }
+    }
+}
+
 impl SpoolState {
+    /// Writes the queued lines. Returns an error only for a full disk; the writer then keeps them.
+    fn write_queued(&self, writer: &mut SpoolWriter) -> io::Result<()> {
+        let last = {
+            let mut queue = lock(&self.queue);
+            writer.lines.append(&mut queue.lines);
+            queue.last
+        };
+        if writer.lines.is_empty() || self.failed.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        match writer.write(last) {
+            Ok(file) => self.record_write(file, last),
+            Err(error) if is_disk_full(&error) => return Err(error),
+            Err(error) => self.fail("write", &error),
+        }
+        Ok(())
+    }
+
+    fn record_write(&self, file: Arc<File>, last: u64) {
+        self.disk_space_is_back();
+        let mut unsynced = lock(&self.unsynced);
+        // If there are files already, the sync thread is awake or waiting for its interval.
+        if unsynced.files.is_empty() {
+            self.dirty.notify_one();
+        }
+        if !unsynced.files.iter().any(|known| Arc::ptr_eq(known, &file)) {
+            unsynced.files.push(file);
+        }
+        unsynced.written = last;
+        drop(unsynced);
+        self.written.send_replace(last);
+    }
+
     fn fail(&self, what: &str, error: &io::Error) {
         tracing::error!(%error, what, "audit.spool failed; requests are refused until a restart");
         *lock(&self.failure) = Some(format!("{what}: {error}"));
@@ -377,6 +439,8 @@ struct SpoolWriter {
     start: Timestamp,
     next: u64,
     open: Option<(Arc<File>, u64)>,
+    /// Taken from the queue, and not written yet.
+    lines: Vec<u8>,
 }
 
 impl SpoolWriter {
@@ -389,22 +453,27 @@ impl SpoolWriter {
         Ok(())
     }
 
-    /// Writes complete lines; `last` is the number of the last one. May start a new file first.
+    fn needs_new_file(&self) -> bool {
+        self.open.as_ref().is_none_or(|(_, bytes)| *bytes >= FILE_BYTES_MAX)
+    }
+
+    /// Writes its lines; `last` is the number of the last one. May start a new file first.
     /// After an error for which [`is_disk_full`] is true, the same lines can be written again.
-    fn write(&mut self, lines: &[u8], last: u64) -> io::Result<Arc<File>> {
-        if self.open.as_ref().is_none_or(|(_, bytes)| *bytes >= FILE_BYTES_MAX) {
+    fn write(&mut self, last: u64) -> io::Result<Arc<File>> {
+        if self.needs_new_file() {
             self.rotate()?;
         }
         let Some((file, bytes)) = self.open.clone() else {
             return Err(io::Error::other("no file is open"));
         };
-        if let Err(error) = (&*file).write_all(lines) {
+        if let Err(error) = (&*file).write_all(&self.lines) {
             // Part of the lines may have been written.
             file.set_len(bytes)?;
             return Err(error);
         }
         self.next = last + 1;
-        self.open = Some((file.clone(), bytes + lines.len() as u64));
+        self.open = Some((file.clone(), bytes + self.lines.len() as u64));
+        self.lines.clear();
         Ok(file)
     }
 }
@@ -414,56 +483,20 @@ fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-fn write_loop(shared: &SpoolState, mut sink: SpoolWriter) {
-    let mut lines = Vec::new();
-    loop {
-        let last = {
-            let mut queue = lock(&shared.queue);
-            while queue.lines.is_empty() && !queue.closed {
-                queue.idle = true;
-                queue = shared.filled.wait(queue).unwrap_or_else(PoisonError::into_inner);
-            }
-            queue.idle = false;
-            if queue.lines.is_empty() {
-                break;
-            }
-            std::mem::swap(&mut queue.lines, &mut lines);
-            queue.last
-        };
-        if shared.failed.load(Ordering::Acquire) {
-            break;
-        }
-        let written = loop {
-            match sink.write(&lines, last) {
-                Err(error) if is_disk_full(&error) && shared.wait_for_disk_space(&error) => {}
-                written => break written,
-            }
-        };
-        match written {
-            Ok(file) => {
-                shared.disk_space_is_back();
-                let was_clean = {
-                    let mut unsynced = lock(&shared.unsynced);
-                    let was_clean = unsynced.files.is_empty();
-                    if !unsynced.files.iter().any(|known| Arc::ptr_eq(known, &file)) {
-                        unsynced.files.push(file);
-                    }
-                    unsynced.written = last;
-                    was_clean
-                };
-                // If there were files already, the sync thread is awake or waiting for its
-                // interval.
-                if was_clean {
-                    shared.dirty.notify_one();
-                }
-                shared.written.send_replace(last);
-            }
-            Err(error) => {
+fn write_loop(shared: &SpoolState) {
+    let mut closed = false;
+    while !closed {
+        let is_idle = |queue: &mut Queue| !queue.is_handed_over && !queue.closed;
+        let queue = shared.filled.wait_while(lock(&shared.queue), is_idle);
+        let mut queue = queue.unwrap_or_else(PoisonError::into_inner);
+        (queue.is_handed_over, closed) = (false, queue.closed);
+        drop(queue);
+        let mut writer = lock(&shared.writer);
+        while let Err(error) = shared.write_queued(&mut writer) {
+            if !shared.wait_for_disk_space(&error) {
                 shared.fail("write", &error);
-                break;
             }
         }
-        lines.clear();
     }
     lock(&shared.unsynced).closed = true;
     shared.dirty.notify_all();
@@ -583,6 +616,31 @@ mod tests {
             lines(folder.path()).iter().map(|line| line["seq"].as_u64().unwrap()).collect();
         numbers.sort_unstable();
         assert_eq!(numbers, (1..=120).collect::<Vec<_>>());
+    }
+
+    #[tokio::test]
+    async fn records_are_written_although_the_request_that_was_to_write_them_is_cancelled() {
+        let folder = tempfile::tempdir().unwrap();
+        let spool = Spool::open(folder.path(), Durability::Os, Timestamp(0)).unwrap();
+        let records = [record("one")];
+        let [mut first, mut second] = [(); 2].map(|()| Box::pin(spool.append(&records)));
+        assert!(futures::poll!(&mut first).is_pending());
+        assert!(futures::poll!(&mut second).is_pending());
+        drop(first);
+        timeout(Duration::from_secs(10), second).await.unwrap().unwrap();
+        assert_eq!(lines(folder.path()).len(), 2);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_record_after_a_full_file_goes_into_a_new_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let spool = Spool::open(folder.path(), Durability::Disk, Timestamp(0)).unwrap();
+        spool.append(&[record("one")]).await.unwrap();
+        lock(&spool.shared.writer).open.as_mut().unwrap().1 = FILE_BYTES_MAX;
+        spool.append(&[record("two")]).await.unwrap();
+        let files = spool_files(folder.path()).unwrap();
+        assert_eq!(files.iter().map(|(first, _)| *first).collect::<Vec<_>>(), [1, 2]);
+        assert_eq!(lines(folder.path()).len(), 2);
     }
 
     #[tokio::test]

@@ -204,7 +204,7 @@ pub(super) fn parse_authorization(header: &[u8]) -> Option<PresentedToken<'_>> {
         return None;
     }
     let quoted = rest.strip_prefix(b"token=\"")?;
-    let end = quoted.iter().position(|byte| *byte == b'"')?;
+    let end = memchr::memchr(b'"', quoted)?;
     Some(PresentedToken::Envelope(quoted[..end].trim_ascii()))
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod body_params;
 pub(crate) mod client_address;
 pub(crate) mod consistency;
 pub(crate) mod context;
+pub(crate) mod id;
 pub(crate) mod propose;
 pub(crate) mod response;
 pub mod route_info;

@@ -7,6 +7,7 @@
 )]
 
 mod identity;
+mod leadership;
 mod lifecycle;
 mod log;
 mod refusals;

@@ -17,7 +17,7 @@ mod texts;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 
-use aws_lc_rs::digest::{Context, SHA256};
+use aws_lc_rs::digest::{SHA256, digest};
 
 pub use self::texts::{AuditTexts, BATCH_BYTES_MAX, BATCH_RECORDS_MAX, InvalidAuditTexts};
 use crate::digest::Digest;
@@ -186,14 +186,10 @@ pub fn is_gap(text: &str) -> bool {
 
 /// The hash of a record.
 pub fn chain_hash(previous: &Digest, node: u64, sequence: u64, text: &str) -> Digest {
-    let mut context = Context::new(&SHA256);
-    context.update(&[VERSION]);
-    context.update(&previous.0);
-    context.update(&node.to_be_bytes());
-    context.update(&sequence.to_be_bytes());
-    context.update(text.as_bytes());
+    let (node, sequence) = (node.to_be_bytes(), sequence.to_be_bytes());
+    let input = [&[VERSION][..], &previous.0, &node, &sequence, text.as_bytes()].concat();
     let mut hash = [0; 32];
-    hash.copy_from_slice(context.finish().as_ref());
+    hash.copy_from_slice(digest(&SHA256, &input).as_ref());
     Digest(hash)
 }
 

@@ -24,9 +24,16 @@ struct AuditBlockV2<'a> {
     node: u64,
     sequence: u64,
     /// One after the other, 32 bytes each.
+    #[serde(serialize_with = "as_bytes")]
     hashes: &'a [u8],
     /// As [`AuditTexts::as_bytes`].
+    #[serde(serialize_with = "as_bytes")]
     texts: &'a [u8],
+}
+
+/// The same encoding as serde's default for a slice, which takes a call for each byte.
+fn as_bytes<S: serde::Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_bytes(bytes)
 }
 
 #[derive(Serialize, Deserialize)]

@@ -23,8 +23,9 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let is_dynamic = is_dynamic(&call.services.settings(), &resource);
     let found = call
         .with_view(|view, caller| {
-            unseen = !rbac::is_visible(view.state, caller.as_subject(), &resource);
-            require_execute(view, caller.as_subject(), &resource)?;
+            require_execute(view, caller.as_subject(), &resource).inspect_err(|_| {
+                unseen = !rbac::is_visible(view.state, caller.as_subject(), &resource);
+            })?;
             if is_dynamic {
                 return Err(ApiError::Unprocessable(NO_ENGINE.to_owned()));
             }

@@ -1,0 +1,49 @@
+//! How standbys notice that a leader has ended, and how they confirm that it has not.
+
+use std::time::Duration;
+
+use conclave_raft::CallError;
+
+use crate::support::{TestCluster, next_tag};
+
+/// The service kind by which a leader asks for a peer's term.
+const CONFIRM_TERM: u8 = 255;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_whose_port_is_closed_is_replaced_without_an_election_timeout() {
+    let mut cluster = TestCluster::start(3).await;
+    let old = cluster.leader().await;
+    let standbys: Vec<u64> = (1..=3).filter(|id| *id != old).collect();
+    for id in &standbys {
+        let slow = |config: &mut conclave_raft::Config| {
+            // Far enough apart that their turns cannot overlap on a busy machine.
+            config.heartbeat = Duration::from_secs(1);
+            config.election_min = Duration::from_hours(1);
+            config.election_max = Duration::from_hours(2);
+        };
+        cluster.restart(*id, |node| node.settings = slow).await;
+        cluster.write(*id, next_tag()).await;
+    }
+    cluster.wait_converged().await;
+    cluster.node_mut(old).stop().await;
+    let new = cluster.leader().await;
+    assert!(standbys.contains(&new));
+    cluster.write(new, next_tag()).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn standby_confirms_only_the_term_of_its_saved_vote() {
+    let cluster = TestCluster::start(2).await;
+    let id = cluster.leader().await;
+    let leader = cluster.node(id).handle();
+    let confirm = |term: u64| {
+        leader.call(3 - id, CONFIRM_TERM, term.to_be_bytes().to_vec(), Duration::from_secs(10))
+    };
+    let term = leader.status().term;
+    confirm(term).await.unwrap();
+    for other in [term - 1, term + 9] {
+        assert!(matches!(confirm(other).await, Err(CallError::Refused { .. })), "{other}");
+    }
+    cluster.stop().await;
+}
