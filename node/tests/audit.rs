@@ -195,7 +195,7 @@ async fn audit_batch_for_another_node_is_refused_and_recorded() {
 
     // The leader records the forgery with its source address.
     wait_until("a record", || node.spool.status().last == 1).await;
-    let record = SpoolReader::new(node.audit_dir.clone()).read(1, 1).unwrap();
+    let record = SpoolReader::new(node.audit_dir.clone()).read(1, 1, usize::MAX).unwrap();
     assert!(record.records[0].contains("node 7 sent audit records in the name of node 1"));
     assert!(record.records[0].contains("\"client_ip\":\"10.0.0.7\""), "{}", record.records[0]);
 

@@ -7,6 +7,9 @@ use std::path::{Path, PathBuf};
 
 use conclave_domain::audit::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, RECORD_BYTES_MAX};
 
+/// Bytes read from a file at a time.
+const READ_BYTES: usize = 64 << 10;
+
 /// Consecutive records of a spool.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SpoolBatch {
@@ -35,13 +38,13 @@ impl SpoolReader {
         Self { folder, open: None, pending: None, next: 0 }
     }
 
-    /// Reads one batch of records, from number `from` to at most `through`. All of them must be
+    /// Reads up to `records` records, from number `from` to at most `through`. All of them must be
     /// fsynced. If records are missing at the start, the batch says how many; if all are missing,
     /// it contains only that count.
     ///
     /// # Errors
     /// When a file cannot be read.
-    pub fn read(&mut self, from: u64, through: u64) -> io::Result<SpoolBatch> {
+    pub fn read(&mut self, from: u64, through: u64, records: usize) -> io::Result<SpoolBatch> {
         if self.next != from {
             self.open = None;
             self.pending = None;
@@ -49,7 +52,7 @@ impl SpoolReader {
         let mut batch = SpoolBatch { first: from, ..SpoolBatch::default() };
         let mut next = from;
         let mut bytes = 0;
-        while next <= through && batch.records.len() < BATCH_RECORDS_MAX {
+        while next <= through && batch.records.len() < records.min(BATCH_RECORDS_MAX) {
             let (number, text) = match self.next_record_from(next)? {
                 Some(found) if found.0 <= through => found,
                 beyond => {
@@ -110,7 +113,8 @@ impl SpoolReader {
                 let index = files.iter().rposition(|(first, _)| *first <= start).unwrap_or(0);
                 let Some((_, path)) = files.get(index) else { return Ok(None) };
                 // If several files start with the same number, all but the last are empty.
-                self.open = Some((path.clone(), BufReader::new(File::open(path)?)));
+                self.open =
+                    Some((path.clone(), BufReader::with_capacity(READ_BYTES, File::open(path)?)));
                 continue;
             };
             line.clear();
@@ -122,7 +126,8 @@ impl SpoolReader {
                 let index = files.iter().position(|(_, known)| known == path);
                 let after = index.and_then(|index| files.get(index + 1));
                 let Some((_, path)) = after else { return Ok(None) };
-                self.open = Some((path.clone(), BufReader::new(File::open(path)?)));
+                self.open =
+                    Some((path.clone(), BufReader::with_capacity(READ_BYTES, File::open(path)?)));
                 continue;
             }
             line.pop();
@@ -193,12 +198,12 @@ mod tests {
         write(folder.path(), 4, &lines(4..=6));
         let mut reader = SpoolReader::new(folder.path().to_owned());
         let batch = |first, lost, numbers| SpoolBatch { first, lost, records: texts(numbers) };
-        assert_eq!(reader.read(1, 2).unwrap(), batch(1, 0, 1..=2));
-        assert_eq!(reader.read(3, 6).unwrap(), batch(3, 0, 3..=6));
+        assert_eq!(reader.read(1, 6, 2).unwrap(), batch(1, 0, 1..=2));
+        assert_eq!(reader.read(3, 6, 9).unwrap(), batch(3, 0, 3..=6));
         // More records arrive, then reading restarts from an earlier position.
         write(folder.path(), 4, &lines(4..=8));
-        assert_eq!(reader.read(7, 8).unwrap(), batch(7, 0, 7..=8));
-        assert_eq!(reader.read(5, 8).unwrap(), batch(5, 0, 5..=8));
+        assert_eq!(reader.read(7, 8, 9).unwrap(), batch(7, 0, 7..=8));
+        assert_eq!(reader.read(5, 8, 9).unwrap(), batch(5, 0, 5..=8));
     }
 
     #[test]
@@ -211,9 +216,9 @@ mod tests {
             lost,
             records: texts(numbers.iter().copied()),
         };
-        assert_eq!(reader.read(1, 9).unwrap(), batch(5, 4, &[5, 6]));
-        assert_eq!(reader.read(7, 9).unwrap(), batch(9, 2, &[9]));
-        assert_eq!(reader.read(10, 12).unwrap(), batch(13, 3, &[]));
+        assert_eq!(reader.read(1, 9, 9).unwrap(), batch(5, 4, &[5, 6]));
+        assert_eq!(reader.read(7, 9, 9).unwrap(), batch(9, 2, &[9]));
+        assert_eq!(reader.read(10, 12, 1).unwrap(), batch(13, 3, &[]));
     }
 
     #[test]
@@ -242,7 +247,7 @@ mod tests {
         };
         write(folder.path(), 1, &(1..=9).map(long).collect::<String>());
         let mut reader = SpoolReader::new(folder.path().to_owned());
-        assert_eq!(reader.read(1, 9).unwrap().records.len(), 4);
-        assert_eq!(reader.read(5, 9).unwrap().first, 5);
+        assert_eq!(reader.read(1, 9, 9).unwrap().records.len(), 4);
+        assert_eq!(reader.read(5, 9, 9).unwrap().first, 5);
     }
 }

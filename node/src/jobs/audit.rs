@@ -26,6 +26,11 @@ use crate::running_node::RunningNode;
 /// Pause between two batches, so that records accumulate. There is none if requests wait for the
 /// chain: then records accumulate while a batch is on its way.
 const BATCH_PAUSE: Duration = Duration::from_millis(50);
+/// Most records in a batch, and the pause before the rest. Reads wait while a batch is applied.
+const BATCH_RECORDS: usize = 256;
+const PART_PAUSE: Duration = Duration::from_millis(5);
+/// With more records waiting, batches are as large as possible and follow each other at once.
+const BACKLOG_RECORDS: u64 = 8192;
 /// How long the leader may take to respond.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(12);
 /// Pause after a failure: the first one, and the maximum.
@@ -55,7 +60,10 @@ pub async fn ship_audit(node: Arc<RunningNode>) {
         else {
             return;
         };
-        match ship_once(&node, &mut reader, chained + 1, through).await {
+        let is_urgent = node.config().audit.durability == AuditDurability::Quorum
+            || through - chained > BACKLOG_RECORDS;
+        let records = if is_urgent { BATCH_RECORDS_MAX } else { BATCH_RECORDS };
+        match ship_once(&node, &mut reader, chained + 1, through, records).await {
             Ok(last) => {
                 pause = AFTER_FAILURE;
                 if last > through {
@@ -72,10 +80,9 @@ pub async fn ship_audit(node: Arc<RunningNode>) {
                 pause = AFTER_FAILURE_MAX.min(pause * 2);
             }
         }
-        let waiting = through.saturating_sub(chained);
-        let is_behind = usize::try_from(waiting).is_ok_and(|waiting| waiting > BATCH_RECORDS_MAX);
-        if node.config().audit.durability != AuditDurability::Quorum && !is_behind {
-            sleep(BATCH_PAUSE).await;
+        if !is_urgent {
+            let is_behind = chained < through || *synced.borrow() > chained + BATCH_RECORDS as u64;
+            sleep(if is_behind { PART_PAUSE } else { BATCH_PAUSE }).await;
         }
     }
 }
@@ -87,26 +94,19 @@ async fn ship_once(
     reader: &mut Option<SpoolReader>,
     from: u64,
     through: u64,
+    records: usize,
 ) -> Result<u64, Failure> {
     let mut taken = reader.take().unwrap_or_else(|| SpoolReader::new(node.audit_dir.clone()));
+    let id = node.identity.node_id;
+    let level = node.core.state.read(|view| view.state.feature_level());
     let read = tokio::task::spawn_blocking(move || {
         // Before sending, so that it also happens on a node that is far behind.
-        let read = taken.delete_through(from - 1).and_then(|()| taken.read(from, through));
-        (taken, read)
+        let read = taken.delete_through(from - 1).and_then(|()| taken.read(from, through, records));
+        (taken, read.map(|batch| to_command(id, level, batch)))
     });
     let (taken, batch) = read.await.context(Exit::Failed, "audit spool")?;
     *reader = Some(taken);
-    let SpoolBatch { first, lost, records } = batch.context(Exit::Failed, "audit spool")?;
-    let count = records.len();
-    let id = node.identity.node_id;
-    let batch = if node.core.state.read(|view| view.state.feature_level())
-        >= feature_level::COMPRESSED_AUDIT
-    {
-        Command::ChainAudit { node: id, first, lost, texts: AuditTexts::compressed(&records) }
-    } else {
-        // There may be members with an older version.
-        Command::AppendAudit { node: id, first, lost, records }
-    };
+    let batch = batch.context(Exit::Failed, "audit spool")?;
     let raft = &node.core.raft;
     let status = raft.status();
     let last = match status.leader {
@@ -115,8 +115,18 @@ async fn ship_once(
         None => return Err(Failure::new(Exit::Unavailable, "no leader is known")),
     };
     // Lost records that the chain does not have are noted there in a record of its own.
-    tracing::trace!(first, lost, count, last, "audit.ship");
+    tracing::trace!(from, last, "audit.ship");
     Ok(last)
+}
+
+fn to_command(node: u64, level: u32, batch: SpoolBatch) -> Command {
+    let SpoolBatch { first, lost, records } = batch;
+    if level >= feature_level::COMPRESSED_AUDIT {
+        Command::ChainAudit { node, first, lost, texts: AuditTexts::compressed(&records) }
+    } else {
+        // There may be members with an older version.
+        Command::AppendAudit { node, first, lost, records }
+    }
 }
 
 /// Maintains the chain while this node leads.
