@@ -69,21 +69,18 @@ impl Core {
         )?;
         let tls = Tls::new(material).context(Exit::Fault, "TLS between nodes")?;
         // Opening verifies every record, which can take long and must not block the runtime.
-        let opened = datadir.clone();
-        let (log, state) = tokio::task::spawn_blocking(move || {
-            let (log, recovery) = LogStore::open(&opened)?;
-            let state = StateStore::open(&opened)?;
-            tracing::info!(
-                entries = recovery.entries,
-                opens = recovery.open_count,
-                applied = state.applied_index(),
-                "storage.opened"
-            );
-            Ok::<_, conclave_storage::StorageError>((log, state))
-        })
-        .await
-        .context(Exit::Fault, "storage")?
-        .context(Exit::Fault, "storage")?;
+        let (for_log, for_state) = (datadir.clone(), datadir.clone());
+        let log = tokio::task::spawn_blocking(move || LogStore::open(&for_log));
+        let state = tokio::task::spawn_blocking(move || StateStore::open(&for_state));
+        let (log, state) = tokio::try_join!(log, state).context(Exit::Fault, "storage")?;
+        let (log, recovery) = log.context(Exit::Fault, "storage")?;
+        let state = state.context(Exit::Fault, "storage")?;
+        tracing::info!(
+            entries = recovery.entries,
+            opens = recovery.open_count,
+            applied = state.applied_index(),
+            "storage.opened"
+        );
 
         let reset_secret = reset_secret(&node_key);
         let identity = Identity {

@@ -371,6 +371,11 @@ impl LogStore {
         self.tail().purged.clone()
     }
 
+    /// Whether the entries from `index` on can be read without the disk.
+    pub fn is_cached(&self, index: u64) -> bool {
+        self.tail().cache.front().is_some_and(|first| first.index <= index)
+    }
+
     /// Reads the entries of a range in order, up to `bytes_max` bytes but at least one entry if there is
     /// any. Entries already purged or not yet written are skipped.
     ///

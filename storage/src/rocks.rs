@@ -21,9 +21,9 @@ use crate::engine::{Batch, BatchWrite, Durability, Engine, EngineCounters, Profi
 use crate::error::StorageError;
 
 /// Block cache of the state database.
-const STATE_CACHE_BYTES: usize = 128 << 20;
+const STATE_CACHE_BYTES: usize = 64 << 20;
 /// Memtable size of the state database.
-const STATE_MEMTABLE_BYTES: usize = 64 << 20;
+const STATE_MEMTABLE_BYTES: usize = 32 << 20;
 /// Memtable size of the log database: entries purged before it is full never reach a table file.
 const LOG_MEMTABLE_BYTES: usize = 64 << 20;
 const LOG_CACHE_BYTES: usize = 8 << 20;
@@ -85,6 +85,8 @@ impl Engine for RocksEngine {
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
         let mut options = ReadOptions::default();
         options.set_iterate_upper_bound(to);
+        // A scan must not push secret values out of the cache.
+        options.fill_cache(false);
         options.set_readahead_size(1 << 20);
         let mut rows = self.db.raw_iterator_opt(options);
         rows.seek(from);
@@ -173,16 +175,18 @@ fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
 
     let mut blocks = BlockBasedOptions::default();
     blocks.set_format_version(6);
-    blocks.set_block_size(16 << 10);
     match profile {
         Profile::Log | Profile::TornLog => {
             blocks.set_block_cache(&Cache::new_lru_cache(LOG_CACHE_BYTES));
+            blocks.set_block_size(16 << 10);
             options.set_write_buffer_size(LOG_MEMTABLE_BYTES);
             options.set_max_write_buffer_number(3);
             options.set_compression_type(DBCompressionType::None);
         }
         Profile::State => {
             blocks.set_block_cache(&Cache::new_lru_cache(STATE_CACHE_BYTES));
+            // A read that misses the cache decompresses a whole block.
+            blocks.set_block_size(4 << 10);
             blocks.set_bloom_filter(10.0, false);
             options.set_write_buffer_size(STATE_MEMTABLE_BYTES);
             options.set_max_write_buffer_number(3);

@@ -44,7 +44,7 @@ pub use self::hash::StateHash;
 use self::hash::hash_state;
 pub use self::history::HistoryEntry;
 use self::history::{decode_history, decode_history_head};
-use self::load::{check_readable, load_state};
+use self::load::{load_and_check, load_state};
 use crate::applied_mark::AppliedMark;
 use crate::datadir::Datadir;
 use crate::engine::{Batch, Durability, Engine, EngineCounters};
@@ -159,8 +159,7 @@ impl StateStore {
         let generation = Generation::open(datadir, number)?;
         disk.sync_dir(&datadir.state_dir())?;
         disk.sync_dir(datadir.root())?;
-        check_readable(&**generation.engine())?;
-        let (state, mark) = load_state(&**generation.engine())?;
+        let (state, mark) = load_and_check(&**generation.engine())?;
         let snapshot = snapshot::newest(datadir)?.map(Arc::new);
         let applied = mark.as_ref().map_or(0, |mark| mark.index);
         snapshot::remove_stale_imports(datadir, applied)?;

@@ -45,9 +45,14 @@ impl LogAdapter {
         engine_index.saturating_add(self.first_index)
     }
 
-    fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<EngineEntry>> {
-        self.store
-            .read(range, bytes_max)
+    async fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<EngineEntry>> {
+        let records = if self.store.is_cached(range.start) {
+            self.store.read(range, bytes_max)
+        } else {
+            let store = Arc::clone(&self.store);
+            run_blocking(move || store.read(range, bytes_max)).await?
+        };
+        records
             .map_err(|fault| report_fatal(&self.hook, fault))?
             .into_iter()
             .map(|record| self.entry(record))
@@ -84,7 +89,7 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
             Bound::Excluded(&index) => self.to_log_index(index),
             Bound::Unbounded => u64::MAX,
         };
-        self.read(start..end, usize::MAX)
+        self.read(start..end, usize::MAX).await
     }
 
     async fn read_vote(&mut self) -> Result<Option<EngineVote>, io::Error> {
@@ -100,7 +105,7 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
         start: u64,
         end: u64,
     ) -> Result<Vec<EngineEntry>, io::Error> {
-        self.read(self.to_log_index(start)..self.to_log_index(end), APPEND_BYTES_TARGET)
+        self.read(self.to_log_index(start)..self.to_log_index(end), APPEND_BYTES_TARGET).await
     }
 }
 

@@ -372,6 +372,23 @@ proptest! {
     }
 
     #[test]
+    fn each_permission_is_found_by_its_policy_and_role_also_if_rows_are_put_twice(steps in steps(80)) {
+        let state = CommandLog::from_steps(&steps).state;
+        let rows = state.rows();
+        for state in [load([rows.clone(), rows.clone()].concat()), state] {
+            prop_assert_eq!(&state.rows(), &rows);
+            for row in &rows {
+                let Row::Permission(key, permission) = row else { continue };
+                prop_assert!(state.permissions_of_role(&key.role).iter().any(|(own, _)| own == key));
+                for (policy, _) in state.resources(None, None) {
+                    let is_listed = state.declared_by(policy).permissions.contains(key);
+                    prop_assert_eq!(is_listed, permission.policy.as_ref() == Some(policy));
+                }
+            }
+        }
+    }
+
+    #[test]
     fn no_row_has_a_dangling_reference(steps in steps(80)) {
         let mut history = CommandLog::new();
         for step in &steps {

@@ -1,9 +1,10 @@
 //! Reads the parts of keys and the bodies of rows, and writes bodies.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 
 use bincode::config::{Configuration, Limit, standard};
-use conclave_domain::id::Id;
+use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::records::MemberRole;
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +13,14 @@ use crate::error::StorageError;
 
 /// Longest body read, so that damaged lengths cannot ask for memory.
 const BODY_BYTES_MAX: usize = 64 << 20;
+
+/// The text of an id, and the id.
+type ParsedId = (Vec<u8>, Option<Id>);
+
+thread_local! {
+    /// The last id of each kind. Consecutive rows mostly name the same resource, owner and policy.
+    static RECENT_IDS: RefCell<[ParsedId; ResourceKind::ALL.len()]> = RefCell::default();
+}
 
 fn config()
 -> Configuration<bincode::config::LittleEndian, bincode::config::Varint, Limit<BODY_BYTES_MAX>> {
@@ -44,7 +53,16 @@ impl Parser {
     }
 
     pub(super) fn id(&self, bytes: &[u8]) -> Result<Id, StorageError> {
-        Id::parse(self.text(bytes)?, None).map_err(|error| self.damaged(error))
+        RECENT_IDS.with_borrow_mut(|recent| {
+            if let Some((_, Some(id))) = recent.iter().find(|(text, _)| text == bytes) {
+                return Ok(id.clone());
+            }
+            let id = Id::parse(self.text(bytes)?, None).map_err(|error| self.damaged(error))?;
+            let (text, parsed) = &mut recent[id.kind() as usize];
+            bytes.clone_into(text);
+            *parsed = Some(id.clone());
+            Ok(id)
+        })
     }
 
     pub(super) fn policy(&self, text: Option<Cow<'_, str>>) -> Result<Option<Id>, StorageError> {

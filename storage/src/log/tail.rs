@@ -10,7 +10,7 @@ use crate::log_size::LogSize;
 use crate::synced_mark::SyncedMark;
 
 /// Maximum size of the cache of recent entries, which saves replication from reading the disk.
-pub const CACHE_BYTES_MAX: usize = 64 << 20;
+pub const CACHE_BYTES_MAX: usize = 16 << 20;
 
 /// The in-memory state of the log.
 #[derive(Default)]

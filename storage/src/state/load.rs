@@ -1,21 +1,60 @@
 //! Loads the state database into memory, and migrates old rows before.
 
+use std::mem::take;
 use std::ops::ControlFlow;
+use std::panic::resume_unwind;
+use std::sync::mpsc::sync_channel;
+use std::thread;
 
-use conclave_domain::effect::Effect;
 use conclave_domain::state::State;
 
 use crate::applied_mark::AppliedMark;
-use crate::engine::{Batch, Durability, Engine};
+use crate::engine::{Batch, BatchWrite, Durability, Engine};
 use crate::error::StorageError;
 use crate::keys::{self, Table};
 
 /// Bytes per batch when old rows are migrated.
 const MIGRATION_BATCH_BYTES: usize = 1 << 20;
 
-/// Reads every block once, so that damage is found at start and not by the first request for it.
-pub(super) fn check_readable(engine: &dyn Engine) -> Result<(), StorageError> {
-    engine.scan(&[], &[0xff], &mut |_, _| Ok(ControlFlow::Continue(())))
+/// Bytes of rows that go from the reading thread to the decoding one at a time.
+const CHUNK_BYTES: usize = 256 << 10;
+/// Most chunks between the two.
+const CHUNKS_WAITING: usize = 16;
+
+/// As [`load_state`], and reads all other rows once, so that damage is found at start and not by the
+/// first request for it.
+pub(super) fn load_and_check(
+    engine: &dyn Engine,
+) -> Result<(State, Option<AppliedMark>), StorageError> {
+    in_parallel(|| check_rows_on_disk(engine), || load_state(engine))?
+}
+
+fn check_rows_on_disk(engine: &dyn Engine) -> Result<(), StorageError> {
+    let mut loaded: Vec<_> = tables_in_memory().map(Table::bounds).collect();
+    loaded.sort_unstable();
+    let mut from = [0];
+    for (start, end) in loaded.into_iter().chain([([0xff], [0xff])]) {
+        if from < start {
+            engine.scan(&from, &start, &mut |_, _| Ok(ControlFlow::Continue(())))?;
+        }
+        from = end;
+    }
+    Ok(())
+}
+
+fn tables_in_memory() -> impl Iterator<Item = Table> {
+    Table::ROWS.into_iter().filter(|table| table.is_in_memory())
+}
+
+/// Runs `other` on a thread while `own` runs on this one.
+fn in_parallel<T>(
+    other: impl FnOnce() -> Result<(), StorageError> + Send,
+    own: impl FnOnce() -> T,
+) -> Result<T, StorageError> {
+    thread::scope(|scope| {
+        let (other, result) = (scope.spawn(other), own());
+        other.join().unwrap_or_else(|panic| resume_unwind(panic)).map(|()| result)
+    })
 }
 
 /// Migrates rows of an earlier version whose keys have changed. After a crash the next start continues:
@@ -62,16 +101,35 @@ pub(super) fn load_state(
     engine: &dyn Engine,
 ) -> Result<(State, Option<AppliedMark>), StorageError> {
     migrate_rows(engine)?;
-    let mut state = State::new();
-    for table in Table::ROWS.into_iter().filter(|table| table.is_in_memory()) {
-        let (from, to) = table.bounds();
-        engine.scan(&from, &to, &mut |key, value| {
-            if !keys::is_secret_value_key(key) {
-                state.apply(&Effect::Put(Box::new(keys::decode_row(key, value)?)));
+    let (sender, chunks) = sync_channel::<Batch>(CHUNKS_WAITING);
+    let read = move || {
+        let mut chunk = Batch::new();
+        for (from, to) in tables_in_memory().map(Table::bounds) {
+            engine.scan(&from, &to, &mut |key, value| {
+                if !keys::is_secret_value_key(key) {
+                    chunk.put(key, value);
+                }
+                // The receiver is gone if it has found a damaged row.
+                let is_gone =
+                    chunk.bytes() >= CHUNK_BYTES && sender.send(take(&mut chunk)).is_err();
+                Ok(if is_gone { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+            })?;
+        }
+        drop(sender.send(chunk));
+        Ok(())
+    };
+    let decode = move || {
+        let mut state = State::new();
+        for chunk in chunks {
+            for write in chunk.iter() {
+                if let BatchWrite::Put(key, value) = write {
+                    state.put(&keys::decode_row(key, value)?);
+                }
             }
-            Ok(ControlFlow::Continue(()))
-        })?;
-    }
+        }
+        Ok::<_, StorageError>(state)
+    };
+    let state = in_parallel(read, decode)??;
     Ok((state, read_mark(engine)?))
 }
 

@@ -1,6 +1,6 @@
 //! The state in memory: all rows except secret values and audit records, with indexes for queries.
 //!
-//! All changes go through [`State::apply`]. Rows may arrive in any order, even before the rows that
+//! All changes go through [`State::apply`] and [`State::put`]. Rows may arrive in any order, even before the rows that
 //! they refer to, so the state can be loaded from disk with a simple scan. Results are always
 //! sorted by id or name, never by arrival.
 //!
@@ -47,6 +47,8 @@ pub struct State {
     slots: Slots,
     /// Resources, sorted by id.
     resources: BTreeMap<AccountName, [BTreeMap<Arc<str>, Handle>; ResourceKind::ALL.len()]>,
+    /// The record that was put last. Resources of one policy load have equal records, and share one.
+    last_resource: Option<Arc<Resource>>,
     /// Interned privilege names, shared by all permissions.
     privileges: HashSet<Arc<str>>,
     closure_cache: ClosureCache,
@@ -226,7 +228,8 @@ impl State {
 
     /// Existing rows that a policy declared.
     pub fn declared_by(&self, policy: &ResourceId) -> DeclaredRows {
-        let Some(side) = self.slots.slot(policy).and_then(|slot| slot.policy_data.as_ref()) else {
+        let handle = self.slots.find(policy);
+        let Some(side) = handle.and_then(|handle| self.slots[handle].policy_data.as_ref()) else {
             return DeclaredRows::default();
         };
         let id = |handle: Handle| self.slots[handle].id.clone();
@@ -240,11 +243,11 @@ impl State {
                     ownership,
                 })
                 .collect(),
-            permissions: (side.permissions.iter())
-                .map(|(resource, role, privilege)| PermissionKey {
-                    resource: id(*resource),
-                    role: id(*role),
-                    privilege: privilege.to_string(),
+            permissions: (side.permitted_resources.iter())
+                .flat_map(|resource| {
+                    let slot = &self.slots[*resource];
+                    let own = slot.permissions.iter().filter(|grant| grant.policy == handle);
+                    own.map(|grant| self.permission_row(slot, grant).0)
                 })
                 .collect(),
             annotations: (side.annotations.iter())
@@ -591,7 +594,8 @@ impl State {
         }
     }
 
-    fn put(&mut self, row: &Row) {
+    /// Inserts or overwrites one row.
+    pub fn put(&mut self, row: &Row) {
         match row {
             Row::Account(name, account) => {
                 self.delete_account(name);
@@ -739,19 +743,22 @@ impl State {
     }
 
     fn put_resource(&mut self, id: &ResourceId, resource: &Resource) {
-        self.delete_resource(id);
         let policy = self.acquire_policy(resource.policy.as_ref());
         let owner = self.slots.acquire(&resource.owner);
         let handle = self.slots.acquire(id);
-        let record = Resource {
-            owner: self.slots[owner].id.clone(),
-            created_at: resource.created_at,
-            policy: self.id_of(policy),
-        };
+        if self.slots[handle].resource.is_some() {
+            self.delete_resource(id);
+        }
+        let record =
+            self.last_resource.take().filter(|last| **last == *resource).unwrap_or_else(|| {
+                let (owner, policy) = (self.slots[owner].id.clone(), self.id_of(policy));
+                Arc::new(Resource { owner, created_at: resource.created_at, policy })
+            });
+        self.last_resource = Some(Arc::clone(&record));
         self.slots[owner].role_data_mut().owned_resources.insert(handle);
         let slot = &mut self.slots[handle];
         slot.owner = Some(owner);
-        slot.resource = Some(Box::new(record));
+        slot.resource = Some(record);
         let (account, identifier) = (slot.id.account().clone(), slot.id.shared_identifier());
         self.resources.entry(account).or_default()[id.kind() as usize].insert(identifier, handle);
         if let Some(policy) = policy {
@@ -772,7 +779,7 @@ impl State {
             self.slots[owner].role_data_mut().owned_resources.remove(&handle);
             self.slots.release(owner);
         }
-        if let Some(policy) = record.policy.and_then(|policy| self.slots.find(&policy)) {
+        if let Some(policy) = record.policy.as_ref().and_then(|policy| self.slots.find(policy)) {
             self.slots[policy].policy_data_mut().resources.remove(&handle);
             self.slots.release(policy);
         }
@@ -815,14 +822,21 @@ impl State {
     }
 
     fn put_permission(&mut self, key: &PermissionKey, permission: &Permission) {
-        self.delete_permission(key);
         let policy = self.acquire_policy(permission.policy.as_ref());
         let (resource, role) = (self.slots.acquire(&key.resource), self.slots.acquire(&key.role));
+        let is_same =
+            |grant: &PermissionEntry| grant.role == role && *grant.privilege == *key.privilege;
+        if self.slots[resource].permissions.iter().any(is_same) {
+            self.delete_permission(key);
+        }
         let privilege = self.shared_privilege(&key.privilege);
-        self.slots[role].role_data_mut().permitted_resources.insert(resource);
-        if let Some(policy) = policy {
-            let declared = &mut self.slots[policy].policy_data_mut().permissions;
-            declared.insert((resource, role, Arc::clone(&privilege)));
+        let last = self.slots[resource].permissions.last();
+        let is_indexed = last.is_some_and(|last| (last.role, last.policy) == (role, policy));
+        if !is_indexed {
+            self.slots[role].role_data_mut().permitted_resources.insert(resource);
+            if let Some(policy) = policy {
+                self.slots[policy].policy_data_mut().permitted_resources.insert(resource);
+            }
         }
         let grants = &mut self.slots[resource].permissions;
         if grants.len() < 4 {
@@ -840,8 +854,9 @@ impl State {
             self.slots[role].role_data_mut().permitted_resources.remove(&resource);
         }
         if let Some(policy) = policy {
-            let declared = &mut self.slots[policy].policy_data_mut().permissions;
-            declared.remove(&(resource, role, Arc::clone(&privilege)));
+            if !self.slots[resource].permissions.iter().any(|grant| grant.policy == Some(policy)) {
+                self.slots[policy].policy_data_mut().permitted_resources.remove(&resource);
+            }
             self.slots.release(policy);
         }
         // Only the set and this variable still refer to it.
@@ -900,10 +915,11 @@ impl State {
     }
 
     fn put_secret_version(&mut self, id: &ResourceId, version: Version, record: &SecretVersion) {
-        let handle = match self.slots.find(id) {
-            Some(handle) if self.slots[handle].secret.is_some() => handle,
-            _ => self.slots.acquire(id),
-        };
+        let handle = self.slots.acquire(id);
+        if self.slots[handle].secret.is_some() {
+            // All versions share one reference.
+            self.slots.release(handle);
+        }
         let secret = self.slots[handle].secret.get_or_insert_default();
         if let Some(old) = version.evicted() {
             secret.versions.remove(old);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use hashbrown::HashTable;
 
-use crate::id::{AccountName, Id};
+use crate::id::{AccountName, Id, ResourceKind};
 use crate::records::{Annotation, Credential, PolicyVersion, Resource, Role, Secret};
 
 /// Index of a slot.
@@ -40,7 +40,7 @@ pub(crate) struct Slot {
     /// The resource's owner; `Some` if and only if `resource` is.
     pub(crate) owner: Option<Handle>,
     pub(crate) role: Option<Box<Role>>,
-    pub(crate) resource: Option<Box<Resource>>,
+    pub(crate) resource: Option<Arc<Resource>>,
     /// Permission rows on this resource.
     pub(crate) permissions: Vec<PermissionEntry>,
     /// By name, sorted.
@@ -100,8 +100,8 @@ pub(crate) struct PolicyData {
     pub(crate) resources: BTreeSet<Handle>,
     /// Role, member, ownership.
     pub(crate) memberships: BTreeSet<(Handle, Handle, bool)>,
-    /// Resource, role, privilege.
-    pub(crate) permissions: BTreeSet<(Handle, Handle, Arc<str>)>,
+    /// Resources on which it declared a permission.
+    pub(crate) permitted_resources: BTreeSet<Handle>,
     /// Resource, name.
     pub(crate) annotations: BTreeSet<(Handle, Box<str>)>,
 }
@@ -112,7 +112,7 @@ impl PolicyData {
             && self.roles.is_empty()
             && self.resources.is_empty()
             && self.memberships.is_empty()
-            && self.permissions.is_empty()
+            && self.permitted_resources.is_empty()
             && self.annotations.is_empty()
     }
 }
@@ -160,6 +160,17 @@ impl Slot {
     }
 }
 
+/// Half of the hash of an id. The table stores it, so that it can grow without reading the slots.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct IdHash(u32);
+
+impl IdHash {
+    /// The table uses the lowest and the highest bits.
+    fn widened(self) -> u64 {
+        u64::from(self.0) << 32 | u64::from(self.0)
+    }
+}
+
 /// All slots, with a hash table from id to handle.
 #[derive(Debug, Default)]
 pub(crate) struct Slots {
@@ -167,8 +178,10 @@ pub(crate) struct Slots {
     free: Vec<Handle>,
     /// Keyed by the hash of the slot's id. It does not store the ids, because a smaller table stays
     /// in the CPU cache, and the slot is read next anyway.
-    by_id: HashTable<Handle>,
+    by_id: HashTable<(IdHash, Handle)>,
     hasher: RandomState,
+    /// The slot of each kind that was acquired last.
+    recent: [Option<Handle>; ResourceKind::ALL.len()],
     /// Interned account names, with the number of ids that use each.
     ids_per_account: BTreeMap<AccountName, usize>,
 }
@@ -176,8 +189,25 @@ pub(crate) struct Slots {
 impl Slots {
     /// The handle of an id that some row refers to.
     pub(crate) fn find(&self, id: &Id) -> Option<Handle> {
-        let is_it = |handle: &Handle| self[*handle].id == *id;
-        self.by_id.find(self.hasher.hash_one(id), is_it).copied()
+        self.find_hashed(id, self.hash(id))
+    }
+
+    fn hash(&self, id: &Id) -> IdHash {
+        IdHash((self.hasher.hash_one(id) >> 32) as u32)
+    }
+
+    fn find_hashed(&self, id: &Id, hash: IdHash) -> Option<Handle> {
+        let is_it = |(other, handle): &(IdHash, Handle)| *other == hash && self[*handle].id == *id;
+        self.by_id.find(hash.widened(), is_it).map(|(_, handle)| *handle)
+    }
+
+    /// Looks at the slot of this kind that was acquired last, and at the next one. That finds most
+    /// ids while the state is loaded, since all tables name them in the same order.
+    fn find_near_recent(&self, id: &Id) -> Option<Handle> {
+        let recent = self.recent[id.kind() as usize]?.index();
+        let mut near = self.entries[recent..].iter().take(2);
+        let offset = near.position(|slot| slot.reference_count > 0 && slot.id == *id)?;
+        Some(Handle::from_index(recent + offset))
     }
 
     /// The slot of an id that some row refers to.
@@ -192,7 +222,11 @@ impl Slots {
 
     /// Adds a reference to an id and allocates a slot if needed.
     pub(crate) fn acquire(&mut self, id: &Id) -> Handle {
-        let handle = self.find(id).unwrap_or_else(|| self.allocate(id));
+        let handle = self.find_near_recent(id).unwrap_or_else(|| {
+            let hash = self.hash(id);
+            self.find_hashed(id, hash).unwrap_or_else(|| self.allocate(id, hash))
+        });
+        self.recent[id.kind() as usize] = Some(handle);
         self[handle].reference_count += 1;
         handle
     }
@@ -204,8 +238,8 @@ impl Slots {
         slot.reference_count -= 1;
         if slot.reference_count == 0 {
             let id = slot.id.clone();
-            let hash = self.hasher.hash_one(&id);
-            if let Ok(entry) = self.by_id.find_entry(hash, |other| *other == handle) {
+            let hash = self.hash(&id).widened();
+            if let Ok(entry) = self.by_id.find_entry(hash, |(_, other)| *other == handle) {
                 entry.remove();
             }
             self.free.push(handle);
@@ -218,14 +252,13 @@ impl Slots {
         }
     }
 
-    fn allocate(&mut self, id: &Id) -> Handle {
+    fn allocate(&mut self, id: &Id, hash: IdHash) -> Handle {
         let account = match self.ids_per_account.get_key_value(id.account()) {
             Some((shared, _)) => shared.clone(),
             None => id.account().clone(),
         };
         *self.ids_per_account.entry(account.clone()).or_default() += 1;
         let id = id.with_shared_account(account);
-        let hash = self.hasher.hash_one(&id);
         let slot = Slot::new(id);
         let handle = if let Some(handle) = self.free.pop() {
             self[handle] = slot;
@@ -234,9 +267,7 @@ impl Slots {
             self.entries.push(slot);
             Handle::from_index(self.entries.len() - 1)
         };
-        let (all, hasher) = (&self.entries, &self.hasher);
-        let rehash = |other: &Handle| hasher.hash_one(&all[other.index()].id);
-        self.by_id.insert_unique(hash, handle, rehash);
+        self.by_id.insert_unique(hash.widened(), (hash, handle), |(hash, _)| hash.widened());
         handle
     }
 }
