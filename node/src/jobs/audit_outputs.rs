@@ -323,7 +323,7 @@ mod tests {
             if synced == self.chained {
                 return;
             }
-            let batch = self.reader.read(self.chained + 1, synced).unwrap();
+            let batch = self.reader.read(self.chained + 1, synced, usize::MAX).unwrap();
             self.chained = batch.first + batch.records.len() as u64 - 1;
             let (first, lost) = (batch.first, batch.lost);
             let texts = AuditTexts::compressed(&batch.records);
