@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use aws_lc_rs::digest::{Context, SHA256, digest};
 
 use crate::applied_mark::AppliedMark;
+use crate::background::run_in_background;
 use crate::datadir::Datadir;
 use crate::disk::Disk;
 use crate::encoding::{Reader, hex, len_u32, put_bytes, put_checksum, verify_checksum};
@@ -42,6 +43,13 @@ pub struct ManifestFile {
     pub len: u64,
     /// SHA-256 of its content.
     pub sha256: [u8; 32],
+}
+
+impl ManifestFile {
+    /// Whether it is a table file, which the database never changes.
+    pub(crate) fn is_immutable(&self) -> bool {
+        Path::new(&self.name).extension().is_some_and(|extension| extension == "sst")
+    }
 }
 
 /// The files of a snapshot and the last entry in it.
@@ -220,10 +228,12 @@ pub(crate) fn create_building_dir(datadir: &Datadir) -> Result<(PathBuf, PathBuf
     Ok((folder, data))
 }
 
-/// Writes the manifest of the checkpoint in `building`, syncs all files, and renames it.
+/// Writes the manifest of the checkpoint in `building`, syncs all files, and renames it. Table files that
+/// were in the `earlier` snapshot of the same database are not read again.
 pub(crate) fn finish_build(
     datadir: &Datadir,
     mark: AppliedMark,
+    earlier: &[ManifestFile],
 ) -> Result<SnapshotFiles, StorageError> {
     let disk = datadir.disk();
     let points = datadir.fail_points();
@@ -237,7 +247,10 @@ pub(crate) fn finish_build(
             continue;
         }
         let path = data.join(&name);
-        let (len, sha256) = hash_file(disk, &path)?;
+        let (len, sha256) = match earlier.binary_search_by(|file| file.name.cmp(&name)) {
+            Ok(at) if earlier[at].is_immutable() => (earlier[at].len, earlier[at].sha256),
+            Ok(_) | Err(_) => run_in_background(|| hash_file(disk, &path))?,
+        };
         if let Some(file) = disk.open_file(&path)? {
             file.sync()?;
         }

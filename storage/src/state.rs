@@ -297,16 +297,18 @@ impl StateStore {
             let text = "cannot build a snapshot: no entry has been applied yet";
             return Err(StorageError::InvalidOperation(text.to_owned()));
         }
-        let engine = self.engine();
+        let generation = Arc::clone(&self.current().generation);
         let (_, data) = snapshot::create_building_dir(datadir)?;
-        engine.checkpoint(&data)?;
+        generation.engine().checkpoint(&data)?;
         points.hit("snapshot.build.checkpointed")?;
         // Entries may have been applied meanwhile, so read the mark from the checkpoint itself.
         let mark = datadir.disk().read_key(&data, &[Table::Mark as u8])?;
         let mark =
             mark.ok_or_else(|| StorageError::corrupt("a checkpoint", "it has no applied mark"))?;
         let mark = AppliedMark::decode(&mark)?;
-        let sealed = Arc::new(snapshot::finish_build(datadir, mark)?);
+        let mut hashed = generation.hashed_files.lock().unwrap_or_else(PoisonError::into_inner);
+        let sealed = Arc::new(snapshot::finish_build(datadir, mark, &hashed)?);
+        hashed.clone_from(&sealed.manifest().files);
         self.set_newest_snapshot(&sealed);
         Ok(sealed)
     }
@@ -358,7 +360,7 @@ impl StateStore {
         disk.create_dir(&folder)?;
         for file in &snapshot.manifest().files {
             let (from, to) = (snapshot.data_dir().join(&file.name), folder.join(&file.name));
-            if to.extension().is_some_and(|extension| extension == "sst") {
+            if file.is_immutable() {
                 disk.link_or_copy(&from, &to)?;
             } else {
                 // The database keeps writing to these files.

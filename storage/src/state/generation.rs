@@ -2,16 +2,19 @@
 //! active one.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use crate::datadir::Datadir;
 use crate::engine::{Engine, Profile};
 use crate::error::StorageError;
+use crate::snapshot::ManifestFile;
 
 /// An open generation. Dropping the last reference removes its directory if it is obsolete.
 pub(super) struct Generation {
     pub(super) number: u64,
+    /// The files of the last snapshot built from it. Other databases use the same names for other files.
+    pub(super) hashed_files: Mutex<Vec<ManifestFile>>,
     engine: Option<Arc<dyn Engine>>,
     folder: PathBuf,
     datadir: Datadir,
@@ -36,7 +39,8 @@ impl Generation {
         datadir.disk().create_dir(&folder)?;
         let engine = Some(datadir.disk().open_engine(&folder, Profile::State)?);
         let obsolete = AtomicBool::new(false);
-        Ok(Self { number, engine, folder, datadir: datadir.clone(), obsolete })
+        let hashed_files = Mutex::default();
+        Ok(Self { number, hashed_files, engine, folder, datadir: datadir.clone(), obsolete })
     }
 
     #[expect(clippy::expect_used, reason = "the engine is taken out in drop only")]

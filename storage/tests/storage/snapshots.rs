@@ -56,6 +56,22 @@ fn installed_snapshot_has_same_state_hash() {
 }
 
 #[test]
+fn later_snapshots_verify_also_after_one_of_another_node_was_installed() {
+    on_both_disks(|one, two| {
+        // Both databases give their first table files the same name.
+        let (leader, learner) = (state_with_entries(one, 500), state_with_entries(two, 100));
+        learner.build_snapshot().unwrap();
+        let snapshot = leader.build_snapshot().unwrap();
+        let received = copy_snapshot(two, &snapshot, &snapshot.manifest().encode()).unwrap();
+        learner.install_snapshot(&received).unwrap();
+        for index in 501..510 {
+            learner.apply(&[set_secret(index)]).unwrap();
+            learner.build_snapshot().unwrap().verify().unwrap();
+        }
+    });
+}
+
+#[test]
 fn interrupted_snapshot_import_is_resumed() {
     on_both_disks(|one, two| {
         let snapshot = state_with_entries(one, 300).build_snapshot().unwrap();
