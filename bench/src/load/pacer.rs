@@ -1,6 +1,6 @@
 //! Starts the requests of an open loop on schedule, with a timer that is precise enough.
 //!
-//! The runtime's timer has a resolution of 1 ms, ten times the latencies measured here, so ticks come from a
+//! The runtime's timer can be 2 ms late, as much as the latencies measured here, so ticks come from a
 //! `timerfd`. A late tick counts as latency: at most [`TICK`] on an idle machine.
 
 use std::collections::VecDeque;
@@ -17,8 +17,9 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// The step of the timer.
-pub(super) const TICK: Duration = Duration::from_micros(100);
+/// The step of the timer. Interrupts are costly in virtual machines: at 100 us they take a quarter of
+/// two cores from the servers.
+pub(super) const TICK: Duration = Duration::from_millis(1);
 
 /// Evenly spaced starts. Request `n` starts at `start + n / rate`, computed from `n` so that no error adds up.
 #[derive(Clone, Copy, Debug)]
