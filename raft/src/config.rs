@@ -33,7 +33,7 @@ pub struct Config {
     /// Maximum election timeout, and the duration of a leader's lease after its last heartbeat.
     pub election_max: Duration,
     /// Number of committed entries after which a snapshot is built. Each snapshot flushes the
-    /// database and hashes the whole state.
+    /// database and hashes its new files.
     pub snapshot_every: u64,
     /// Bytes of committed entries after which a snapshot is built.
     pub snapshot_bytes: u64,
