@@ -13,11 +13,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, Env, ErrorKind, Options,
+    BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, ErrorKind, Options,
     ReadOptions, WriteBatch, WriteOptions,
 };
 
-use crate::background::run_in_background;
 use crate::engine::{Batch, BatchWrite, Durability, Engine, EngineCounters, Profile, RowVisitor};
 use crate::error::StorageError;
 
@@ -54,7 +53,6 @@ impl RocksEngine {
     pub fn open(folder: &Path, profile: Profile) -> Result<Self, StorageError> {
         let fault = |error| storage_error(folder, &error);
         let options = options(profile).map_err(fault)?;
-        start_background_threads().map_err(fault)?;
         let db = DB::open(&options, folder).map_err(fault)?;
         Ok(Self {
             db,
@@ -155,17 +153,6 @@ pub(crate) fn read_key(folder: &Path, key: &[u8]) -> Result<Option<Vec<u8>>, Sto
     db.get(key).map_err(fault)
 }
 
-/// Starts the threads that all databases of the process share, unless they run: one for flushes,
-/// one for compactions.
-fn start_background_threads() -> Result<(), rocksdb::Error> {
-    run_in_background(|| {
-        let mut env = Env::new()?;
-        env.set_high_priority_background_threads(1);
-        env.set_low_priority_background_threads(1);
-        Ok(())
-    })
-}
-
 fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
     // These come first, because the call returns a new set of options.
     let mut options = Options::default().get_options_from_string(EXTRA_OPTIONS)?;
@@ -204,8 +191,6 @@ fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
             options.set_write_buffer_size(STATE_MEMTABLE_BYTES);
             options.set_max_write_buffer_number(3);
             options.set_compression_type(DBCompressionType::Lz4);
-            // Otherwise a flush syncs all of it at once, and the log's syncs wait for the disk.
-            options.set_wal_bytes_per_sync(1 << 20);
         }
     }
     options.set_block_based_table_factory(&blocks);
