@@ -591,6 +591,6 @@ pub fn health_router(app: &Arc<App>) -> Router {
 /// splits, so `%2F` in an id would change the route.
 pub fn router(app: Arc<App>) -> Router {
     // The future is large, and each layer around it would copy it.
-    let handle = move |request| Box::pin(app.clone().handle_request(request)).map(Ok);
-    Router::new().fallback_service(tower::service_fn(handle))
+    Router::new()
+        .fallback(move |request: Request<Body>| Box::pin(app.clone().handle_request(request)))
 }
