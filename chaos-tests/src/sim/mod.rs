@@ -50,7 +50,7 @@ use terms::sample_terms;
 use trace::Trace;
 
 /// Number of secrets: enough for all writes of a simulation.
-const SECRETS: usize = 80;
+const SECRETS: usize = 120;
 /// Simulated time for a cluster to converge after the faults. Far longer than it needs.
 const HEAL_TIMEOUT: Duration = Duration::from_mins(1);
 /// With fewer acknowledged writes a seed is inconclusive.
