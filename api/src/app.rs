@@ -8,15 +8,15 @@
 //! 503.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::ops::Deref;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::routing::get;
+use axum::{Extension, Router};
 use conclave_domain::time::Timestamp;
 use futures::FutureExt as _;
 use http::header::{
@@ -35,7 +35,7 @@ use crate::credentials::access_token::{TokenError, VerifiedToken};
 use crate::credentials::address_rules::is_disabled;
 use crate::error::ApiError;
 use crate::http::limits::{URI_BYTES_MAX, discard_body};
-use crate::http::server::Peer;
+use crate::http::service::{HttpService, Peer};
 use crate::ports::{NodeHealth, RaftRole};
 use crate::request::client_address;
 use crate::request::consistency::read_state;
@@ -43,6 +43,7 @@ use crate::request::context::RequestContext;
 use crate::request::id::request_id;
 use crate::request::response::ApiResponse;
 use crate::request::route_info::V2_MEDIA_TYPE;
+use crate::request::run_to_end::RunToEnd;
 use crate::router::{Access, Auth, Handler, PathClass, ROUTES, Route, RouteTable, redact_path};
 use crate::routes::acme::directory::add_headers;
 use crate::routes::connect::fallback;
@@ -128,7 +129,7 @@ impl App {
     }
 
     /// Handles one request.
-    pub(crate) async fn handle_request(self: Arc<Self>, request: Request<Body>) -> Response<Body> {
+    async fn handle_request(self: Arc<Self>, request: Request<Body>, peer: Peer) -> Response<Body> {
         let started = Instant::now();
         let (mut parts, body) = request.into_parts();
         // HTTP/2 has the host in the URL.
@@ -141,9 +142,7 @@ impl App {
         // Cheap: both are reference-counted.
         let (method, uri) = (parts.method.clone(), parts.uri.clone());
         let request_id = request_id(parts.headers.get(REQUEST_ID_HEADER));
-        let peer = parts.extensions.get::<Peer>();
-        let peer_ip = peer.map_or(IpAddr::V4(Ipv4Addr::LOCALHOST), |peer| peer.address.ip());
-        let certificates = peer.map(|peer| peer.certificates.clone()).unwrap_or_default();
+        let (peer_ip, certificates) = (peer.address.ip(), peer.certificates);
         let mut visit = RequestMeta {
             client_ip: client_address::resolve(
                 peer_ip,
@@ -173,7 +172,7 @@ impl App {
                     started,
                     permit,
                 };
-                self.clone().dispatch(&mut visit, inner).await
+                self.dispatch(&mut visit, inner).await
             }
         };
         if let Err(error) = self.spool.append(&records).await {
@@ -193,15 +192,16 @@ impl App {
             // HTTP/2 has GOAWAY for this.
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        self.metrics.record_request(visit.route, response.status(), started.elapsed());
-        log_request(&visit, &method, redact_path(uri.path()), response.status(), started.elapsed());
+        let took = started.elapsed();
+        self.metrics.record_request(visit.route, response.status(), took);
+        log_request(&visit, &method, uri.path(), response.status(), took);
         response
     }
 
     /// Authenticates and routes the request, then runs its handler. Errors before the handler are
     /// recorded here.
     async fn dispatch(
-        self: Arc<Self>,
+        self: &Arc<Self>,
         visit: &mut RequestMeta,
         mut inner: IncomingRequest,
     ) -> (Response<Body>, Vec<Record>) {
@@ -308,9 +308,9 @@ impl App {
             return (response, records);
         }
         // Requests that change something run to the end even when the client disconnects, so their
-        // records are written inside the task.
+        // records are written as part of that.
         let app = self.clone();
-        let task = tokio::spawn(async move {
+        let work = RunToEnd::new(async move {
             let (mut response, records) =
                 run_and_audit(&mut call, route.handler, &app.authenticators).await;
             if let Err(error) = call.services.spool.append(&records).await {
@@ -318,17 +318,9 @@ impl App {
             }
             (response, call.log_index)
         });
-        match task.await {
-            Ok((response, index)) => {
-                visit.log_index = index;
-                (response, Vec::new())
-            }
-            Err(error) => {
-                let refusal = ApiError::Internal(format!("the request was cancelled: {error}"));
-                tracing::error!(%error, request_id = %visit.request_id, "http.handler");
-                (refusal.into_response(), Vec::new())
-            }
-        }
+        let (response, log_index) = work.await;
+        visit.log_index = log_index;
+        (response, Vec::new())
     }
 
     /// Turns a request of the web console's pages into one of the API, and reads its session.
@@ -403,9 +395,9 @@ fn log_request(
     let (request_id, ip, status) = (&visit.request_id, visit.client_ip, status.as_u16());
     let ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
     if status >= 400 {
-        tracing::info!(%request_id, %ip, %method, path, status, ms, "http.request");
+        tracing::info!(%request_id, %ip, %method, path = redact_path(path), status, ms, "http.request");
     } else {
-        tracing::debug!(%request_id, %ip, %method, path, status, ms, "http.request");
+        tracing::debug!(%request_id, %ip, %method, path = redact_path(path), status, ms, "http.request");
     }
 }
 
@@ -556,14 +548,14 @@ async fn run_handler(
     }
 }
 
-/// Sets the headers that every response has; for HEAD, replaces the body with its length.
+/// Sets the headers that every response has; for HEAD, drops the body.
 fn set_common_headers(response: &mut Response<Body>, request_id: &str, index: u64, is_head: bool) {
+    let length = http_body::Body::size_hint(response.body()).exact();
+    if let Some(length) = length.filter(|_| response.status() != StatusCode::NO_CONTENT) {
+        response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(length));
+    }
     if is_head {
-        let length = http_body::Body::size_hint(response.body()).exact().unwrap_or(0);
         *response.body_mut() = Body::empty();
-        if response.status() != StatusCode::NO_CONTENT {
-            response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(length));
-        }
     }
     let headers = response.headers_mut();
     if let Ok(value) = HeaderValue::from_str(request_id) {
@@ -578,19 +570,18 @@ fn set_common_headers(response: &mut Response<Body>, request_id: &str, index: u6
     );
 }
 
-/// Router for a listener without TLS, for load balancers: health checks only.
-pub fn health_router(app: &Arc<App>) -> Router {
+/// The service for a listener without TLS, for load balancers: health checks only.
+pub fn health_service(app: &Arc<App>) -> HttpService {
     let checks = ["/health", "/health/live", "/health/ready", "/health/leader"];
-    checks.into_iter().fold(Router::new(), |router, path| {
+    let router = checks.into_iter().fold(Router::new(), |router, path| {
         let app = app.clone();
-        router.route(path, get(move |request: Request<Body>| app.clone().handle_request(request)))
-    })
+        router.route(path, get(move |Extension(peer), request| app.handle_request(request, peer)))
+    });
+    router.into()
 }
 
-/// Router for the API listeners. Everything goes to [`App`]: axum's own matching decodes before it
-/// splits, so `%2F` in an id would change the route.
-pub fn router(app: Arc<App>) -> Router {
-    // The future is large, and each layer around it would copy it.
-    Router::new()
-        .fallback(move |request: Request<Body>| Box::pin(app.clone().handle_request(request)))
+/// The service for the API listeners. It does without axum's router, whose matching decodes before it
+/// splits, so that `%2F` in an id would change the route.
+pub fn api_service(app: Arc<App>) -> HttpService {
+    HttpService::new(move |request, peer| app.clone().handle_request(request, peer))
 }

@@ -55,9 +55,10 @@ mod wire;
 pub use crate::http::proxy_protocol::ProxyProtocol;
 pub use crate::http::sealed::{SealedReason, sealed_router};
 pub use crate::http::server::{
-    Certificates, Peer, ServerTls, accept_any_client_certificate, serve, serve_plain,
+    Certificates, ServerTls, accept_any_client_certificate, serve, serve_plain,
 };
-pub use app::{App, health_router, router};
+pub use crate::http::service::{HttpService, Peer};
+pub use app::{App, api_service, health_service};
 pub use audit::{Durability, Spool};
 pub use outbound::server_call::ServerCall;
 pub use outbound::system_roots::{NoSystemRoots, system_roots};

@@ -71,11 +71,11 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     let (stop, stopped) = watch::channel(false);
     let http = tokio::spawn(serve_https(node.clone(), stopped.clone()));
     if let Some(listener) = node.take_health_listener() {
-        let (router, mut stopped) = (conclave_api::health_router(&node.app), stopped.clone());
+        let (service, mut stopped) = (conclave_api::health_service(&node.app), stopped.clone());
         // It answers until running requests are done, so that load balancers see the shutdown.
         tokio::spawn(async move {
             let shutdown = async move { wait_for_stop(&mut stopped).await };
-            conclave_api::serve_plain(listener, router, shutdown).await;
+            conclave_api::serve_plain(listener, service, shutdown).await;
         });
     }
     let operator = tokio::spawn(admin::server::serve(node.clone(), stopped.clone()));
@@ -151,11 +151,11 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
 }
 
 async fn serve_https(node: Arc<RunningNode>, mut stopped: watch::Receiver<bool>) {
-    let router = conclave_api::router(node.app.clone());
+    let service = conclave_api::api_service(node.app.clone());
     let shutdown = async move { wait_for_stop(&mut stopped).await };
     // The listener was bound when the node was built.
     if let Some(listener) = node.take_listener() {
-        conclave_api::serve(listener, node.tls.clone(), router, shutdown).await;
+        conclave_api::serve(listener, node.tls.clone(), service, shutdown).await;
     } else {
         tracing::error!("the HTTPS listener is already in use");
     }

@@ -22,8 +22,6 @@ pub const CONNECTIONS_MAX: usize = 16_384;
 pub const STREAMS_MAX: u32 = 256;
 /// Most bytes in a request's headers.
 pub const HEADER_BYTES_MAX: usize = 64 << 10;
-/// Most headers in a request.
-pub const HEADERS_MAX: usize = 100;
 /// Most bytes in path and query: enough for a batch of 1,000 ids. The HTTP library's own limit is a
 /// little higher, and it refuses longer ones without an explanation.
 pub const URI_BYTES_MAX: usize = 60_000;

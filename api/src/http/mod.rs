@@ -5,3 +5,4 @@ pub mod limits;
 pub(crate) mod proxy_protocol;
 pub(crate) mod sealed;
 pub mod server;
+pub mod service;

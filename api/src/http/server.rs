@@ -2,6 +2,7 @@
 //! one port; limits on time and connections; graceful shutdown.
 
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::fmt;
 use std::future::Future;
 use std::net::SocketAddr;
@@ -10,27 +11,27 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use axum::Router;
 use axum::body::Body;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::GracefulShutdown;
-use rustls::pki_types::CertificateDer;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
-use tower::ServiceExt;
 
 use crate::http::client_certificates::AnyClientCertificate;
 use crate::http::limits::{
     CONNECTIONS_MAX, DRAIN_TIME_MAX, HANDSHAKE_TIME_MAX, HEADER_BYTES_MAX, HEADER_TIME_MAX,
-    HEADERS_MAX, STREAMS_MAX,
+    STREAMS_MAX,
 };
 use crate::http::proxy_protocol::ProxyProtocol;
+use crate::http::service::{HttpService, Peer};
 
 /// The certificates that a listener presents, by server name.
 #[derive(Debug, Default)]
@@ -148,44 +149,44 @@ pub fn accept_any_client_certificate() -> Arc<dyn rustls::server::danger::Client
     Arc::new(AnyClientCertificate::new())
 }
 
-/// The other end of the connection; an extension of every request.
-#[derive(Debug, Clone)]
-pub struct Peer {
-    /// Its address; the client's address, if a load balancer sends it in a PROXY header.
-    pub address: SocketAddr,
-    /// The client's certificate chain, as checked by the listener's verifier; empty without one.
-    pub certificates: Arc<[CertificateDer<'static>]>,
-}
-
 /// Serves HTTPS until `shutdown` completes, then gives running requests limited time to finish.
-pub async fn serve(
+pub fn serve(
     listener: TcpListener,
     tls: Arc<ServerTls>,
-    router: Router,
-    shutdown: impl Future<Output = ()> + Send,
-) {
-    accept_connections(listener, Some(tls), router, shutdown).await;
+    service: HttpService,
+    shutdown: impl Future<Output = ()> + Send + 'static,
+) -> BoxFuture<'static, ()> {
+    listen(listener, Some(tls), service, Box::pin(shutdown))
 }
 
 /// Serves plain HTTP; for loopback, and for a proxy on the same machine that terminates TLS.
-pub async fn serve_plain(
+pub fn serve_plain(
     listener: TcpListener,
-    router: Router,
-    shutdown: impl Future<Output = ()> + Send,
-) {
-    accept_connections(listener, None, router, shutdown).await;
+    service: HttpService,
+    shutdown: impl Future<Output = ()> + Send + 'static,
+) -> BoxFuture<'static, ()> {
+    listen(listener, None, service, Box::pin(shutdown))
+}
+
+/// Boxed and not generic, or each caller would compile the whole HTTP library again.
+fn listen(
+    listener: TcpListener,
+    tls: Option<Arc<ServerTls>>,
+    service: HttpService,
+    shutdown: BoxFuture<'static, ()>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(accept_connections(listener, tls, service, shutdown))
 }
 
 async fn accept_connections(
     listener: TcpListener,
     tls: Option<Arc<ServerTls>>,
-    router: Router,
-    shutdown: impl Future<Output = ()> + Send,
+    service: HttpService,
+    mut shutdown: BoxFuture<'static, ()>,
 ) {
     let graceful = Arc::new(GracefulShutdown::new());
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let protocol = Arc::new(connection_builder());
-    let mut shutdown = std::pin::pin!(shutdown);
     loop {
         // Get a permit before accepting, so that surplus connections wait in the backlog.
         let permit = tokio::select! {
@@ -207,7 +208,7 @@ async fn accept_connections(
                 }
             },
         };
-        let (tls, router, protocol) = (tls.clone(), router.clone(), protocol.clone());
+        let (tls, service, protocol) = (tls.clone(), service.clone(), protocol.clone());
         let watcher = graceful.watcher();
         tokio::spawn(async move {
             let _permit = permit;
@@ -217,13 +218,13 @@ async fn accept_connections(
             match tls {
                 None => {
                     let peer = Peer { address, certificates: Arc::default() };
-                    serve_connection(&protocol, stream, peer, router, watcher).await;
+                    serve_connection(&protocol, stream, peer, service, watcher).await;
                 }
                 Some(tls) => {
                     let Some((stream, peer)) = handshake(&tls, stream, address).await else {
                         return;
                     };
-                    serve_connection(&protocol, stream, peer, router, watcher).await;
+                    serve_connection(&protocol, stream, peer, service, watcher).await;
                 }
             }
         });
@@ -237,7 +238,8 @@ async fn accept_connections(
     }
 }
 
-/// HTTP/1.1 and HTTP/2 with all limits set.
+/// HTTP/1.1 and HTTP/2 with all limits set. That of 100 headers is the library's default; setting it would
+/// cost each request an allocation.
 fn connection_builder() -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
@@ -245,7 +247,6 @@ fn connection_builder() -> auto::Builder<TokioExecutor> {
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIME_MAX)
         .max_buf_size(HEADER_BYTES_MAX)
-        .max_headers(HEADERS_MAX)
         .half_close(false)
         .keep_alive(true);
     builder
@@ -291,7 +292,7 @@ async fn serve_connection<S>(
     protocol: &auto::Builder<TokioExecutor>,
     stream: S,
     peer: Peer,
-    router: Router,
+    service: HttpService,
     watcher: hyper_util::server::graceful::Watcher,
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -299,10 +300,9 @@ async fn serve_connection<S>(
     let address = peer.address;
     let request_received = Arc::new(AtomicBool::new(false));
     let received = request_received.clone();
-    let service = hyper::service::service_fn(move |mut request: hyper::Request<Incoming>| {
+    let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
         received.store(true, Ordering::Relaxed);
-        request.extensions_mut().insert(peer.clone());
-        router.clone().oneshot(request.map(Body::new))
+        service.call(request.map(Body::new), peer.clone()).map(Ok::<_, Infallible>)
     });
     let connection = protocol.serve_connection(TokioIo::new(stream), service);
     let mut conversation = std::pin::pin!(watcher.watch(connection.into_owned()));

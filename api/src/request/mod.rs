@@ -10,5 +10,6 @@ pub(crate) mod id;
 pub(crate) mod propose;
 pub(crate) mod response;
 pub mod route_info;
+pub(crate) mod run_to_end;
 pub(crate) mod secret_value;
 pub(crate) mod token_caller;

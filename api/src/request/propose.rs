@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use crate::credentials::api_keys::{api_key_digest, open_api_key};
-use crate::credentials::random::fill_random;
+use crate::credentials::random::unique_id;
 use crate::digest::sha256;
 use crate::error::ApiError;
 use crate::ports::{ProposeError, Vault};
@@ -73,7 +73,7 @@ impl RequestContext {
     pub(crate) fn command_id(&self, body_digest: &[u8; 32]) -> Result<RequestId, ApiError> {
         let mut id = [0_u8; 16];
         match self.headers.get(IDEMPOTENCY_KEY_HEADER) {
-            None => fill_random(&mut id)?,
+            None => id = unique_id()?,
             Some(key) => {
                 let mut text = Vec::with_capacity(256);
                 for part in [

@@ -51,6 +51,8 @@ impl ApiResponse {
         let mut response = Response::new(Body::from(self.body));
         *response.status_mut() = self.status;
         let headers = response.headers_mut();
+        // With those that every response gets.
+        headers.reserve(self.headers.len() + 6);
         if let Some(content_type) = self.content_type {
             headers.insert(CONTENT_TYPE, content_type);
         }

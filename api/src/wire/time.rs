@@ -12,24 +12,44 @@ fn utc(at: Timestamp) -> OffsetDateTime {
 
 /// `2017-08-07T22:30:00.145+00:00`, as in JSON documents.
 pub(crate) fn with_offset(at: Timestamp) -> String {
-    format!("{}.{:03}+00:00", without_zone(at), utc(at).millisecond())
+    with_fraction(at) + "+00:00"
 }
 
 /// `2017-08-07T22:30:00Z`, as for expirations and the age of API keys.
 pub(crate) fn whole_seconds(at: Timestamp) -> String {
-    format!("{}Z", without_zone(at))
+    without_zone(utc(at)) + "Z"
 }
 
 /// `2017-08-07T22:30:00.145Z`, as in audit records.
 pub(crate) fn milliseconds(at: Timestamp) -> String {
-    format!("{}.{:03}Z", without_zone(at), utc(at).millisecond())
+    with_fraction(at) + "Z"
 }
 
-fn without_zone(at: Timestamp) -> String {
+fn with_fraction(at: Timestamp) -> String {
     let at = utc(at);
+    let mut text = without_zone(at) + ".";
+    push_digits::<3>(&mut text, at.millisecond().into());
+    text
+}
+
+/// Without `format!`, which is slow, since every request has an audit record.
+fn without_zone(at: OffsetDateTime) -> String {
     let (year, month, day) = at.to_calendar_date();
     let (hour, minute, second) = at.to_hms();
-    format!("{year:04}-{:02}-{day:02}T{hour:02}:{minute:02}:{second:02}", u8::from(month))
+    let mut text = String::with_capacity(32);
+    text.extend((year < 0).then_some('-'));
+    push_digits::<4>(&mut text, year.unsigned_abs());
+    let parts = [('-', month.into()), ('-', day), ('T', hour), (':', minute), (':', second)];
+    for (separator, number) in parts {
+        text.push(separator);
+        push_digits::<2>(&mut text, number.into());
+    }
+    text
+}
+
+fn push_digits<const COUNT: u32>(text: &mut String, number: u32) {
+    let digits = (0..COUNT).rev().map(|place| number / 10_u32.pow(place) % 10);
+    text.extend(digits.filter_map(|digit| char::from_digit(digit, 10)));
 }
 
 /// Parses an ISO 8601 date with optional time, fraction and zone; UTC without a zone.

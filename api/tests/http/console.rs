@@ -10,7 +10,6 @@ use conclave_domain::feature_level;
 use http::{Method, Request, StatusCode};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
-use tower::ServiceExt;
 
 use crate::harness::{Reply, TestServer};
 use crate::ldap::LdapFixture;
@@ -32,8 +31,8 @@ async fn send(
         request = request.header(*name, *value);
     }
     let body = if body.is_null() { String::new() } else { body.to_string() };
-    let response = server.router.clone().oneshot(request.body(Body::from(body)).unwrap()).await;
-    let (parts, body) = response.unwrap().into_parts();
+    let response = server.send_unchecked(request.body(Body::from(body)).unwrap()).await;
+    let (parts, body) = response.into_parts();
     let body = body.collect().await.unwrap().to_bytes().to_vec();
     Reply { status: parts.status, headers: parts.headers, body }
 }

@@ -14,7 +14,6 @@ use conclave_domain::command::LoadMode;
 use conclave_domain::id::{AccountName, Id};
 use conclave_domain::policy::{self, LoadRequest, PolicyRules};
 use http::{Method, Request, Uri};
-use tower::ServiceExt;
 
 use super::harness::{TestServer, token_header};
 
@@ -314,7 +313,7 @@ async fn mutated_urls_never_get_500_or_show_a_secret() {
             .header("authorization", &token)
             .body(axum::body::Body::empty())
             .unwrap();
-        let response = server.router.clone().oneshot(request).await.unwrap();
+        let response = server.send_unchecked(request).await;
         assert_ne!(response.status().as_u16(), 500, "{uri}");
         let body = http_body_util::BodyExt::collect(response.into_body()).await.unwrap().to_bytes();
         let text = String::from_utf8_lossy(&body);
@@ -333,7 +332,7 @@ async fn mutated_tokens_never_get_another_identity() {
             .header("authorization", header)
             .body(axum::body::Body::empty())
             .unwrap();
-        let response = server.router.clone().oneshot(request).await.unwrap();
+        let response = server.send_unchecked(request).await;
         let status = response.status().as_u16();
         assert!(matches!(status, 200 | 401), "{status}");
         let body = http_body_util::BodyExt::collect(response.into_body()).await.unwrap().to_bytes();

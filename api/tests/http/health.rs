@@ -4,9 +4,8 @@ use axum::body::Body;
 use conclave_api::ports::RaftRole;
 use conclave_api::settings::HealthyRoles;
 use http::{Method, Request, StatusCode};
-use tower::ServiceExt;
 
-use crate::harness::TestServer;
+use crate::harness::{TestServer, local_peer};
 
 const POLICY: &str = "- !variable x\n- !group g\n- !user bob\n";
 
@@ -39,7 +38,7 @@ async fn health_check_succeeds_for_the_configured_node_roles_only() {
     let server = TestServer::with_settings(|settings| settings.health_ok_for = leader_only);
     let ask = async |path: &str| {
         let request = Request::get(path).body(Body::empty()).unwrap();
-        server.health_router.clone().oneshot(request).await.unwrap().status()
+        server.health_service.call(request, local_peer()).await.status()
     };
     let health = async || server.send(&Method::GET, "/health", &[], "").await;
     assert_eq!(health().await.status, StatusCode::OK);

@@ -26,8 +26,8 @@ async fn raw_requests_get_200_or_400_and_the_listener_drains() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (stop, stopped) = oneshot::channel::<()>();
-    let router = server.router.clone();
-    let serving = tokio::spawn(serve_plain(listener, router, async {
+    let service = server.service.clone();
+    let serving = tokio::spawn(serve_plain(listener, service, async {
         let _either_way = stopped.await;
     }));
 
@@ -110,8 +110,8 @@ async fn ambiguous_http_requests_are_refused() {
     let server = TestServer::new();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let router = server.router.clone();
-    let serving = tokio::spawn(serve_plain(listener, router, std::future::pending()));
+    let service = server.service.clone();
+    let serving = tokio::spawn(serve_plain(listener, service, std::future::pending()));
     let many = "x: y\r\n".repeat(200);
     let many = format!("GET / HTTP/1.1\r\nhost: x\r\n{many}\r\n");
     let chunk = "POST /authn/demo/x/authenticate HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\
@@ -142,7 +142,7 @@ async fn restricted_host_is_checked_by_proxy_protocol_address_not_by_header() {
     let server = TestServer::new();
     server.load_policy("demo", "- !host {id: fenced, restricted_to: 10.1.2.3/32}\n").await;
     let key = server.api_key("demo/host/fenced");
-    let listener = TlsListener::start(server.router.clone()).await;
+    let listener = TlsListener::start(server.service.clone()).await;
     // The status of a login; `None` if there is no connection.
     let login = async |before: &[u8], header: &str| -> Option<String> {
         let request = format!(

@@ -2,7 +2,6 @@
 
 use axum::body::Body;
 use http::{Method, Request, StatusCode};
-use tower::ServiceExt;
 
 use super::harness::TestServer;
 
@@ -26,7 +25,7 @@ async fn panicking_handler_returns_500_and_leaves_an_audit_record() {
         let request = Request::builder().method(method).uri(PATH).header("authorization", &token);
         // Not sent by the harness, which accepts only documented responses.
         let request = request.body(Body::from("2")).unwrap();
-        let reply = server.router.clone().oneshot(request).await.unwrap();
+        let reply = server.send_unchecked(request).await;
         assert_eq!(reply.status(), StatusCode::INTERNAL_SERVER_ERROR, "{operation}");
         let records = server.audit_records().split_off(before);
         let record = records.iter().find(|record| record["operation"] == operation);

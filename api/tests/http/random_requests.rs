@@ -4,7 +4,6 @@
 use http::{HeaderName, HeaderValue, Method, Request};
 use proptest::prelude::*;
 use tokio::runtime::Runtime;
-use tower::ServiceExt;
 
 use crate::harness::TestServer;
 
@@ -90,7 +89,7 @@ proptest! {
                     let value = HeaderValue::from_str(&token).unwrap();
                     request.headers_mut().insert("authorization", value);
                 }
-                let response = server.router.clone().oneshot(request).await.unwrap();
+                let response = server.send_unchecked(request).await;
                 assert_ne!(response.status().as_u16(), 500, "{uri}");
                 assert!(response.headers().contains_key("x-request-id"), "{uri}");
                 assert!(response.headers().contains_key("x-conclave-index"), "{uri}");

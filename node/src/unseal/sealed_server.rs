@@ -74,7 +74,7 @@ impl SealedServer {
         tasks.spawn(serve(
             listener,
             tls,
-            sealed_router(&public_reason, Arc::new(SystemClock)),
+            sealed_router(&public_reason, Arc::new(SystemClock)).into(),
             until(&stopped),
         ));
         if let Some(address) = config.api.health_listen {
@@ -83,7 +83,7 @@ impl SealedServer {
                 .context(Exit::Configuration, format_args!("api.health_listen {address}"))?;
             tasks.spawn(serve_plain(
                 listener,
-                sealed_router(&public_reason, Arc::new(SystemClock)),
+                sealed_router(&public_reason, Arc::new(SystemClock)).into(),
                 until(&stopped),
             ));
         }

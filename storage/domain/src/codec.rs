@@ -66,9 +66,11 @@ fn config() -> bincode::config::Configuration<
     bincode::config::standard().with_limit::<DECODED_BYTES_MAX>()
 }
 
-/// Writes the version byte and the body.
-pub(crate) fn encode<T: Serialize>(version: u8, body: &T) -> Vec<u8> {
-    append_body(vec![version], body)
+/// Writes the version byte and the body, into a buffer that has room for `usual_bytes`.
+pub(crate) fn encode<T: Serialize>(version: u8, body: &T, usual_bytes: usize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(usual_bytes);
+    bytes.push(version);
+    append_body(bytes, body)
 }
 
 /// Like [`encode`], without the version byte, for a value inside another one.

@@ -259,6 +259,11 @@ impl Id {
         Arc::clone(&self.identifier)
     }
 
+    /// The same as `to_string`, with a single allocation.
+    pub fn to_text(&self) -> String {
+        [self.account.as_str(), self.kind.as_str(), &self.identifier].join(":")
+    }
+
     /// The account this id belongs to.
     pub fn account(&self) -> &AccountName {
         &self.account
@@ -308,7 +313,6 @@ impl TryFrom<String> for Id {
 
 impl From<Id> for String {
     fn from(id: Id) -> Self {
-        let (account, kind) = (id.account.as_str(), id.kind.as_str());
-        [account, kind, &id.identifier].join(":")
+        id.to_text()
     }
 }

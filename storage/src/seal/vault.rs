@@ -148,7 +148,7 @@ impl Vault {
     /// A keyed digest of a value, bound to its resource. It shows only whether the value has changed.
     pub fn fingerprint(&self, resource: &ResourceId, secret: &Secret) -> Fingerprint {
         let mut context = hmac::Context::with_key(&self.fingerprints);
-        context.update(resource.to_string().as_bytes());
+        context.update(resource.to_text().as_bytes());
         context.update(&[0]);
         context.update(secret.expose_secret());
         let mut fingerprint = [0; 16];
@@ -233,7 +233,5 @@ impl Vault {
 
 /// Associated data of a resource's value: the format byte and the full id.
 fn resource_aad(resource: &ResourceId) -> Vec<u8> {
-    let mut aad = vec![VERSION];
-    aad.extend_from_slice(resource.to_string().as_bytes());
-    aad
+    [&[VERSION], resource.to_text().as_bytes()].concat()
 }

@@ -32,11 +32,12 @@ pub struct HistoryEntry {
 // version | at (i64) | request id (16) | role (text, empty for a node) | client address (text)
 // | count (u32) | events | crc32c
 pub(super) fn encode_history(envelope: &Envelope, events: &[&Event]) -> Vec<u8> {
-    let mut out = vec![VERSION];
+    let mut out = Vec::with_capacity(256);
+    out.push(VERSION);
     out.extend_from_slice(&envelope.at.0.to_be_bytes());
     out.extend_from_slice(&envelope.request_id.0);
     match &envelope.actor {
-        Actor::Role(role) => put_bytes(&mut out, role.to_string().as_bytes()),
+        Actor::Role(role) => put_bytes(&mut out, role.to_text().as_bytes()),
         Actor::Node => put_bytes(&mut out, &[]),
     }
     put_bytes(&mut out, envelope.client_ip.as_bytes());

@@ -63,12 +63,12 @@ fn parse_version(text: &str) -> Result<Version, ApiError> {
 
 fn add_audit_event(call: &mut RequestContext, resource: &ResourceId, version: Option<&str>) {
     let user = call.user();
-    let what = match version {
-        Some(version) => format!("version {version} of {resource}"),
-        None => resource.to_string(),
-    };
-    let mut subject = vec![("resource".into(), resource.to_string())];
+    let id = resource.to_text();
+    let what = version.map(|version| format!("version {version} of {id}"));
+    let what = what.as_deref().unwrap_or(&id);
+    let (did, tried) =
+        ([&user, " fetched ", what].concat(), [&user, " tried to fetch ", what].concat());
+    let mut subject = vec![("resource".into(), id)];
     subject.extend(version.map(|version| ("version".into(), version.to_owned())));
-    let (did, tried) = (format!("{user} fetched {what}"), format!("{user} tried to fetch {what}"));
     call.add_audit_event("fetch", "fetch", subject, did, tried);
 }

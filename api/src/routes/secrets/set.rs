@@ -17,16 +17,10 @@ use crate::request::secret_value::seal_value;
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let resource = call.id()?;
-    let user = call.user();
+    let (user, text) = (call.user(), resource.to_text());
     let (did, tried) =
-        (format!("{user} updated {resource}"), format!("{user} tried to update {resource}"));
-    call.add_audit_event(
-        "update",
-        "update",
-        vec![("resource".into(), resource.to_string())],
-        did,
-        tried,
-    );
+        ([&user, " updated ", &text].concat(), [&user, " tried to update ", &text].concat());
+    call.add_audit_event("update", "update", vec![("resource".into(), text)], did, tried);
     let permit = call
         .check_write(|view, caller| {
             authorize::require_privilege(view.state, caller.as_subject(), "update", &resource)

@@ -180,7 +180,7 @@ async fn valid_client_certificates_log_in() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tls_handshake_fails_without_the_private_key_of_the_certificate() {
     let fixture = CertFixture::new().await;
-    let listener = TlsListener::start(fixture.server.router.clone()).await;
+    let listener = TlsListener::start(fixture.server.service.clone()).await;
     let (key, other_key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
     let certificate = client_certificate_params().signed_by(&key, &fixture.ca).unwrap();
     let chain = vec![certificate.der().clone()];

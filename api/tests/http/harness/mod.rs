@@ -14,13 +14,13 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use axum::Router;
 use axum::body::Body;
 use base64::Engine;
 use conclave_api::credentials::api_keys::new_account;
 use conclave_api::ports::{Clock, StateStore, Vault};
 use conclave_api::{
-    App, Dependencies, Durability, Peer, Settings, Spool, health_router, openapi, router,
+    App, Dependencies, Durability, HttpService, Peer, Settings, Spool, api_service, health_service,
+    openapi,
 };
 use conclave_domain::audit::AuditTexts;
 use conclave_domain::command::{self, Actor, Command, Envelope};
@@ -34,7 +34,6 @@ use http_body_util::BodyExt;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::pki_types::CertificateDer;
 use serde_json::Value;
-use tower::ServiceExt;
 
 use self::consensus::{SingleNodeConsensus, TestClock, TestSeedService};
 
@@ -91,10 +90,10 @@ impl Reply {
 
 /// The HTTP API with everything behind it.
 pub(crate) struct TestServer {
-    pub(crate) router: Router,
+    pub(crate) service: HttpService,
     pub(crate) app: Arc<App>,
     /// The health routes that are served without TLS.
-    pub(crate) health_router: Router,
+    pub(crate) health_service: HttpService,
     pub(crate) state: StateStore,
     pub(crate) clock: Arc<TestClock>,
     pub(crate) consensus: Arc<SingleNodeConsensus>,
@@ -106,7 +105,17 @@ pub(crate) struct TestServer {
     secrets: Vec<&'static str>,
 }
 
+/// A client on this machine, without a certificate.
+pub(crate) fn local_peer() -> Peer {
+    Peer { address: ([127, 0, 0, 1], 5000).into(), certificates: Arc::default() }
+}
+
 impl TestServer {
+    /// Sends a request from this machine, and accepts any response.
+    pub(crate) async fn send_unchecked(&self, request: Request<Body>) -> http::Response<Body> {
+        self.service.call(request, local_peer()).await
+    }
+
     pub(crate) fn new() -> Self {
         Self::with_settings(|_| {})
     }
@@ -143,8 +152,8 @@ impl TestServer {
             clock: clock.clone(),
         }));
         let server = Self {
-            health_router: health_router(&app),
-            router: router(app.clone()),
+            health_service: health_service(&app),
+            service: api_service(app.clone()),
             app,
             state,
             clock,
@@ -224,10 +233,9 @@ impl TestServer {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let mut request = request.body(body.into()).unwrap();
+        let request = request.body(body.into()).unwrap();
         let address = format!("{peer}:5000").parse().unwrap();
-        request.extensions_mut().insert(Peer { address, certificates });
-        let response = self.router.clone().oneshot(request).await.unwrap();
+        let response = self.service.call(request, Peer { address, certificates }).await;
         let (parts, body) = response.into_parts();
         let body = body.collect().await.unwrap().to_bytes().to_vec();
         let reply = Reply { status: parts.status, headers: parts.headers, body };

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::Router;
+use conclave_api::HttpService;
 use conclave_api::{Certificates, ServerTls, accept_any_client_certificate};
 use rcgen::KeyPair;
 use rustls::client::ResolvesClientCert;
@@ -26,13 +26,13 @@ pub(crate) struct TlsListener {
 }
 
 impl TlsListener {
-    pub(crate) async fn start(router: Router) -> Self {
+    pub(crate) async fn start(service: HttpService) -> Self {
         let (ca_pem, certificate) = ca_and_server_certificate();
         let served = Certificates { by_name: HashMap::new(), default: Some(certificate) };
         let tls = Arc::new(ServerTls::new(served, Some(accept_any_client_certificate())).unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(conclave_api::serve(listener, tls.clone(), router, std::future::pending()));
+        tokio::spawn(conclave_api::serve(listener, tls.clone(), service, std::future::pending()));
         Self { address, ca_pem, tls }
     }
 

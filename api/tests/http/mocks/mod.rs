@@ -57,7 +57,7 @@ async fn serve_https(router: Router) -> HttpsServer {
     let until = async move {
         let _gone = stopped.await;
     };
-    tokio::spawn(serve(listener, tls, router, until));
+    tokio::spawn(serve(listener, tls, router.into(), until));
     let url = format!("https://localhost:{}", address.port());
     HttpsServer { address, url, ca_pem, stop }
 }

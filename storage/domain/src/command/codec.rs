@@ -19,7 +19,7 @@ const TYPE_NAME: &str = "a command";
 
 /// Encodes a command for the log.
 pub fn encode(envelope: &Envelope) -> Vec<u8> {
-    codec::encode(VERSION, &EnvelopeV1::from(envelope))
+    codec::encode(VERSION, &EnvelopeV1::from(envelope), 512)
 }
 
 /// Decodes a command.

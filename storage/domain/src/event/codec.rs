@@ -19,7 +19,7 @@ const TYPE_NAME: &str = "an event";
 
 /// Encodes an event for history.
 pub fn encode(event: &Event) -> Vec<u8> {
-    codec::encode(VERSION, &EventV1::new(event, CiphertextMode::Omit))
+    codec::encode(VERSION, &EventV1::new(event, CiphertextMode::Omit), 128)
 }
 
 /// Decodes an event from history.

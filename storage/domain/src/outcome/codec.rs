@@ -15,7 +15,7 @@ const TYPE_NAME: &str = "a reply";
 
 /// Encodes a reply.
 pub fn encode(reply: &Reply) -> Vec<u8> {
-    codec::encode(VERSION, &ReplyV1::from(reply))
+    codec::encode(VERSION, &ReplyV1::from(reply), 16)
 }
 
 /// Decodes a reply.
