@@ -202,6 +202,13 @@ pub(crate) fn is_secret_value_key(key: &[u8]) -> bool {
     key.first() == Some(&(Table::Secret as u8)) && key.last() == Some(&(SecretPart::Value as u8))
 }
 
+/// The key of a permission up to its privilege, and that; `None` for other keys.
+pub(crate) fn split_privilege(key: &[u8]) -> Option<(&[u8], &str)> {
+    let key = key.strip_prefix(&[Table::Permission as u8])?;
+    let (rest, privilege) = key.split_at(memchr::memchr_iter(0, key).nth(1)? + 1);
+    Some((rest, std::str::from_utf8(privilege).ok()?))
+}
+
 /// The key of one entry's history.
 pub(crate) fn history_key(index: u64) -> [u8; 9] {
     let mut key = [Table::History as u8; 9];

@@ -17,10 +17,9 @@ const BODY_BYTES_MAX: usize = 64 << 20;
 /// The text of an id, and the id.
 type ParsedId = (Vec<u8>, Option<Id>);
 
-thread_local! {
-    /// The last id of each kind. Consecutive rows mostly name the same resource, owner and policy.
-    static RECENT_IDS: RefCell<[ParsedId; ResourceKind::ALL.len()]> = RefCell::default();
-}
+/// The last id of each kind. Consecutive rows mostly name the same resource, owner and policy.
+#[derive(Default)]
+pub(super) struct RecentIds(RefCell<[ParsedId; ResourceKind::ALL.len()]>);
 
 fn config()
 -> Configuration<bincode::config::LittleEndian, bincode::config::Varint, Limit<BODY_BYTES_MAX>> {
@@ -33,11 +32,12 @@ pub(super) fn put<T: Serialize>(out: &mut Vec<u8>, body: &T) -> Result<(), Stora
         .map_err(|error| StorageError::corrupt("a row to be written", error.to_string()))
 }
 
-pub(super) struct Parser {
+pub(super) struct Parser<'r> {
     pub(super) table: Table,
+    pub(super) recent: &'r RecentIds,
 }
 
-impl Parser {
+impl Parser<'_> {
     pub(super) fn damaged(&self, detail: impl std::fmt::Display) -> StorageError {
         StorageError::corrupt(format!("a row of table {:?}", self.table), format!("{detail}"))
     }
@@ -53,16 +53,15 @@ impl Parser {
     }
 
     pub(super) fn id(&self, bytes: &[u8]) -> Result<Id, StorageError> {
-        RECENT_IDS.with_borrow_mut(|recent| {
-            if let Some((_, Some(id))) = recent.iter().find(|(text, _)| text == bytes) {
-                return Ok(id.clone());
-            }
-            let id = Id::parse(self.text(bytes)?, None).map_err(|error| self.damaged(error))?;
-            let (text, parsed) = &mut recent[id.kind() as usize];
-            bytes.clone_into(text);
-            *parsed = Some(id.clone());
-            Ok(id)
-        })
+        let mut recent = self.recent.0.borrow_mut();
+        if let Some((_, Some(id))) = recent.iter().find(|(text, _)| text == bytes) {
+            return Ok(id.clone());
+        }
+        let id = Id::parse(self.text(bytes)?, None).map_err(|error| self.damaged(error))?;
+        let (text, parsed) = &mut recent[id.kind() as usize];
+        bytes.clone_into(text);
+        *parsed = Some(id.clone());
+        Ok(id)
     }
 
     pub(super) fn policy(&self, text: Option<Cow<'_, str>>) -> Result<Option<Id>, StorageError> {
@@ -70,7 +69,7 @@ impl Parser {
     }
 
     pub(super) fn split<'a>(&self, key: &'a [u8]) -> Result<(&'a [u8], &'a [u8]), StorageError> {
-        let end = key.iter().position(|byte| *byte == 0);
+        let end = memchr::memchr(0, key);
         let end = end.ok_or_else(|| self.damaged("its key lacks a part"))?;
         Ok((&key[..end], &key[end + 1..]))
     }

@@ -372,8 +372,8 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
 }
 
 /// Reads a row from its key (after the table byte) and body.
-pub(super) fn decode_row(table: Table, key: &[u8], body: &[u8]) -> Result<Row, StorageError> {
-    let parser = Parser { table };
+pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row, StorageError> {
+    let table = parser.table;
     Ok(match table {
         Table::Mark | Table::History => return Err(parser.damaged("it is no row")),
         Table::Account => {
@@ -610,7 +610,7 @@ pub(super) fn decode_row(table: Table, key: &[u8], body: &[u8]) -> Result<Row, S
         | Table::AcmeBinding
         | Table::AcmeAccount
         | Table::AcmeOrder
-        | Table::Spent => Row::ServiceCa(service_ca::decode_row(&parser, key, body)?),
+        | Table::Spent => Row::ServiceCa(service_ca::decode_row(parser, key, body)?),
         Table::Level => {
             let LevelV1 { level } = parser.body(body)?;
             Row::Level(level)

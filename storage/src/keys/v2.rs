@@ -121,16 +121,16 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
 }
 
 /// Reads a row from its key (after the table byte) and body.
-pub(super) fn decode_row(table: Table, key: &[u8], body: &[u8]) -> Result<Row, StorageError> {
-    let parser = Parser { table };
+pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row, StorageError> {
+    let table = parser.table;
     if table == Table::Secret {
-        decode_secret(&parser, key, body)
+        decode_secret(parser, key, body)
     } else if table == Table::JoinToken {
-        decode_join_token(&parser, key, body)
+        decode_join_token(parser, key, body)
     } else if table == Table::HostFactoryToken {
-        decode_host_factory_token(&parser, key, body)
+        decode_host_factory_token(parser, key, body)
     } else {
-        decode_audit_block(&parser, key, body)
+        decode_audit_block(parser, key, body)
     }
 }
 

@@ -6,12 +6,13 @@ use std::panic::resume_unwind;
 use std::sync::mpsc::sync_channel;
 use std::thread;
 
+use conclave_domain::effect::Row;
 use conclave_domain::state::State;
 
 use crate::applied_mark::AppliedMark;
 use crate::engine::{Batch, BatchWrite, Durability, Engine};
 use crate::error::StorageError;
-use crate::keys::{self, Table};
+use crate::keys::{self, RowDecoder, Table};
 
 /// Bytes per batch when old rows are migrated.
 const MIGRATION_BATCH_BYTES: usize = 1 << 20;
@@ -119,18 +120,34 @@ pub(super) fn load_state(
         Ok(())
     };
     let decode = move || {
-        let mut state = State::new();
+        let (mut state, decoder) = (State::new(), RowDecoder::default());
         for chunk in chunks {
-            for write in chunk.iter() {
-                if let BatchWrite::Put(key, value) = write {
-                    state.put(&keys::decode_row(key, value)?);
-                }
-            }
+            put_rows(&mut state, &decoder, &chunk)?;
         }
         Ok::<_, StorageError>(state)
     };
     let state = in_parallel(read, decode)??;
     Ok((state, read_mark(engine)?))
+}
+
+/// Decodes consecutive rows into the state. Most are permissions that differ from the row before only in
+/// their privilege, and of those only the privilege is decoded.
+fn put_rows(state: &mut State, decoder: &RowDecoder, rows: &Batch) -> Result<(), StorageError> {
+    let mut last = None;
+    for write in rows.iter() {
+        let BatchWrite::Put(key, value) = write else { continue };
+        let (rest, privilege) = keys::split_privilege(key).unzip();
+        match (&mut last, privilege) {
+            (Some((same, Row::Permission(key, _))), Some(privilege)) if *same == (rest, value) => {
+                privilege.clone_into(&mut key.privilege);
+            }
+            _ => last = Some(((rest, value), decoder.decode(key, value)?)),
+        }
+        if let Some((_, row)) = &last {
+            state.put(row);
+        }
+    }
+    Ok(())
 }
 
 fn read_mark(engine: &dyn Engine) -> Result<Option<AppliedMark>, StorageError> {

@@ -11,25 +11,25 @@
 mod closure;
 mod slots;
 mod subset;
+mod write;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
 use std::sync::Arc;
 
 use closure::ClosureCache;
 pub(crate) use closure::RoleClosure;
 pub(crate) use slots::{Handle, Slot};
-use slots::{MembershipEntry, PermissionEntry, Slots};
+use slots::{MembershipEntry, PermissionEntry, Privilege, Slots};
 
 use crate::audit::AuditHead;
 use crate::certificates::{CertificateKey, CertificateRecord};
-use crate::effect::{Effect, Row, RowKey};
+use crate::effect::Row;
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, HostFactoryToken,
     Issuer, IssuerKey, JoinToken, Membership, MembershipKey, Permission, PermissionKey,
-    PolicyVersion, RequestId, Resource, Role, Secret, SecretVersion, StoredReply, Version,
-    WrappedKeyring,
+    PolicyVersion, RequestId, Resource, Role, Secret, StoredReply, WrappedKeyring,
 };
 use crate::service_ca::state::CaState;
 use crate::time::{LogIndex, Timestamp};
@@ -50,7 +50,7 @@ pub struct State {
     /// The record that was put last. Resources of one policy load have equal records, and share one.
     last_resource: Option<Arc<Resource>>,
     /// Interned privilege names, shared by all permissions.
-    privileges: HashSet<Arc<str>>,
+    privileges: BTreeSet<Privilege>,
     closure_cache: ClosureCache,
     /// Resources with a [`ROTATOR_ANNOTATION`].
     with_rotator: BTreeSet<ResourceId>,
@@ -131,7 +131,7 @@ impl State {
 
     /// The versions of a secret; `None` if it has never had a value.
     pub fn secret(&self, resource: &ResourceId) -> Option<&Secret> {
-        self.slots.slot(resource)?.secret.as_deref()
+        self.slots.slot(resource)?.secret.as_ref()
     }
 
     /// Annotations, by name.
@@ -581,399 +581,6 @@ impl State {
     /// The role and all the roles it holds.
     pub(crate) fn closure_of(&self, role: Handle) -> RoleClosure {
         self.closure_cache.closure_of(&self.slots, role)
-    }
-}
-
-/// Writes.
-impl State {
-    /// Applies one write. Deleting a row that does not exist does nothing.
-    pub fn apply(&mut self, effect: &Effect) {
-        match effect {
-            Effect::Put(row) => self.put(row),
-            Effect::Delete(key) => self.delete(key),
-        }
-    }
-
-    /// Inserts or overwrites one row.
-    pub fn put(&mut self, row: &Row) {
-        match row {
-            Row::Account(name, account) => {
-                self.delete_account(name);
-                self.accounts_by_key_id.insert(account.signing_key.id.clone(), name.clone());
-                self.accounts.insert(name.clone(), account.clone());
-            }
-            Row::Role(id, role) => self.put_role(id, role),
-            Row::Resource(id, resource) => self.put_resource(id, resource),
-            Row::Membership(key, membership) => self.put_membership(key, membership),
-            Row::Permission(key, permission) => self.put_permission(key, permission),
-            Row::Annotation(id, name, annotation) => self.put_annotation(id, name, annotation),
-            Row::Credential(role, credential) => {
-                self.delete_credential(role);
-                let handle = self.slots.acquire(role);
-                self.slots[handle].role_data_mut().credential = Some(credential.clone());
-            }
-            Row::SecretVersion(id, version, record) => {
-                self.put_secret_version(id, *version, record);
-            }
-            Row::SecretValue(..) | Row::AuditBlock(..) => {}
-            Row::PolicyVersion(id, version, record) => {
-                self.put_policy_version(id, *version, record);
-            }
-            Row::Keyring(keyring) => self.keyring = Some(keyring.clone()),
-            Row::JoinToken(digest, token) => {
-                self.join_tokens.insert(*digest, token.clone());
-            }
-            Row::Member(node, member) => {
-                self.cluster_members.insert(*node, member.clone());
-            }
-            Row::StoredReply(request, answered) => {
-                if let Some(before) = self.stored_replies.insert(*request, answered.clone()) {
-                    self.stored_reply_order.remove(&(before.index, *request));
-                }
-                self.stored_reply_order.insert((answered.index, *request));
-            }
-            Row::HostFactoryToken(digest, token) => self.put_host_factory_token(*digest, token),
-            Row::AuthenticatorConfig(id, config) => {
-                self.authenticator_configs.insert(id.clone(), *config);
-            }
-            Row::Issuer(key, issuer) => {
-                self.issuers.insert(key.clone(), issuer.clone());
-            }
-            Row::AuditHead(head) => self.audit_head = Some(*head),
-            Row::AuditSource(node, last) => {
-                self.last_audit_sequences.insert(*node, *last);
-            }
-            Row::Certificate(key, record) => {
-                self.certificates.insert(key.clone(), record.clone());
-            }
-            Row::Level(level) => self.feature_level = Some(*level),
-            Row::ServiceCa(row) => self.service_cas.put(row),
-        }
-    }
-
-    fn delete(&mut self, key: &RowKey) {
-        match key {
-            RowKey::Account(name) => self.delete_account(name),
-            RowKey::Role(id) => self.delete_role(id),
-            RowKey::Resource(id) => self.delete_resource(id),
-            RowKey::Membership(key) => self.delete_membership(key),
-            RowKey::Permission(key) => self.delete_permission(key),
-            RowKey::Annotation(id, name) => self.delete_annotation(id, name),
-            RowKey::Credential(role) => self.delete_credential(role),
-            RowKey::SecretVersion(id, version) => self.delete_secret_version(id, *version),
-            RowKey::SecretValue(..) | RowKey::AuditBlock(_) => {}
-            RowKey::PolicyVersion(id, version) => self.delete_policy_version(id, *version),
-            RowKey::Keyring => self.keyring = None,
-            RowKey::JoinToken(digest) => {
-                self.join_tokens.remove(digest);
-            }
-            RowKey::Member(node) => {
-                self.cluster_members.remove(node);
-            }
-            RowKey::StoredReply(request, index) => {
-                if self.stored_reply_order.remove(&(*index, *request)) {
-                    self.stored_replies.remove(request);
-                }
-            }
-            RowKey::HostFactoryToken(digest) => self.delete_host_factory_token(*digest),
-            RowKey::AuthenticatorConfig(id) => {
-                self.authenticator_configs.remove(id);
-            }
-            RowKey::Issuer(key) => {
-                self.issuers.remove(key);
-            }
-            RowKey::AuditHead => self.audit_head = None,
-            RowKey::AuditSource(node) => {
-                self.last_audit_sequences.remove(node);
-            }
-            RowKey::Certificate(key) => {
-                self.certificates.remove(key);
-            }
-            RowKey::Level => self.feature_level = None,
-            RowKey::ServiceCa(key) => self.service_cas.delete(key),
-        }
-    }
-
-    fn put_host_factory_token(&mut self, digest: Digest, token: &HostFactoryToken) {
-        self.delete_host_factory_token(digest);
-        // Share the id between all tokens of a factory, to save memory.
-        let known = self.tokens_by_factory.get_key_value(&token.factory);
-        let factory = known.map_or(&token.factory, |(known, _)| known).clone();
-        self.tokens_by_factory.entry(factory.clone()).or_default().insert(digest);
-        self.tokens_by_expiry.insert((token.expires_at, digest));
-        self.host_factory_tokens.insert(digest, HostFactoryToken { factory, ..token.clone() });
-    }
-
-    fn delete_host_factory_token(&mut self, digest: Digest) {
-        let Some(token) = self.host_factory_tokens.remove(&digest) else { return };
-        self.tokens_by_expiry.remove(&(token.expires_at, digest));
-        if let Some(digests) = self.tokens_by_factory.get_mut(&token.factory) {
-            digests.remove(&digest);
-            if digests.is_empty() {
-                self.tokens_by_factory.remove(&token.factory);
-            }
-        }
-    }
-
-    fn delete_account(&mut self, name: &AccountName) {
-        if let Some(before) = self.accounts.remove(name) {
-            self.accounts_by_key_id.remove(&before.signing_key.id);
-        }
-    }
-
-    fn put_role(&mut self, id: &RoleId, role: &Role) {
-        self.delete_role(id);
-        let policy = self.acquire_policy(role.policy.as_ref());
-        let handle = self.slots.acquire(id);
-        let record = Role { policy: self.id_of(policy), ..role.clone() };
-        self.slots[handle].role = Some(Box::new(record));
-        if let Some(policy) = policy {
-            self.slots[policy].policy_data_mut().roles.insert(handle);
-        }
-    }
-
-    fn delete_role(&mut self, id: &RoleId) {
-        let Some(handle) = self.slots.find(id) else { return };
-        let Some(record) = self.slots[handle].role.take() else { return };
-        if let Some(policy) = record.policy.and_then(|policy| self.slots.find(&policy)) {
-            self.slots[policy].policy_data_mut().roles.remove(&handle);
-            self.slots.release(policy);
-        }
-        self.slots.release(handle);
-    }
-
-    fn put_resource(&mut self, id: &ResourceId, resource: &Resource) {
-        let policy = self.acquire_policy(resource.policy.as_ref());
-        let owner = self.slots.acquire(&resource.owner);
-        let handle = self.slots.acquire(id);
-        if self.slots[handle].resource.is_some() {
-            self.delete_resource(id);
-        }
-        let record =
-            self.last_resource.take().filter(|last| **last == *resource).unwrap_or_else(|| {
-                let (owner, policy) = (self.slots[owner].id.clone(), self.id_of(policy));
-                Arc::new(Resource { owner, created_at: resource.created_at, policy })
-            });
-        self.last_resource = Some(Arc::clone(&record));
-        self.slots[owner].role_data_mut().owned_resources.insert(handle);
-        let slot = &mut self.slots[handle];
-        slot.owner = Some(owner);
-        slot.resource = Some(record);
-        let (account, identifier) = (slot.id.account().clone(), slot.id.shared_identifier());
-        self.resources.entry(account).or_default()[id.kind() as usize].insert(identifier, handle);
-        if let Some(policy) = policy {
-            self.slots[policy].policy_data_mut().resources.insert(handle);
-        }
-    }
-
-    fn delete_resource(&mut self, id: &ResourceId) {
-        let Some(handle) = self.slots.find(id) else { return };
-        let Some(record) = self.slots[handle].resource.take() else { return };
-        if let Some(kinds) = self.resources.get_mut(id.account()) {
-            kinds[id.kind() as usize].remove(id.identifier());
-            if kinds.iter().all(BTreeMap::is_empty) {
-                self.resources.remove(id.account());
-            }
-        }
-        if let Some(owner) = self.slots[handle].owner.take() {
-            self.slots[owner].role_data_mut().owned_resources.remove(&handle);
-            self.slots.release(owner);
-        }
-        if let Some(policy) = record.policy.as_ref().and_then(|policy| self.slots.find(policy)) {
-            self.slots[policy].policy_data_mut().resources.remove(&handle);
-            self.slots.release(policy);
-        }
-        self.slots.release(handle);
-    }
-
-    fn put_membership(&mut self, key: &MembershipKey, membership: &Membership) {
-        self.delete_membership(key);
-        let policy = self.acquire_policy(membership.policy.as_ref());
-        let (role, member) = (self.slots.acquire(&key.role), self.slots.acquire(&key.member));
-        let link = MembershipEntry { admin_option: membership.admin_option, policy };
-        self.slots[role].role_data_mut().members.insert((member, key.ownership), link);
-        self.slots[member].role_data_mut().memberships.insert((role, key.ownership));
-        if let Some(policy) = policy {
-            let declared = &mut self.slots[policy].policy_data_mut().memberships;
-            declared.insert((role, member, key.ownership));
-        }
-        self.closure_cache.record_change(member);
-    }
-
-    fn delete_membership(&mut self, key: &MembershipKey) {
-        let (Some(role), Some(member)) = (self.slots.find(&key.role), self.slots.find(&key.member))
-        else {
-            return;
-        };
-        let Some(link) = (self.slots[role].role_data.as_mut())
-            .and_then(|side| side.members.remove(&(member, key.ownership)))
-        else {
-            return;
-        };
-        self.slots[member].role_data_mut().memberships.remove(&(role, key.ownership));
-        if let Some(policy) = link.policy {
-            let declared = &mut self.slots[policy].policy_data_mut().memberships;
-            declared.remove(&(role, member, key.ownership));
-            self.slots.release(policy);
-        }
-        self.closure_cache.record_change(member);
-        self.slots.release(role);
-        self.slots.release(member);
-    }
-
-    fn put_permission(&mut self, key: &PermissionKey, permission: &Permission) {
-        let policy = self.acquire_policy(permission.policy.as_ref());
-        let (resource, role) = (self.slots.acquire(&key.resource), self.slots.acquire(&key.role));
-        let is_same =
-            |grant: &PermissionEntry| grant.role == role && *grant.privilege == *key.privilege;
-        if self.slots[resource].permissions.iter().any(is_same) {
-            self.delete_permission(key);
-        }
-        let privilege = self.shared_privilege(&key.privilege);
-        let last = self.slots[resource].permissions.last();
-        let is_indexed = last.is_some_and(|last| (last.role, last.policy) == (role, policy));
-        if !is_indexed {
-            self.slots[role].role_data_mut().permitted_resources.insert(resource);
-            if let Some(policy) = policy {
-                self.slots[policy].policy_data_mut().permitted_resources.insert(resource);
-            }
-        }
-        let grants = &mut self.slots[resource].permissions;
-        if grants.len() < 4 {
-            grants.reserve_exact(1);
-        }
-        grants.push(PermissionEntry { role, policy, privilege });
-    }
-
-    fn delete_permission(&mut self, key: &PermissionKey) {
-        let Some((_, at)) = self.permission_entry(key) else { return };
-        let Some(resource) = self.slots.find(&key.resource) else { return };
-        let grants = &mut self.slots[resource].permissions;
-        let PermissionEntry { role, policy, privilege } = grants.swap_remove(at);
-        if !grants.iter().any(|grant| grant.role == role) {
-            self.slots[role].role_data_mut().permitted_resources.remove(&resource);
-        }
-        if let Some(policy) = policy {
-            if !self.slots[resource].permissions.iter().any(|grant| grant.policy == Some(policy)) {
-                self.slots[policy].policy_data_mut().permitted_resources.remove(&resource);
-            }
-            self.slots.release(policy);
-        }
-        // Only the set and this variable still refer to it.
-        if Arc::strong_count(&privilege) == 2 {
-            self.privileges.remove(&privilege);
-        }
-        self.slots.release(resource);
-        self.slots.release(role);
-    }
-
-    fn put_annotation(&mut self, id: &ResourceId, name: &str, annotation: &Annotation) {
-        self.delete_annotation(id, name);
-        if name == ROTATOR_ANNOTATION {
-            self.with_rotator.insert(id.clone());
-        }
-        if name == CERTIFICATE_ANNOTATION && id.kind() == ResourceKind::Policy {
-            self.with_certificate.insert(id.clone());
-        }
-        let policy = self.acquire_policy(annotation.policy.as_ref());
-        let handle = self.slots.acquire(id);
-        let record = Annotation { value: annotation.value.clone(), policy: self.id_of(policy) };
-        let annotations = &mut self.slots[handle].annotations;
-        if let Err(at) = annotation_position(annotations, name) {
-            annotations.reserve_exact(1);
-            annotations.insert(at, (name.into(), record));
-        }
-        if let Some(policy) = policy {
-            self.slots[policy].policy_data_mut().annotations.insert((handle, name.into()));
-        }
-    }
-
-    fn delete_annotation(&mut self, id: &ResourceId, name: &str) {
-        let Some(handle) = self.slots.find(id) else { return };
-        let annotations = &mut self.slots[handle].annotations;
-        let Ok(at) = annotation_position(annotations, name) else { return };
-        let (name, record) = annotations.remove(at);
-        if &*name == ROTATOR_ANNOTATION {
-            self.with_rotator.remove(id);
-        }
-        if &*name == CERTIFICATE_ANNOTATION {
-            self.with_certificate.remove(id);
-        }
-        if let Some(policy) = record.policy.and_then(|policy| self.slots.find(&policy)) {
-            self.slots[policy].policy_data_mut().annotations.remove(&(handle, name));
-            self.slots.release(policy);
-        }
-        self.slots.release(handle);
-    }
-
-    fn delete_credential(&mut self, role: &RoleId) {
-        let Some(handle) = self.slots.find(role) else { return };
-        let side = self.slots[handle].role_data.as_mut();
-        if side.and_then(|side| side.credential.take()).is_some() {
-            self.slots.release(handle);
-        }
-    }
-
-    fn put_secret_version(&mut self, id: &ResourceId, version: Version, record: &SecretVersion) {
-        let handle = self.slots.acquire(id);
-        if self.slots[handle].secret.is_some() {
-            // All versions share one reference.
-            self.slots.release(handle);
-        }
-        let secret = self.slots[handle].secret.get_or_insert_default();
-        if let Some(old) = version.evicted() {
-            secret.versions.remove(old);
-        }
-        secret.versions.insert(version, record.clone());
-    }
-
-    fn delete_secret_version(&mut self, id: &ResourceId, version: Version) {
-        let Some(handle) = self.slots.find(id) else { return };
-        let Some(secret) = self.slots[handle].secret.as_mut() else { return };
-        secret.versions.remove(version);
-        if secret.versions.is_empty() {
-            self.slots[handle].secret = None;
-            self.slots.release(handle);
-        }
-    }
-
-    fn put_policy_version(&mut self, id: &ResourceId, version: u32, record: &PolicyVersion) {
-        self.delete_policy_version(id, version);
-        let (policy, role) = (self.slots.acquire(id), self.slots.acquire(&record.role));
-        self.slots[role].role_data_mut().loaded_versions.insert((policy, version));
-        let record = PolicyVersion { role: self.slots[role].id.clone(), ..record.clone() };
-        self.slots[policy].policy_data_mut().versions.insert(version, record);
-    }
-
-    fn delete_policy_version(&mut self, id: &ResourceId, version: u32) {
-        let Some(policy) = self.slots.find(id) else { return };
-        let Some(record) = (self.slots[policy].policy_data.as_mut())
-            .and_then(|side| side.versions.remove(&version))
-        else {
-            return;
-        };
-        if let Some(role) = self.slots.find(&record.role) {
-            self.slots[role].role_data_mut().loaded_versions.remove(&(policy, version));
-            self.slots.release(role);
-        }
-        self.slots.release(policy);
-    }
-
-    fn shared_privilege(&mut self, privilege: &str) -> Arc<str> {
-        if let Some(shared) = self.privileges.get(privilege) {
-            return Arc::clone(shared);
-        }
-        let shared: Arc<str> = privilege.into();
-        self.privileges.insert(Arc::clone(&shared));
-        shared
-    }
-
-    fn acquire_policy(&mut self, policy: Option<&ResourceId>) -> Option<Handle> {
-        policy.map(|policy| self.slots.acquire(policy))
-    }
-
-    fn id_of(&self, handle: Option<Handle>) -> Option<ResourceId> {
-        handle.map(|handle| self.slots[handle].id.clone())
     }
 }
 

@@ -3,16 +3,21 @@
 //!
 //! Handles depend on the order in which rows arrived, so results must never be sorted by them.
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::num::NonZeroU32;
-use std::ops::{Index, IndexMut};
+use std::ops::{Deref, Index, IndexMut};
 use std::sync::Arc;
 
 use hashbrown::HashTable;
 
 use crate::id::{AccountName, Id, ResourceKind};
 use crate::records::{Annotation, Credential, PolicyVersion, Resource, Role, Secret};
+
+/// Slots in one block of memory. Growing a single vector would copy all of them while readers wait, and
+/// need twice their memory.
+const BLOCK_SLOTS: usize = 4096;
 
 /// Index of a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -45,7 +50,7 @@ pub(crate) struct Slot {
     pub(crate) permissions: Vec<PermissionEntry>,
     /// By name, sorted.
     pub(crate) annotations: Vec<(Box<str>, Annotation)>,
-    pub(crate) secret: Option<Box<Secret>>,
+    pub(crate) secret: Option<Secret>,
     pub(crate) role_data: Option<Box<RoleData>>,
     pub(crate) policy_data: Option<Box<PolicyData>>,
 }
@@ -55,7 +60,34 @@ pub(crate) struct Slot {
 pub(crate) struct PermissionEntry {
     pub(crate) role: Handle,
     pub(crate) policy: Option<Handle>,
-    pub(crate) privilege: Arc<str>,
+    pub(crate) privilege: Privilege,
+}
+
+/// The shared name of a privilege. Half as large as an `Arc<str>`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Privilege(Arc<String>);
+
+impl Privilege {
+    pub(crate) fn new(name: &str) -> Self {
+        Self(Arc::new(name.to_owned()))
+    }
+
+    pub(crate) fn reference_count(&self) -> usize {
+        Arc::strong_count(&self.0)
+    }
+}
+
+impl Deref for Privilege {
+    type Target = str;
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl Borrow<str> for Privilege {
+    fn borrow(&self) -> &str {
+        self
+    }
 }
 
 /// One membership row.
@@ -174,7 +206,8 @@ impl IdHash {
 /// All slots, with a hash table from id to handle.
 #[derive(Debug, Default)]
 pub(crate) struct Slots {
-    entries: Vec<Slot>,
+    /// All but the last are full.
+    blocks: Vec<Vec<Slot>>,
     free: Vec<Handle>,
     /// Keyed by the hash of the slot's id. It does not store the ids, because a smaller table stays
     /// in the CPU cache, and the slot is read next anyway.
@@ -205,7 +238,7 @@ impl Slots {
     /// ids while the state is loaded, since all tables name them in the same order.
     fn find_near_recent(&self, id: &Id) -> Option<Handle> {
         let recent = self.recent[id.kind() as usize]?.index();
-        let mut near = self.entries[recent..].iter().take(2);
+        let mut near = self.blocks[recent / BLOCK_SLOTS][recent % BLOCK_SLOTS..].iter().take(2);
         let offset = near.position(|slot| slot.reference_count > 0 && slot.id == *id)?;
         Some(Handle::from_index(recent + offset))
     }
@@ -217,7 +250,7 @@ impl Slots {
 
     /// All slots in use, in arbitrary order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Slot> {
-        self.entries.iter().filter(|slot| slot.reference_count > 0)
+        self.blocks.iter().flatten().filter(|slot| slot.reference_count > 0)
     }
 
     /// Adds a reference to an id and allocates a slot if needed.
@@ -264,8 +297,12 @@ impl Slots {
             self[handle] = slot;
             handle
         } else {
-            self.entries.push(slot);
-            Handle::from_index(self.entries.len() - 1)
+            if self.blocks.last().is_none_or(|block| block.len() == BLOCK_SLOTS) {
+                self.blocks.push(Vec::new());
+            }
+            let last = self.blocks.len() - 1;
+            self.blocks[last].push(slot);
+            Handle::from_index(last * BLOCK_SLOTS + self.blocks[last].len() - 1)
         };
         self.by_id.insert_unique(hash.widened(), (hash, handle), |(hash, _)| hash.widened());
         handle
@@ -275,12 +312,12 @@ impl Slots {
 impl Index<Handle> for Slots {
     type Output = Slot;
     fn index(&self, handle: Handle) -> &Slot {
-        &self.entries[handle.index()]
+        &self.blocks[handle.index() / BLOCK_SLOTS][handle.index() % BLOCK_SLOTS]
     }
 }
 
 impl IndexMut<Handle> for Slots {
     fn index_mut(&mut self, handle: Handle) -> &mut Slot {
-        &mut self.entries[handle.index()]
+        &mut self.blocks[handle.index() / BLOCK_SLOTS][handle.index() % BLOCK_SLOTS]
     }
 }
