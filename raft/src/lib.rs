@@ -41,6 +41,7 @@ pub mod members;
 pub mod metrics;
 mod node;
 mod node_info;
+mod pacer;
 mod propose;
 mod quorum;
 mod read_barrier;

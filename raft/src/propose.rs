@@ -21,6 +21,7 @@ use crate::adapter::Engine;
 use crate::clock::to_real_time;
 use crate::error::ProposeError;
 use crate::node::RaftNode;
+use crate::pacer::Pacer;
 use crate::runtime::run_blocking;
 use crate::transport::Priority;
 use crate::types::{Opaque, TypeConfig, to_log_index};
@@ -35,6 +36,10 @@ const PROPOSAL_BYTES_MIN: usize = 512;
 /// How long a group in flight holds back the next one. A group costs as much as ten proposals, so
 /// few large ones are best; with slow disks or distant peers several are in flight.
 const GROUP_SLOT_MAX: Duration = Duration::from_millis(10);
+/// Under load a group starts when it has this many proposals ...
+const GROUP_PROPOSALS: usize = 64;
+/// ... or this long after the last one. This is the latency that load may add to a write.
+const GROUP_INTERVAL: Duration = Duration::from_millis(4);
 /// How long proposals may still be answered after this node has lost leadership.
 const LATE_REPLY_MAX: Duration = Duration::from_millis(500);
 /// Commands up to this length are checked inline; longer ones on a blocking thread.
@@ -43,10 +48,10 @@ const CHECK_INLINE_BYTES_MAX: usize = 64 * 1024;
 /// Sends group after group to the engine until the node stops.
 pub(crate) async fn run(node: Weak<RaftNode>, proposals: Arc<WaitingList<PendingProposal>>) {
     let slots = Arc::new(Semaphore::new(1));
+    let mut pacer = Pacer::new(GROUP_PROPOSALS, GROUP_INTERVAL);
     loop {
-        proposals.wait_for_first().await;
-        // More proposals join the group meanwhile.
         let Ok(slot) = Arc::clone(&slots).acquire_owned().await else { return };
+        pacer.next_group(&proposals).await;
         let Some(node) = node.upgrade() else { return };
         let Some(raft) = node.raft() else { return drop(proposals.take_all()) };
         let entries_max = usize::try_from(node.config.entries_per_append).unwrap_or(usize::MAX);
@@ -213,7 +218,7 @@ impl RaftNode {
     /// Proposes with the next group. The clone of the command is cheap and allows a retry.
     async fn propose_in_group(&self, command: &Bytes) -> Result<ProposalOutcome, ProposeError> {
         let (outcome, answer) = oneshot::channel();
-        self.proposals.push(PendingProposal { command: command.clone(), outcome }, &[1]);
+        self.proposals.push(PendingProposal { command: command.clone(), outcome });
         match tokio::time::timeout(self.config.propose_timeout, answer).await {
             Ok(outcome) => Ok(outcome.unwrap_or(ProposalOutcome::Unknown)),
             Err(_) => Err(ProposeError::Unknown),

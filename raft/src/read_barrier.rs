@@ -11,39 +11,28 @@ use futures::future::join;
 use openraft::ReadPolicy;
 use openraft::errors::RaftError;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::clock::to_real_time;
 use crate::error::ReadError;
 use crate::node::RaftNode;
+use crate::pacer::Pacer;
 use crate::transport::Priority;
 use crate::types::to_log_index;
 use crate::waiting::{PendingRead, WaitingList};
 use crate::wire::latest::{Request, Response};
 
-/// The time over which the load is measured.
-const WINDOW: Duration = Duration::from_millis(20);
-/// Reads in one window that count as load (1,000 per second).
-const BUSY_READS: usize = 20;
 /// Under load a round starts when this many reads wait for it ...
-const ROUND_READS_MIN: usize = 16;
+const ROUND_READS: usize = 32;
 /// ... or this long after the last one. This is the latency that load may add to a read.
 const ROUND_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Runs round after round until the node stops.
 pub(crate) async fn run(node: Weak<RaftNode>, reads: Arc<WaitingList<PendingRead>>) {
-    let mut load = Load::new();
+    let mut pacer = Pacer::new(ROUND_READS, ROUND_INTERVAL);
     loop {
-        reads.wait_for_first().await;
-        if let Some(until) = load.next_round() {
-            while reads.len() < ROUND_READS_MIN {
-                if timeout_at(until, reads.woken()).await.is_err() {
-                    break;
-                }
-            }
-        }
+        pacer.next_group(&reads).await;
         let waiting = reads.take_all();
-        load.record_round(waiting.len());
         let Some(node) = node.upgrade() else { return };
         let answer = node.remote_read_index().await;
         drop(node);
@@ -58,8 +47,7 @@ impl RaftNode {
     /// Waits for an index that covers everything committed before this call.
     pub(crate) async fn wait_read_index(&self) -> Result<u64, ReadError> {
         let (read, answer) = oneshot::channel();
-        // Other counts do not start a round.
-        self.reads.push(read, &[1, ROUND_READS_MIN]);
+        self.reads.push(read);
         answer.await.unwrap_or(Err(ReadError::Closed))
     }
 
@@ -119,38 +107,6 @@ impl RaftNode {
         match answer {
             Ok(Response::ReadIndex { index }) => Ok(index),
             Ok(_) | Err(_) => Err(no_leader),
-        }
-    }
-}
-
-/// The recent number of reads, and the time of the last round.
-struct Load {
-    window: Instant,
-    reads: usize,
-    is_busy: bool,
-    last_round: Instant,
-}
-
-impl Load {
-    fn new() -> Self {
-        let now = Instant::now();
-        Self { window: now, reads: 0, is_busy: false, last_round: now }
-    }
-
-    /// When the next round starts at the latest; `None` for at once, if there is no load.
-    fn next_round(&self) -> Option<Instant> {
-        self.is_busy.then(|| self.last_round + ROUND_INTERVAL)
-    }
-
-    fn record_round(&mut self, reads: usize) {
-        self.last_round = Instant::now();
-        self.reads += reads;
-        let elapsed = self.last_round - self.window;
-        if elapsed >= WINDOW {
-            let windows = elapsed.as_micros() / WINDOW.as_micros();
-            self.is_busy = self.reads as u128 >= BUSY_READS as u128 * windows;
-            self.window = self.last_round;
-            self.reads = 0;
         }
     }
 }

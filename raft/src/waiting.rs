@@ -1,5 +1,6 @@
 //! What waits on a node: proposals for the next group, and reads for the next round of barriers.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -38,12 +39,14 @@ pub(crate) type PendingRead = oneshot::Sender<Result<u64, ReadError>>;
 /// Items that wait for one task, which takes many at a time.
 pub(crate) struct WaitingList<T> {
     items: Mutex<Vec<T>>,
+    /// The number of items at which the task is woken.
+    awaited: AtomicUsize,
     wake: Notify,
 }
 
 impl<T> Default for WaitingList<T> {
     fn default() -> Self {
-        Self { items: Mutex::default(), wake: Notify::new() }
+        Self { items: Mutex::default(), awaited: AtomicUsize::new(1), wake: Notify::new() }
     }
 }
 
@@ -52,14 +55,13 @@ impl<T> WaitingList<T> {
         self.items.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds an item, and wakes the task if that many wait now.
-    pub(crate) fn push(&self, item: T, wakes_at: &[usize]) {
+    pub(crate) fn push(&self, item: T) {
         let count = {
             let mut items = self.items();
             items.push(item);
             items.len()
         };
-        if wakes_at.contains(&count) {
+        if count == self.awaited.load(Ordering::Relaxed) {
             self.wake.notify_one();
         }
     }
@@ -68,15 +70,12 @@ impl<T> WaitingList<T> {
         self.items().len()
     }
 
-    /// Waits until [`WaitingList::push`] wakes the task.
-    pub(crate) async fn woken(&self) {
-        self.wake.notified().await;
-    }
-
-    /// Waits until there is an item.
-    pub(crate) async fn wait_for_first(&self) {
-        while self.len() == 0 {
-            self.woken().await;
+    /// Waits until there are so many items.
+    pub(crate) async fn wait_for(&self, count: usize) {
+        // The lock in `len` publishes it to every later `push`.
+        self.awaited.store(count, Ordering::Relaxed);
+        while self.len() < count {
+            self.wake.notified().await;
         }
     }
 
