@@ -20,7 +20,7 @@ use conclave_domain::feature_level;
 use conclave_domain::time::Clock;
 use conclave_raft::metrics::RaftMetrics;
 use conclave_raft::transport::{Quic, QuicSettings, Tls};
-use conclave_raft::{Identity, RaftHandle};
+use conclave_raft::{Identity, RaftHandle, apply_committed};
 use conclave_storage::seal::MasterKey;
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use tokio::net::TcpListener;
@@ -75,6 +75,12 @@ impl Core {
         let (log, state) = tokio::try_join!(log, state).context(Exit::Fault, "storage")?;
         let (log, recovery) = log.context(Exit::Fault, "storage")?;
         let state = state.context(Exit::Fault, "storage")?;
+        let (for_log, for_state) = (log.clone(), state.clone());
+        let replayed = tokio::task::spawn_blocking(move || apply_committed(&for_log, &for_state));
+        let replayed = replayed.await.context(Exit::Fault, "storage")?;
+        // First, because it explains why an entry could not be read.
+        check_feature_level(&state)?;
+        replayed.context(Exit::Fault, "storage")?;
         tracing::info!(
             entries = recovery.entries,
             opens = recovery.open_count,

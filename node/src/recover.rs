@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use conclave_domain::records::MemberRole;
-use conclave_raft::reinitialize as refound_disk;
+use conclave_raft::{apply_committed, reinitialize as refound_disk};
 use conclave_storage::seal::{MasterKey, Secret};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use serde::Serialize;
@@ -239,6 +239,7 @@ pub async fn recover(survivor: Survivor) -> Result<Recovered, Failure> {
 fn open_storage(datadir: &Datadir) -> Result<(LogStore, StateStore), Failure> {
     let (log, _) = LogStore::open(datadir).context(Exit::Fault, "storage")?;
     let state = StateStore::open(datadir).context(Exit::Fault, "storage")?;
+    apply_committed(&log, &state).context(Exit::Fault, "storage")?;
     Ok((log, state))
 }
 

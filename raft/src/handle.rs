@@ -274,11 +274,11 @@ impl RaftHandle {
         drop(node.reads.take_all());
         drop(node.proposals.take_all());
         if node.failure.get().is_none() {
-            let log = Arc::clone(&node.log);
-            match run_blocking(move || log.close()).await {
+            let (log, state) = (Arc::clone(&node.log), node.state.clone());
+            match run_blocking(move || log.close().and_then(|()| state.sync())).await {
                 Ok(Ok(())) => {}
-                Ok(Err(fault)) => tracing::error!(%fault, "cannot close the log"),
-                Err(error) => tracing::error!(%error, "cannot close the log"),
+                Ok(Err(fault)) => tracing::error!(%fault, "cannot sync log and state"),
+                Err(error) => tracing::error!(%error, "cannot sync log and state"),
             }
         }
     }

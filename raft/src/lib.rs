@@ -65,6 +65,7 @@ mod watchers;
 pub mod wire;
 
 pub use adapter::FatalErrorHook;
+pub use adapter::replay::apply_committed;
 pub use config::{Config, ConfigError};
 pub use error::{CallError, ChangeError, ProposeError, ReadError, StorageError};
 pub use handle::RaftHandle;

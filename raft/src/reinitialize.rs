@@ -14,16 +14,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_storage::{AppliedMark, LogStore, StateStore};
 
-use crate::adapter::{convert, to_storage_entry};
+use crate::adapter::convert;
+use crate::adapter::replay::{apply_through, damaged, engine_id, last_id};
 use crate::error::StorageError;
 use crate::node_info::NodeInfo;
-use crate::types::{EngineLogId, EngineMembership, EngineStoredMembership};
-use crate::wire::{DecodeError, latest as wire};
+use crate::types::{EngineMembership, EngineStoredMembership};
+use crate::wire::latest as wire;
 
 /// How far the log index jumps ahead.
 pub const INDEX_GAP: u64 = 1_000_000_000;
-/// Bytes of entries applied at a time.
-const BATCH_BYTES: usize = 4 << 20;
 
 /// Makes a node the only member of a new cluster, and returns its id: the given one, or else the
 /// new log index. The rest of the log is applied, whether a majority had it or not. Everything is
@@ -37,14 +36,8 @@ pub fn reinitialize(
     id: Option<u64>,
     me: NodeInfo,
 ) -> Result<u64, StorageError> {
-    let applied = state.applied();
-    log.check_no_gap_after(applied.as_ref().map(|mark| mark.index))?;
-    let marked = applied.as_ref().map(|mark| engine_id(&mark.log_id)).transpose()?;
-    let last = log.last().map(|(_, bytes)| engine_id(&bytes)).transpose()?;
-    // If the log ends in an older term than the state, its tail was truncated and the truncation was lost.
-    if last > marked {
-        apply_rest(log, state)?;
-    }
+    let last = last_id(log)?;
+    apply_through(log, state, last)?;
     let Some(mark) = state.applied() else {
         return Err(StorageError::InvalidOperation(
             "cannot reinitialize: this node has no data".to_owned(),
@@ -54,7 +47,7 @@ pub fn reinitialize(
         .vote()
         .map(|bytes| convert::decode_vote(&bytes).map_err(|error| damaged(&error)))
         .transpose()?;
-    let ids = [marked, last].into_iter().flatten();
+    let ids = [Some(engine_id(&mark.log_id)?), last].into_iter().flatten();
     let terms = ids.map(|id| convert::log_id(&id).term);
     let term = terms.chain(voted.iter().map(convert::term)).max().unwrap_or(0) + 1;
     let new_index = mark.index.max(log.last().map_or(0, |(index, _)| index)) + INDEX_GAP;
@@ -82,36 +75,9 @@ pub fn reinitialize(
     Ok(id)
 }
 
-/// Applies the log entries that the state does not have yet.
-fn apply_rest(log: &LogStore, state: &StateStore) -> Result<(), StorageError> {
-    let end = log.last().map_or(0, |(index, _)| index) + 1;
-    loop {
-        let records = log.read(state.applied_index() + 1..end, BATCH_BYTES)?;
-        if records.is_empty() {
-            return Ok(());
-        }
-        let entries = records.into_iter().map(|record| {
-            let id = engine_id(&record.log_id)?;
-            let payload =
-                wire::Payload::decode_record(record.payload).map_err(|error| damaged(&error))?;
-            let entry = wire::WireEntry { id: convert::log_id(&id), payload };
-            Ok(to_storage_entry(&convert::engine_entry(entry).map_err(|error| damaged(&error))?))
-        });
-        state.apply(&entries.collect::<Result<Vec<_>, StorageError>>()?)?;
-    }
-}
-
 /// The member ids in an applied mark.
 fn peers(mark: &AppliedMark) -> Result<Vec<u64>, StorageError> {
     let stored =
         convert::decode_stored_membership(&mark.membership).map_err(|error| damaged(&error))?;
     Ok(stored.membership().nodes().map(|(id, _)| *id).collect())
-}
-
-fn engine_id(bytes: &[u8]) -> Result<EngineLogId, StorageError> {
-    convert::decode_log_id(bytes).map_err(|error| damaged(&error))
-}
-
-fn damaged(error: &DecodeError) -> StorageError {
-    StorageError::corrupt("the log", error.to_string())
 }

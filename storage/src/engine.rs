@@ -22,7 +22,8 @@ pub enum Profile {
     Log,
     /// The same, but a damaged tail of the write-ahead log is dropped at open.
     TornLog,
-    /// The state machine: long-lived rows, point reads, no syncs of its own.
+    /// The state machine: long-lived rows, point reads, rare syncs. Even the end of the process may lose
+    /// unsynced writes.
     State,
 }
 

@@ -1,7 +1,7 @@
 //! RocksDB as an [`Engine`], with one column family for each database.
 //!
-//! After a power cut a database holds a prefix of what was written, without gaps. The state database
-//! recovers to the point before the damage, and the Raft log replays the rest. The log database must
+//! After a crash a database holds a prefix of what was written, without gaps. The state database has no
+//! write-ahead log: it recovers to its last flush, and the Raft log replays the rest. The log database must
 //! open completely; [`crate::log`] decides when it may drop a torn tail.
 //!
 //! Background errors are never resumed: the first failed write stops the engine and the node, and the
@@ -39,6 +39,7 @@ const EXTRA_OPTIONS: &str = "max_bgerror_resume_count=0;track_and_verify_wals=tr
 pub struct RocksEngine {
     db: DB,
     folder: PathBuf,
+    has_wal: bool,
     stopped: AtomicBool,
     writes: AtomicU64,
     bytes: AtomicU64,
@@ -57,6 +58,7 @@ impl RocksEngine {
         Ok(Self {
             db,
             folder: folder.to_owned(),
+            has_wal: profile != Profile::State,
             stopped: AtomicBool::new(false),
             writes: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
@@ -110,19 +112,17 @@ impl Engine for RocksEngine {
             }
         }
         let mut options = WriteOptions::default();
-        options.set_sync(durability == Durability::Synced);
+        options.disable_wal(!self.has_wal);
         self.db.write_opt(writes, &options).map_err(|error| self.stop(&error))?;
         self.writes.fetch_add(1, Ordering::Relaxed);
         self.bytes.fetch_add(batch.bytes() as u64, Ordering::Relaxed);
-        if durability == Durability::Synced {
-            self.syncs.fetch_add(1, Ordering::Relaxed);
-        }
-        Ok(())
+        if durability == Durability::Synced { self.sync() } else { Ok(()) }
     }
 
     fn sync(&self) -> Result<(), StorageError> {
         self.check_running()?;
-        self.db.flush_wal(true).map_err(|error| self.stop(&error))?;
+        let synced = if self.has_wal { self.db.flush_wal(true) } else { self.db.flush() };
+        synced.map_err(|error| self.stop(&error))?;
         self.syncs.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
@@ -157,7 +157,8 @@ fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
     // These come first, because the call returns a new set of options.
     let mut options = Options::default().get_options_from_string(EXTRA_OPTIONS)?;
     options.create_if_missing(true);
-    // A torn write may have its full length, which only `PointInTime` tolerates.
+    // A torn write may have its full length, which only `PointInTime` tolerates. The state of an
+    // earlier release has a write-ahead log, too.
     options.set_wal_recovery_mode(match profile {
         Profile::Log => DBRecoveryMode::AbsoluteConsistency,
         Profile::TornLog | Profile::State => DBRecoveryMode::PointInTime,

@@ -515,6 +515,15 @@ impl StateStore {
         Ok(records)
     }
 
+    /// Makes everything durable that has been applied, so that the next start need not replay it.
+    ///
+    /// # Errors
+    /// [`StorageError::Database`], [`StorageError::Stopped`].
+    pub fn sync(&self) -> Result<(), StorageError> {
+        self.check_running()?;
+        self.engine().sync()
+    }
+
     /// Batches and bytes written to the active generation since it was opened.
     pub fn counters(&self) -> EngineCounters {
         self.engine().counters()

@@ -72,7 +72,7 @@ pub(super) async fn run(
     report.trials += 1;
 
     old_image(&mut cluster, report).await?;
-    damaged_state_log(&mut cluster, report).await?;
+    lost_state_writes(&mut cluster, report).await?;
     damaged_raft_log(&mut cluster, report).await?;
 
     let mut refusals = 0;
@@ -148,13 +148,15 @@ async fn old_image(cluster: &mut Cluster, report: &mut DrillReport) -> Result<()
     Ok(())
 }
 
-/// The last writes of the state database are damaged: the node must restore them from the log.
-async fn damaged_state_log(
+/// A kill loses the last writes of the state database: the node must restore them from the log.
+async fn lost_state_writes(
     cluster: &mut Cluster,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
     let victim = standby(cluster).await?;
-    let location = damage_after_kill(cluster, victim, "state").await?;
+    write_secrets(cluster, "lost-state").await?;
+    cluster.nodes[victim].kill().await?;
+    let location = "a state without its last writes";
     match restart(cluster, victim).await? {
         RestartOutcome::Serves => {
             report.add_violations(convergence::check(&cluster.node_states().await?));
@@ -178,7 +180,7 @@ async fn damaged_raft_log(
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
     let victim = standby(cluster).await?;
-    let location = damage_after_kill(cluster, victim, "log").await?;
+    let location = damage_after_kill(cluster, victim).await?;
     match restart(cluster, victim).await? {
         RestartOutcome::Refused(words) => {
             check_refusal(&words, &["are missing"], &location, report);
@@ -197,18 +199,14 @@ async fn damaged_raft_log(
 }
 
 /// Kills a node after some writes and damages its disk as a power cut might: it zeroes a sector in
-/// the newest write-ahead log of one database, and restores the older marker file.
-async fn damage_after_kill(
-    cluster: &mut Cluster,
-    victim: usize,
-    database: &str,
-) -> Result<String, HarnessError> {
+/// the newest write-ahead log of the Raft log, and restores the older marker file.
+async fn damage_after_kill(cluster: &mut Cluster, victim: usize) -> Result<String, HarnessError> {
     let data = cluster.nodes[victim].spec.data();
     let marker = std::fs::read(data.join("marker"))?;
-    write_secrets(cluster, &format!("hole-{database}")).await?;
+    write_secrets(cluster, "hole").await?;
     cluster.nodes[victim].kill().await?;
     std::fs::write(data.join("marker"), marker)?;
-    let written = files_below(&data.join(database))?.into_iter().filter(|file| {
+    let written = files_below(&data.join("log"))?.into_iter().filter(|file| {
         file.extension().is_some_and(|extension| extension == "log")
             && std::fs::metadata(file).is_ok_and(|metadata| metadata.len() > 0)
     });

@@ -15,6 +15,7 @@ use openraft::{LogState, OptionalSend, RaftLogReader};
 use super::convert::{self, damaged};
 use super::fatal::{FatalErrorHook, report_fatal};
 use super::flusher::Flusher;
+use super::replay::known_committed;
 use crate::runtime::run_blocking;
 use crate::types::{EngineEntry, EngineLogId, EngineVote, TypeConfig, to_log_index};
 use crate::wire::APPEND_BYTES_TARGET;
@@ -141,16 +142,7 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
     }
 
     async fn read_committed(&mut self) -> Result<Option<EngineLogId>, io::Error> {
-        let saved = self.store.read_committed().map_err(|fault| report_fatal(&self.hook, fault))?;
-        let Some(bytes) = saved else { return Ok(None) };
-        let committed = self.log_id(&bytes)?;
-        // The saved index is only a hint, and after a power cut its entry may be missing. Then the
-        // remaining entries are known to be committed only if the same leader wrote them.
-        let last = self.store.last().map(|(_, id)| self.log_id(&id)).transpose()?;
-        let is_known = |last: &EngineLogId| {
-            committed <= *last || convert::log_id(&committed).term == convert::log_id(last).term
-        };
-        Ok(last.filter(is_known).map(|last| committed.min(last)))
+        known_committed(&self.store).map_err(|fault| report_fatal(&self.hook, fault))
     }
 
     async fn append<I>(

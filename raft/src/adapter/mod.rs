@@ -7,6 +7,7 @@ mod fatal;
 mod flusher;
 mod log;
 mod network;
+pub(crate) mod replay;
 mod snapshot;
 mod state_machine;
 
@@ -15,4 +16,4 @@ pub(crate) use flusher::Flusher;
 pub(crate) use log::LogAdapter;
 pub(crate) use network::Network;
 pub(crate) use snapshot::receive_snapshot;
-pub(crate) use state_machine::{AppliedIndex, Engine, StateMachine, to_storage_entry};
+pub(crate) use state_machine::{AppliedIndex, Engine, StateMachine};

@@ -86,6 +86,8 @@ impl Disk for SharedEngineDisk {
         folder: &Path,
         profile: Profile,
     ) -> Result<Arc<dyn Engine>, StorageError> {
+        // Earlier releases gave the state a write-ahead log, as this profile does.
+        let profile = if profile == Profile::State { Profile::TornLog } else { profile };
         let engine = RealDisk.open_engine(folder, profile)?;
         *self.0.lock().unwrap() = Some(Arc::clone(&engine));
         Ok(engine)
@@ -207,7 +209,7 @@ fn gap_between_log_wal_files_is_refused() {
 }
 
 #[test]
-fn gap_in_state_wal_is_replayed_from_the_log() {
+fn gap_in_state_wal_of_an_earlier_release_is_replayed_from_the_log() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let founding = account_and_variable_entries();
