@@ -42,6 +42,11 @@ const STALL_ROUND_TRIPS: u32 = 4;
 /// slow. Long appends get more time.
 const APPEND_MAX: Duration = Duration::from_mins(1);
 
+/// A session is busy while it has sent entries twice within this time.
+const BUSY_WITHIN: Duration = Duration::from_millis(15);
+/// How long a busy session waits for entries to announce a commit with. A peer's reads may wait that much longer.
+const COMMIT_HOLD: Duration = Duration::from_millis(1);
+
 /// Creates clients for the engine, one for each peer and lane.
 pub(crate) struct Network {
     pub(crate) node_id: u64,
@@ -156,6 +161,10 @@ struct AppendSession<'s, S> {
     reply_timeout: Duration,
     /// The last known number of packets from the peer, and when it was read.
     last_heard: (u64, Instant),
+    /// An append that only announces a commit, and when to send it unless one with entries comes first.
+    held: Option<(AppendEntriesRequest<TypeConfig>, Instant)>,
+    /// When the last two appends with entries were sent, the older first.
+    entries_sent_at: [Option<Instant>; 2],
 }
 
 struct InFlight {
@@ -182,6 +191,7 @@ impl<S> Drop for AppendSession<'_, S> {
 enum Step {
     Request(Option<AppendEntriesRequest<TypeConfig>>),
     Reply(Option<Result<Bytes, CallError>>),
+    HoldEnded,
     Late,
 }
 
@@ -191,13 +201,27 @@ where
 {
     async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, RpcError>> {
         loop {
-            if self.input.is_none() && self.in_flight.is_empty() {
+            if self.input.is_none() && self.in_flight.is_empty() && self.held.is_none() {
                 return None;
             }
             match self.step().await {
                 Step::Request(None) => self.input = None,
+                Step::Request(Some(request)) if self.may_hold(&request) => {
+                    let until = self.held.take().map(|(_, until)| until);
+                    let until = until.unwrap_or_else(|| Instant::now() + COMMIT_HOLD);
+                    self.held = Some((request, until));
+                }
                 Step::Request(Some(request)) => {
+                    // It announces the same commit, or a later one.
+                    self.held = None;
                     if let Some(assent) = self.send(&request).await {
+                        return Some(assent);
+                    }
+                }
+                Step::HoldEnded => {
+                    if let Some((request, _)) = self.held.take()
+                        && let Some(assent) = self.send(&request).await
+                    {
                         return Some(assent);
                     }
                 }
@@ -220,6 +244,12 @@ where
                 }
             }
         }
+    }
+
+    /// Whether an append only announces a commit, while entries are likely to follow that will do the same.
+    fn may_hold(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let is_busy = self.entries_sent_at[0].is_some_and(|at| at.elapsed() < BUSY_WITHIN);
+        request.entries.is_empty() && is_busy
     }
 
     /// Whether the oldest append is late but still in progress, because the peer still sends
@@ -255,17 +285,13 @@ where
                 _ => std::future::pending().await,
             }
         };
-        let too_late = async {
-            match deadline {
-                Some(deadline) => tokio::time::sleep_until(deadline).await,
-                None => std::future::pending().await,
-            }
-        };
+        let held_until = self.held.as_ref().map(|(_, until)| *until);
         tokio::select! {
             biased;
             reply = pipe.incoming.recv() => Step::Reply(reply),
             request = next_request => Step::Request(request),
-            () = too_late => Step::Late,
+            () = sleep_until(held_until) => Step::HoldEnded,
+            () = sleep_until(deadline) => Step::Late,
         }
     }
 
@@ -277,6 +303,9 @@ where
         let sent_at = Instant::now();
         if self.in_flight.is_empty() {
             self.last_heard = (self.packets_received(), sent_at);
+        }
+        if !request.entries.is_empty() {
+            self.entries_sent_at = [self.entries_sent_at[1], Some(sent_at)];
         }
         let frame = convert::append(request, self.client.quorum.age_millis()).encode();
         let bytes = frame.len();
@@ -326,6 +355,7 @@ where
     fn abandon(&mut self) {
         self.pipe = None;
         self.input = None;
+        self.held = None;
         self.in_flight.clear();
     }
 
@@ -333,6 +363,14 @@ where
         let failure = self.client.rpc_error(error, RPCTypes::AppendEntries, self.reply_timeout);
         self.abandon();
         failure
+    }
+}
+
+/// Sleeps for ever without a deadline.
+async fn sleep_until(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline).await,
+        None => std::future::pending().await,
     }
 }
 
@@ -398,6 +436,8 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
                 in_flight: std::collections::VecDeque::new(),
                 reply_timeout,
                 last_heard: (0, Instant::now()),
+                held: None,
+                entries_sent_at: [None; 2],
             };
             let replies = stream::unfold(session, |mut session| async move {
                 session.next().await.map(|result| (result, session))

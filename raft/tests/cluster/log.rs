@@ -1,9 +1,12 @@
-//! Tests of unreadable commands and of log purging.
+//! Tests of unreadable commands, of replaying and purging the log, and of announcing commits.
 
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use conclave_domain::outcome;
-use conclave_raft::{NodeRole, ProposeError};
+use conclave_raft::{Config, NodeRole, ProposeError, apply_committed};
+use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 
 use crate::support::{TestCluster, large_command, next_tag};
 
@@ -76,5 +79,55 @@ async fn log_with_large_commands_is_purged_by_size() {
     drop(cluster.write(1, after).await);
     cluster.wait_converged().await;
     assert!(cluster.has_write(follower, after));
+    cluster.stop().await;
+}
+
+/// Opens a copy of a data directory, which is what a killed node would find.
+fn open_copy(folder: &Path, copy: &Path) -> (LogStore, StateStore) {
+    assert!(Command::new("cp").arg("-r").args([folder, copy]).status().unwrap().success());
+    let datadir = Datadir::open(copy, FailPoints::default()).unwrap();
+    (LogStore::open(&datadir).unwrap().0, StateStore::open(&datadir).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn state_of_a_killed_node_is_replayed_and_that_of_a_stopped_one_is_complete() {
+    let (mut cluster, copies) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
+    let index = cluster.write(1, next_tag()).await.index;
+    let hash = cluster.node(1).state().state_hash().unwrap();
+
+    let (log, state) = open_copy(cluster.node(1).folder.path(), &copies.path().join("killed"));
+    assert!(state.applied_index() < index);
+    apply_committed(&log, &state).unwrap();
+    assert_eq!(state.state_hash().unwrap(), hash);
+
+    // The stores stay open, as they do until a process ends.
+    cluster.node(1).handle().shutdown().await;
+    let (_, state) = open_copy(cluster.node(1).folder.path(), &copies.path().join("stopped"));
+    assert_eq!(state.state_hash().unwrap(), hash);
+    cluster.node_mut(1).stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn last_commit_of_a_burst_reaches_a_follower_without_a_heartbeat() {
+    let mut cluster = TestCluster::start(1).await;
+    cluster.add(NodeRole::Follower).await;
+    let rare_heartbeats = |config: &mut Config| {
+        config.heartbeat = Duration::from_mins(10);
+        (config.election_min, config.election_max) = (config.heartbeat * 3, config.heartbeat * 6);
+    };
+    let known: Vec<_> = cluster.node(1).handle().members().members.values().cloned().collect();
+    let tls = cluster.authority.tls();
+    let leader = cluster.node_mut(1);
+    leader.stop().await;
+    leader.settings = rare_heartbeats;
+    leader.start(tls, &known).await;
+    leader.handle().start_election().await.unwrap();
+    for _burst in 0..5 {
+        let mut last = 0;
+        for _ in 0..20 {
+            last = cluster.write(1, next_tag()).await.index;
+        }
+        cluster.node(2).handle().wait_applied(last, Duration::from_secs(20)).await.unwrap();
+    }
     cluster.stop().await;
 }
