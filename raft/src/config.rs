@@ -32,7 +32,7 @@ pub struct Config {
     pub election_min: Duration,
     /// Maximum election timeout, and the duration of a leader's lease after its last heartbeat.
     pub election_max: Duration,
-    /// Number of committed entries after which a snapshot is built. Each snapshot flushes the
+    /// Most committed entries between two snapshots. Each snapshot flushes the
     /// database and hashes its new files.
     pub snapshot_every: u64,
     /// Bytes of committed entries after which a snapshot is built.
@@ -179,6 +179,14 @@ impl Config {
         least("bytes_in_flight", self.bytes_in_flight as u64, COMMAND_BYTES_MAX as u64)
     }
 
+    /// Up to a third less than `snapshot_every`, depending on the node, so that voters rarely build their
+    /// snapshots at the same time: one slow voter delays no write.
+    fn own_snapshot_every(&self) -> u64 {
+        // Ids follow no pattern that could be relied on, so they are scattered (Fibonacci hashing).
+        let share = self.node_id.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
+        self.snapshot_every - (self.snapshot_every / 3).saturating_mul(share) / 256
+    }
+
     /// Converts the settings for the engine.
     pub(crate) fn to_engine_config(&self) -> Result<openraft::Config, ConfigError> {
         self.validate()?;
@@ -190,7 +198,7 @@ impl Config {
             election_timeout_max: election_max,
             max_payload_entries: self.entries_per_append,
             replication_lag_threshold: self.lag_for_snapshot,
-            snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_every),
+            snapshot_policy: SnapshotPolicy::LogsSinceLast(self.own_snapshot_every()),
             // `crate::retention` purges the log.
             max_in_snapshot_log_to_keep: u64::MAX,
             install_snapshot_timeout: millis(self.snapshot_stall),
@@ -219,11 +227,22 @@ fn millis(duration: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
     fn default_config_is_valid() {
         Config::new(1).to_engine_config().unwrap();
+    }
+
+    #[test]
+    fn nodes_build_snapshots_at_different_intervals_within_the_configured_one() {
+        let intervals: BTreeSet<u64> =
+            (1..=100).map(|id| Config::new(id).own_snapshot_every()).collect();
+        assert_eq!(intervals.len(), 100);
+        assert!(intervals.iter().all(|interval| (33_333..=50_000).contains(interval)));
+        assert_eq!(Config { snapshot_every: 1, ..Config::new(7) }.own_snapshot_every(), 1);
     }
 
     #[test]
