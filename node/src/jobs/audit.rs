@@ -26,10 +26,9 @@ use crate::running_node::RunningNode;
 /// Pause between two batches, so that records accumulate. There is none if requests wait for the
 /// chain: then records accumulate while a batch is on its way.
 const BATCH_PAUSE: Duration = Duration::from_millis(50);
-/// Most records in a batch, and the pause before the rest. Reads wait while a batch is applied.
-const BATCH_RECORDS: usize = 256;
+/// Pause after a full batch. Reads wait while one is applied, and catch up meanwhile.
 const PART_PAUSE: Duration = Duration::from_millis(5);
-/// With more records waiting, batches are as large as possible and follow each other at once.
+/// With more records waiting, batches follow each other at once.
 const BACKLOG_RECORDS: u64 = 8192;
 /// How long the leader may take to respond.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(12);
@@ -62,8 +61,7 @@ pub async fn ship_audit(node: Arc<RunningNode>) {
         };
         let is_urgent = node.config().audit.durability == AuditDurability::Quorum
             || through - chained > BACKLOG_RECORDS;
-        let records = if is_urgent { BATCH_RECORDS_MAX } else { BATCH_RECORDS };
-        match ship_once(&node, &mut reader, chained + 1, through, records).await {
+        match ship_once(&node, &mut reader, chained + 1, through).await {
             Ok(last) => {
                 pause = AFTER_FAILURE;
                 if last > through {
@@ -81,7 +79,8 @@ pub async fn ship_audit(node: Arc<RunningNode>) {
             }
         }
         if !is_urgent {
-            let is_behind = chained < through || *synced.borrow() > chained + BATCH_RECORDS as u64;
+            let is_behind =
+                chained < through || *synced.borrow() > chained + BATCH_RECORDS_MAX as u64;
             sleep(if is_behind { PART_PAUSE } else { BATCH_PAUSE }).await;
         }
     }
@@ -94,14 +93,15 @@ async fn ship_once(
     reader: &mut Option<SpoolReader>,
     from: u64,
     through: u64,
-    records: usize,
 ) -> Result<u64, Failure> {
     let mut taken = reader.take().unwrap_or_else(|| SpoolReader::new(node.audit_dir.clone()));
     let id = node.identity.node_id;
     let level = node.core.state.read(|view| view.state.feature_level());
     let read = tokio::task::spawn_blocking(move || {
         // Before sending, so that it also happens on a node that is far behind.
-        let read = taken.delete_through(from - 1).and_then(|()| taken.read(from, through, records));
+        let read = taken
+            .delete_through(from - 1)
+            .and_then(|()| taken.read(from, through, BATCH_RECORDS_MAX));
         (taken, read.map(|batch| to_command(id, level, batch)))
     });
     let (taken, batch) = read.await.context(Exit::Failed, "audit spool")?;
