@@ -9,6 +9,7 @@ use clap::{Parser, Subcommand};
 use crate::calibrate::calibrate;
 use crate::compare;
 use crate::compare::Timing;
+use crate::load::OPEN_LOOP_SHARE;
 use crate::report::{BenchReport, Provenance, RunSettings};
 use crate::scratch::ScratchDir;
 use crate::servers::{BenchConfig, PasswordHash, Peer, ServerSpec, Workload};
@@ -125,8 +126,6 @@ struct CompareArgs {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=16))]
     threads: u8,
 }
-
-const OPEN_LOOP_SHARE: f64 = 0.7;
 
 /// Runs the command line to its exit code.
 pub fn main() -> ExitCode {

@@ -22,6 +22,8 @@ use crate::wire::{Connection, Endpoint, Protocol, Request, RequestOutcome};
 use pacer::DueQueue;
 pub use pacer::Schedule;
 
+/// The share of the peak rate at which latency is measured.
+pub const OPEN_LOOP_SHARE: f64 = 0.7;
 /// How long to wait for outstanding responses after the load has stopped.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::policies::VARIABLES;
 use super::steps::{resident_bytes, scale_error};
 use crate::calibrate::to_millis;
-use crate::load::{self, Client, LoadPlan, LoadResult, LoopKind};
+use crate::load::{self, Client, LoadPlan, LoadResult, LoopKind, OPEN_LOOP_SHARE};
 use crate::report::Provenance;
 use crate::scratch::ScratchDir;
 use crate::servers::conclave::{ApiClient, AuthHeader, start_node};
@@ -26,7 +26,6 @@ const READ_SECRETS: usize = 1_000;
 /// Hosts for each [`VARIABLES`] secrets.
 const HOSTS: usize = 10;
 const VALUE: [u8; 64] = [b'v'; 64];
-const OPEN_LOOP_SHARE: f64 = 0.7;
 const WARM_UP: Duration = Duration::from_secs(2);
 const MEASURED: Duration = Duration::from_secs(8);
 /// Pause before each snapshot.
