@@ -39,6 +39,7 @@ use crate::members::KnownMemberRecord;
 use crate::monitor::members::ClusterMonitor;
 use crate::node_dir::{NodeDir, NodeFile};
 use crate::peer_service::PeerService;
+use crate::raft_runtime::raft_runtime;
 use crate::running_node::{Core, RunningNode};
 use crate::tls::{peer_material, server_certificates};
 use crate::unseal::master_key_now;
@@ -95,8 +96,12 @@ impl Core {
             key: node_key,
             disk_state: bytes::Bytes::new(),
         };
-        let quic = Quic::bind(QuicSettings::new(config.peer.listen, reset_secret), &tls, identity)
-            .context(Exit::Configuration, "peer.listen")?;
+        let runtime = raft_runtime().context(Exit::Failed, "threads of Raft")?;
+        let quic = {
+            let _on_raft_runtime = runtime.enter();
+            Quic::bind(QuicSettings::new(config.peer.listen, reset_secret), &tls, identity)
+        };
+        let quic = quic.context(Exit::Configuration, "peer.listen")?;
         let mut raft_config = config.raft.raft_config(node.node_id);
         raft_config.followers_may_propose = config.reads.forward_writes;
         raft_config.known_members =
@@ -112,8 +117,8 @@ impl Core {
             }),
             check_command: Arc::new(codec::validate),
         };
-        check_feature_level(&state)?;
-        let raft = RaftHandle::start(parts).await.context(Exit::Fault, "raft")?;
+        let raft = runtime.spawn(RaftHandle::start(parts)).await.context(Exit::Fault, "raft")?;
+        let raft = raft.context(Exit::Fault, "raft")?;
         let reports = Arc::new(CertificateReports::default());
         let peers =
             PeerService::new(raft.clone(), state.clone(), root_key.clone(), spool, reports.clone());

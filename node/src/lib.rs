@@ -56,6 +56,7 @@ pub mod node_dir;
 pub mod peer_client;
 pub mod peer_service;
 pub mod propose;
+mod raft_runtime;
 pub mod recover;
 pub mod refusals;
 pub mod reinitialize;
@@ -114,7 +115,11 @@ fn run(args: Vec<OsString>) -> ExitCode {
     // The future of a whole node is large, so it goes on the heap.
     let ended = runtime.block_on(Box::pin(cli::run(cli)));
     // A disk that hangs must not keep a process alive that has stopped because of a fault.
-    runtime.shutdown_timeout(Duration::from_secs(2));
+    let within = Duration::from_secs(2);
+    std::thread::scope(|scope| {
+        scope.spawn(|| raft_runtime::stop_raft_runtime(within));
+        runtime.shutdown_timeout(within);
+    });
     match ended {
         Ok(code) => code,
         Err(failure) => cli::fail(output, &failure),

@@ -216,9 +216,11 @@ impl RaftHandle {
         raft.trigger().elect(true).await.map_err(|_| ChangeError::Closed)
     }
 
-    /// Registers the service that answers node-level calls; replaces an earlier one.
+    /// Registers the service that answers node-level calls; replaces an earlier one. It runs on the
+    /// caller's runtime.
     pub fn set_service(&self, service: Arc<dyn Service>) {
-        self.0.service.store(Some(Arc::new(RegisteredService(service))));
+        let runtime = tokio::runtime::Handle::current();
+        self.0.service.store(Some(Arc::new(RegisteredService { service, runtime })));
     }
 
     /// Makes a node-level call to a member.

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use conclave_storage::{LogStore, StateStore};
-use futures::future::BoxFuture;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -74,21 +74,26 @@ pub(crate) struct RaftNode {
     pub(crate) tweaks: Tweaks,
 }
 
-/// A registered service. `ArcSwapOption` needs a sized type.
-pub(crate) struct RegisteredService(pub(crate) Arc<dyn Service>);
+/// A registered service, and the runtime of its calls: they may block, which heartbeats must not.
+pub(crate) struct RegisteredService {
+    pub(crate) service: Arc<dyn Service>,
+    pub(crate) runtime: Handle,
+}
 
 impl RegisteredService {
-    pub(crate) fn call(
+    pub(crate) async fn call(
         &self,
         from: PeerIdentity,
         kind: u8,
         body: Vec<u8>,
-    ) -> BoxFuture<'_, Result<Vec<u8>, ServiceError>> {
-        self.0.call(from, kind, body)
+    ) -> Result<Vec<u8>, ServiceError> {
+        let service = Arc::clone(&self.service);
+        let call = self.runtime.spawn(async move { service.call(from, kind, body).await });
+        call.await.unwrap_or_else(|error| Err(ServiceError(error.to_string())))
     }
 
     pub(crate) fn refused(&self, refused: RefusedPeer) {
-        self.0.on_refused(refused);
+        self.service.on_refused(refused);
     }
 }
 

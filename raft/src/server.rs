@@ -343,7 +343,8 @@ impl RaftNode {
                     Ok(response) => {
                         // The snapshot may have been ignored: from an outdated leader, or not newer
                         // than the state.
-                        self.state.discard_snapshot(&files);
+                        let state = self.state.clone();
+                        drop(run_blocking(move || state.discard_snapshot(&files)).await);
                         SnapshotFrame::Installed(convert::vote(&response.vote))
                     }
                     Err(error) => {

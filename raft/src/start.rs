@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::ArcSwapOption;
 use conclave_storage::{LogStore, StateStore};
+use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -56,12 +57,13 @@ pub enum StartError {
 }
 
 impl RaftHandle {
-    /// Starts a member. On return it answers its peers.
+    /// Starts a member. On return it answers its peers. Its tasks run on the runtime that runs this future.
     ///
     /// # Errors
     /// [`StartError`].
-    pub async fn start(parts: NodeParts) -> Result<Self, StartError> {
-        Self::start_with(parts, None).await
+    pub fn start(parts: NodeParts) -> BoxFuture<'static, Result<Self, StartError>> {
+        // Boxed, or each crate that calls this would compile the whole engine again.
+        Box::pin(Self::start_with(parts, None))
     }
 
     /// Starts a member; with `tweaks`, one of a simulation.

@@ -1,12 +1,13 @@
 //! Background tasks that keep a node up to date with its engine: members, failures, staleness.
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 
 use crate::adapter::{Engine, convert};
 use crate::node::RaftNode;
+use crate::runtime::run_blocking;
 use crate::staleness;
 
 /// Follows the member list in the log, and logs each new leader.
@@ -30,7 +31,9 @@ pub(crate) async fn watch_members(node: Weak<RaftNode>, raft: Engine) {
         node.update_members_from_log();
         let after = node.members.list();
         for id in before.members.keys().filter(|id| !after.members.contains_key(id)) {
-            if let Err(fault) = node.log.remove_peer(*id) {
+            // It may have to wait for a sync.
+            let (log, id) = (Arc::clone(&node.log), *id);
+            if let Ok(Err(fault)) = run_blocking(move || log.remove_peer(id)).await {
                 node.fail(&fault.to_string());
             }
         }

@@ -35,7 +35,7 @@ use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 
 pub use self::apply::{CommittedEntry, EntryKind};
-use self::apply::{apply_command, decode_command, reject_unreadable_command};
+use self::apply::{apply_command, decode_command, is_quick, reject_unreadable_command};
 use self::generation::{
     CURRENT_FILE, Generation, generation_folder, generation_name, read_current_generation,
     write_current_generation,
@@ -197,11 +197,36 @@ impl StateStore {
     /// Any error stops the store and the node.
     pub fn apply(&self, entries: &[CommittedEntry]) -> Result<Vec<Vec<u8>>, StorageError> {
         self.fail_points().hit("state.apply.before")?;
-        let mut batch = self.0.apply_lock.lock().unwrap_or_else(PoisonError::into_inner);
-        self.check_running()?;
+        let batch = self.apply_lock();
         // Large commands take long to decode, so decode them before readers are locked out.
         let commands = entries.iter().map(decode_command).collect();
-        let mut current = self.current_mut();
+        self.apply_locked(batch, self.current_mut(), entries, commands)
+    }
+
+    /// As [`StateStore::apply`], but `None` if that could take long: because of a reader, or of a
+    /// command whose work is not bounded by its size, such as the deletion of an account.
+    pub fn try_apply(
+        &self,
+        entries: &[CommittedEntry],
+    ) -> Option<Result<Vec<Vec<u8>>, StorageError>> {
+        let batch = self.apply_lock();
+        let commands: Vec<_> = entries.iter().map(decode_command).collect();
+        if !commands.iter().flatten().flatten().all(|envelope| is_quick(&envelope.body)) {
+            return None;
+        }
+        let current = self.0.current.try_write().ok()?;
+        let allowed = self.fail_points().hit("state.apply.before");
+        Some(allowed.and_then(|()| self.apply_locked(batch, current, entries, commands)))
+    }
+
+    fn apply_locked(
+        &self,
+        mut batch: MutexGuard<'_, Batch>,
+        mut current: RwLockWriteGuard<'_, CurrentState>,
+        entries: &[CommittedEntry],
+        commands: Vec<Result<Option<Envelope>, DecodeError>>,
+    ) -> Result<Vec<Vec<u8>>, StorageError> {
+        self.check_running()?;
         let applied = self.apply_to(&mut current, &mut batch, entries, commands);
         let applied = self.stop_on_error(applied)?;
         drop(current);
@@ -345,7 +370,7 @@ impl StateStore {
         let datadir = &self.0.datadir;
         let (disk, points) = (datadir.disk(), self.fail_points());
         points.hit("snapshot.install.before")?;
-        let _turn = self.0.apply_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self.apply_lock();
         self.check_running()?;
         let applied = self.applied_index();
         let index = snapshot.mark().index;
@@ -398,7 +423,7 @@ impl StateStore {
     /// # Errors
     /// [`StorageError::InvalidOperation`] if the position is not later; disk errors.
     pub fn advance_applied_mark(&self, mark: AppliedMark) -> Result<(), StorageError> {
-        let mut batch = self.0.apply_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut batch = self.apply_lock();
         self.check_running()?;
         let mut current = self.current_mut();
         if current.mark.as_ref().is_none_or(|before| mark.index <= before.index) {
@@ -531,6 +556,10 @@ impl StateStore {
 
     fn engine(&self) -> Arc<dyn Engine> {
         Arc::clone(self.current().generation.engine())
+    }
+
+    fn apply_lock(&self) -> MutexGuard<'_, Batch> {
+        self.0.apply_lock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn current(&self) -> RwLockReadGuard<'_, CurrentState> {

@@ -27,6 +27,7 @@ use crate::clock::to_real_time;
 use crate::error::CallError;
 use crate::node_info::NodeInfo;
 use crate::quorum::QuorumTracker;
+use crate::runtime::run_blocking;
 use crate::transport::{Lane, Peer, Pipe, Priority, Transport};
 use crate::types::{EngineLogId, EngineVote, TypeConfig};
 use crate::wire::{latest as wire, transfer_time_max};
@@ -479,7 +480,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             &snapshot.snapshot,
             self.snapshot_stall,
         );
-        tokio::select! {
+        let sent = tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
             result = transfer => match result {
@@ -489,7 +490,10 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
                     Err(StreamingError::Unreachable(Unreachable::new(&error)))
                 }
             },
-        }
+        };
+        // The last reader of an old snapshot removes its files.
+        drop(run_blocking(move || drop(snapshot)).await);
+        sent
     }
 
     async fn transfer_leader(

@@ -58,8 +58,11 @@ impl StateMachine {
         let Some(last) = batch.last().map(|entry| entry.index) else { return Ok(Vec::new()) };
         self.flusher.wait_synced(last).await;
         let bytes: usize = batch.iter().map(entry_bytes).sum();
-        let result = if batch.len() <= APPLY_INLINE_MAX.0 && bytes <= APPLY_INLINE_MAX.1 {
-            self.store.apply(&batch)
+        let is_small = batch.len() <= APPLY_INLINE_MAX.0 && bytes <= APPLY_INLINE_MAX.1;
+        // Heartbeats share this thread, so it must not be held up.
+        let result = if let Some(result) = is_small.then(|| self.store.try_apply(&batch)).flatten()
+        {
+            result
         } else {
             let store = self.store.clone();
             run_blocking(move || store.apply(&batch)).await?

@@ -44,6 +44,14 @@ pub(super) fn decode_command(entry: &CommittedEntry) -> Result<Option<Envelope>,
     command::codec::decode(bytes).map(Some)
 }
 
+/// Whether a command is one of the frequent ones, whose work is bounded by their size.
+pub(super) fn is_quick(command: &Command) -> bool {
+    if let Command::AsMember { command, .. } = command {
+        return is_quick(command);
+    }
+    matches!(command, Command::SetSecret { .. } | Command::ChainAudit { .. })
+}
+
 /// Handles a committed command that cannot be decoded. Below the level
 /// [`feature_level::LEADER_VALIDATES_COMMANDS`] the leader did not check commands first, so it is
 /// rejected without effect; above, the node stops. All members do the same, because the feature level

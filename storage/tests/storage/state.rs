@@ -33,6 +33,18 @@ fn view_reads_state_and_secret_values() {
 }
 
 #[test]
+fn try_apply_refuses_what_could_take_long_and_changes_nothing_then() {
+    let disk = SimDisk::new(1);
+    let store = StateStore::open(&simulated_datadir(&disk).0).unwrap();
+    create_account_and_variable(&store);
+    store.read(|_| assert!(store.try_apply(&[set_secret(4)]).is_none()));
+    assert!(store.try_apply(&[set_secret(4), forget_history(5, 2)]).is_none());
+    assert_eq!(store.applied_index(), 3);
+    assert_eq!(store.try_apply(&[set_secret(4)]).unwrap().unwrap().len(), 1);
+    assert_eq!(store.applied_index(), 4);
+}
+
+#[test]
 fn secret_value_lost_by_failed_write_is_an_error() {
     let disk = SimDisk::new(1);
     let store = StateStore::open(&simulated_datadir(&disk).0).unwrap();

@@ -90,7 +90,7 @@ impl QuicEndpoint {
         });
         if must_dial {
             let (inner, peer, slot) = (Arc::clone(self), peer.clone(), Arc::clone(&slot));
-            drop(tokio::spawn(async move {
+            drop(self.runtime.spawn(async move {
                 let outcome = match inner.dial(&peer, lane).await {
                     Ok(connection) => SlotState::Ready(connection),
                     Err(reason) => SlotState::Failed(reason),

@@ -49,6 +49,8 @@ pub enum QuicError {
 /// See [`super::Quic`].
 pub(super) struct QuicEndpoint {
     pub(super) endpoint: Endpoint,
+    /// Where the endpoint was bound. Connections run there, too, whoever dials them.
+    pub(super) runtime: tokio::runtime::Handle,
     pub(super) identity: ArcSwap<Identity>,
     pub(super) client: quinn::ClientConfig,
     pub(super) settings: QuicSettings,
@@ -86,6 +88,7 @@ impl QuicEndpoint {
             .map_err(|source| QuicError::Bind { address, source })?;
         Ok(Arc::new(Self {
             endpoint,
+            runtime: tokio::runtime::Handle::current(),
             identity: ArcSwap::from_pointee(identity),
             client,
             settings,
