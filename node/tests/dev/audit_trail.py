@@ -116,8 +116,9 @@ def main():
     offline = [CONCLAVE, "audit", "verify", "--file", trail, "--key", finding["chain"]["key"]]
     assert subprocess.run(offline, check=False, capture_output=True).returncode == 0
     lines = trail.read_bytes().split(b"\n")
-    number = len(lines) // 2
-    lines[number] = lines[number].replace(b'"result":"success"', b'"result":"failure"')
+    success = b'"result":"success"'
+    number = next(at for at in range(len(lines) // 2, len(lines)) if success in lines[at])
+    lines[number] = lines[number].replace(success, b'"result":"failure"')
     trail.write_bytes(b"\n".join(lines))
     broken = subprocess.run(offline, check=False, capture_output=True)
     assert broken.returncode == 1 and f"record {number}:".encode() in broken.stderr, broken
