@@ -7,7 +7,8 @@
 //! Background errors are never resumed: the first failed write stops the engine and the node, and the
 //! next start verifies the data.
 
-use std::ops::ControlFlow;
+use std::hash::{BuildHasher, RandomState};
+use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -22,10 +23,10 @@ use crate::error::StorageError;
 
 /// Block cache of the state database.
 const STATE_CACHE_BYTES: usize = 64 << 20;
-/// Memtable size of the state database.
-const STATE_MEMTABLE_BYTES: usize = 32 << 20;
-/// Memtable size of the log database: entries purged before it is full never reach a table file.
-const LOG_MEMTABLE_BYTES: usize = 64 << 20;
+/// Memtable size of the state database, in MiB: enough for the usual entries between two snapshots.
+const STATE_MEMTABLE_MIB: Range<usize> = 44..56;
+/// Memtable size of the log database, in MiB: entries purged before it is full never reach a table file.
+const LOG_MEMTABLE_MIB: Range<usize> = 32..64;
 const LOG_CACHE_BYTES: usize = 8 << 20;
 
 /// Options for which the crate has no setter. The insert hint works for each table (the first byte of a
@@ -180,7 +181,7 @@ fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
         Profile::Log | Profile::TornLog => {
             blocks.set_block_cache(&Cache::new_lru_cache(LOG_CACHE_BYTES));
             blocks.set_block_size(16 << 10);
-            options.set_write_buffer_size(LOG_MEMTABLE_BYTES);
+            options.set_write_buffer_size(memtable_bytes(LOG_MEMTABLE_MIB));
             options.set_max_write_buffer_number(3);
             options.set_compression_type(DBCompressionType::None);
         }
@@ -189,7 +190,7 @@ fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
             // A read that misses the cache decompresses a whole block.
             blocks.set_block_size(4 << 10);
             blocks.set_bloom_filter(10.0, false);
-            options.set_write_buffer_size(STATE_MEMTABLE_BYTES);
+            options.set_write_buffer_size(memtable_bytes(STATE_MEMTABLE_MIB));
             options.set_max_write_buffer_number(3);
             options.set_compression_type(DBCompressionType::Lz4);
         }
@@ -198,9 +199,30 @@ fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
     Ok(options)
 }
 
+/// A random size in the range. All voters write the same bytes, and with equal sizes they would all flush
+/// at the same time.
+fn memtable_bytes(mib: Range<usize>) -> usize {
+    let [share, ..] = RandomState::new().hash_one(0_u8).to_be_bytes();
+    (mib.start << 20) + (mib.len() << 20) / 256 * usize::from(share)
+}
+
 fn storage_error(folder: &Path, error: &rocksdb::Error) -> StorageError {
     if error.kind() == ErrorKind::Corruption {
         return StorageError::corrupt(format!("database {}", folder.display()), error.to_string());
     }
     StorageError::Database { path: folder.to_owned(), message: error.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn memtable_sizes_differ_within_their_range() {
+        let sizes: BTreeSet<usize> = (0..100).map(|_| memtable_bytes(32..64)).collect();
+        assert!(sizes.len() > 10, "{sizes:?}");
+        assert!(sizes.iter().all(|bytes| (32 << 20..64 << 20).contains(bytes)), "{sizes:?}");
+    }
 }
