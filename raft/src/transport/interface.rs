@@ -34,6 +34,8 @@ pub struct PathStats {
     pub round_trip: Duration,
     /// Number of packets received. While it increases, the peer is alive.
     pub packets_received: u64,
+    /// Number of packets that were sent and did not arrive, without probes for the path's MTU.
+    pub packets_lost: u64,
 }
 
 /// Why an authenticated member is refused; the text is sent to it.

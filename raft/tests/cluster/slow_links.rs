@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_raft::{KnownMember, NodeInfo, NodeRole, Transport};
+use conclave_raft::{KnownMember, Lane, NodeInfo, NodeRole, Peer, Transport};
 use tokio::time::{Instant, sleep};
 
 use crate::slow_link::Link;
@@ -37,6 +37,22 @@ async fn large_command_is_sent_once_over_slow_link() {
     // Lost packets are sent again.
     let sent = arrived.relay.as_ref().unwrap().sent.load(Ordering::Relaxed);
     assert!(sent < BYTES as u64 * 3 / 2, "{sent} bytes");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bursts_over_64_kib_lose_no_packets_on_a_link_with_jumbo_frames() {
+    let mut cluster = TestCluster::start(1).await;
+    let id = cluster.add(NodeRole::Follower).await;
+    let (leader, follower) = (cluster.node(1), cluster.node(id));
+    // Enough for the congestion window to grow beyond one of them.
+    for _ in 0..40 {
+        let committed = leader.handle().propose(large_command(next_tag(), 90_000)).await.unwrap();
+        follower.handle().wait_applied(committed.index, Duration::from_mins(1)).await.unwrap();
+    }
+    let peer = Peer { id, address: follower.info().peer_address };
+    let path = leader.running.as_ref().unwrap().quic.path_stats(&peer, Lane::Append).unwrap();
+    assert_eq!(path.packets_lost, 0);
     cluster.stop().await;
 }
 

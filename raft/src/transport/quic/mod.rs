@@ -148,6 +148,7 @@ impl Transport for Quic {
                 Some(PathStats {
                     round_trip: stats.path.rtt,
                     packets_received: stats.udp_rx.datagrams,
+                    packets_lost: stats.path.lost_packets,
                 })
             }
             SlotState::Idle | SlotState::Dialling | SlotState::Failed(_) => None,

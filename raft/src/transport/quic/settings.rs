@@ -8,9 +8,10 @@ use quinn::VarInt;
 
 use crate::wire::{SEND_BUFFER_BYTES, Versions};
 
-/// Maximum payload of a datagram: a jumbo frame of 9,000 bytes without the IPv6 and UDP headers.
-/// Path MTU discovery (RFC 8899) finds the size that a path supports.
-const DATAGRAM_BYTES_MAX: u16 = 8_952;
+/// Maximum payload of a datagram; path MTU discovery (RFC 8899) finds the size that a path supports.
+/// quinn passes up to ten datagrams to the system at once, which drops them all if together they exceed
+/// the 65,507 bytes of UDP. So whole jumbo frames are too large.
+const DATAGRAM_BYTES_MAX: u16 = 6_500;
 
 /// The settings of the QUIC endpoint.
 #[derive(Debug, Clone)]
