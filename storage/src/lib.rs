@@ -23,6 +23,7 @@
 //! is never used; after the first write error nothing more is written.
 
 mod applied_mark;
+mod background;
 pub mod backup;
 pub mod datadir;
 pub mod disk;

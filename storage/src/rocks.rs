@@ -14,10 +14,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, ErrorKind, Options,
+    BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, Env, ErrorKind, Options,
     ReadOptions, WriteBatch, WriteOptions,
 };
 
+use crate::background::at_low_priority;
 use crate::engine::{Batch, BatchWrite, Durability, Engine, EngineCounters, Profile, RowVisitor};
 use crate::error::StorageError;
 
@@ -55,6 +56,7 @@ impl RocksEngine {
     pub fn open(folder: &Path, profile: Profile) -> Result<Self, StorageError> {
         let fault = |error| storage_error(folder, &error);
         let options = options(profile).map_err(fault)?;
+        start_background_threads().map_err(fault)?;
         let db = DB::open(&options, folder).map_err(fault)?;
         Ok(Self {
             db,
@@ -152,6 +154,16 @@ pub(crate) fn read_key(folder: &Path, key: &[u8]) -> Result<Option<Vec<u8>>, Sto
     let options = options(Profile::State).map_err(fault)?;
     let db = DB::open_for_read_only(&options, folder, false).map_err(fault)?;
     db.get(key).map_err(fault)
+}
+
+/// Starts the threads that flush and compact for all databases of the process, unless they run.
+fn start_background_threads() -> Result<(), rocksdb::Error> {
+    let mut env = Env::new()?;
+    at_low_priority(move || {
+        env.set_high_priority_background_threads(1);
+        env.set_low_priority_background_threads(1);
+    });
+    Ok(())
 }
 
 fn options(profile: Profile) -> Result<Options, rocksdb::Error> {

@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use aws_lc_rs::digest::{Context, SHA256, digest};
 
 use crate::applied_mark::AppliedMark;
+use crate::background::at_low_priority;
 use crate::datadir::Datadir;
 use crate::disk::Disk;
 use crate::encoding::{Reader, hex, len_u32, put_bytes, put_checksum, verify_checksum};
@@ -248,7 +249,7 @@ pub(crate) fn finish_build(
         let path = data.join(&name);
         let (len, sha256) = match earlier.binary_search_by(|file| file.name.cmp(&name)) {
             Ok(at) if earlier[at].is_immutable() => (earlier[at].len, earlier[at].sha256),
-            Ok(_) | Err(_) => hash_file(disk, &path)?,
+            Ok(_) | Err(_) => at_low_priority(|| hash_file(disk, &path))?,
         };
         if let Some(file) = disk.open_file(&path)? {
             file.sync()?;
