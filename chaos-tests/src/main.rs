@@ -15,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 // The allocator of the real server.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Tests Conclave under injected faults.
 #[derive(Debug, Parser)]

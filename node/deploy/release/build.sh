@@ -5,7 +5,11 @@ cd -P "$(dirname "$0")/../../.."
 
 case ${1:-} in
   amd64) machine=x86_64 ;;
-  arm64) machine=aarch64 ;;
+  arm64)
+    machine=aarch64
+    # jemalloc runs only with pages up to the size that it was built for, and some kernels have 64 KiB.
+    export JEMALLOC_SYS_WITH_LG_PAGE=16
+    ;;
   *)
     echo "$0: ARCHITECTURE = '${1:-}' is not supported: pass amd64 or arm64" >&2
     exit 2
@@ -14,7 +18,7 @@ esac
 target=$machine-unknown-linux-gnu
 directory=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 CONCLAVE_COMMIT=$(git rev-parse HEAD)
-# mimalloc compiles the date in. A constant one lets builds of different commits share its object files.
+# A constant date, in case a C library compiles it in.
 export CONCLAVE_COMMIT SOURCE_DATE_EPOCH=0 RUSTFLAGS='' CFLAGS=''
 for prefix in "$PWD=/conclave" "${CARGO_HOME:-$HOME/.cargo}=/cargo" "$directory=/target"; do
   RUSTFLAGS+=" --remap-path-prefix=$prefix"

@@ -33,8 +33,8 @@ class Library(NamedTuple):
 LIBRARIES = {
     "librocksdb-sys": Library("RocksDB", "facebook/rocksdb", "Apache-2.0 OR GPL-2.0-only",
                               "rocksdb/include/rocksdb/version.h", r"MAJOR (\d+).*?MINOR (\d+).*?PATCH (\d+)"),
-    "libmimalloc-sys": Library("mimalloc", "microsoft/mimalloc", "MIT",
-                               "c_src/mimalloc/v3/include/mimalloc.h", r"MI_MALLOC_VERSION (\d+)(\d\d)(\d\d)"),
+    "tikv-jemalloc-sys": Library("jemalloc", "jemalloc/jemalloc", "BSD-2-Clause",
+                                 "jemalloc/ChangeLog", r"\* (\d+)\.(\d+)\.(\d+) "),
     "aws-lc-sys": Library("aws-lc", "aws/aws-lc", "",
                           "aws-lc/include/openssl/base.h", r'AWSLC_VERSION_NUMBER_STRING "(\d+)\.(\d+)\.(\d+)'),
     "lz4-sys": Library("lz4", "lz4/lz4", "BSD-2-Clause",
