@@ -45,14 +45,17 @@ async fn bursts_over_64_kib_lose_no_packets_on_a_link_with_jumbo_frames() {
     let mut cluster = TestCluster::start(1).await;
     let id = cluster.add(NodeRole::Follower).await;
     let (leader, follower) = (cluster.node(1), cluster.node(id));
-    // Enough for the congestion window to grow beyond one of them.
+    let peer = Peer { id, address: follower.info().peer_address };
+    let quic = &leader.running.as_ref().unwrap().quic;
+    let packets_lost = || quic.path_stats(&peer, Lane::Append).unwrap().packets_lost;
+    // The first packets were sent before the follower listened.
+    let before = packets_lost();
+    // Enough for the congestion window to grow beyond one command.
     for _ in 0..40 {
         let committed = leader.handle().propose(large_command(next_tag(), 90_000)).await.unwrap();
         follower.handle().wait_applied(committed.index, Duration::from_mins(1)).await.unwrap();
     }
-    let peer = Peer { id, address: follower.info().peer_address };
-    let path = leader.running.as_ref().unwrap().quic.path_stats(&peer, Lane::Append).unwrap();
-    assert_eq!(path.packets_lost, 0);
+    assert_eq!(packets_lost(), before);
     cluster.stop().await;
 }
 
