@@ -5,11 +5,7 @@ cd -P "$(dirname "$0")/../../.."
 
 case ${1:-} in
   amd64) machine=x86_64 ;;
-  arm64)
-    machine=aarch64
-    # jemalloc runs only with pages up to the size that it was built for, and some kernels have 64 KiB.
-    export JEMALLOC_SYS_WITH_LG_PAGE=16
-    ;;
+  arm64) machine=aarch64 ;;
   *)
     echo "$0: ARCHITECTURE = '${1:-}' is not supported: pass amd64 or arm64" >&2
     exit 2
