@@ -1,5 +1,5 @@
-//! Threads for work that no request waits for: flushes, compactions and snapshots. At normal priority each
-//! would take a whole core for a tenth of a second or more, while requests queue up.
+//! Runs flushes, compactions and the hashing of snapshots at a lower priority. Otherwise each would take a
+//! whole core for a tenth of a second or more, while requests queue up.
 
 use std::panic::resume_unwind;
 use std::thread;

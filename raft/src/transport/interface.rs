@@ -34,7 +34,7 @@ pub struct PathStats {
     pub round_trip: Duration,
     /// Number of packets received. While it increases, the peer is alive.
     pub packets_received: u64,
-    /// Number of packets that were sent and did not arrive, without probes for the path's MTU.
+    /// Number of packets that QUIC has declared lost, without probes for the path's MTU.
     pub packets_lost: u64,
 }
 
