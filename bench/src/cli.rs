@@ -15,6 +15,9 @@ use crate::scratch::ScratchDir;
 use crate::servers::{BenchConfig, PasswordHash, Peer, ServerSpec, Workload};
 use crate::{BenchError, layers, scale};
 
+/// An interleaved round has four measurements, and tokens are valid for eight minutes.
+const INTERLEAVED_SECONDS_MAX: u64 = 40;
+
 /// Benchmarks Conclave on this machine, alone or in turn with another server.
 #[derive(Debug, Parser)]
 #[command(name = "conclave-bench", version)]
@@ -113,6 +116,10 @@ struct CompareArgs {
     /// Rounds for each server.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=20))]
     rounds: u8,
+    /// Keep both servers running, and let their closed loops take turns every second. For machines whose
+    /// speed varies.
+    #[arg(long)]
+    interleave: bool,
     /// Size of a secret in bytes.
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(16..=65536))]
     value_bytes: u32,
@@ -236,6 +243,13 @@ async fn run_comparison(
     as_json: bool,
     scratch: &ScratchDir,
 ) -> Result<String, BenchError> {
+    if contest.interleave && contest.seconds > INTERLEAVED_SECONDS_MAX {
+        return Err(BenchError::Usage(format!(
+            "--seconds {} with --interleave would outlast the access tokens: use at most \
+             {INTERLEAVED_SECONDS_MAX}, and more --rounds",
+            contest.seconds
+        )));
+    }
     let mut entrants = Vec::new();
     if !contest.peer_alone {
         entrants.push(ServerSpec::Conclave(contest.server.clone()));
@@ -262,6 +276,7 @@ async fn run_comparison(
         warm_up: Duration::from_secs(contest.warm_up),
         measured: Duration::from_secs(contest.seconds),
         rounds: usize::from(contest.rounds),
+        is_interleaved: contest.interleave,
         open_loop_share: OPEN_LOOP_SHARE,
         threads: usize::from(contest.threads),
     };
@@ -272,6 +287,7 @@ async fn run_comparison(
         clients: setting.clients,
         value_bytes: setting.value_bytes,
         seconds: contest.seconds,
+        is_interleaved: contest.interleave,
     };
     let report = BenchReport::from_rounds(line, turns, Provenance::now())
         .ok_or_else(|| BenchError::Usage("nothing was measured".to_owned()))?;

@@ -11,6 +11,7 @@
 //! | [`load`] | closed loop (the peak) and open loop (latency from the intended start) |
 //! | [`servers`] | the servers under test: `conclave`, `etcd`, `openbao`, `nginx`, `slapd` |
 //! | [`compare`] | runs two servers in turn (A/B/A/B) |
+//! | [`measure`] | rate, latency and resources of one server under load |
 //! | [`calibrate`] | fsync latency and RSA signing rate of this machine, now |
 //! | [`usage`] | processor time and bytes written of server processes, and of the machine as a whole |
 //! | [`report`] | medians, ratios and limits, as text and as JSON |
@@ -36,6 +37,7 @@ pub mod histogram;
 pub mod install;
 pub mod layers;
 pub mod load;
+pub mod measure;
 pub mod report;
 pub mod scale;
 pub mod scratch;

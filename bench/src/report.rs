@@ -5,7 +5,8 @@ use std::fmt::Write;
 use serde::Serialize;
 
 use crate::calibrate::Calibration;
-use crate::compare::{Measurement, RoundResult};
+use crate::compare::RoundResult;
+use crate::measure::Measurement;
 use crate::servers::Workload;
 use crate::servers::process;
 use crate::usage;
@@ -138,6 +139,8 @@ pub struct BenchReport {
     pub value_bytes: usize,
     /// Seconds of each measurement.
     pub seconds: u64,
+    /// Whether the closed loops took turns every second.
+    pub interleaved: bool,
     /// Where and when.
     pub provenance: Provenance,
     /// Everything that was measured, in order.
@@ -155,6 +158,8 @@ pub struct RunSettings {
     pub value_bytes: usize,
     /// Seconds of each measurement.
     pub seconds: u64,
+    /// Whether the closed loops took turns every second.
+    pub is_interleaved: bool,
 }
 
 /// The median; of an even number the mean of the middle two. Zero of none.
@@ -231,6 +236,7 @@ impl BenchReport {
             clients: line.clients,
             value_bytes: line.value_bytes,
             seconds: line.seconds,
+            interleaved: line.is_interleaved,
             provenance,
             turns,
         })
@@ -444,10 +450,16 @@ mod tests {
         }
     }
 
+    const SETTINGS: RunSettings = RunSettings {
+        workload: Workload::Write,
+        clients: 64,
+        value_bytes: 256,
+        seconds: 5,
+        is_interleaved: false,
+    };
+
     fn report(turns: Vec<RoundResult>) -> BenchReport {
-        let line =
-            RunSettings { workload: Workload::Write, clients: 64, value_bytes: 256, seconds: 5 };
-        BenchReport::from_rounds(line, turns, Provenance::now()).unwrap()
+        BenchReport::from_rounds(SETTINGS, turns, Provenance::now()).unwrap()
     }
 
     #[test]
@@ -491,9 +503,7 @@ mod tests {
     fn report_without_a_peer_has_no_ratio() {
         let report = report(vec![turn("conclave", 300.0)]);
         assert_eq!((report.ratio, report.peer.is_none()), (None, true));
-        let empty =
-            RunSettings { workload: Workload::Read, clients: 1, value_bytes: 1, seconds: 1 };
-        assert!(BenchReport::from_rounds(empty, Vec::new(), Provenance::now()).is_none());
+        assert!(BenchReport::from_rounds(SETTINGS, Vec::new(), Provenance::now()).is_none());
     }
 
     #[test]

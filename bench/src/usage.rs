@@ -1,6 +1,7 @@
 //! Reads processor time and bytes written from `/proc`, for the servers, this generator and the whole machine.
 
 use std::fs;
+use std::ops::AddAssign;
 use std::time::Duration;
 
 /// Sums over a set of processes, since each began.
@@ -20,6 +21,13 @@ impl Usage {
             cpu: self.cpu.saturating_sub(earlier.cpu),
             written: self.written.saturating_sub(earlier.written),
         }
+    }
+}
+
+impl AddAssign for Usage {
+    fn add_assign(&mut self, other: Self) {
+        self.cpu += other.cpu;
+        self.written += other.written;
     }
 }
 
@@ -137,13 +145,29 @@ impl MachineCpu {
         Some(Self { busy: user + nice + system + hard + soft, idle: idle + waiting, stolen })
     }
 
-    /// Shares since `earlier`.
-    pub fn since(self, earlier: Self) -> MachineShares {
-        let busy = self.busy.saturating_sub(earlier.busy) as f64;
-        let idle = self.idle.saturating_sub(earlier.idle) as f64;
-        let stolen = self.stolen.saturating_sub(earlier.stolen) as f64;
-        let all = (busy + idle + stolen).max(1.0);
-        MachineShares { busy: busy / all, idle: idle / all, stolen: stolen / all }
+    /// The time spent since `earlier`.
+    #[must_use]
+    pub fn since(self, earlier: Self) -> Self {
+        Self {
+            busy: self.busy.saturating_sub(earlier.busy),
+            idle: self.idle.saturating_sub(earlier.idle),
+            stolen: self.stolen.saturating_sub(earlier.stolen),
+        }
+    }
+
+    /// How this time was spent.
+    pub fn shares(self) -> MachineShares {
+        let all = (self.busy + self.idle + self.stolen).max(1) as f64;
+        let share = |ticks: u64| ticks as f64 / all;
+        MachineShares { busy: share(self.busy), idle: share(self.idle), stolen: share(self.stolen) }
+    }
+}
+
+impl AddAssign for MachineCpu {
+    fn add_assign(&mut self, other: Self) {
+        self.busy += other.busy;
+        self.idle += other.idle;
+        self.stolen += other.stolen;
     }
 }
 
@@ -168,7 +192,7 @@ mod tests {
     fn machine_shares_add_up_to_one() {
         let before = MachineCpu::parse("cpu  10 0 10 100 0 0 0 0 0 0\n").unwrap();
         let after = MachineCpu::parse("cpu  50 0 20 140 5 0 0 5 0 0\n").unwrap();
-        let shares = after.since(before);
+        let shares = after.since(before).shares();
         assert!((shares.busy - 0.5).abs() < 1e-9, "{shares:?}");
         assert!((shares.idle - 0.45).abs() < 1e-9, "{shares:?}");
         assert!((shares.stolen - 0.05).abs() < 1e-9, "{shares:?}");
