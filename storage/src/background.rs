@@ -4,17 +4,21 @@
 use std::panic::resume_unwind;
 use std::thread;
 
-/// Added to the niceness of the process. Not the maximum, since writes stall if flushes get no time at all.
-const NICENESS: i32 = 10;
+/// Added to the niceness of the process: a third of the normal weight. With less, flushes cannot keep up with
+/// large writes while other programs are busy.
+const NICENESS: i32 = 5;
 
 /// Runs `work` on a thread of lower priority, and waits for it. Threads that it starts inherit the priority.
-pub(crate) fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+pub(crate) fn at_low_priority<T: Send>(work: impl Fn() -> T + Sync) -> T {
     thread::scope(|scope| {
-        let thread = scope.spawn(|| {
+        let spawned = thread::Builder::new().spawn_scoped(scope, || {
             lower_priority();
             work()
         });
-        thread.join().unwrap_or_else(|panic| resume_unwind(panic))
+        match spawned {
+            Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            Err(_out_of_threads) => work(),
+        }
     })
 }
 
