@@ -17,6 +17,7 @@
 //! - `discovery`: finds the current members after a long outage. `retention`: when to build snapshots and
 //!   purge the log. `watchers`: small tasks that follow the engine.
 //! - `crash_detection`: starts an election early when the leader's process has ended.
+//! - `slow_disk`: throttles entries while flushes are behind, and gives up leadership when a sync hangs.
 //! - `disk_state`: detects old copies of a disk. `reinitialize`: turns one node's disk into a new cluster.
 //! - `adapter`, `types`, `runtime`: openraft's traits over our storage and transport. `clock`: the engine's
 //!   time, which runs slower if voters are far apart; `round_trips` measures that.
@@ -53,6 +54,7 @@ mod server;
 pub mod service;
 #[cfg(feature = "simulation")]
 pub mod sim;
+mod slow_disk;
 mod staleness;
 mod start;
 pub mod status;

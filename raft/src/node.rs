@@ -70,6 +70,8 @@ pub(crate) struct RaftNode {
     pub(crate) check_command: CommandCheck,
     pub(crate) is_closed: AtomicBool,
     pub(crate) is_full: AtomicBool,
+    /// Whether a database was behind with its flushes at the last check.
+    pub(crate) is_backlogged: AtomicBool,
     pub(crate) tasks: Mutex<Vec<AbortHandle>>,
     pub(crate) tweaks: Tweaks,
 }

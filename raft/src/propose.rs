@@ -65,6 +65,7 @@ pub(crate) async fn run(node: Weak<RaftNode>, proposals: Arc<WaitingList<Pending
         if commands.is_empty() {
             continue;
         }
+        node.throttle(commands.iter().map(|command| command.0.len()).sum()).await;
         // If the engine has stopped, dropping `waiting` reports the results as unknown.
         if let Ok(outcomes) = raft.client_write_many(commands).await {
             tokio::spawn(deliver_outcomes(raft.clone(), outcomes, waiting, slot));

@@ -277,6 +277,7 @@ impl RaftNode {
             let (node, notes) = (Arc::clone(&node), Arc::clone(&notes));
             async move {
                 let frame = incoming.recv().await?.ok()?;
+                let bytes = frame.len();
                 let append = match Append::decode(frame) {
                     Ok(append) => append,
                     Err(error) => {
@@ -294,6 +295,9 @@ impl RaftNode {
                     return None;
                 }
                 let info = AppendInfo::of(&append);
+                if !append.entries.is_empty() {
+                    node.throttle(bytes).await;
+                }
                 let appended = convert::engine_append(append).ok()?;
                 notes.lock().unwrap_or_else(PoisonError::into_inner).push_back(info);
                 Some((appended, incoming))

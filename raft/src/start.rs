@@ -23,7 +23,8 @@ use crate::staleness::Staleness;
 use crate::transport::Transport;
 use crate::types::EngineLogId;
 use crate::{
-    crash_detection, discovery, disk_state, propose, read_barrier, retention, round_trips, watchers,
+    crash_detection, discovery, disk_state, propose, read_barrier, retention, round_trips,
+    slow_disk, watchers,
 };
 
 /// The components and settings of a member.
@@ -141,6 +142,7 @@ impl RaftHandle {
             check_command,
             is_closed: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
+            is_backlogged: AtomicBool::new(false),
             tasks: Mutex::default(),
             tweaks,
         });
@@ -151,6 +153,7 @@ impl RaftHandle {
         node.spawn(watchers::watch_engine(weak(), engine.clone()));
         node.spawn(watchers::watch_applied(weak()));
         node.spawn(watchers::watch_pauses(weak()));
+        node.spawn(slow_disk::watch_syncs(weak()));
         node.spawn(round_trips::run(weak()));
         node.spawn(crash_detection::run(weak(), engine.clone()));
         node.spawn(discovery::run(weak()));

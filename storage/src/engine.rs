@@ -74,6 +74,9 @@ pub trait Engine: Send + Sync + 'static {
     /// As [`Engine::write`].
     fn checkpoint(&self, folder: &Path) -> Result<(), StorageError>;
 
+    /// Whether flushes or compactions are so far behind that [`Engine::write`] may soon block.
+    fn is_backlogged(&self) -> bool;
+
     /// Work done since the engine was opened.
     fn counters(&self) -> EngineCounters;
 }

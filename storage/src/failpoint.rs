@@ -113,6 +113,8 @@ mod enabled {
         Error,
         /// The function runs (say, to crash a simulated disk), then the step fails.
         Call(Arc<dyn Fn() + Send + Sync>),
+        /// The step waits until the function returns, then continues.
+        Wait(Arc<dyn Fn() + Send + Sync>),
     }
 
     struct ArmedPoint {
@@ -218,6 +220,10 @@ mod enabled {
                 Some(Action::Abort) => std::process::abort(),
                 Some(Action::Panic) => panic!("fail point {point}"),
                 Some(Action::Error) => Err(StorageError::Injected(point.to_owned())),
+                Some(Action::Wait(wait)) => {
+                    wait();
+                    Ok(())
+                }
                 Some(Action::Call(call)) => {
                     call();
                     Err(StorageError::Injected(point.to_owned()))

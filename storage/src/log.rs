@@ -504,6 +504,11 @@ impl LogStore {
         marker.record_log_end(last, digest)
     }
 
+    /// See [`Engine::is_backlogged`].
+    pub fn is_backlogged(&self) -> bool {
+        self.0.engine.is_backlogged()
+    }
+
     /// Batches, bytes and syncs since the log was opened.
     pub fn counters(&self) -> EngineCounters {
         self.0.engine.counters()

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rocksdb::checkpoint::Checkpoint;
+use rocksdb::properties::{ACTUAL_DELAYED_WRITE_RATE, NUM_IMMUTABLE_MEM_TABLE};
 use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, Env, ErrorKind, Options,
     ReadOptions, WriteBatch, WriteOptions,
@@ -29,6 +30,10 @@ const STATE_MEMTABLE_MIB: Range<usize> = 44..56;
 /// Memtable size of the log database, in MiB: entries purged before it is full never reach a table file.
 const LOG_MEMTABLE_MIB: Range<usize> = 32..64;
 const LOG_CACHE_BYTES: usize = 8 << 20;
+/// Writes block while this many full memtables wait for their flush.
+const MEMTABLES_MAX: u8 = 3;
+/// The backlog is checked once for so many bytes written: that takes a lock which background threads hold, too.
+const BACKLOG_CHECK_BYTES: u64 = 1 << 20;
 
 /// Options for which the crate has no setter. The insert hint works for each table (the first byte of a
 /// key), since many tables only grow at their end.
@@ -46,6 +51,8 @@ pub struct RocksEngine {
     writes: AtomicU64,
     bytes: AtomicU64,
     syncs: AtomicU64,
+    /// The value of `bytes` from which on the backlog must be checked again.
+    next_backlog_check: AtomicU64,
 }
 
 impl RocksEngine {
@@ -57,8 +64,11 @@ impl RocksEngine {
         let fault = |error| storage_error(folder, &error);
         let options = options(profile).map_err(fault)?;
         start_background_threads().map_err(fault)?;
-        let db = DB::open(&options, folder).map_err(fault)?;
-        Ok(Self {
+        Ok(Self::new(DB::open(&options, folder).map_err(fault)?, folder, profile))
+    }
+
+    fn new(db: DB, folder: &Path, profile: Profile) -> Self {
+        Self {
             db,
             folder: folder.to_owned(),
             has_wal: profile != Profile::State,
@@ -66,7 +76,8 @@ impl RocksEngine {
             writes: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
             syncs: AtomicU64::new(0),
-        })
+            next_backlog_check: AtomicU64::new(0),
+        }
     }
 
     fn check_running(&self) -> Result<(), StorageError> {
@@ -139,6 +150,20 @@ impl Engine for RocksEngine {
             .map_err(|error| self.stop(&error))
     }
 
+    fn is_backlogged(&self) -> bool {
+        let bytes = self.bytes.load(Ordering::Relaxed);
+        if bytes < self.next_backlog_check.load(Ordering::Relaxed) {
+            return false;
+        }
+        let property = |name| self.db.property_int_value(name).ok().flatten().unwrap_or(0);
+        let is_backlogged = property(NUM_IMMUTABLE_MEM_TABLE) + 1 >= u64::from(MEMTABLES_MAX)
+            || property(ACTUAL_DELAYED_WRITE_RATE) > 0;
+        if !is_backlogged {
+            self.next_backlog_check.store(bytes + BACKLOG_CHECK_BYTES, Ordering::Relaxed);
+        }
+        is_backlogged
+    }
+
     fn counters(&self) -> EngineCounters {
         EngineCounters {
             writes: self.writes.load(Ordering::Relaxed),
@@ -158,12 +183,12 @@ pub(crate) fn read_key(folder: &Path, key: &[u8]) -> Result<Option<Vec<u8>>, Sto
 
 /// Starts the threads that flush and compact for all databases of the process, unless they run.
 fn start_background_threads() -> Result<(), rocksdb::Error> {
-    let mut env = Env::new()?;
-    at_low_priority(move || {
+    at_low_priority(|| {
+        let mut env = Env::new()?;
         env.set_high_priority_background_threads(1);
         env.set_low_priority_background_threads(1);
-    });
-    Ok(())
+        Ok(())
+    })
 }
 
 fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
@@ -180,6 +205,7 @@ fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
     options.set_track_and_verify_wals_in_manifest(true);
     options.set_paranoid_checks(true);
     options.set_max_background_jobs(2);
+    options.set_max_write_buffer_number(MEMTABLES_MAX.into());
     options.set_keep_log_file_num(4);
     options.set_max_log_file_size(8 << 20);
     options.set_stats_dump_period_sec(0);
@@ -194,7 +220,6 @@ fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
             blocks.set_block_cache(&Cache::new_lru_cache(LOG_CACHE_BYTES));
             blocks.set_block_size(16 << 10);
             options.set_write_buffer_size(memtable_bytes(LOG_MEMTABLE_MIB));
-            options.set_max_write_buffer_number(3);
             options.set_compression_type(DBCompressionType::None);
         }
         Profile::State => {
@@ -203,7 +228,6 @@ fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
             blocks.set_block_size(4 << 10);
             blocks.set_bloom_filter(10.0, false);
             options.set_write_buffer_size(memtable_bytes(STATE_MEMTABLE_MIB));
-            options.set_max_write_buffer_number(3);
             options.set_compression_type(DBCompressionType::Lz4);
         }
     }
@@ -230,6 +254,29 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+
+    #[test]
+    fn database_is_backlogged_from_one_memtable_before_writes_block_until_the_flush() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut options = options(Profile::State).unwrap();
+        options.set_write_buffer_size(1 << 20);
+        // No flush starts by itself.
+        options.set_max_write_buffer_number(9);
+        options.set_min_write_buffer_number_to_merge(8);
+        let db = DB::open(&options, folder.path()).unwrap();
+        let engine = RocksEngine::new(db, folder.path(), Profile::State);
+        // Each write fills a memtable, which the next one replaces.
+        let after_each_write = [0, 1, 2].map(|key| {
+            let mut batch = Batch::new();
+            batch.put(&[key], &vec![key; 2 << 20]);
+            engine.write(&batch, Durability::Buffered).unwrap();
+            engine.is_backlogged()
+        });
+        assert_eq!(after_each_write, [false, false, true]);
+        assert!(engine.is_backlogged(), "it stays so without further writes");
+        engine.sync().unwrap();
+        assert!(!engine.is_backlogged());
+    }
 
     #[test]
     fn memtable_sizes_differ_within_their_range() {

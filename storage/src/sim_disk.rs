@@ -40,6 +40,7 @@ struct SimState {
     /// Changes not yet durable, oldest first.
     pending: Vec<Change>,
     counters: EngineCounters,
+    is_backlogged: bool,
     fail_writes_in: Option<u32>,
     fail_syncs_in: Option<u32>,
 }
@@ -71,6 +72,7 @@ impl SimDisk {
             durable: DiskContent::default(),
             pending: Vec::new(),
             counters: EngineCounters::default(),
+            is_backlogged: false,
             fail_writes_in: None,
             fail_syncs_in: None,
         })))
@@ -136,6 +138,11 @@ impl SimDisk {
     /// Makes the n-th sync from now fail (1 is the next); its writes stay pending.
     pub fn fail_sync(&self, nth: u32) {
         self.lock().fail_syncs_in = Some(nth.max(1));
+    }
+
+    /// Sets what its databases answer to [`Engine::is_backlogged`].
+    pub fn set_backlogged(&self, is_backlogged: bool) {
+        self.lock().is_backlogged = is_backlogged;
     }
 
     /// Flips one random bit in the files and databases under a path. Returns false if they are empty.
@@ -363,6 +370,10 @@ impl Engine for SimEngine {
         disk.apply(Change::Create(path.clone()));
         disk.apply(Change::Write(path, 0, bytes));
         Ok(())
+    }
+
+    fn is_backlogged(&self) -> bool {
+        self.disk.lock().is_backlogged
     }
 
     fn counters(&self) -> EngineCounters {

@@ -117,6 +117,7 @@ struct Inner {
     /// Held while a snapshot is built.
     build_lock: Mutex<()>,
     stopped: AtomicBool,
+    is_backlogged: AtomicBool,
 }
 
 struct CurrentState {
@@ -172,6 +173,7 @@ impl StateStore {
             newest_snapshot: Mutex::new(snapshot),
             build_lock: Mutex::new(()),
             stopped: AtomicBool::new(false),
+            is_backlogged: AtomicBool::new(false),
         }));
         if let Some(snapshot) = ahead {
             // The node crashed after an import and before its installation.
@@ -285,6 +287,7 @@ impl StateStore {
             Err(_) if self.fail_points().has_bug(SeededBug::WriteErrorSwallowed) => {}
             written => written?,
         }
+        self.record_backlog(&**engine);
         current.mark = Some(mark);
         self.0.applied.store(last.index, Ordering::Release);
         Ok(replies)
@@ -547,6 +550,18 @@ impl StateStore {
     pub fn sync(&self) -> Result<(), StorageError> {
         self.check_running()?;
         self.engine().sync()
+    }
+
+    /// See [`Engine::is_backlogged`]. Does not wait: while entries are being applied, it is the last answer.
+    pub fn is_backlogged(&self) -> bool {
+        if let Ok(current) = self.0.current.try_read() {
+            self.record_backlog(&**current.generation.engine());
+        }
+        self.0.is_backlogged.load(Ordering::Relaxed)
+    }
+
+    fn record_backlog(&self, engine: &dyn Engine) {
+        self.0.is_backlogged.store(engine.is_backlogged(), Ordering::Relaxed);
     }
 
     /// Batches and bytes written to the active generation since it was opened.

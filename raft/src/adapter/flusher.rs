@@ -23,6 +23,7 @@ type PendingCompletion = (IOFlushed<TypeConfig>, Instant);
 pub(crate) struct Flusher {
     queue: mpsc::UnboundedSender<PendingCompletion>,
     oldest_wait_ms: Arc<AtomicU64>,
+    sync_target: Arc<AtomicU64>,
     synced: Arc<watch::Sender<SyncProgress>>,
 }
 
@@ -63,10 +64,10 @@ impl Flusher {
         let (queue, incoming) = mpsc::unbounded_channel();
         // Opening the log has synced all entries in it.
         let synced = Arc::new(SyncProgress::at(last_index(&log)));
-        let flusher = Self { queue, oldest_wait_ms: Arc::default(), synced };
-        let (oldest_wait_ms, synced) =
-            (Arc::clone(&flusher.oldest_wait_ms), Arc::clone(&flusher.synced));
-        (flusher, LogSyncer { log, hook, oldest_wait_ms, synced }, incoming)
+        let flusher =
+            Self { queue, oldest_wait_ms: Arc::default(), sync_target: Arc::default(), synced };
+        let Self { oldest_wait_ms, sync_target, synced, .. } = flusher.clone();
+        (flusher, LogSyncer { log, hook, oldest_wait_ms, sync_target, synced }, incoming)
     }
 
     /// Starts a flusher on its own thread, because an fsync blocks.
@@ -98,7 +99,7 @@ impl Flusher {
     pub(crate) fn always_synced() -> Self {
         let (queue, _) = mpsc::unbounded_channel();
         let synced = Arc::new(SyncProgress::at(u64::MAX));
-        Self { queue, oldest_wait_ms: Arc::default(), synced }
+        Self { queue, oldest_wait_ms: Arc::default(), sync_target: Arc::default(), synced }
     }
 
     /// Queues the completion of entries that are already written.
@@ -115,6 +116,11 @@ impl Flusher {
         let mut synced = self.synced.subscribe();
         // This cannot fail: `self` keeps the sender.
         drop(synced.wait_for(|synced| synced.index >= index).await);
+    }
+
+    /// The last entry that the running sync covers; without one, the last sync.
+    pub(crate) fn sync_target(&self) -> u64 {
+        self.sync_target.load(Ordering::Relaxed)
     }
 
     /// Records that the log was truncated after `last`.
@@ -148,6 +154,7 @@ struct LogSyncer {
     log: Arc<LogStore>,
     hook: FatalErrorHook,
     oldest_wait_ms: Arc<AtomicU64>,
+    sync_target: Arc<AtomicU64>,
     synced: Arc<watch::Sender<SyncProgress>>,
 }
 
@@ -170,6 +177,7 @@ impl LogSyncer {
     fn sync(&self) -> Result<(), conclave_storage::StorageError> {
         self.synced.send_modify(SyncProgress::begin);
         let reached = last_index(&self.log);
+        self.sync_target.store(reached, Ordering::Relaxed);
         self.log.sync()?;
         self.synced.send_modify(|synced| synced.end(reached));
         Ok(())

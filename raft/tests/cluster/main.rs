@@ -11,6 +11,7 @@ mod leadership;
 mod lifecycle;
 mod log;
 mod refusals;
+mod slow_disks;
 mod slow_link;
 mod slow_links;
 mod support;

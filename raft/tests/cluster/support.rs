@@ -14,6 +14,7 @@ use conclave_raft::{
     CommittedCommand, Config, Identity, KnownMember, NodeInfo, NodeKey, NodeParts, NodeRole,
     ProposeError, Quic, QuicError, QuicSettings, RaftHandle, Tls, TlsMaterial, Versions,
 };
+use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType,
@@ -67,6 +68,9 @@ pub(crate) struct TestNode {
     pub(crate) id: u64,
     pub(crate) role: NodeRole,
     pub(crate) folder: tempfile::TempDir,
+    /// Used instead of the folder.
+    pub(crate) disk: Option<SimDisk>,
+    pub(crate) fail_points: FailPoints,
     pub(crate) key: NodeKey,
     pub(crate) address: SocketAddr,
     /// The simulated slow link to it, if it has one.
@@ -114,6 +118,8 @@ impl TestNode {
             id,
             role,
             folder,
+            disk: None,
+            fail_points: FailPoints::default(),
             key,
             address,
             relay: None,
@@ -144,7 +150,11 @@ impl TestNode {
     }
 
     pub(crate) async fn start(&mut self, tls: Tls, known: &[KnownMember]) {
-        let datadir = Datadir::open(self.folder.path(), FailPoints::default()).unwrap();
+        let (root, points) = (self.folder.path(), self.fail_points.clone());
+        let datadir = match self.disk.clone() {
+            Some(disk) => Datadir::on_disk(Arc::new(disk), root, points).unwrap(),
+            None => Datadir::open(root, points).unwrap(),
+        };
         let (log, _) = LogStore::open(&datadir).unwrap();
         let state = StateStore::open(&datadir).unwrap();
         let quic = self.bind(&tls).await;
