@@ -89,7 +89,7 @@ def unit_confines_reloads_and_restarts(machine: Container) -> None:
     assert {"CapEff:\t0000000000000400", "NoNewPrivs:\t1", "Seccomp:\t2"} <= set(status), status
     niceness = int(machine.shell(f"cut -d' ' -f19 /proc/{pid}/stat"))
     background = machine.shell(f"grep -h '(rocksdb:' /proc/{pid}/task/*/stat | cut -d' ' -f19").split()
-    assert set(background) == {str(min(niceness + 10, 19))}, background
+    assert set(background) == {str(min(niceness + 5, 19))}, background
     writable = machine.shell(f"findmnt --task {pid} -O rw -lno TARGET").split()
     assert "/var/lib/conclave" in writable and "/" not in writable, writable
     machine.shell("systemctl reload conclave; systemctl kill --kill-whom=main -s KILL conclave")
