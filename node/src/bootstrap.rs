@@ -1,6 +1,6 @@
 //! Creates a cluster: `conclave cluster init`. Generates the keys, the certificate authority and
 //! the cluster certificate, starts a cluster of one node, and commits its first commands: that node
-//! as a member, the keyring, the certificates, and an account if requested.
+//! as a member, the feature level, the keyring, the certificates, and an account if requested.
 //!
 //! The first node's id is 1, the index of the first log entry. The id of every later member is the
 //! index of the entry that admitted it, so no id is ever reused.
@@ -117,6 +117,11 @@ pub async fn init(
         core.raft.initialize(me.clone()).await.context(Exit::Failed, "first election")?;
         let member = voter_in_log(me);
         propose(&core.raft, Command::AdmitMember { token: None, member }).await?;
+        // The leader would raise it too, but only after the first requests have been refused.
+        let level = config.cluster.level_max;
+        if level > 0 {
+            propose(&core.raft, Command::RaiseLevel { level }).await?;
+        }
         let keyring = Keyring::generate().context(Exit::Fault, "keyring")?;
         let wrapped = keyring.wrap(&root_key).context(Exit::Fault, "keyring")?;
         propose(&core.raft, Command::InstallKeyring { keyring: wrapped }).await?;

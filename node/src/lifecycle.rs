@@ -68,6 +68,12 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
         version = env!("CARGO_PKG_VERSION"),
         "node.started"
     );
+    // Before the listeners: clients may be waiting there already.
+    node.app.set_seed_issuer(SeedService::new(&node));
+    let service_cas = CaService::new(&node);
+    node.app.set_ca_signer(service_cas.clone());
+    let declared_cas = DeclaredCas::new(&node, service_cas.clone());
+    node.app.set_certificate_issuer(declared_cas.clone());
     let (stop, stopped) = watch::channel(false);
     let http = tokio::spawn(serve_https(node.clone(), stopped.clone()));
     if let Some(listener) = node.take_health_listener() {
@@ -83,11 +89,6 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
         let listener = local_socket::bind(&path)?;
         tokio::spawn(local_socket::serve(listener, node.app.clone(), path, stopped));
     }
-    node.app.set_seed_issuer(SeedService::new(&node));
-    let service_cas = CaService::new(&node);
-    node.app.set_ca_signer(service_cas.clone());
-    let declared_cas = DeclaredCas::new(&node, service_cas.clone());
-    node.app.set_certificate_issuer(declared_cas.clone());
     // Stopped when the node begins to drain.
     let mut jobs = JoinSet::new();
     jobs.spawn(jobs::remember_addresses(node.clone()));

@@ -77,7 +77,6 @@ blank("f4")
 refused("a stolen cluster key with a made-up token", "f4", write(thief, "f4.seed"), "unknown or already used")
 
 # A seed for certain networks is refused from elsewhere, and remains valid for these networks.
-until("feature level", lambda: status()["level"] >= 2)
 bound = SCRATCH / "f3.seed"
 sloppy = conclave("cluster", "seed", "--name", "f3", "--role", "follower", "--cidr", "10.0.0.1/24", "--out", bound)
 assert sloppy.returncode == 2 and "10.0.0.0/24" in sloppy.stderr and not bound.exists(), sloppy

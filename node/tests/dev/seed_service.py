@@ -46,7 +46,6 @@ by_address = {node["name"].upper(): address(node) for node in nodes() if node["n
 with balancer(DEPLOY / "voters.cfg", SCRATCH, **by_address) as port:
     url = f"https://localhost:{port}"
     _, token = until("no login through the balancer", lambda: logged_in(url))
-    until("feature level", lambda: status()["level"] >= 1)
     _, answer = exchange(url, f"/policies/{ACCOUNT}/policy/root", token, POLICY)
     keys = {role.rsplit("/", 1)[-1].rsplit(":", 1)[-1]: made["api_key"]
             for role, made in json.loads(answer)["created_roles"].items()}

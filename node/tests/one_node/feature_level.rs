@@ -1,0 +1,53 @@
+//! Tests of the feature level that a cluster begins with, and of how it rises.
+
+use conclave_domain::feature_level::NEWEST;
+
+use crate::node::SingleNode;
+
+const MASTER_KEY_SETTING: &str = "master_key_file = \"master.key\"";
+const INIT: [&str; 6] = ["cluster", "init", "--account", "acme", "--output", "json"];
+
+fn limit_level(node: &SingleNode, level: u32) {
+    node.configure_with(MASTER_KEY_SETTING, &format!("[cluster]\nfeature_level_max = {level}\n"));
+}
+
+fn level(node: &SingleNode) -> serde_json::Value {
+    let status = node.run_ok(&["cluster", "status", "--output", "json"]);
+    serde_json::from_str::<serde_json::Value>(&status).unwrap()["level"].take()
+}
+
+#[test]
+fn new_cluster_has_every_feature_before_its_leader_could_raise_the_level() {
+    let mut node = SingleNode::new(MASTER_KEY_SETTING);
+    let created = node.run_ok(&INIT);
+    // From now on nothing can raise it.
+    limit_level(&node, 0);
+    node.start();
+    node.wait_until_healthy();
+    node.log_in(&created);
+    assert_eq!(level(&node), NEWEST);
+    assert_eq!(node.send("policies/acme/policy/root", "- !host web\n").0, "201");
+    let (status, body) = node.send("acme/acme/bindings", "host=web");
+    assert_eq!(status, "201", "{body}");
+}
+
+#[test]
+fn new_cluster_stays_at_the_configured_level_and_records_when_it_rises() {
+    for first in [0, 3] {
+        let mut node = SingleNode::new(MASTER_KEY_SETTING);
+        limit_level(&node, first);
+        node.run_ok(&INIT);
+        node.start();
+        node.wait_until_healthy();
+        assert_eq!(level(&node), first);
+
+        node.kill();
+        node.configure(MASTER_KEY_SETTING);
+        node.start();
+        node.wait_until_healthy();
+        let record = format!("the cluster went from feature level {first} to {NEWEST}");
+        let query = ["audit", "query", "--operation", "raise-level", "--output", "json"];
+        node.wait_until("the audit record", || node.run_ok(&query).contains(&record));
+        assert_eq!(level(&node), NEWEST);
+    }
+}
