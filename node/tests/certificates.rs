@@ -182,8 +182,8 @@ fn name_of_joined_voter_is_added_to_certificates_of_all_nodes() {
     run_in_dev_cluster(
         ["1", "1"],
         r#"
-        free() { python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'; }
-        peer=$(free) api=$(free) host=n9.localhost
+        free() { python3 -c "import socket; s = socket.socket(type=socket.SOCK_$1); s.bind(('127.0.0.1', 0)); print(s.getsockname()[1])"; }
+        peer=$(free DGRAM) api=$(free STREAM) host=n9.localhost
         mkdir n9
         cat > n9/conclave.toml <<END
 [node]
@@ -398,14 +398,14 @@ fn new_certificates_are_accepted_despite_one_hour_of_clock_skew() {
     run_in_dev_cluster(
         ["1", "1"],
         r#"
-        free() { python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'; }
+        free() { python3 -c "import socket; s = socket.socket(type=socket.SOCK_$1); s.bind(('127.0.0.1', 0)); print(s.getsockname()[1])"; }
         library=$(ls /usr/lib/*/faketime/libfaketimeMT.so.1)
         # In the background; it becomes the program, so that whoever ends it ends that.
         off() { FAKETIME=$1 FAKETIME_DONT_FAKE_MONOTONIC=1 LD_PRELOAD=$library exec "${@:2}"; }
         root=old.pem; cp $CONJUR_CERT_FILE old.pem
         for clock in -1h +1h; do
             name=n$(test $clock = -1h && echo 8 || echo 9)
-            peer=$(free) api=$(free)
+            peer=$(free DGRAM) api=$(free STREAM)
             mkdir $name
             cat > $name/conclave.toml <<END
 [node]

@@ -122,8 +122,8 @@ def paused_voters(path, headers):
             os.kill(pid, signal.SIGCONT)
 
 
-def free_port():
-    with socket.socket() as one:
+def free_port(kind=socket.SOCK_STREAM):
+    with socket.socket(type=kind) as one:
         one.bind(("127.0.0.1", 0))
         return one.getsockname()[1]
 

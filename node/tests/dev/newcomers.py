@@ -6,6 +6,7 @@ import json
 import os
 import pathlib
 import signal
+import socket
 import subprocess
 import tempfile
 import time
@@ -98,7 +99,7 @@ name = "{name}"
 data = "data"
 master_key_file = "master.key"
 [peer]
-listen = "127.0.0.1:{free_port()}"
+listen = "127.0.0.1:{free_port(socket.SOCK_DGRAM)}"
 [api]
 listen = "127.0.0.1:{api}"
 url = "https://127.0.0.1:{api}"

@@ -1,6 +1,6 @@
 //! Test fixture: a cluster of one real node in a temporary directory.
 
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,10 +20,11 @@ pub(crate) struct SingleNode {
 impl SingleNode {
     pub(crate) fn new(unseal: &str) -> Self {
         ensure_package("curl", &["curl", "--version"], "this test asks over HTTPS");
-        // Keep all three open until the end, so that the ports differ.
+        // Keep both open until the end, so that the ports differ.
         let free = || TcpListener::bind("127.0.0.1:0").unwrap();
-        let ports = [free(), free(), free()];
-        let [api, health, peer] = ports.each_ref().map(|one| one.local_addr().unwrap().port());
+        let ports = [free(), free()];
+        let [api, health] = ports.each_ref().map(|one| one.local_addr().unwrap().port());
+        let peer = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let node = Self { folder: tempfile::tempdir().unwrap(), api, health, peer, child: None };
         node.configure(unseal);
         node
