@@ -74,7 +74,8 @@ pub trait Engine: Send + Sync + 'static {
     /// As [`Engine::write`].
     fn checkpoint(&self, folder: &Path) -> Result<(), StorageError>;
 
-    /// Whether flushes or compactions are so far behind that [`Engine::write`] may soon block.
+    /// Whether flushes or compactions are so far behind that [`Engine::write`] may soon block. Writers call it
+    /// regularly, which also tells compactions when to run at full speed.
     fn is_backlogged(&self) -> bool;
 
     /// Work done since the engine was opened.

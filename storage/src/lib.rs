@@ -25,6 +25,7 @@
 mod applied_mark;
 mod background;
 pub mod backup;
+mod compaction_pacer;
 pub mod datadir;
 pub mod disk;
 pub mod engine;

@@ -13,13 +13,16 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rocksdb::checkpoint::Checkpoint;
-use rocksdb::properties::{ACTUAL_DELAYED_WRITE_RATE, NUM_IMMUTABLE_MEM_TABLE};
+use rocksdb::properties::{
+    ACTUAL_DELAYED_WRITE_RATE, NUM_IMMUTABLE_MEM_TABLE, PropName, num_files_at_level,
+};
 use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, Env, ErrorKind, Options,
     ReadOptions, WriteBatch, WriteOptions,
 };
 
 use crate::background::at_low_priority;
+use crate::compaction_pacer::CompactionPacer;
 use crate::engine::{Batch, BatchWrite, Durability, Engine, EngineCounters, Profile, RowVisitor};
 use crate::error::StorageError;
 
@@ -32,15 +35,23 @@ const LOG_MEMTABLE_MIB: Range<usize> = 32..64;
 const LOG_CACHE_BYTES: usize = 8 << 20;
 /// Writes block while this many full memtables wait for their flush.
 const MEMTABLES_MAX: u8 = 3;
+/// Every flushed file spans all tables, so each compaction of level 0 rewrites the whole next level. That is kept
+/// small, and so are the files below it.
+const BASE_LEVEL_BYTES: u64 = 32 << 20;
+const TABLE_FILE_BYTES: u64 = 32 << 20;
+/// With so many files in level 0 compactions are behind. They start at 4; RocksDB delays writes at 20.
+const LEVEL_0_FILES_BEHIND: u64 = 8;
 /// The backlog is checked once for so many bytes written: that takes a lock which background threads hold, too.
 const BACKLOG_CHECK_BYTES: u64 = 1 << 20;
 
 /// Options for which the crate has no setter. The insert hint works for each table (the first byte of a
-/// key), since many tables only grow at their end.
+/// key), since many tables only grow at their end. Compactions give each table files of its own, so that the rows
+/// of such tables move down the levels without being rewritten.
 /// `track_and_verify_wals` records the length and end of each write-ahead log in the next one, so that a
 /// missing or truncated log file counts as damage and later writes are not applied over the gap.
 const EXTRA_OPTIONS: &str = "max_bgerror_resume_count=0;track_and_verify_wals=true;\
-    memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.1";
+    memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.1;\
+    sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;length=1}";
 
 /// One open RocksDB.
 pub struct RocksEngine {
@@ -53,6 +64,7 @@ pub struct RocksEngine {
     syncs: AtomicU64,
     /// The value of `bytes` from which on the backlog must be checked again.
     next_backlog_check: AtomicU64,
+    pacer: CompactionPacer,
 }
 
 impl RocksEngine {
@@ -62,12 +74,14 @@ impl RocksEngine {
     /// [`StorageError::Corrupt`] when files are damaged or missing, [`StorageError::Database`] otherwise.
     pub fn open(folder: &Path, profile: Profile) -> Result<Self, StorageError> {
         let fault = |error| storage_error(folder, &error);
-        let options = options(profile).map_err(fault)?;
+        let mut options = options(profile).map_err(fault)?;
+        let pacer = CompactionPacer::default();
+        options.set_compaction_filter_factory(pacer.clone());
         start_background_threads().map_err(fault)?;
-        Ok(Self::new(DB::open(&options, folder).map_err(fault)?, folder, profile))
+        Ok(Self::new(DB::open(&options, folder).map_err(fault)?, folder, profile, pacer))
     }
 
-    fn new(db: DB, folder: &Path, profile: Profile) -> Self {
+    fn new(db: DB, folder: &Path, profile: Profile, pacer: CompactionPacer) -> Self {
         Self {
             db,
             folder: folder.to_owned(),
@@ -77,7 +91,12 @@ impl RocksEngine {
             bytes: AtomicU64::new(0),
             syncs: AtomicU64::new(0),
             next_backlog_check: AtomicU64::new(0),
+            pacer,
         }
+    }
+
+    fn property(&self, name: &PropName) -> u64 {
+        self.db.property_int_value(name).ok().flatten().unwrap_or(0)
     }
 
     fn check_running(&self) -> Result<(), StorageError> {
@@ -155,9 +174,11 @@ impl Engine for RocksEngine {
         if bytes < self.next_backlog_check.load(Ordering::Relaxed) {
             return false;
         }
-        let property = |name| self.db.property_int_value(name).ok().flatten().unwrap_or(0);
-        let is_backlogged = property(NUM_IMMUTABLE_MEM_TABLE) + 1 >= u64::from(MEMTABLES_MAX)
-            || property(ACTUAL_DELAYED_WRITE_RATE) > 0;
+        let is_delayed = self.property(ACTUAL_DELAYED_WRITE_RATE) > 0;
+        let level_0_files = self.property(&num_files_at_level(0));
+        self.pacer.set_behind(is_delayed || level_0_files >= LEVEL_0_FILES_BEHIND);
+        let is_backlogged =
+            is_delayed || self.property(NUM_IMMUTABLE_MEM_TABLE) + 1 >= u64::from(MEMTABLES_MAX);
         if !is_backlogged {
             self.next_backlog_check.store(bytes + BACKLOG_CHECK_BYTES, Ordering::Relaxed);
         }
@@ -186,7 +207,8 @@ fn start_background_threads() -> Result<(), rocksdb::Error> {
     at_low_priority(|| {
         let mut env = Env::new()?;
         env.set_high_priority_background_threads(1);
-        env.set_low_priority_background_threads(1);
+        // One for the log and one for the state, so that neither waits for the pauses of the other.
+        env.set_low_priority_background_threads(2);
         Ok(())
     })
 }
@@ -206,6 +228,10 @@ fn options(profile: Profile) -> Result<Options, rocksdb::Error> {
     options.set_paranoid_checks(true);
     options.set_max_background_jobs(2);
     options.set_max_write_buffer_number(MEMTABLES_MAX.into());
+    options.set_max_bytes_for_level_base(BASE_LEVEL_BYTES);
+    options.set_target_file_size_base(TABLE_FILE_BYTES);
+    // With a compaction filter the default is to rewrite every file once a month.
+    options.set_periodic_compaction_seconds(0);
     options.set_keep_log_file_num(4);
     options.set_max_log_file_size(8 << 20);
     options.set_stats_dump_period_sec(0);
@@ -253,6 +279,8 @@ fn storage_error(folder: &Path, error: &rocksdb::Error) -> StorageError {
 mod tests {
     use std::collections::BTreeSet;
 
+    use rocksdb::WaitForCompactOptions;
+
     use super::*;
 
     #[test]
@@ -264,7 +292,8 @@ mod tests {
         options.set_max_write_buffer_number(9);
         options.set_min_write_buffer_number_to_merge(8);
         let db = DB::open(&options, folder.path()).unwrap();
-        let engine = RocksEngine::new(db, folder.path(), Profile::State);
+        let engine =
+            RocksEngine::new(db, folder.path(), Profile::State, CompactionPacer::default());
         // Each write fills a memtable, which the next one replaces.
         let after_each_write = [0, 1, 2].map(|key| {
             let mut batch = Batch::new();
@@ -276,6 +305,43 @@ mod tests {
         assert!(engine.is_backlogged(), "it stays so without further writes");
         engine.sync().unwrap();
         assert!(!engine.is_backlogged());
+    }
+
+    /// Writes a row to each of three tables, and flushes them into one file.
+    fn flush_rows(engine: &RocksEngine, row: u8) {
+        let mut batch = Batch::new();
+        for table in 1..=3 {
+            batch.put(&[table, row], &vec![row; 1 << 20]);
+        }
+        engine.write(&batch, Durability::Synced).unwrap();
+    }
+
+    #[test]
+    fn compaction_keeps_every_row_and_gives_each_table_its_own_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(folder.path(), Profile::State).unwrap();
+        (0..4).for_each(|row| flush_rows(&engine, row));
+        engine.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+        let files = engine.db.live_files().unwrap().into_iter();
+        let found: BTreeSet<_> =
+            files.map(|file| (file.start_key, file.end_key, file.num_entries)).collect();
+        let expected = [1, 2, 3].map(|table| (Some(vec![table, 0]), Some(vec![table, 3]), 4));
+        assert_eq!(found, expected.into());
+    }
+
+    #[test]
+    fn compactions_make_no_pauses_while_files_pile_up() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(folder.path(), Profile::State).unwrap();
+        let is_behind_after = |row| {
+            flush_rows(&engine, row);
+            assert!(!engine.is_backlogged(), "writes are not slowed down yet");
+            engine.pacer.is_behind()
+        };
+        engine.db.set_options(&[("disable_auto_compactions", "true")]).unwrap();
+        assert_eq!((1..=9).find(|row| is_behind_after(*row)), Some(8));
+        engine.db.compact_range::<&[u8], &[u8]>(None, None);
+        assert!(!is_behind_after(9));
     }
 
     #[test]
