@@ -121,7 +121,7 @@ impl Totals {
             let first = first_failure.unwrap_or_else(|| "no response".to_owned());
             return Err(BenchError::TooManyFailures { name: name.to_owned(), failed, sent, first });
         }
-        let operations = latencies.len().max(1) as f64;
+        let operations = latencies.len() as f64;
         let available = elapsed.as_secs_f64() * usage::cores() as f64;
         let cpu_us_per_op = |usage: Usage| usage.cpu.as_secs_f64() * 1e6 / operations;
         Ok(Measurement {

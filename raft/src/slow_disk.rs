@@ -34,7 +34,10 @@ impl RaftNode {
                 return;
             }
             if !was_backlogged {
-                tracing::warn!("disk.behind: writes are slowed down until flushes have caught up");
+                tracing::warn!(
+                    "disk.behind: writes are slowed down until flushes have caught up; \
+                     if this recurs, give the node a faster disk or more processor time"
+                );
             }
             sleep(BACKLOG_CHECK_EVERY).await;
         }
@@ -61,7 +64,10 @@ pub(crate) async fn watch_syncs(node: Weak<RaftNode>) {
         stuck_at = target;
         if checks >= SYNC_CHECKS_MAX {
             checks = 0;
-            tracing::warn!("disk.hangs: a sync of the log does not end; transferring leadership");
+            tracing::warn!(
+                "disk.hangs: a sync of the log does not end; transferring leadership. \
+                 Check this node's disk"
+            );
             if let Err(error) = RaftHandle(node).transfer_leader(None).await {
                 tracing::warn!(%error, "disk.hangs: the transfer is not confirmed");
             }
