@@ -3,6 +3,8 @@
 //! Even at a low priority a busy compaction keeps a core from requests, for up to seconds. RocksDB's rate limiter
 //! would slow flushes down as well, for which writes wait. So a compaction filter pauses instead, and keeps every row.
 
+#![expect(clippy::disallowed_methods, reason = "RocksDB's threads are never simulated")]
+
 use std::ffi::CStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
