@@ -2,9 +2,8 @@
 
 use conclave_domain::feature_level::NEWEST;
 
-use crate::node::SingleNode;
+use crate::node::{MASTER_KEY_SETTING, SingleNode};
 
-const MASTER_KEY_SETTING: &str = "master_key_file = \"master.key\"";
 const INIT: [&str; 6] = ["cluster", "init", "--account", "acme", "--output", "json"];
 
 fn limit_level(node: &SingleNode, level: u32) {

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use crate::package::ensure_package;
 
+pub(crate) const MASTER_KEY_SETTING: &str = "master_key_file = \"master.key\"";
+
 /// A cluster of one node in a temporary directory.
 pub(crate) struct SingleNode {
     folder: tempfile::TempDir,

@@ -3,9 +3,7 @@
 
 use std::process::Command;
 
-use crate::node::{SingleNode, get};
-
-const MASTER_KEY_SETTING: &str = "master_key_file = \"master.key\"";
+use crate::node::{MASTER_KEY_SETTING, SingleNode, get};
 
 fn start_node(more: &str) -> SingleNode {
     let mut node = SingleNode::new(MASTER_KEY_SETTING);
