@@ -1,0 +1,6 @@
+//! Tests of whole clusters of real `conclave` processes. They need only loopback and a temporary directory.
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+mod failover;
+mod fixture;
