@@ -1,0 +1,137 @@
+//! Tests of certificates through ACME, for names that policy grants without a challenge.
+
+use reqwest::{Method, StatusCode};
+use serde_json::Value;
+use time::OffsetDateTime;
+
+use super::acme_client::{AcmeClient, certificate_id};
+use super::internal_ca::{InternalCa, NAME};
+use super::pki::{Csr, Rejected};
+use crate::fixture::{ACCOUNT, Response};
+
+#[tokio::test]
+async fn certificate_is_ordered_renewed_and_revoked() {
+    let ca = InternalCa::start().await;
+    let acme = account(&ca, "host/shop").await;
+    let verifier = ca.verifier().await;
+
+    let order = ready_order(&acme.order(NAME, None).await);
+    let authorization = acme.post_as_get(order["authorizations"][0].as_str().unwrap()).await;
+    assert_eq!(authorization.assert_status(StatusCode::OK).json()["status"], "valid");
+    let first = acme.complete(&order, &Csr::new(&[NAME])).await;
+    assert_eq!(first.names(), [NAME]);
+    assert_eq!(first.hours_left(), 2 * 24);
+    verifier.assert_valid_server(&first, NAME);
+    let renewal_time = acme.renewal_time(&first).await;
+    assert!((OffsetDateTime::now_utc()..first.expiry()).contains(&renewal_time), "{renewal_time}");
+
+    let order = ready_order(&acme.order(NAME, Some(&first)).await);
+    assert_eq!(order["replaces"], certificate_id(&first));
+    let renewed = acme.complete(&order, &Csr::new(&[NAME])).await;
+    assert_ne!(renewed.serial(), first.serial());
+    verifier.assert_valid_server(&renewed, NAME);
+    verifier.with_crl(&ca.crl().await).assert_valid_server(&first, NAME);
+    assert_problem(&acme.order(NAME, Some(&first)).await, "alreadyReplaced");
+
+    acme.revoke(&first).await.assert_status(StatusCode::OK);
+    let verifier = verifier.with_crl(&ca.crl().await);
+    assert_eq!(verifier.verify_server(&first, NAME), Err(Rejected::Revoked));
+    verifier.assert_valid_server(&renewed, NAME);
+    assert_problem(&acme.revoke(&first).await, "alreadyRevoked");
+}
+
+#[tokio::test]
+async fn certificate_is_revoked_with_its_own_key_but_not_by_another_host() {
+    let ca = InternalCa::start().await;
+    let acme = account(&ca, "host/shop").await;
+    let verifier = ca.verifier().await;
+    let csr = Csr::new(&[NAME]);
+    let chain = acme.complete(&ready_order(&acme.order(NAME, None).await), &csr).await;
+
+    assert_problem(&account(&ca, "host/signer").await.revoke(&chain).await, "unauthorized");
+    assert_problem(&unregistered(&ca).await.revoke(&chain).await, "unauthorized");
+    verifier.with_crl(&ca.crl().await).assert_valid_server(&chain, NAME);
+
+    let key_holder = unregistered(&ca).await.with_certificate_key(&csr.key_pem);
+    key_holder.revoke(&chain).await.assert_status(StatusCode::OK);
+    let verifier = verifier.with_crl(&ca.crl().await);
+    assert_eq!(verifier.verify_server(&chain, NAME), Err(Rejected::Revoked));
+    assert!(acme.renewal_time(&chain).await < OffsetDateTime::now_utc(), "renewal is due at once");
+}
+
+#[tokio::test]
+async fn account_needs_a_valid_and_unused_external_binding() {
+    let ca = InternalCa::start().await;
+    let mut acme = unregistered(&ca).await;
+    let valid = binding(&ca, "host/shop").await;
+    let mut wrong_key = binding(&ca, "host/signer").await;
+    wrong_key["kid"] = valid["kid"].clone();
+
+    assert_problem(&acme.register(None).await, "externalAccountRequired");
+    assert_problem(&acme.register(Some(&wrong_key)).await, "unauthorized");
+    acme.register(Some(&valid)).await.assert_status(StatusCode::CREATED);
+    assert_problem(&unregistered(&ca).await.register(Some(&valid)).await, "unauthorized");
+
+    let for_another_host = ca.login("host/auditor").await.post(&bindings_path());
+    let response = for_another_host.form(&[("host", "shop")]).send().await;
+    response.assert_status(StatusCode::NOT_FOUND);
+}
+
+#[tokio::test]
+async fn orders_beyond_policy_are_refused() {
+    let ca = InternalCa::start().await;
+    let acme = account(&ca, "host/signer").await;
+
+    assert_problem(&account(&ca, "host/auditor").await.order(NAME, None).await, "unauthorized");
+    for name in ["shop.other.example", "*.corp.example"] {
+        assert_problem(&acme.order(name, None).await, "rejectedIdentifier");
+    }
+    let order = ready_order(&acme.order(NAME, None).await);
+    let more_names = Csr::new(&[NAME, "other.corp.example"]);
+    assert_problem(&acme.finalize(&order, &more_names).await, "badCSR");
+    let csr = Csr::new(&[NAME]);
+    assert_problem(&account(&ca, "host/shop").await.finalize(&order, &csr).await, "unauthorized");
+
+    // An order that is ready does not outlast the privilege.
+    let deny = "- !deny
+      role: !host signer
+      privileges: [sign]
+      resource: !webservice conjur/internal/ca/web";
+    let update = ca.admin.request(Method::PATCH, &format!("/policies/{ACCOUNT}/policy/root"));
+    update.body(deny).send().await.assert_status(StatusCode::CREATED);
+    assert_problem(&acme.finalize(&order, &csr).await, "unauthorized");
+    assert_eq!(ca.issued_count().await, 0);
+}
+
+fn bindings_path() -> String {
+    format!("/acme/{ACCOUNT}/bindings")
+}
+
+async fn binding(ca: &InternalCa, host: &str) -> Value {
+    let response = ca.login(host).await.post(&bindings_path()).send().await;
+    response.assert_status(StatusCode::CREATED).json()
+}
+
+async fn unregistered(ca: &InternalCa) -> AcmeClient {
+    AcmeClient::new(&ca.client, &format!("/acme/{ACCOUNT}/internal/web/directory")).await
+}
+
+/// A client with a new account that is bound to `host`.
+async fn account(ca: &InternalCa, host: &str) -> AcmeClient {
+    let mut acme = unregistered(ca).await;
+    acme.register(Some(&binding(ca, host).await)).await.assert_status(StatusCode::CREATED);
+    acme
+}
+
+#[track_caller]
+fn ready_order(response: &Response) -> Value {
+    let order = response.assert_status(StatusCode::CREATED).json();
+    assert_eq!(order["status"], "ready");
+    order
+}
+
+#[track_caller]
+fn assert_problem(response: &Response, kind: &str) {
+    assert!(response.status.is_client_error(), "{response:?}");
+    assert_eq!(response.json()["type"], format!("urn:ietf:params:acme:error:{kind}"));
+}

@@ -1,0 +1,230 @@
+//! Tests of service certificates through the routes of Consul Connect.
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+use time::{Duration, OffsetDateTime};
+
+use super::pki::{Chain, Csr, Rejected, Verifier};
+use crate::fixture::{ACCOUNT, Client, DevCluster, Response, wait_for};
+
+const POLICY: &str = "
+- !host web
+- !webservice conjur/connect/ca/web
+- !permit {role: !host web, privileges: [issue], resource: !webservice conjur/connect/ca/web}
+- !host db
+- !webservice conjur/connect/ca/db
+- !permit {role: !host db, privileges: [sign], resource: !webservice conjur/connect/ca/db}
+- !permit {role: !host db, privileges: [read], resource: !webservice conjur/connect/ca/web}
+";
+const ROOTS: &str = "/v1/connect/ca/roots";
+
+#[tokio::test]
+async fn revoked_leaf_is_replaced_and_no_longer_authorized() {
+    let mesh = Mesh::start().await;
+    let verifier = mesh.verifier().await;
+    let intention = mesh.admin.put("/v1/connect/intentions/exact?source=web&destination=db");
+    intention.json(&json!({ "Action": "allow" })).send().await.assert_status(StatusCode::OK);
+
+    let first = leaf(&mesh.web, "web").await;
+    assert_eq!(first.names(), [mesh.spiffe_id("web")]);
+    assert_eq!(first.expiry() - first.not_before(), Duration::hours(72));
+    assert_eq!(verifier.verify_client(&first), Ok(()));
+    assert_eq!(leaf(&mesh.web, "web").await, first, "the leaf is kept until it is due");
+    assert!(mesh.may_call_db(&first).await);
+
+    revoke(&mesh.admin, &first).await.assert_status(StatusCode::OK);
+    let replacement = leaf(&mesh.web, "web").await;
+    assert_ne!(replacement.serial(), first.serial());
+    assert_ne!(replacement.leaf().public_key(), first.leaf().public_key());
+    let verifier = verifier.with_crl(&mesh.crl().await);
+    assert_eq!(verifier.verify_client(&first), Err(Rejected::Revoked));
+    assert_eq!(verifier.verify_client(&replacement), Ok(()));
+    assert!(!mesh.may_call_db(&first).await);
+    assert!(mesh.may_call_db(&replacement).await);
+}
+
+#[tokio::test]
+async fn leaf_is_renewed_before_it_expires() {
+    let mesh = Mesh::start().await;
+    // `SkipValidate` lifts the minimum TTL of one hour.
+    let config = json!({ "LeafCertTTL": "8s", "SkipValidate": true });
+    let request = mesh.admin.put("/v1/connect/ca/configuration");
+    let response = request.json(&json!({ "Provider": "consul", "Config": config })).send().await;
+    response.assert_status(StatusCode::OK);
+    let verifier = mesh.verifier().await;
+
+    let first = leaf(&mesh.web, "web").await;
+    let due = first.expiry() - (first.expiry() - first.not_before()) / 10;
+    let renewed = wait_for("the leaf is renewed", async || {
+        let requested_at = OffsetDateTime::now_utc();
+        let current = leaf(&mesh.web, "web").await;
+        if current.serial() != first.serial() {
+            return Ok(current);
+        }
+        assert!(requested_at <= due, "the leaf was served after 90% of its lifetime");
+        Err("not renewed yet")
+    })
+    .await;
+    // On a busy machine, the new leaf may have expired by now.
+    assert_eq!(verifier.at(renewed.expiry()).verify_client(&renewed), Ok(()));
+}
+
+#[tokio::test]
+async fn leaf_is_renewed_after_a_root_rotation_and_trusted_under_either_root() {
+    let mesh = Mesh::start().await;
+    let old_root = Verifier::new(&mesh.active_root().await);
+    let old_leaf = leaf(&mesh.web, "web").await;
+
+    mesh.cluster.admin_cli(&["connect", "ca", "rotate"]).await.assert_success();
+    let new_root = Verifier::new(&mesh.active_root().await);
+    let new_leaf = leaf(&mesh.web, "web").await;
+
+    assert_ne!(new_leaf.serial(), old_leaf.serial());
+    assert_eq!(new_root.verify_client(&new_leaf), Ok(()));
+    assert_eq!(old_root.verify_client(&new_leaf), Ok(()), "the chain has a cross certificate");
+    assert_eq!(new_root.verify_client(&old_leaf), Err(Rejected::UnknownIssuer));
+    assert_eq!(mesh.verifier().await.verify_client(&old_leaf), Ok(()), "both roots are published");
+}
+
+#[tokio::test]
+async fn csr_is_signed_renewed_and_revoked() {
+    const DNS_NAME: &str = "db.corp.example";
+    let mesh = Mesh::start().await;
+    let verifier = mesh.verifier().await;
+    let id = mesh.spiffe_id("db");
+
+    let first = signed_chain(&mesh.db, &Csr::new(&[&id])).await;
+    assert_eq!(first.names(), [id.as_str()]);
+    assert_eq!(verifier.verify_client(&first), Ok(()));
+
+    // DNS names need the privilege for all services, because they could belong to another one.
+    let with_dns_name = Csr::new(&[&id, DNS_NAME]);
+    sign(&mesh.db, &with_dns_name).await.assert_status(StatusCode::FORBIDDEN);
+    let renewed = signed_chain(&mesh.admin, &with_dns_name).await;
+    assert_ne!(renewed.serial(), first.serial());
+    verifier.assert_valid_server(&renewed, DNS_NAME);
+
+    revoke(&mesh.admin, &first).await.assert_status(StatusCode::OK);
+    let verifier = verifier.with_crl(&mesh.crl().await);
+    assert_eq!(verifier.verify_client(&first), Err(Rejected::Revoked));
+    verifier.assert_valid_server(&renewed, DNS_NAME);
+}
+
+#[tokio::test]
+async fn privileges_apply_to_one_service_and_one_operation() {
+    let mesh = Mesh::start().await;
+    let web_leaf = leaf(&mesh.web, "web").await;
+
+    for (client, service) in [(&mesh.anonymous, "web"), (&mesh.web, "db"), (&mesh.db, "db")] {
+        leaf_response(client, service).await.assert_status(StatusCode::FORBIDDEN);
+    }
+    for (client, service) in [(&mesh.anonymous, "db"), (&mesh.db, "web"), (&mesh.web, "web")] {
+        let csr = Csr::new(&[&mesh.spiffe_id(service)]);
+        sign(client, &csr).await.assert_status(StatusCode::FORBIDDEN);
+    }
+    let other_trust_domain = Csr::new(&["spiffe://other.consul/ns/default/dc/dc1/svc/db"]);
+    sign(&mesh.db, &other_trust_domain).await.assert_status(StatusCode::BAD_REQUEST);
+    for client in [&mesh.anonymous, &mesh.db] {
+        revoke(client, &web_leaf).await.assert_status(StatusCode::FORBIDDEN);
+    }
+    assert_eq!(leaf(&mesh.web, "web").await, web_leaf);
+}
+
+/// A cluster with Connect enabled, and Consul clients for the roles in [`POLICY`].
+struct Mesh {
+    cluster: DevCluster,
+    trust_domain: String,
+    anonymous: Client,
+    admin: Client,
+    web: Client,
+    db: Client,
+}
+
+impl Mesh {
+    async fn start() -> Self {
+        let cluster = DevCluster::builder().env("CONCLAVE_CONNECT_ACCOUNT", ACCOUNT).start().await;
+        let anonymous = cluster.leader().await.client().clone();
+        anonymous.get(ROOTS).wait_for_status(StatusCode::OK).await;
+        let roots = anonymous.get(ROOTS).send().await.json();
+        let keys = cluster.admin().await.load_policy(POLICY).await;
+        let with_token = |login: &str, api_key: &str| {
+            let token = format!("key.{}", URL_SAFE_NO_PAD.encode(format!("{login}:{api_key}")));
+            anonymous.with_header("x-consul-token", &token)
+        };
+        Self {
+            trust_domain: roots["TrustDomain"].as_str().unwrap().to_owned(),
+            admin: with_token("admin", cluster.admin_key()),
+            web: with_token("host/web", &keys["host/web"]),
+            db: with_token("host/db", &keys["host/db"]),
+            anonymous,
+            cluster,
+        }
+    }
+
+    fn spiffe_id(&self, service: &str) -> String {
+        format!("spiffe://{}/ns/default/dc/dc1/svc/{service}", self.trust_domain)
+    }
+
+    async fn roots(&self) -> Vec<Value> {
+        let response = self.anonymous.get(ROOTS).send().await;
+        response.assert_status(StatusCode::OK).json()["Roots"].as_array().unwrap().clone()
+    }
+
+    async fn active_root(&self) -> String {
+        let roots = self.roots().await;
+        let active = roots.iter().find(|root| root["Active"] == true).unwrap();
+        active["RootCert"].as_str().unwrap().to_owned()
+    }
+
+    /// A peer that trusts all published roots.
+    async fn verifier(&self) -> Verifier {
+        let roots = self.roots().await;
+        let pem: String = roots.iter().map(|root| root["RootCert"].as_str().unwrap()).collect();
+        Verifier::new(&pem)
+    }
+
+    async fn crl(&self) -> Vec<u8> {
+        let response = self.anonymous.get("/v1/connect/ca/crl").send().await;
+        response.assert_status(StatusCode::OK).body.clone()
+    }
+
+    /// Asks what the proxy of the service `db` asks for each connection.
+    async fn may_call_db(&self, caller: &Chain) -> bool {
+        let request = self.admin.post("/v1/agent/connect/authorize").json(&json!({
+            "Target": "db",
+            "ClientCertURI": caller.names()[0],
+            "ClientCertSerial": caller.serial(),
+        }));
+        request.send().await.assert_status(StatusCode::OK).json()["Authorized"].as_bool().unwrap()
+    }
+}
+
+async fn leaf_response(client: &Client, service: &str) -> Response {
+    client.get(&format!("/v1/agent/connect/ca/leaf/{service}")).send().await
+}
+
+async fn leaf(client: &Client, service: &str) -> Chain {
+    let document = leaf_response(client, service).await.assert_status(StatusCode::OK).json();
+    chain(&document, document["PrivateKeyPEM"].as_str().unwrap())
+}
+
+async fn sign(client: &Client, csr: &Csr) -> Response {
+    client.post("/v1/connect/ca/sign").json(&json!({ "CSR": csr.pem() })).send().await
+}
+
+async fn signed_chain(client: &Client, csr: &Csr) -> Chain {
+    chain(&sign(client, csr).await.assert_status(StatusCode::OK).json(), &csr.key_pem)
+}
+
+async fn revoke(client: &Client, chain: &Chain) -> Response {
+    let revocation = json!({ "SerialNumber": chain.serial(), "Reason": 1 });
+    client.put("/v1/connect/ca/revoke").json(&revocation).send().await
+}
+
+fn chain(document: &Value, key_pem: &str) -> Chain {
+    let chain = Chain::new(document["CertPEM"].as_str().unwrap(), key_pem);
+    assert_eq!(document["SerialNumber"], chain.serial());
+    chain
+}

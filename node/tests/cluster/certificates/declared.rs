@@ -1,0 +1,96 @@
+//! Tests of certificates that a policy declares and the cluster keeps in variables.
+
+use reqwest::{Method, StatusCode};
+
+use super::internal_ca::{InternalCa, NAME};
+use super::pki::{Chain, Rejected, Verifier};
+use crate::fixture::{ACCOUNT, Client, wait_for};
+
+const DECLARATION: &str = "
+- !policy
+  id: gateway
+  annotations: {certificate/profile: internal/web, certificate/names: shop.corp.example}
+  body:
+  - &files [!variable tls.crt, !variable tls.key, !variable ca.crt]
+  - !permit {role: !host /shop, privileges: [read, execute], resources: *files}
+";
+const PERMIT: &str = "
+- !permit {role: !policy gateway, privileges: [issue], resource: !webservice conjur/internal/ca/web}
+";
+
+#[tokio::test]
+async fn certificate_is_issued_into_variables_reissued_and_replaced_after_revocation() {
+    let ca = InternalCa::start().await;
+    ca.admin.load_policy(&format!("{DECLARATION}{PERMIT}")).await;
+    let consumer = ca.login("host/shop").await;
+
+    let first = next_certificate(&consumer, None).await;
+    assert_eq!(first.names(), [NAME]);
+    assert_eq!(first.hours_left(), 2 * 24);
+    let verifier = Verifier::new(&consumer.secret("gateway/ca.crt").await);
+    verifier.assert_valid_server(&first, NAME);
+    ca.verifier().await.assert_valid_server(&first, NAME);
+
+    ca.cluster.admin_cli(&["cert", "reissue", "gateway"]).await.assert_success();
+    let reissued = next_certificate(&consumer, Some(&first)).await;
+    verifier.assert_valid_server(&reissued, NAME);
+
+    let revoke = ["cert", "revoke", &reissued.serial(), "--reason", "1"];
+    ca.cluster.admin_cli(&revoke).await.assert_success();
+    let replacement = next_certificate(&consumer, Some(&reissued)).await;
+    assert_ne!(replacement.leaf().public_key(), reissued.leaf().public_key());
+    let verifier = verifier.with_crl(&ca.crl().await);
+    assert_eq!(verifier.verify_server(&reissued, NAME), Err(Rejected::Revoked));
+    verifier.assert_valid_server(&replacement, NAME);
+    // Reissuing does not revoke the previous certificate, so consumers can switch at their own pace.
+    verifier.assert_valid_server(&first, NAME);
+}
+
+#[tokio::test]
+async fn issuing_reissuing_and_revoking_need_their_privileges() {
+    let ca = InternalCa::start().await;
+    ca.admin.load_policy(DECLARATION).await;
+    let consumer = ca.login("host/shop").await;
+
+    wait_for("the declaration fails", async || {
+        let inventory = ca.admin.get(&format!("/certificates/{ACCOUNT}")).send().await;
+        let document = inventory.assert_status(StatusCode::OK).json();
+        let mut entries = document["certificates"].as_array().unwrap().iter();
+        let has_failed =
+            entries.any(|entry| entry["policy"] == "gateway" && entry["state"] == "Failed");
+        has_failed.then_some(()).ok_or(inventory)
+    })
+    .await;
+    let key = consumer.secret_request(Method::GET, "gateway/tls.key").send().await;
+    key.assert_status(StatusCode::NOT_FOUND);
+
+    ca.admin.load_policy(PERMIT).await;
+    let chain = next_certificate(&consumer, None).await;
+    for path in ["gateway/renew".to_owned(), format!("{}/revoke", chain.serial())] {
+        let response = consumer.post(&format!("/certificates/{ACCOUNT}/{path}")).send().await;
+        response.assert_status(StatusCode::FORBIDDEN);
+    }
+    ca.verifier().await.with_crl(&ca.crl().await).assert_valid_server(&chain, NAME);
+}
+
+/// Waits until the variables hold a certificate with another serial number than `previous`. Certificate and key are
+/// read in one batch, so they must always match.
+async fn next_certificate(consumer: &Client, previous: Option<&Chain>) -> Chain {
+    let [certificate, key] =
+        ["tls.crt", "tls.key"].map(|file| format!("{ACCOUNT}:variable:gateway/{file}"));
+    let batch = consumer.get(&format!("/secrets?variable_ids={certificate},{key}"));
+    wait_for("a new certificate is issued", async || {
+        let response = batch.send().await;
+        if response.status != StatusCode::OK {
+            return Err(format!("{response:?}"));
+        }
+        let files = response.json();
+        let chain =
+            Chain::new(files[&certificate].as_str().unwrap(), files[&key].as_str().unwrap());
+        if previous.is_some_and(|previous| previous.serial() == chain.serial()) {
+            return Err(format!("the serial number is still {}", chain.serial()));
+        }
+        Ok(chain)
+    })
+    .await
+}

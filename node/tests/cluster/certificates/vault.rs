@@ -1,0 +1,153 @@
+//! Tests of certificates through the routes of Vault's PKI secrets engine, with AppRole logins.
+
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+
+use super::internal_ca::{InternalCa, NAME};
+use super::pki::{Chain, Csr, Rejected, Verifier};
+use crate::fixture::{Client, Response};
+
+const ISSUE: &str = "/v1/internal/issue/web";
+const SIGN: &str = "/v1/internal/sign/web";
+const REVOKE: &str = "/v1/internal/revoke";
+
+#[tokio::test]
+async fn certificate_with_a_generated_key_is_issued_renewed_and_revoked() {
+    let ca = InternalCa::start().await;
+    let shop = login(&ca, "host/shop").await;
+    let verifier = ca.verifier().await;
+
+    let request = json!({ "common_name": NAME, "alt_names": "www.corp.example", "ttl": "3h" });
+    let issued = data(&post(&shop, ISSUE, &request).await);
+    let first = chain(&issued, text(&issued["private_key"]));
+    assert_eq!(first.names(), [NAME, "www.corp.example"]);
+    assert_eq!(first.hours_left(), 3);
+    assert_eq!(issued["serial_number"], first.serial());
+    assert_eq!(issued["expiration"], first.expiry().unix_timestamp());
+    verifier.assert_valid_server(&first, NAME);
+    assert_eq!(verifier.verify_client(&first), Err(Rejected::WrongUsage));
+    let last_of_ca_chain = issued["ca_chain"].as_array().unwrap().last().unwrap();
+    Verifier::new(text(last_of_ca_chain)).assert_valid_server(&first, NAME);
+
+    let reissued = data(&post(&shop, ISSUE, &request).await);
+    let renewed = chain(&reissued, text(&reissued["private_key"]));
+    assert_ne!(renewed.serial(), first.serial());
+    assert_ne!(reissued["private_key"], issued["private_key"]);
+
+    let revoked = data(&post(&shop, REVOKE, &json!({ "serial_number": first.serial() })).await);
+    assert!(revoked["revocation_time"].as_i64().unwrap() > 0, "{revoked}");
+    let verifier = verifier.with_crl(&crl(&ca).await);
+    assert_eq!(verifier.verify_server(&first, NAME), Err(Rejected::Revoked));
+    verifier.assert_valid_server(&renewed, NAME);
+    let stored = data(&shop.get(&format!("/v1/internal/cert/{}", first.serial())).send().await);
+    assert_eq!(stored["revocation_time"], revoked["revocation_time"]);
+}
+
+#[tokio::test]
+async fn csr_is_signed_renewed_with_the_same_key_and_revoked() {
+    let ca = InternalCa::start().await;
+    let signer = login(&ca, "host/signer").await;
+    let verifier = ca.verifier().await;
+    let csr = Csr::new(&[NAME]);
+
+    let issued = data(&post(&signer, SIGN, &json!({ "csr": csr.pem() })).await);
+    let first = chain(&issued, &csr.key_pem);
+    assert_eq!(first.hours_left(), 2 * 24, "the profile's default TTL applies");
+    verifier.assert_valid_server(&first, NAME);
+
+    let response = post(&signer, SIGN, &json!({ "csr": csr.pem(), "ttl": "8760h" })).await;
+    let renewed = chain(&data(&response), &csr.key_pem);
+    assert_ne!(renewed.serial(), first.serial());
+    assert_eq!(renewed.hours_left(), 10 * 24, "the TTL is capped at the profile's maximum");
+    assert!(response.json()["warnings"][0].is_string(), "{response:?}");
+
+    let response = post(&signer, REVOKE, &json!({ "certificate": issued["certificate"] })).await;
+    response.assert_status(StatusCode::OK);
+    let verifier = verifier.with_crl(&crl(&ca).await);
+    assert_eq!(verifier.verify_server(&first, NAME), Err(Rejected::Revoked));
+    verifier.assert_valid_server(&renewed, NAME);
+}
+
+#[tokio::test]
+async fn workload_gets_a_client_certificate_only_for_its_own_spiffe_id() {
+    const SIGN_WORKLOAD: &str = "/v1/internal/sign/workload";
+    let ca = InternalCa::start().await;
+    let shop = login(&ca, "host/shop").await;
+
+    let csr = Csr::new(&["spiffe://corp.example/shop"]);
+    let issued = data(&post(&shop, SIGN_WORKLOAD, &json!({ "csr": csr.pem() })).await);
+    let own = chain(&issued, &csr.key_pem);
+    assert_eq!(own.names(), ["spiffe://corp.example/shop"]);
+    assert_eq!(ca.verifier().await.verify_client(&own), Ok(()));
+
+    let foreign = json!({ "csr": Csr::new(&["spiffe://corp.example/signer"]).pem() });
+    post(&shop, SIGN_WORKLOAD, &foreign).await.assert_status(StatusCode::BAD_REQUEST);
+}
+
+#[tokio::test]
+async fn requests_beyond_policy_are_refused() {
+    let ca = InternalCa::start().await;
+    let shop = login(&ca, "host/shop").await;
+    let signer = login(&ca, "host/signer").await;
+    let auditor = login(&ca, "host/auditor").await;
+    let issue = json!({ "common_name": NAME });
+    let sign = json!({ "csr": Csr::new(&[NAME]).pem() });
+
+    let wrong_secret = login_response(&ca, "host/shop", ca.api_key("host/auditor")).await;
+    wrong_secret.assert_status(StatusCode::BAD_REQUEST);
+    for client in [&ca.client, &auditor] {
+        post(client, ISSUE, &issue).await.assert_status(StatusCode::FORBIDDEN);
+        post(client, SIGN, &sign).await.assert_status(StatusCode::FORBIDDEN);
+    }
+    post(&signer, ISSUE, &issue).await.assert_status(StatusCode::FORBIDDEN);
+    for name in ["shop.other.example", "*.corp.example"] {
+        let issue = json!({ "common_name": NAME, "alt_names": name });
+        post(&shop, ISSUE, &issue).await.assert_status(StatusCode::BAD_REQUEST);
+        let sign = json!({ "csr": Csr::new(&[NAME, name]).pem() });
+        post(&shop, SIGN, &sign).await.assert_status(StatusCode::BAD_REQUEST);
+    }
+    assert_eq!(ca.issued_count().await, 0);
+
+    let issued = data(&post(&shop, ISSUE, &issue).await);
+    let revoke = json!({ "serial_number": issued["serial_number"] });
+    for client in [&ca.client, &auditor, &signer] {
+        post(client, REVOKE, &revoke).await.assert_status(StatusCode::FORBIDDEN);
+    }
+    let verifier = ca.verifier().await.with_crl(&crl(&ca).await);
+    verifier.assert_valid_server(&chain(&issued, text(&issued["private_key"])), NAME);
+}
+
+async fn login_response(ca: &InternalCa, role_id: &str, secret_id: &str) -> Response {
+    let credentials = json!({ "role_id": role_id, "secret_id": secret_id });
+    post(&ca.client, "/v1/auth/approle/login", &credentials).await
+}
+
+/// A client with the Vault token of a host.
+async fn login(ca: &InternalCa, host: &str) -> Client {
+    let response = login_response(ca, host, ca.api_key(host)).await;
+    let document = response.assert_status(StatusCode::OK).json();
+    ca.client.with_header("x-vault-token", text(&document["auth"]["client_token"]))
+}
+
+async fn post(client: &Client, path: &str, body: &Value) -> Response {
+    client.post(path).json(body).send().await
+}
+
+async fn crl(ca: &InternalCa) -> Vec<u8> {
+    ca.client.get("/v1/internal/crl").send().await.assert_status(StatusCode::OK).body.clone()
+}
+
+#[track_caller]
+fn data(response: &Response) -> Value {
+    response.assert_status(StatusCode::OK).json()["data"].take()
+}
+
+#[track_caller]
+fn chain(data: &Value, key_pem: &str) -> Chain {
+    Chain::new(&format!("{}\n{}", text(&data["certificate"]), text(&data["issuing_ca"])), key_pem)
+}
+
+#[track_caller]
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap()
+}
