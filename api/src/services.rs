@@ -234,9 +234,9 @@ impl Services {
     /// # Errors
     /// When the audit chain cannot be read.
     pub fn count_consumers_behind(&self) -> Result<usize, StorageError> {
-        self.fetches.update(&self.state)?;
+        let fetches = self.fetches.update(&self.state)?;
         let now = self.clock.now();
-        Ok(self.state.read(|view| count_behind(view.state, &self.fetches, now)))
+        Ok(self.state.read(|view| count_behind(view.state, &fetches, now)))
     }
 
     /// Sets the issuer for CAs that policy declares. Only the first call has an effect.

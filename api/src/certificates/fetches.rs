@@ -1,7 +1,7 @@
 //! Who has fetched which declared certificate, and when, read from the audit trail.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
 use conclave_domain::state::State;
@@ -19,13 +19,22 @@ const KEY: &str = "/tls.key";
 const CERTIFICATE: &str = "/tls.crt";
 
 /// What the audit trail says about declared certificates, as far as it was read.
+///
+/// Its lock is held while the state is read, so code that runs inside a view must never wait for it: that would
+/// deadlock as soon as `apply` waits for the state. Such code gets a [`Fetches`] snapshot, which has no lock.
 #[derive(Default)]
-pub(crate) struct FetchLog(Mutex<Fetches>);
+pub(crate) struct FetchLog(Mutex<Progress>);
 
 #[derive(Default)]
-struct Fetches {
+struct Progress {
     /// The last record that was read.
     position: u64,
+    fetches: Arc<Fetches>,
+}
+
+/// A snapshot of a [`FetchLog`].
+#[derive(Clone, Default)]
+pub(crate) struct Fetches {
     /// When each role has last fetched from each policy.
     last: HashMap<(String, String), Timestamp>,
 }
@@ -39,26 +48,28 @@ pub(crate) struct Consumer {
 }
 
 impl FetchLog {
-    /// Reads what is new in the audit trail. It must not be called while the state is being read.
-    pub(crate) fn update(&self, state: &StateStore) -> Result<(), StorageError> {
+    /// Reads the new records of the audit trail and returns a snapshot. It must not be called inside a view.
+    pub(crate) fn update(&self, state: &StateStore) -> Result<Arc<Fetches>, StorageError> {
         let head = state.read(|view| view.state.audit_head());
-        let mut fetches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut progress = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let first = head.last.saturating_sub(READ_MAX).max(head.first);
-        let mut next = (fetches.position + 1).max(first);
+        let mut next = (progress.position + 1).max(first);
         while next <= head.last {
             let records = state.audit_records(next, PAGE, usize::MAX)?;
             let Some((last, _)) = records.last() else { break };
             next = last + 1;
             for (_, record) in &records {
                 if record.text.contains(KEY) || record.text.contains(CERTIFICATE) {
-                    fetches.read(&record.text);
+                    Arc::make_mut(&mut progress.fetches).read(&record.text);
                 }
             }
         }
-        fetches.position = head.last.max(fetches.position);
-        Ok(())
+        progress.position = head.last.max(progress.position);
+        Ok(Arc::clone(&progress.fetches))
     }
+}
 
+impl Fetches {
     /// Hosts and users that may read the key of a declared certificate because a policy permits it.
     pub(crate) fn consumers(&self, state: &State, policy: &ResourceId) -> Vec<Consumer> {
         let variable = format!("{}{KEY}", policy.identifier());
@@ -84,17 +95,14 @@ impl FetchLog {
             let members = state.members(&role).into_iter().filter(|(key, _)| !key.ownership);
             pending.extend(members.map(|(key, _)| key.member));
         }
-        let fetches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let name = policy.to_string();
         let found = roles.into_iter().map(|role| {
-            let fetched_at = fetches.last.get(&(name.clone(), role.to_string())).copied();
+            let fetched_at = self.last.get(&(name.clone(), role.to_string())).copied();
             Consumer { role, fetched_at }
         });
         found.collect()
     }
-}
 
-impl Fetches {
     fn read(&mut self, text: &str) {
         let Some(record) = StoredRecord::from_text(text) else { return };
         if record.msgid != "fetch" || record.result != "success" {

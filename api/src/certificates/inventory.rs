@@ -11,7 +11,7 @@ use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use serde_json::{Value, json};
 
-use super::fetches::{Consumer, FetchLog};
+use super::fetches::{Consumer, Fetches};
 use super::rules::has_privilege;
 use crate::wire::time::whole_seconds;
 
@@ -188,7 +188,7 @@ pub(crate) fn document(
     state: &State,
     entry: &Entry<'_>,
     declared: Option<(&ResourceId, &Declaration)>,
-    fetches: &FetchLog,
+    fetches: &Fetches,
     now: Timestamp,
 ) -> Value {
     let (id, record) = (&entry.id, entry.record);
@@ -223,7 +223,7 @@ pub(crate) fn add_declaration(
     state: &State,
     policy: &ResourceId,
     declaration: &Declaration,
-    fetches: &FetchLog,
+    fetches: &Fetches,
     now: Timestamp,
 ) {
     row["policy"] = policy.identifier().into();
@@ -261,7 +261,7 @@ pub(crate) fn waiting<'a>(
 }
 
 /// The number of consumers that are behind, in all accounts.
-pub(crate) fn count_behind(state: &State, fetches: &FetchLog, now: Timestamp) -> usize {
+pub(crate) fn count_behind(state: &State, fetches: &Fetches, now: Timestamp) -> usize {
     let declarations = state.service_cas().declarations();
     let behind = declarations.map(|(policy, declaration)| {
         let consumers = fetches.consumers(state, policy);

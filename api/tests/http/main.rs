@@ -7,6 +7,7 @@ mod all_routes;
 mod audit;
 mod azure;
 mod cert;
+mod certificate_inventory;
 mod compatibility;
 mod consistency;
 mod console;

@@ -65,11 +65,10 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     );
     let filter = Filter::from_query(&call.query, now)?;
     let wants_details = call.query.is_true("details");
-    update_fetches(call.services.clone()).await?;
-    let services = call.services.clone();
+    let fetches = update_fetches(call.services.clone()).await?;
     let document = call
         .with_view(|view, caller| {
-            let (state, fetches) = (view.state, &services.fetches);
+            let (state, fetches) = (view.state, &*fetches);
             let subject = caller.as_subject();
             let mut sight = Sight::new(state, subject);
             let mut found = filter.run(state, &account, &mut sight, now);

@@ -7,11 +7,12 @@ pub(crate) mod show;
 
 use std::sync::Arc;
 
+use crate::certificates::fetches::Fetches;
 use crate::error::ApiError;
 use crate::services::Services;
 
 /// Reads what is new in the audit trail, for who has fetched what.
-async fn update_fetches(services: Arc<Services>) -> Result<(), ApiError> {
+async fn update_fetches(services: Arc<Services>) -> Result<Arc<Fetches>, ApiError> {
     let updating = move || services.fetches.update(&services.state);
     let updated = tokio::task::spawn_blocking(updating).await;
     let updated = updated.map_err(|error| ApiError::Internal(error.to_string()))?;

@@ -43,7 +43,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         format!("{user} failed to look at the certificate {serial}"),
     );
     let issuer = call.query.non_blank("issuer").map(str::to_owned);
-    update_fetches(call.services.clone()).await?;
+    let fetches = update_fetches(call.services.clone()).await?;
     let services = call.services.clone();
     let (mut row, written, followers) = call
         .with_view(|view, caller| {
@@ -58,7 +58,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             let der = der.map_err(|fault| ApiError::Internal(format!("a certificate: {fault}")))?;
             let entry = Entry { id: id.clone(), record };
             let declared = declared_by(state, &account).get(&id).copied();
-            let mut row = document(state, &entry, declared, &services.fetches, now);
+            let mut row = document(state, &entry, declared, &fetches, now);
             row["certificate"] = der.map(|der| certificate_pem(&der)).into();
             let written = declared.and_then(|(_, one)| Some(one.current.as_ref()?.written.0));
             let members = state.cluster_members().values();
