@@ -8,10 +8,13 @@ use serde_json::Value;
 
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
-use crate::wire::query::Query;
+use crate::wire::query::{PARAMETERS_MAX, Query};
 
 /// Deepest nesting to read; none of our parameters is deeper.
 const DEPTH_MAX: usize = 4;
+/// Longest name of a parameter, including the names of the objects around it. Each item of an array
+/// repeats the name, so without this limit memory would grow with the square of the body's size.
+const NAME_BYTES_MAX: usize = 1024;
 
 impl RequestContext {
     /// The parameters of query and body. Bodies of other media types have none.
@@ -32,7 +35,7 @@ impl RequestContext {
                     return Err(malformed());
                 }
                 let mut pairs = Vec::new();
-                flatten(String::new(), &value, 0, &mut pairs);
+                flatten("", &value, 0, &mut pairs)?;
                 Query::from_pairs(pairs)
             }
             "" | "application/x-www-form-urlencoded" => Query::parse(&text()?),
@@ -43,25 +46,45 @@ impl RequestContext {
     }
 }
 
-fn flatten(name: String, value: &Value, depth: usize, pairs: &mut Vec<(String, String)>) {
-    match value {
-        Value::Null => {}
-        Value::Bool(flag) => pairs.push((name, flag.to_string())),
-        Value::Number(number) => pairs.push((name, number.to_string())),
-        Value::String(text) => pairs.push((name, text.clone())),
-        Value::Array(_) | Value::Object(_) if depth >= DEPTH_MAX => {}
+fn flatten(
+    name: &str,
+    value: &Value,
+    depth: usize,
+    pairs: &mut Vec<(String, String)>,
+) -> Result<(), ApiError> {
+    if name.len() > NAME_BYTES_MAX {
+        let start = &name[..name.floor_char_boundary(32)];
+        return Err(ApiError::BadRequest(format!(
+            "the name of the field that starts with {start:?} is {} bytes long; \
+             shorten it to at most {NAME_BYTES_MAX} bytes",
+            name.len()
+        )));
+    }
+    let text = match value {
+        Value::Null => return Ok(()),
+        Value::Bool(flag) => flag.to_string(),
+        Value::Number(number) => number.to_string(),
+        Value::String(text) => text.clone(),
+        Value::Array(_) | Value::Object(_) if depth >= DEPTH_MAX => return Ok(()),
         Value::Array(items) => {
-            for item in items {
-                flatten(format!("{name}[]"), item, depth + 1, pairs);
-            }
+            let name = format!("{name}[]");
+            return items.iter().try_for_each(|item| flatten(&name, item, depth + 1, pairs));
         }
         Value::Object(fields) => {
-            for (key, field) in fields {
+            return fields.iter().try_for_each(|(key, field)| {
                 let name = if depth == 0 { key.clone() } else { format!("{name}[{key}]") };
-                flatten(name, field, depth + 1, pairs);
-            }
+                flatten(&name, field, depth + 1, pairs)
+            });
         }
+    };
+    if pairs.len() == PARAMETERS_MAX {
+        return Err(ApiError::BadRequest(format!(
+            "the request body exceeds the limit of {PARAMETERS_MAX} values at the field {name:?}; \
+             send fewer values"
+        )));
     }
+    pairs.push((name.to_owned(), text));
+    Ok(())
 }
 
 #[cfg(test)]
@@ -74,7 +97,7 @@ mod tests {
             "cidr": ["10.0.0.0/8", "::1"], "count": 2, "annotations": {"a/b": "c"}, "no": null,
         });
         let mut pairs = Vec::new();
-        flatten(String::new(), &value, 0, &mut pairs);
+        flatten("", &value, 0, &mut pairs).unwrap();
         let params =
             Query::from_pairs(pairs).merged_over(&Query::parse("count=1&cidr=1.1.1.1&keep=me"));
         assert_eq!(params.values("cidr").collect::<Vec<_>>(), ["10.0.0.0/8", "::1"]);

@@ -4,7 +4,7 @@
 use zeroize::Zeroizing;
 
 /// Most parameters read from one query; the rest are ignored.
-const PARAMETERS_MAX: usize = 1000;
+pub(crate) const PARAMETERS_MAX: usize = 1000;
 
 /// The parameters of a request, in the order in which they came.
 #[derive(Debug, Default, Clone)]
@@ -36,7 +36,7 @@ impl Query {
 
     /// From pairs that come from elsewhere, such as a JSON body.
     pub(crate) fn from_pairs(pairs: Vec<(String, String)>) -> Self {
-        Self { pairs: pairs.into_iter().take(PARAMETERS_MAX).collect(), lists: Vec::new() }
+        Self { pairs, lists: Vec::new() }
     }
 
     /// These parameters, plus those of `base` whose name is not used here. Lists and maps are

@@ -1,6 +1,7 @@
 //! Limits on client addresses, failed logins and the size of requests.
 
 use http::{Method, StatusCode};
+use serde_json::{Value, json};
 
 use crate::harness::TestServer;
 
@@ -58,4 +59,23 @@ async fn duplicate_authorization_header_gets_400() {
     let headers = [("authorization", token.as_str()), ("authorization", "Basic YTpi")];
     let reply = server.send(&Method::GET, "/whoami", &headers, "").await;
     assert_eq!(reply.status, StatusCode::BAD_REQUEST);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn json_body_with_a_long_name_or_too_many_values_gets_400() {
+    let server = TestServer::new();
+    server.load_policy("demo", POLICY).await;
+    let token = server.auth_header("demo/bob").await;
+    let headers = [("authorization", token.as_str()), ("content-type", "application/json")];
+    let status = async |body: Value| {
+        let uri = "/certificates/demo/01/revoke";
+        server.send(&Method::POST, uri, &headers, body.to_string()).await.status
+    };
+    let body = |name_bytes: usize, items: usize| json!({ "k".repeat(name_bytes): vec![0; items] });
+    // The name of an item ends with `[]`.
+    assert_eq!(status(body(1_022, 1_000)).await, StatusCode::NOT_FOUND, "within the limits");
+    let nested = json!({ "k".repeat(600): body(600, 1) });
+    for refused in [body(1_023, 1), body(1, 1_001), nested, body(30_000, 30_000)] {
+        assert_eq!(status(refused).await, StatusCode::BAD_REQUEST);
+    }
 }
