@@ -183,6 +183,13 @@ pub enum ParseRejection {
     /// The text becomes too large when its aliases are expanded.
     #[error("Policy is read as more than {0} nodes once its aliases are followed")]
     AliasesMultiply(usize),
+    /// The values or tags of the text are too long when its aliases and tag prefixes are expanded.
+    #[error(
+        "Policy is longer than {} bytes when its aliases and tags are expanded; split it into \
+         smaller policies",
+        limits::TEXT_BYTES_MAX
+    )]
+    ExpandsTooMuch,
     /// The text is nested too deeply.
     #[error("Policy is nested more than {} levels deep", limits::DEPTH_MAX)]
     TooDeep,
@@ -192,6 +199,13 @@ pub enum ParseRejection {
     /// The text declares too many rows.
     #[error("Policy declares more than {} records, grants and permits", limits::ROWS_MAX)]
     TooManyRows,
+    /// The rows that the text declares are too large.
+    #[error(
+        "Policy declares records, grants and permits with more than {} bytes of ids and \
+         privileges; split it into smaller policies",
+        limits::RESOLVED_BYTES_MAX
+    )]
+    RowsTooLarge,
 }
 
 /// Why statements contradict each other.

@@ -1,6 +1,7 @@
 //! Turns YAML nodes into typed policy statements and validates their attributes. Ids stay as
 //! written; [`super::resolve`] makes them absolute.
 
+use std::cell::Cell;
 use std::collections::HashSet;
 
 use ipnet::IpNet;
@@ -186,7 +187,12 @@ pub(super) fn statements(tree: &YamlTree<'_>) -> Result<Vec<Statement>, PolicyEr
     let mut statements = Vec::new();
     let Some(root) = tree.root() else { return Ok(statements) };
     let node = tree.node(root);
-    let mut reader = StatementReader { tree, visited: 0, visit_limit: visit_limit_of(tree) };
+    let mut reader = StatementReader {
+        tree,
+        visited: 0,
+        visit_limit: visit_limit_of(tree),
+        bytes_read: Cell::new(0),
+    };
     match &node.value {
         YamlValue::Sequence(_) if node.tag.is_none() => reader.entries(root, 1, &mut statements)?,
         YamlValue::Sequence(_) => {
@@ -231,6 +237,7 @@ struct StatementReader<'r, 't> {
     tree: &'r YamlTree<'t>,
     visited: usize,
     visit_limit: usize,
+    bytes_read: Cell<usize>,
 }
 
 /// The attributes of a node, collected before its object is built.
@@ -275,6 +282,15 @@ impl<'r, 't> StatementReader<'r, 't> {
         Ok(())
     }
 
+    /// Counts the text of a scalar before it is copied, because aliases can repeat a long one.
+    fn read_text(&self, node: YamlNodeId, text: &'r str) -> Result<&'r str, PolicyError> {
+        self.bytes_read.update(|bytes| bytes + text.len());
+        if self.bytes_read.get() > limits::TEXT_BYTES_MAX {
+            return Err(self.reject(node, ParseRejection::ExpandsTooMuch));
+        }
+        Ok(text)
+    }
+
     fn reject(&self, node: YamlNodeId, rejection: ParseRejection) -> PolicyError {
         reject(rejection, self.tree.node(node).location)
     }
@@ -302,6 +318,7 @@ impl<'r, 't> StatementReader<'r, 't> {
                 }
                 YamlValue::Scalar { text, plain, .. } if node.tag.is_none() => {
                     self.visit(item, depth)?;
+                    let text = self.read_text(item, text)?;
                     let kind = if *plain { infer_type(text).type_name() } else { "String" };
                     statements.push(Statement::BareScalar(format!("{text:?}:{kind}")));
                 }
@@ -364,7 +381,7 @@ impl<'r, 't> StatementReader<'r, 't> {
                 }
                 match form {
                     NodeType::Record(_) | NodeType::Role | NodeType::Resource => {
-                        draft.id = text.to_string();
+                        self.read_text(node, text)?.clone_into(&mut draft.id);
                     }
                     // An empty `!grant` is allowed and has no effect.
                     NodeType::Grant
@@ -402,7 +419,7 @@ impl<'r, 't> StatementReader<'r, 't> {
     fn key(&self, key: YamlNodeId) -> Result<&'r str, PolicyError> {
         let tree: &'r YamlTree<'t> = self.tree;
         match &tree.node(key).value {
-            YamlValue::Scalar { text, .. } => Ok(text),
+            YamlValue::Scalar { text, .. } => self.read_text(key, text),
             YamlValue::Sequence(_) => Err(self.reject(key, ParseRejection::UnexpectedSequence)),
             YamlValue::Mapping(_) => Err(self.reject(key, ParseRejection::UnexpectedMapping)),
         }
@@ -652,8 +669,10 @@ impl<'r, 't> StatementReader<'r, 't> {
                 YamlValue::Scalar { .. } if node.tag.is_some() => {
                     return Err(self.wrong_type("string", name, value));
                 }
-                YamlValue::Scalar { text, plain: true, .. } => infer_type(text).into_text(text),
-                YamlValue::Scalar { text, .. } => text.to_string(),
+                YamlValue::Scalar { text, plain, .. } => {
+                    let text = self.read_text(value, text)?;
+                    if *plain { infer_type(text).into_text(text) } else { text.to_owned() }
+                }
                 YamlValue::Sequence(_) => {
                     let rejection = ParseRejection::AttributeIsSequence(name.to_owned());
                     return Err(self.reject(value, rejection));
@@ -779,7 +798,7 @@ impl<'r, 't> StatementReader<'r, 't> {
         let tree: &'r YamlTree<'t> = self.tree;
         let node = tree.node(value);
         match &node.value {
-            YamlValue::Scalar { text, .. } if node.tag.is_none() => Ok(text),
+            YamlValue::Scalar { text, .. } if node.tag.is_none() => self.read_text(value, text),
             YamlValue::Mapping(_) if node.tag.is_none() => {
                 Err(self.reject(value, ParseRejection::AttributeIsMapping(field.to_owned())))
             }

@@ -124,6 +124,7 @@ pub(super) fn resolve(
         grants: HashMap::new(),
         permits: HashMap::new(),
         row_count: 0,
+        byte_count: 0,
     };
     let scope = if policy.identifier() == "root" {
         Scope { namespace: None, owner: owner.clone() }
@@ -164,6 +165,7 @@ struct Resolver<'a> {
     grants: HashMap<MembershipKey, usize>,
     permits: HashMap<PermissionKey, usize>,
     row_count: usize,
+    byte_count: usize,
 }
 
 impl Resolver<'_> {
@@ -179,6 +181,37 @@ impl Resolver<'_> {
             return Err(reject(ParseRejection::TooManyRows, location));
         }
         Ok(())
+    }
+
+    /// Counts texts that are copied into an id or a row.
+    fn count_bytes(&mut self, texts: &[&str], location: SourceLocation) -> Result<(), PolicyError> {
+        self.byte_count += texts.iter().map(|text| text.len()).sum::<usize>();
+        if self.byte_count > limits::RESOLVED_BYTES_MAX {
+            return Err(reject(ParseRejection::RowsTooLarge, location));
+        }
+        Ok(())
+    }
+
+    fn membership_key(
+        &mut self,
+        role: &RoleId,
+        member: &RoleId,
+        location: SourceLocation,
+    ) -> Result<MembershipKey, PolicyError> {
+        self.count_bytes(&[role.identifier(), member.identifier()], location)?;
+        Ok(MembershipKey { role: role.clone(), member: member.clone(), ownership: false })
+    }
+
+    fn permission_key(
+        &mut self,
+        resource: &ResourceId,
+        role: &RoleId,
+        privilege: &str,
+        location: SourceLocation,
+    ) -> Result<PermissionKey, PolicyError> {
+        self.count_bytes(&[resource.identifier(), role.identifier(), privilege], location)?;
+        let (resource, role) = (resource.clone(), role.clone());
+        Ok(PermissionKey { resource, role, privilege: privilege.to_owned() })
     }
 
     /// Counts the rows of a product of lists; the last list gives the location.
@@ -204,10 +237,9 @@ impl Resolver<'_> {
                     let members = self.ids(&members, scope, ReferenceScope::Anywhere)?;
                     let roles = self.ids(&roles, scope, ReferenceScope::InsidePolicy)?;
                     self.count_product(&[members.len()], &roles)?;
-                    for (role, _) in roles {
+                    for (role, location) in roles {
                         for (member, _) in &members {
-                            let (role, member) = (role.clone(), member.clone());
-                            let key = MembershipKey { role, member, ownership: false };
+                            let key = self.membership_key(&role, member, location)?;
                             self.desired.deletions.push(Deletion::Membership(key));
                         }
                     }
@@ -216,14 +248,11 @@ impl Resolver<'_> {
                     let roles = self.ids(&roles, scope, ReferenceScope::Anywhere)?;
                     let resources = self.ids(&resources, scope, ReferenceScope::InsidePolicy)?;
                     self.count_product(&[privileges.len(), roles.len()], &resources)?;
-                    for (resource, _) in resources {
+                    for (resource, location) in resources {
                         for privilege in &privileges {
                             for (role, _) in &roles {
-                                let key = PermissionKey {
-                                    resource: resource.clone(),
-                                    role: role.clone(),
-                                    privilege: privilege.clone(),
-                                };
+                                let key =
+                                    self.permission_key(&resource, role, privilege, location)?;
                                 self.desired.deletions.push(Deletion::Permission(key));
                             }
                         }
@@ -273,13 +302,14 @@ impl Resolver<'_> {
         let mut annotations = record.annotations;
         for (_, value) in &mut annotations {
             if value.split('/').any(|segment| segment == "..") {
+                self.count_bytes(&[&path], location)?;
                 *value = normalize_path(&format!("{path}/{value}"), location)?;
             }
         }
         let layers = self.ids(&record.layers, scope, ReferenceScope::InsidePolicy)?;
         self.count_all(layers.len(), location)?;
         for (layer, layer_location) in &layers {
-            let key = MembershipKey { role: layer.clone(), member: id.clone(), ownership: false };
+            let key = self.membership_key(layer, &id, *layer_location)?;
             self.add_grant(key, false, *layer_location, location);
         }
         self.add_record(DesiredRecord {
@@ -297,6 +327,7 @@ impl Resolver<'_> {
         })?;
         for (name, key) in record.public_keys {
             let identifier = format!("user/{}/{name}", id.identifier());
+            self.count_bytes(&[&identifier], location)?;
             let id = self.new_id(ResourceKind::PublicKey, &identifier, location)?;
             if self.desired.by_id.contains_key(&id) {
                 let rejection = ResolveRejection::Duplicate(describe(&id));
@@ -341,11 +372,7 @@ impl Resolver<'_> {
         for member in members {
             let member_id = self.id(&member.role, scope, ReferenceScope::Anywhere)?;
             for (role, role_location) in &roles {
-                let key = MembershipKey {
-                    role: role.clone(),
-                    member: member_id.clone(),
-                    ownership: false,
-                };
+                let key = self.membership_key(role, &member_id, *role_location)?;
                 self.add_grant(key, member.admin, *role_location, member.role.location);
             }
         }
@@ -383,11 +410,7 @@ impl Resolver<'_> {
         for (resource, resource_location) in resources {
             for privilege in privileges {
                 for (role, role_location) in &roles {
-                    let key = PermissionKey {
-                        resource: resource.clone(),
-                        role: role.clone(),
-                        privilege: privilege.clone(),
-                    };
+                    let key = self.permission_key(&resource, role, privilege, resource_location)?;
                     if let Entry::Vacant(vacant) = self.permits.entry(key.clone()) {
                         vacant.insert(self.desired.permits.len());
                         let role_location = *role_location;
@@ -430,6 +453,7 @@ impl Resolver<'_> {
             Some(_) | None => {}
         }
         let path = Self::path(name, scope, reach)?;
+        self.count_bytes(&[&path], name.location)?;
         let account = match &name.account {
             None => self.account.clone(),
             Some(text) if text == self.account.as_str() => self.account.clone(),

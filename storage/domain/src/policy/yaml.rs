@@ -1,7 +1,7 @@
 //! Parses YAML text into a tree of nodes with tags and locations, independent of policies.
 //!
 //! An alias refers to the same node as its anchor, not to a copy, so the tree is never larger than
-//! the text. Code that walks the tree must limit the number of visited nodes.
+//! the text. Code that walks the tree must limit the nodes and bytes that it visits.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -98,6 +98,8 @@ struct TreeBuilder<'t> {
     /// A character index and the corresponding byte index; only moves forward.
     cursor: (usize, usize),
     documents: usize,
+    /// The length of all tags. A `%TAG` directive lets many short tags stand for long ones.
+    tag_bytes: usize,
 }
 
 impl<'t> TreeBuilder<'t> {
@@ -110,6 +112,7 @@ impl<'t> TreeBuilder<'t> {
             anchor_names: HashSet::new(),
             cursor: (0, 0),
             documents: 0,
+            tag_bytes: 0,
         }
     }
 
@@ -233,6 +236,10 @@ impl<'t> TreeBuilder<'t> {
     ) -> Result<YamlNodeId, PolicyError> {
         if tag.as_ref().is_some_and(|tag| tag.len() > limits::SCALAR_BYTES_MAX) {
             return Err(reject(ParseRejection::ScalarTooLong, location));
+        }
+        self.tag_bytes += tag.as_ref().map_or(0, String::len);
+        if self.tag_bytes > limits::TEXT_BYTES_MAX {
+            return Err(reject(ParseRejection::ExpandsTooMuch, location));
         }
         match u32::try_from(self.tree.nodes.len()) {
             Ok(index) if self.tree.nodes.len() < limits::NODES_MAX => {

@@ -413,6 +413,44 @@ fn yaml_alias_bomb_is_rejected() {
 }
 
 #[test]
+fn short_policy_that_repeats_a_long_text_is_rejected() {
+    let long = "x".repeat(65_000);
+    let anchor = format!("- !variable {{id: v, annotations: {{a: &t {long}}}}}\n");
+    let repeated = |line: &str, times: usize| -> String {
+        (0..times).map(|number| line.replace('#', &number.to_string())).collect()
+    };
+    let with_aliases = |line: &str, times: usize| anchor.clone() + &repeated(line, times);
+    let in_value = "- !variable {id: v#, annotations: {a: *t}}\n";
+    let within_the_limit = with_aliases(in_value, 150);
+    PolicyFixture::new().plan(&id("policy:root"), LoadMode::Append, &within_the_limit).unwrap();
+    for line in [
+        in_value,
+        "- !variable {id: v#, annotations: {*t : a}}\n",
+        "- !variable {id: v#, kind: *t}\n",
+        "- !permit {role: !user admin, privilege: *t, resource: !variable v}\n",
+        "- !host-factory {id: f#, layers: [*t]}\n",
+        "- *t\n",
+    ] {
+        assert_eq!(refused(&with_aliases(line, 200)), ParseRejection::ExpandsTooMuch, "{line}");
+    }
+    let tags = format!("%TAG !e! {long}\n---\n{}", repeated("- !e!a v#\n", 200));
+    assert_eq!(refused(&tags), ParseRejection::ExpandsTooMuch);
+
+    // Lists and nested policies repeat texts without any alias.
+    let (groups, users) = (repeated("!group g#,", 100), repeated("!user u#,", 200));
+    let path = &long[..4_000];
+    for text in [
+        format!("- !permit {{roles: [{users}], privilege: {long}, resources: [{groups}]}}"),
+        format!(
+            "- !policy {{id: {path}, body: [!grant {{roles: [{groups}], members: [{users}]}}]}}"
+        ),
+        format!("- !policy {{id: {path}, body: [{}]}}", repeated("!variable v#,", 20_000)),
+    ] {
+        assert_eq!(refused(&text), ParseRejection::RowsTooLarge);
+    }
+}
+
+#[test]
 fn yaml_anchor_used_by_400_permits_is_accepted() {
     let mut text = "- &secrets
 "
