@@ -59,6 +59,11 @@ fn openbao_signs_in_place_of_the_cluster() {
 }
 
 #[test]
+fn vault_provider_deletes_only_keys_that_the_cluster_generated() {
+    run_script(1, 0, "vault_keeps_keys.py", &[&openbao()]);
+}
+
+#[test]
 fn commands_have_the_flags_and_the_output_of_consul() {
     run_script(1, 0, "commands.py", &[Path::new(env!("CARGO_BIN_EXE_conclave"))]);
 }

@@ -330,6 +330,10 @@ impl CaService {
             activate: published.as_ref().map(|id| id.number),
         };
         let result = submit(node, caller, command).await;
+        if let (Ok(_), Some(_), Backend::Vault(before)) = (&result, &published, &context.backend) {
+            let (replaced, domain) = (&context.material.intermediate_pem, &context.trust_domain);
+            before.delete_replaced_intermediate(&node.app, replaced, domain).await;
+        }
         if let (Err(_), Some(id)) = (&result, published) {
             // It was never active, so nothing was signed with it.
             let remove = CaCommand::RemoveGeneration { id, force: false };
@@ -458,7 +462,10 @@ impl CaService {
         let id = GenerationId { ca: ca.clone(), number: context.generation };
         let revision = context.revision;
         let command = CaCommand::ReplaceIntermediate { id, revision, intermediate_pem, not_after };
-        submit(&node, None, command).await.map(drop)
+        submit(&node, None, command).await?;
+        let replaced = &context.material.intermediate_pem;
+        provider.delete_replaced_intermediate(&node.app, replaced, domain).await;
+        Ok(())
     }
 }
 

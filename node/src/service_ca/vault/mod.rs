@@ -3,6 +3,7 @@
 
 mod client;
 mod files;
+mod issuers;
 mod login;
 pub(super) mod signed;
 
@@ -14,13 +15,13 @@ use conclave_api::connect::port::CaError;
 use conclave_domain::duration::format_go;
 use conclave_domain::time::Timestamp;
 use serde_json::{Map, Value, json};
-use x509_parser::pem::Pem;
 
 use self::client::VaultClient;
 use self::files::SettingsFiles;
+use self::issuers::{PkiEngine, intermediate_name, is_signed_by, normalized};
 use super::root::certificate_pem;
 use super::settings::{CaSettings, KeySpec, text};
-use super::signer::{authority_key_id, failed, first_certificate, key_id, middle};
+use super::signer::{failed, first_certificate, middle};
 
 /// The role with which certificates of services are signed.
 const LEAF_ROLE: &str = "leaf-cert";
@@ -70,6 +71,15 @@ impl VaultProvider {
         })
     }
 
+    fn root_engine(&self) -> PkiEngine<'_> {
+        PkiEngine { client: &self.client, namespace: &self.root_namespace, path: &self.root_path }
+    }
+
+    fn intermediate_engine(&self) -> PkiEngine<'_> {
+        let (namespace, path) = (&self.intermediate_namespace, &self.intermediate_path);
+        PkiEngine { client: &self.client, namespace, path }
+    }
+
     /// Prepares both engines. The intermediate in the Vault stays if it is still good and was signed by
     /// this root.
     pub(super) async fn prepare(
@@ -80,6 +90,7 @@ impl VaultProvider {
         now: Timestamp,
     ) -> Result<VaultCa, CaError> {
         self.client.check_token(app).await?;
+        self.intermediate_engine().check_for_intermediates(app, &self.root_engine()).await?;
         let present = self.prepare_intermediate_engine(app, settings).await?;
         let root_pem = self.prepare_root(app, trust_domain, settings).await?;
         if let Some(intermediate_pem) = present
@@ -110,6 +121,11 @@ impl VaultProvider {
             let mount = json!({"type": "pki", "description": "intermediate CA of the service mesh",
                 "config": {"max_lease_ttl": life}});
             self.client.write(app, namespace, &format!("sys/mounts/{path}"), &mount).await?;
+            // Only in an engine that the cluster has mounted, because it deletes any expired issuer.
+            let tidy = json!({"enabled": true, "tidy_expired_issuers": true});
+            // Older versions do not know it, and a token may lack the right.
+            let _unknown =
+                self.client.write(app, namespace, &format!("{path}/config/auto-tidy"), &tidy).await;
         }
         let role = json!({
             "allow_any_name": true,
@@ -121,10 +137,6 @@ impl VaultProvider {
             "use_csr_common_name": false,
         });
         self.client.write(app, namespace, &format!("{path}/roles/{LEAF_ROLE}"), &role).await?;
-        let tidy = json!({"enabled": true, "tidy_expired_issuers": true});
-        // Older versions do not know it, and a token may lack the right.
-        let _unknown =
-            self.client.write(app, namespace, &format!("{path}/config/auto-tidy"), &tidy).await;
         Ok(present.map(|pem| normalized(&pem)).filter(|pem| !pem.is_empty()))
     }
 
@@ -174,9 +186,8 @@ impl VaultProvider {
     ) -> Result<(String, Timestamp), CaError> {
         let (path, namespace) = (&self.intermediate_path, &self.intermediate_namespace);
         let (key_type, key_bits) = key_fields(settings.key);
-        let short = trust_domain.get(..8).unwrap_or(trust_domain);
         let request = json!({
-            "common_name": format!("sec-{short}.vault.ca.{short}.consul"),
+            "common_name": intermediate_name(trust_domain),
             "key_type": key_type,
             "key_bits": key_bits,
             "uri_sans": format!("spiffe://{trust_domain}"),
@@ -196,45 +207,13 @@ impl VaultProvider {
         let url = format!("{path}/intermediate/set-signed");
         let set = json!({"certificate": certificate});
         let set = self.client.write(app, namespace, &url, &set).await?;
-        self.use_new_issuer(app, &made, &set).await?;
+        self.intermediate_engine().use_new_issuer(app, &made, &set).await?;
         let url = format!("{path}/ca/pem");
         let active = self.client.read_pem(app, namespace, &url).await?.unwrap_or_default();
         let pem = first_certificate(&active)?;
         let parsed = pem.parse_x509().map_err(failed)?;
         let not_after = Timestamp(parsed.validity().not_after.timestamp() * 1000);
         Ok((normalized(&active), not_after))
-    }
-
-    /// Since Vault 1.11 a new certificate does not replace the old one by itself.
-    async fn use_new_issuer(&self, app: &App, made: &Value, set: &Value) -> Result<(), CaError> {
-        let (Some(key_id), Some(mapping)) = (made["key_id"].as_str(), set["mapping"].as_object())
-        else {
-            return Ok(());
-        };
-        let issuer = mapping.iter().find(|(_, key)| key.as_str() == Some(key_id));
-        let Some((issuer, _)) = issuer else { return Ok(()) };
-        let (path, namespace) = (&self.intermediate_path, &self.intermediate_namespace);
-        let url = format!("{path}/config/issuers");
-        let config = self.client.read(app, namespace, &url).await?;
-        let before = config["default"].as_str().unwrap_or_default().to_owned();
-        if before == *issuer {
-            return Ok(());
-        }
-        let mut config = config.as_object().cloned().unwrap_or_default();
-        config.insert("default".to_owned(), issuer.as_str().into());
-        self.client.write(app, namespace, &url, &Value::Object(config)).await?;
-        if before.is_empty() {
-            return Ok(());
-        }
-        // Old issuers would pile up. They sign nothing any more, so a failure does no harm.
-        let old_url = format!("{path}/issuer/{before}");
-        if let Ok(old) = self.client.read(app, namespace, &old_url).await {
-            let _left = self.client.delete(app, namespace, &old_url).await;
-            if let Some(key) = old["key_id"].as_str() {
-                let _left = self.client.delete(app, namespace, &format!("{path}/key/{key}")).await;
-            }
-        }
-        Ok(())
     }
 
     /// Signs a request of a service; returns the certificate as PEM.
@@ -271,9 +250,25 @@ impl VaultProvider {
 
     /// The intermediate that signs at the moment.
     pub(super) async fn intermediate(&self, app: &App) -> Result<String, CaError> {
-        let url = format!("{}/ca/pem", self.intermediate_path);
-        let found = self.client.read_pem(app, &self.intermediate_namespace, &url).await?;
-        Ok(normalized(&found.unwrap_or_default()))
+        self.intermediate_engine().default_issuer(app).await
+    }
+
+    /// Deletes an intermediate that the cluster no longer uses, if the cluster has generated it.
+    pub(super) async fn delete_replaced_intermediate(
+        &self,
+        app: &App,
+        pem: &str,
+        trust_domain: &str,
+    ) {
+        let engine = self.intermediate_engine();
+        // With a single engine, it has signed its successor.
+        if engine.is_same_as(&self.root_engine()) {
+            return;
+        }
+        if let Err(error) = engine.delete_own_issuer(app, pem, trust_domain).await {
+            let path = &self.intermediate_path;
+            tracing::warn!(%error, path, "cannot delete the replaced intermediate CA in Vault");
+        }
     }
 
     /// Renews the token while that is possible, and finds out whether the Vault answers.
@@ -294,20 +289,12 @@ fn certificate_in(data: &Value) -> Result<String, CaError> {
     text.ok_or_else(|| failed("the Vault's response has no certificate"))
 }
 
-/// The certificates of a text, always written alike, so that they can be compared.
-fn normalized(pem: &str) -> String {
-    let blocks = Pem::iter_from_buffer(pem.as_bytes()).filter_map(Result::ok);
-    blocks.map(|block| certificate_pem(&block.contents)).collect()
-}
-
 /// The end of an intermediate that this root has signed and that has more than half of its life left.
 fn good_until(intermediate_pem: &str, root_pem: &str, now: Timestamp) -> Option<Timestamp> {
     let (intermediate, root) =
         (first_certificate(intermediate_pem).ok()?, first_certificate(root_pem).ok()?);
     let (intermediate, root) = (intermediate.parse_x509().ok()?, root.parse_x509().ok()?);
-    // By names and key ids, since the library cannot verify signatures of all keys that a Vault has.
-    let is_signed = intermediate.issuer() == root.subject()
-        && authority_key_id(&intermediate).is_none_or(|id| id == key_id(&root));
+    let is_signed = is_signed_by(&intermediate, &root);
     let life = intermediate.validity();
     let time = |seconds: i64| Timestamp(seconds * 1000);
     let (from, to) = (time(life.not_before.timestamp()), time(life.not_after.timestamp()));

@@ -1,0 +1,102 @@
+"""The Vault provider deletes only keys that the cluster has generated. The argument is the program of OpenBao."""
+
+import sys
+import urllib.request
+
+from mesh import DEFAULTS, Mesh, run_all, verify
+from openbao import Bao
+
+mesh = Mesh().wait_ready()
+bao = Bao(sys.argv[1])
+EC = {"key_type": "ec", "key_bits": 256}
+
+
+def configure(root, intermediate, token=None):
+    paths = {"RootPKIPath": root, "IntermediatePKIPath": intermediate}
+    return mesh.configure({**DEFAULTS, "Address": bao.url, "Token": token or bao.token, **paths}, "vault")
+
+
+def mount(path):
+    bao.call("POST", f"sys/mounts/{path}", {"type": "pki", "config": {"max_lease_ttl": "87600h"}})
+
+
+def create_root(path):
+    mount(path)
+    bao.call("POST", f"{path}/root/generate/internal", {"common_name": path, "ttl": "87600h", **EC})
+
+
+def create_intermediate(path, root, **options):
+    mount(path)
+    csr = bao.call("POST", f"{path}/intermediate/generate/internal", {"common_name": path, **EC})["data"]["csr"]
+    request = {"csr": csr, "common_name": path, "ttl": "8760h", **options}
+    signed = bao.call("POST", f"{root}/root/sign-intermediate", request)
+    bao.call("POST", f"{path}/intermediate/set-signed", {"certificate": signed["data"]["certificate"]})
+
+
+def keys(path):
+    return set(bao.call("LIST", f"{path}/keys")["data"]["keys"])
+
+
+def contents(path):
+    """Everything that the provider could change in an engine, and the list of engines."""
+    default = urllib.request.urlopen(f"{bao.url}/v1/{path}/ca/pem").read()
+    settings = [bao.call("GET", url)["data"] for url in (f"sys/mounts/{path}/tune", f"{path}/config/auto-tidy")]
+    issuers = set(bao.call("LIST", f"{path}/issuers")["data"]["keys"])
+    return keys(path), issuers, default, settings, set(bao.call("GET", "sys/mounts")["data"])
+
+
+def assert_signs():
+    assert verify(mesh.leaf("web")["CertPEM"], [mesh.active_root()["RootCert"]], strict=False) is None
+
+
+def engine_with_a_foreign_ca_is_refused_and_unchanged():
+    create_root("company")
+    create_intermediate("company-issuing", "company")
+    for root, intermediate in (("new-root", "company"), ("company", "/company/"), ("new-root", "company-issuing")):
+        before = contents(intermediate.strip("/")), mesh.active_root()
+        answer = configure(root, intermediate)
+        assert (contents(intermediate.strip("/")), mesh.active_root()) == before, (root, intermediate)
+        assert answer.status == 500 and "IntermediatePKIPath" in answer.text, answer.text
+
+
+def intermediate_of_the_operator_is_replaced_but_not_deleted():
+    create_root("corp")
+    create_intermediate("prepared", "corp", ttl="1h", not_before_duration="2h")
+    own = keys("prepared")
+    # It is past half of its lifetime, so the cluster generates a new one.
+    assert configure("corp", "prepared").status == 200
+    assert own < keys("prepared")
+    assert_signs()
+
+    create_intermediate("adopted", "corp", uri_sans="spiffe://another-cluster.consul")
+    own = keys("adopted")
+    assert configure("corp", "adopted").status == 200
+    assert keys("adopted") == own
+    assert configure("corp-2", "adopted").status == 200
+    assert own < keys("adopted")
+    assert_signs()
+
+
+def own_intermediate_is_deleted_only_after_its_successor_is_active():
+    assert configure("first", "mesh").status == 200
+    [first] = keys("mesh")
+    assert configure("second", "mesh").status == 200
+    [second] = keys("mesh")
+    assert second != first
+    assert_signs()
+
+    # Without `sudo`, the old root cannot cross-sign the next one, so the change is refused.
+    limited = bao.token_with('path "*" { capabilities = ["create", "read", "update", "delete", "list"] }')
+    assert configure("second", "mesh", limited).status == 200
+    assert configure("third", "mesh", limited).status == 500
+    assert second in keys("mesh")
+
+
+try:
+    run_all([
+        engine_with_a_foreign_ca_is_refused_and_unchanged,
+        intermediate_of_the_operator_is_replaced_but_not_deleted,
+        own_intermediate_is_deleted_only_after_its_successor_is_active,
+    ])
+finally:
+    bao.stop()
