@@ -34,6 +34,7 @@ use crate::console::session::{Session, is_from_page, may_use};
 use crate::credentials::access_token::{TokenError, VerifiedToken};
 use crate::credentials::address_rules::is_disabled;
 use crate::error::ApiError;
+use crate::health::REMOVED;
 use crate::http::limits::{URI_BYTES_MAX, discard_body};
 use crate::http::service::{HttpService, Peer};
 use crate::ports::{NodeHealth, RaftRole};
@@ -43,7 +44,7 @@ use crate::request::context::RequestContext;
 use crate::request::id::request_id;
 use crate::request::response::ApiResponse;
 use crate::request::route_info::V2_MEDIA_TYPE;
-use crate::request::run_to_end::RunToEnd;
+use crate::request::run_to_end::{Cancellation, RunToEnd};
 use crate::router::{Access, Auth, Handler, PathClass, ROUTES, Route, RouteTable, redact_path};
 use crate::routes::acme::directory::add_headers;
 use crate::routes::connect::fallback;
@@ -300,6 +301,7 @@ impl App {
             token_groups: Vec::new(),
             log_index: 0,
             permit: Some(inner.permit),
+            cancellation: None,
         });
         if matches!(route.access, Access::Read | Access::Watch) {
             let (response, records) =
@@ -310,7 +312,8 @@ impl App {
         // Requests that change something run to the end even when the client disconnects, so their
         // records are written as part of that.
         let app = self.clone();
-        let work = RunToEnd::new(async move {
+        let cancellation = call.cancellation.insert(Cancellation::default()).clone();
+        let work = RunToEnd::new(cancellation, async move {
             let (mut response, records) =
                 run_and_audit(&mut call, route.handler, &app.authenticators).await;
             if let Err(error) = call.services.spool.append(&records).await {
@@ -519,6 +522,10 @@ async fn run_handler(
     handler: Handler,
     authenticators: &Registry,
 ) -> Result<ApiResponse, ApiError> {
+    // Its data no longer changes, so it would keep honoring credentials that are revoked.
+    if call.services.proposer.is_removed() && !call.route.is_status() {
+        return Err(ApiError::unavailable(REMOVED));
+    }
     if let Some(session) = call.session.clone() {
         // Boxed, or every request would carry room for a call of a directory.
         call.principal = Some(Arc::new(Box::pin(confirm(call, authenticators, &session)).await?));

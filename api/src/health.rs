@@ -1,7 +1,7 @@
 //! The health of this node.
 //!
 //! *Alive* means that the process responds. *Ready* means that it can serve: unsealed, not failed,
-//! and a voter with a leader or a follower that is recent enough.
+//! not removed, and either a voter that is not isolated or a follower that is recent enough.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +12,15 @@ use crate::disk_space::StorageStatus;
 use crate::ports::{ClusterStatus, NodeHealth, RaftRole};
 use crate::services::Services;
 
-/// A voter without a leader that has a majority stays ready for this long: elections are shorter,
-/// and requests wait for them. This also limits how long a leader that is cut off stays ready.
-const LEADERLESS_MAX: Duration = Duration::from_secs(1);
+/// A leader without a majority stays ready for this long; by then the others elect a new one. They
+/// stay ready for longer, so that a load balancer keeps them during the election.
+const WITHOUT_QUORUM_MAX: Duration = Duration::from_secs(1);
 /// Longest wait for the majority's confirmation; load balancers do not wait longer.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The reason of a node that is shutting down or out of service.
 pub(crate) const DRAINING: &str = "draining";
+/// Why a removed node refuses requests.
+pub(crate) const REMOVED: &str = "this node has been removed from the cluster";
 
 /// The state of each component of the node.
 #[expect(clippy::struct_excessive_bools, reason = "each is a finding of its own")]
@@ -28,6 +30,7 @@ pub(crate) struct HealthReport {
     audit: Result<(), String>,
     audit_waiting: u64,
     draining: bool,
+    is_removed: bool,
     has_leader: bool,
     /// Whether there is a leader with a majority, or was one a moment ago.
     has_recent_leader: bool,
@@ -48,14 +51,12 @@ impl HealthReport {
         let age = status.staleness;
         let follows = status.role == RaftRole::Follower;
         let older_than = |limit: Duration| follows && age.is_none_or(|age| age > limit);
-        let is_recent = |age: Duration| age <= LEADERLESS_MAX;
-        let led = if status.role == RaftRole::Leader {
-            age.is_none_or(is_recent)
-        } else {
-            status.leader.is_some() || age.is_some_and(is_recent)
-        };
+        let has_lost_quorum =
+            status.role == RaftRole::Leader && age.is_some_and(|age| age > WITHOUT_QUORUM_MAX);
+        let has_recent_leader = !status.is_isolated && !has_lost_quorum;
         Self {
-            has_recent_leader: led,
+            has_recent_leader,
+            is_removed: services.proposer.is_removed(),
             sealed: services.vaults.vault().is_none(),
             audit: spool.failure.map_or(Ok(()), Err),
             audit_waiting: spool.last.saturating_sub(spool.written),
@@ -63,7 +64,11 @@ impl HealthReport {
             has_leader: status.leader.is_some(),
             is_too_stale: older_than(settings.staleness_max),
             is_stale_for_load_balancers: settings.staleness_unhealthy.is_some_and(older_than),
-            degraded: older_than(settings.staleness_degraded),
+            degraded: if follows {
+                older_than(settings.staleness_degraded)
+            } else {
+                !has_recent_leader
+            },
             storage: services.storage_status(),
             is_role_wanted: settings.health_ok_for.contains(status.role),
             status,
@@ -73,7 +78,9 @@ impl HealthReport {
     /// Why the node is unhealthy; `None` when it is healthy. A node that is only waiting to become
     /// a voter is healthy: the leader checks this before it makes it a voter.
     fn unhealthy_reason(&self) -> Option<&'static str> {
-        if self.audit.is_err() {
+        if self.is_removed {
+            Some(REMOVED)
+        } else if self.audit.is_err() {
             Some("audit records cannot be written")
         } else if self.sealed {
             Some("sealed")
@@ -131,7 +138,7 @@ impl HealthReport {
                 "connect": {"main": word(!self.is_too_stale, "out of touch")},
             },
             "cluster": {
-                "ok": self.has_recent_leader || self.status.role == RaftRole::Follower,
+                "ok": !self.is_removed && (self.has_recent_leader || self.status.role == RaftRole::Follower),
                 "status": running,
                 "message": obstacle,
             },

@@ -86,6 +86,9 @@ pub struct ClusterStatus {
     pub term: u64,
     /// The leader's node id, if known.
     pub leader: Option<u64>,
+    /// Whether it has had no leader with a majority for longer than an election takes, or has not caught up with
+    /// one since its start.
+    pub is_isolated: bool,
     /// URL of the leader's API, if known.
     pub leader_url: Option<String>,
     /// Index of the last entry in this node's log.
@@ -135,6 +138,9 @@ pub trait Proposer: Send + Sync + 'static {
 
     /// Time since this node last was up to date with the leader. Cheap: called for every request.
     fn staleness(&self) -> Option<Duration>;
+
+    /// Whether this node has been removed from the cluster. Cheap: called for every request.
+    fn is_removed(&self) -> bool;
 
     /// Everything that `/health` and `/info` report.
     fn status(&self) -> ClusterStatus;
@@ -346,6 +352,10 @@ impl Proposer for RaftProposer {
         self.handle.staleness()
     }
 
+    fn is_removed(&self) -> bool {
+        self.handle.is_removed()
+    }
+
     fn status(&self) -> ClusterStatus {
         let status = self.handle.status();
         let leader = status.leader.and_then(|id| {
@@ -361,7 +371,8 @@ impl Proposer for RaftProposer {
             role,
             term: status.term,
             leader_url: leader.map(|info| info.api_url.clone()),
-            leader: status.leader,
+            leader: status.reachable_leader(),
+            is_isolated: status.is_isolated,
             last_log: status.last_log.unwrap_or(0),
             committed: status.committed.unwrap_or(0),
             applied: status.applied.unwrap_or(0),

@@ -36,7 +36,7 @@ pub(crate) async fn run(node: Weak<RaftNode>) {
         drop(strong);
         let is_doubted = tokio::time::timeout(quiet, members.wait_maybe_outdated()).await.is_ok();
         let Some(strong) = node.upgrade() else { return };
-        let is_lost = strong.leader().is_none() || strong.is_isolated(quiet);
+        let is_lost = strong.leader().is_none() || strong.is_stale(quiet);
         if is_doubted || is_lost {
             strong.ask_known_voters().await;
         }
@@ -115,7 +115,7 @@ impl RaftNode {
     }
 
     /// Whether this node's state has not been up to date for that long.
-    fn is_isolated(&self, quiet: Duration) -> bool {
+    fn is_stale(&self, quiet: Duration) -> bool {
         !self.is_leader() && self.staleness.age().is_none_or(|age| age > quiet)
     }
 }

@@ -148,6 +148,11 @@ impl RaftHandle {
         self.0.staleness()
     }
 
+    /// Whether this node has found out that it was removed from the cluster.
+    pub fn is_removed(&self) -> bool {
+        self.0.removal.is_removed()
+    }
+
     /// The status of this node.
     pub fn status(&self) -> NodeStatus {
         NodeStatus::of(&self.0)

@@ -16,6 +16,7 @@
 //! - `server`: answers requests of peers and checks what they may do. `staleness`: the staleness of the state.
 //! - `discovery`: finds the current members after a long outage. `retention`: when to build snapshots and
 //!   purge the log. `watchers`: small tasks that follow the engine.
+//! - `isolation`: whether this node has lost its leader, or has been removed; `removal` has the evidence.
 //! - `crash_detection`: starts an election early when the leader's process has ended.
 //! - `slow_disk`: throttles entries while flushes are behind, and gives up leadership when a sync hangs.
 //! - `disk_state`: detects old copies of a disk. `reinitialize`: turns one node's disk into a new cluster.
@@ -37,6 +38,7 @@ mod discovery;
 mod disk_state;
 pub mod error;
 pub mod handle;
+mod isolation;
 mod member_changes;
 pub mod members;
 pub mod metrics;
@@ -47,6 +49,7 @@ mod propose;
 mod quorum;
 mod read_barrier;
 mod reinitialize;
+mod removal;
 mod retention;
 mod round_trips;
 mod runtime;

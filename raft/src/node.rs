@@ -18,6 +18,7 @@ use crate::config::{Config, Tweaks};
 use crate::error::CallError;
 use crate::members::{MemberList, Members};
 use crate::quorum::QuorumTracker;
+use crate::removal::Removal;
 use crate::service::{Service, ServiceError};
 use crate::staleness::Staleness;
 use crate::transport::{Peer, PeerIdentity, Priority, RefusedPeer, Transport};
@@ -51,6 +52,7 @@ pub(crate) struct RaftNode {
     pub(crate) state: StateStore,
     pub(crate) applied: Arc<AppliedIndex>,
     pub(crate) staleness: Staleness,
+    pub(crate) removal: Removal,
     /// When the last append or heartbeat arrived.
     pub(crate) last_append: Mutex<Instant>,
     pub(crate) service: ArcSwapOption<RegisteredService>,

@@ -73,6 +73,12 @@ impl PeerServer for NodeServer {
         }
     }
 
+    fn on_not_a_member(&self, peer: u64) {
+        if let Some(node) = self.0.upgrade() {
+            node.record_not_a_member(peer);
+        }
+    }
+
     fn on_refused(&self, refused: RefusedPeer) {
         if let Some(node) = self.0.upgrade() {
             node.report_refused(refused);

@@ -4,6 +4,9 @@
 //! node has applied that index, its state was up to date when the append arrived, minus that time. Appends
 //! of a leader that has not committed in its own term are ignored, because its commit index may be too low.
 //!
+//! The last *contact* with such a leader is tracked separately, once the state has been up to date. It does not wait
+//! until entries are applied, so a large command does not make a node look cut off.
+//!
 //! After a pause of the process (SIGSTOP, a suspended VM) its buffers hold appends that arrived long ago, so
 //! appends are also ignored for a moment after each pause.
 
@@ -29,6 +32,7 @@ struct PendingCommit {
 #[derive(Debug, Default)]
 struct StalenessState {
     up_to_date_at: Option<Instant>,
+    contact_at: Option<Instant>,
     pending: Option<PendingCommit>,
     ticked_at: Option<Instant>,
     ignore_until: Option<Instant>,
@@ -63,12 +67,21 @@ impl Staleness {
         if inner.ignores_appends(Instant::now()) {
             return;
         }
+        if applied >= commit || inner.contact_at.is_some() {
+            inner.contact_at = inner.contact_at.max(Some(at));
+        }
         if applied >= commit {
             inner.up_to_date_at = inner.up_to_date_at.max(Some(at));
         } else if inner.pending.is_none() {
             // Keep the oldest: it is the first that will be applied.
             inner.pending = Some(PendingCommit { commit, at });
         }
+    }
+
+    /// Records that this node, as the leader, had a majority `quorum_age` ago.
+    pub(crate) fn record_quorum(&self, quorum_age: Duration) {
+        let mut inner = self.lock_state();
+        inner.contact_at = inner.contact_at.max(Instant::now().checked_sub(quorum_age));
     }
 
     /// Records that the process is running. Call it every [`TICK_INTERVAL`].
@@ -86,6 +99,7 @@ impl Staleness {
             && applied >= promise.commit
         {
             inner.up_to_date_at = inner.up_to_date_at.max(Some(promise.at));
+            inner.contact_at = inner.contact_at.max(Some(promise.at));
             inner.pending = None;
         }
     }
@@ -93,6 +107,11 @@ impl Staleness {
     /// Time since the state was known to be up to date.
     pub(crate) fn age(&self) -> Option<Duration> {
         self.lock_state().up_to_date_at.map(|at| at.elapsed())
+    }
+
+    /// Time since the last contact with a leader that had a majority; `None` until the state was up to date.
+    pub(crate) fn contact_age(&self) -> Option<Duration> {
+        self.lock_state().contact_at.map(|at| at.elapsed())
     }
 
     fn lock_state(&self) -> MutexGuard<'_, StalenessState> {
@@ -119,6 +138,19 @@ mod tests {
         assert_eq!(level.age(), Some(Duration::from_secs(6)));
         level.record_applied(9);
         assert_eq!(level.age(), Some(Duration::from_secs(1)), "level when the append came");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn contact_counts_once_caught_up_and_does_not_wait_for_apply() {
+        let staleness = Staleness::default();
+        staleness.record_append(5, Instant::now(), Duration::ZERO, 2);
+        assert_eq!(staleness.contact_age(), None, "still catching up");
+        staleness.record_applied(5);
+        tokio::time::advance(Duration::from_secs(9)).await;
+        assert_eq!(staleness.contact_age(), Some(Duration::from_secs(9)));
+        staleness.record_append(6, Instant::now(), Duration::from_secs(1), 5);
+        assert_eq!(staleness.contact_age(), Some(Duration::from_secs(1)));
+        assert_eq!(staleness.age(), Some(Duration::from_secs(9)));
     }
 
     #[tokio::test(start_paused = true)]

@@ -18,6 +18,7 @@ use crate::handle::RaftHandle;
 use crate::members::{MemberList, Members};
 use crate::node::{CommandCheck, RaftNode};
 use crate::quorum::QuorumTracker;
+use crate::removal::Removal;
 use crate::server::NodeServer;
 use crate::staleness::Staleness;
 use crate::transport::Transport;
@@ -128,6 +129,7 @@ impl RaftHandle {
             state,
             applied,
             staleness: Staleness::default(),
+            removal: Removal::default(),
             last_append: Mutex::new(Instant::now()),
             service: ArcSwapOption::empty(),
             snapshot_import_lock: tokio::sync::Mutex::new(()),
@@ -152,7 +154,7 @@ impl RaftHandle {
         node.spawn(watchers::watch_members(weak(), engine.clone()));
         node.spawn(watchers::watch_engine(weak(), engine.clone()));
         node.spawn(watchers::watch_applied(weak()));
-        node.spawn(watchers::watch_pauses(weak()));
+        node.spawn(watchers::watch_time(weak()));
         node.spawn(slow_disk::watch_syncs(weak()));
         node.spawn(round_trips::run(weak()));
         node.spawn(crash_detection::run(weak(), engine.clone()));

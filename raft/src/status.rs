@@ -70,8 +70,11 @@ pub struct NodeStatus {
     pub state: NodeState,
     /// Its current term.
     pub term: u64,
-    /// The leader, as far as it knows.
+    /// The leader, as far as it knows. An isolated node still remembers its last one.
     pub leader: Option<u64>,
+    /// Whether it has had no leader with a majority for longer than an election takes, or has not caught up with
+    /// one since its start.
+    pub is_isolated: bool,
     /// Last entry in its log.
     pub last_log: Option<u64>,
     /// Last entry known to be committed.
@@ -94,6 +97,11 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
+    /// The leader to report to clients and operators: `None` if this node is isolated.
+    pub fn reachable_leader(&self) -> Option<u64> {
+        self.leader.filter(|_| !self.is_isolated)
+    }
+
     pub(crate) fn of(node: &RaftNode) -> Self {
         let node_id = node.config.node_id;
         let list = node.members.list();
@@ -143,6 +151,7 @@ impl NodeStatus {
             state,
             term: metrics.current_term,
             leader: metrics.current_leader,
+            is_isolated: node.is_isolated(),
             last_log,
             committed: metrics.local_committed.map(index),
             applied: Some(*node.applied.borrow()).filter(|applied| *applied > 0),

@@ -67,10 +67,11 @@ pub(crate) async fn watch_applied(node: Weak<RaftNode>) {
     }
 }
 
-/// Calls [`staleness::Staleness::tick`] regularly.
-pub(crate) async fn watch_pauses(node: Weak<RaftNode>) {
+/// Regularly checks for pauses of the process, and whether the node has lost its cluster.
+pub(crate) async fn watch_time(node: Weak<RaftNode>) {
     while let Some(strong) = node.upgrade() {
         strong.staleness.tick();
+        strong.update_isolation();
         drop(strong);
         tokio::time::sleep(staleness::TICK_INTERVAL).await;
     }

@@ -121,6 +121,9 @@ impl Services {
                 "exp must be within {LIFE_MAX} seconds from now"
             )));
         }
+        if self.proposer.is_removed() {
+            return Err(LocalTokenError::Unavailable(crate::health::REMOVED.to_owned()));
+        }
         // A node without contact to the leader may not know the active signing key.
         let age = self.proposer.staleness();
         if self.proposer.role() == RaftRole::Follower

@@ -435,7 +435,7 @@ async fn propose(
         client_ip: order.client_ip.clone(),
         body,
     };
-    Ok(services.propose(&envelope, deadline).await?.1)
+    Ok(services.propose(&envelope, deadline, None).await?.1)
 }
 
 /// A scheduled profile that is due.

@@ -136,7 +136,7 @@ async fn try_save_run(
         body: Command::SetSecret { resource: runs, value, fingerprint },
     };
     let deadline = order.deadline.max(Instant::now() + LOAD_TIME_MIN);
-    match services.propose(&envelope, deadline).await?.1 {
+    match services.propose(&envelope, deadline, None).await?.1 {
         Ok(_) => Ok(()),
         Err(rejection) => Err(LdapSyncError::Invalid(rejection.to_string())),
     }

@@ -22,6 +22,7 @@ use crate::credentials::access_token::{TokenError, VerifiedToken};
 use crate::error::ApiError;
 use crate::http::limits;
 use crate::request::route_info::RouteInfo;
+use crate::request::run_to_end::Cancellation;
 use crate::services::Services;
 use crate::wire::query::Query;
 
@@ -76,6 +77,8 @@ pub(crate) struct RequestContext {
     pub(crate) log_index: u64,
     /// Its place among the requests in progress. A request that waits for a change gives it up.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
+    /// Set for requests that continue after their client has disconnected.
+    pub(crate) cancellation: Option<Cancellation>,
 }
 
 impl RequestContext {

@@ -17,6 +17,7 @@ use crate::digest::sha256;
 use crate::error::ApiError;
 use crate::ports::{ProposeError, Vault};
 use crate::request::context::RequestContext;
+use crate::request::run_to_end::Cancellation;
 use crate::services::Services;
 
 /// Header by which clients mark retries of the same request.
@@ -113,8 +114,10 @@ impl RequestContext {
             body,
         };
         let services = self.services.clone();
-        let (index, reply) =
-            services.propose(&envelope, self.deadline).await.inspect_err(|refusal| {
+        let (index, reply) = services
+            .propose(&envelope, self.deadline, self.cancellation.as_ref())
+            .await
+            .inspect_err(|refusal| {
                 let reason = refusal.reason();
                 tracing::warn!(%reason, request_id = %self.request_id, "write.propose gave up");
             })?;
@@ -142,10 +145,14 @@ impl RequestContext {
 
 impl Services {
     /// As [`RequestContext::propose`], for any actor. Also returns the command's log index.
+    ///
+    /// A command that no leader has received is dropped once its caller is cancelled: the client may
+    /// already have sent a later write to another node, which this one would overwrite.
     pub(crate) async fn propose(
         &self,
         envelope: &Envelope,
         deadline: Instant,
+        mut cancellation: Option<&Cancellation>,
     ) -> Result<(u64, Reply), ApiError> {
         if let Some(reason) = &self.storage_status().writes_refused {
             return Err(ApiError::DiskFull(reason.clone()));
@@ -171,7 +178,9 @@ impl Services {
                 Err(_elapsed) => ProposeError::OutcomeUnknown,
             };
             match &error {
-                ProposeError::NoLeader | ProposeError::OutcomeUnknown => {}
+                ProposeError::NoLeader => {}
+                // It may be in the log, and the audit record must say whether it is.
+                ProposeError::OutcomeUnknown => cancellation = None,
                 ProposeError::Overloaded
                 | ProposeError::DiskFull
                 | ProposeError::TooLarge
@@ -187,6 +196,11 @@ impl Services {
             tokio::select! {
                 () = self.proposer.wait_for_new_leadership(leadership) => pause = PAUSE_FIRST,
                 () = tokio::time::sleep_until(next) => pause = (pause * 2).min(PAUSE_MAX),
+            }
+            if cancellation.is_some_and(Cancellation::is_cancelled) {
+                return Err(ApiError::unavailable(
+                    "the client disconnected while there was no leader",
+                ));
             }
         }
     }

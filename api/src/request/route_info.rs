@@ -92,6 +92,11 @@ impl fmt::Debug for RouteInfo {
 }
 
 impl RouteInfo {
+    /// Whether it only describes this node, such as a health check.
+    pub(crate) fn is_status(&self) -> bool {
+        self.auth == Auth::Open && self.message_id == "status"
+    }
+
     /// Whether it belongs to Consul's API, whose errors are plain text.
     pub(crate) fn is_connect(&self) -> bool {
         self.pattern.starts_with("/v1/") && !self.is_vault()

@@ -1,17 +1,32 @@
 //! Work that must not be cancelled with its request.
 
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 
+/// Tells work whether its caller has been cancelled, for example because the client has disconnected.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Cancellation(Arc<AtomicBool>);
+
+impl Cancellation {
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 /// Runs a future in its caller's task. If the caller is cancelled, a task of its own finishes it.
-pub(crate) struct RunToEnd<T: Send + 'static>(Option<BoxFuture<'static, T>>);
+pub(crate) struct RunToEnd<T: Send + 'static>(Option<BoxFuture<'static, T>>, Cancellation);
 
 impl<T: Send + 'static> RunToEnd<T> {
-    pub(crate) fn new(work: impl Future<Output = T> + Send + 'static) -> Self {
-        Self(Some(Box::pin(work)))
+    pub(crate) fn new(
+        cancellation: Cancellation,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Self {
+        Self(Some(Box::pin(work)), cancellation)
     }
 }
 
@@ -34,6 +49,7 @@ impl<T: Send + 'static> Drop for RunToEnd<T> {
         if let Some(work) = self.0.take()
             && let Ok(runtime) = Handle::try_current()
         {
+            self.1.0.store(true, Ordering::Relaxed);
             drop(runtime.spawn(work));
         }
     }
@@ -48,9 +64,13 @@ mod tests {
     #[tokio::test]
     async fn work_is_finished_after_its_caller_is_cancelled() {
         let ((resume, resumed), (finish, finished)) = (oneshot::channel(), oneshot::channel());
-        let mut work = RunToEnd::new(async move { finish.send(resumed.await.unwrap()) });
+        let cancellation = Cancellation::default();
+        let mut work =
+            RunToEnd::new(cancellation.clone(), async move { finish.send(resumed.await.unwrap()) });
         assert!(futures::poll!(&mut work).is_pending());
+        assert!(!cancellation.is_cancelled());
         drop(work);
+        assert!(cancellation.is_cancelled());
         resume.send(7).unwrap();
         assert_eq!(finished.await, Ok(7));
     }

@@ -81,6 +81,24 @@ async fn leader_without_a_quorum_is_not_ready() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn voter_stays_ready_during_an_election_but_not_once_it_is_isolated() {
+    let server = TestServer::new();
+    for role in [RaftRole::Candidate, RaftRole::Standby] {
+        *server.consensus.role.lock().unwrap() = role;
+        for (age_ms, is_ready) in [(2_000, true), (4_000, false)] {
+            *server.consensus.age.lock().unwrap() = Some(std::time::Duration::from_millis(age_ms));
+            let ready = server.send(&Method::GET, "/health/ready", &[], "").await;
+            assert_eq!(ready.status == StatusCode::OK, is_ready, "{role:?} after {age_ms} ms");
+            let health = server.send(&Method::GET, "/health", &[], "").await.json();
+            assert_eq!(
+                (&health["ok"], &health["degraded"]),
+                (&is_ready.into(), &(!is_ready).into())
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disabled_metrics_route_gets_404() {
     let server = TestServer::with_settings(|settings| settings.metrics = false);
     let reply = server.send(&Method::GET, "/metrics", &[], "").await;

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use http::{Method, StatusCode};
+use serde_json::Value;
 
 use crate::harness::TestServer;
 
@@ -121,25 +122,42 @@ async fn repeated_account_creation_returns_the_same_api_key() {
     assert_eq!(other.status, StatusCode::CONFLICT);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn write_is_recorded_even_if_its_client_disconnects() {
+/// Sends a write and disconnects while the node retries it. Returns the result in its audit record, and the status of
+/// a later read.
+async fn abandoned_write(retries: impl FnOnce(&TestServer)) -> (Value, StatusCode) {
     let server = TestServer::new();
     server.load_policy("demo", POLICY).await;
     let token = server.auth_header("demo/admin").await;
     let headers = [("authorization", token.as_str()), ("x-request-id", "gone")];
-    // Without a leader for long enough that the client gives up first.
-    server.consensus.leaderless_proposals.store(5, Ordering::SeqCst);
-    let sent = server.send(&Method::POST, "/secrets/demo/variable/x", &headers, "one");
-    let answered = tokio::time::timeout(std::time::Duration::from_millis(30), sent).await;
-    assert!(answered.is_err(), "the client must disconnect before the response");
-    let is_recorded = || {
-        server.audit_records().iter().any(|r| r["request_id"] == "gone" && r["result"] == "success")
-    };
-    for _ in 0..100 {
-        if is_recorded() {
-            return;
+    retries(&server);
+    let uri = "/secrets/demo/variable/x";
+    let mut sent = Box::pin(server.send(&Method::POST, uri, &headers, "one"));
+    assert!(
+        futures::poll!(&mut sent).is_pending(),
+        "the client must disconnect before the response"
+    );
+    drop(sent);
+    for _ in 0..500 {
+        let mut records = server.audit_records().into_iter();
+        if let Some(record) = records.find(|record| record["request_id"] == "gone") {
+            let read = server.send_as("demo/admin", &Method::GET, uri, "").await;
+            return (record["result"].clone(), read.status);
         }
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     panic!("the write is not in the audit log");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn write_is_recorded_even_if_its_client_disconnects() {
+    let outcome =
+        abandoned_write(|server| server.consensus.lost_replies.store(3, Ordering::SeqCst));
+    assert_eq!(outcome.await, ("success".into(), StatusCode::OK));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn write_that_no_leader_has_received_is_dropped_when_its_client_disconnects() {
+    let outcome =
+        abandoned_write(|server| server.consensus.leaderless_proposals.store(5, Ordering::SeqCst));
+    assert_eq!(outcome.await, ("failure".into(), StatusCode::NOT_FOUND));
 }

@@ -15,7 +15,7 @@ pub struct AdminStatus {
     pub node_id: u64,
     /// Its name.
     pub name: String,
-    /// Its state: `leader`, `standby`, `candidate`, `follower` or `joining`; `sealed` without a master key.
+    /// Its state: `leader`, `standby`, `candidate`, `follower`, `joining` or `removed`; `sealed` without a master key.
     pub part: String,
     /// The Raft term.
     pub term: u64,

@@ -289,9 +289,10 @@ fn status(node: &RunningNode) -> protocol::AdminStatus {
         cluster_id: node.identity.cluster_id.clone(),
         node_id: status.node_id,
         name: node.identity.name.clone(),
-        part: status.state.as_str().to_owned(),
+        part: if node.core.raft.is_removed() { "removed" } else { status.state.as_str() }
+            .to_owned(),
         term: status.term,
-        leader: status.leader,
+        leader: status.reachable_leader(),
         last_log: status.last_log.unwrap_or(0),
         committed: status.committed.unwrap_or(0),
         applied: status.applied.unwrap_or(0),

@@ -432,6 +432,8 @@ fn status_text(status: &AdminStatus) -> String {
         status.part,
         if status.sealed {
             sealed_text(status)
+        } else if status.part == "removed" {
+            " (stop this node, or delete its data directory and join with a new seed)".to_owned()
         } else if status.draining {
             " (out of service: conclave cluster drain --undo)".to_owned()
         } else {

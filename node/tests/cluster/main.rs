@@ -7,3 +7,4 @@ mod certificates;
 mod console;
 mod failover;
 mod fixture;
+mod readiness;

@@ -57,6 +57,9 @@ pub trait PeerServer: Send + Sync + 'static {
     /// Called when an authenticated peer has refused this node because of its disk state.
     fn on_shut_out(&self, by: PeerIdentity, reason: &str);
 
+    /// Called when a peer has refused this node because it is not in the peer's member list.
+    fn on_not_a_member(&self, _peer: u64) {}
+
     /// Called when the transport has refused a peer.
     fn on_refused(&self, refused: RefusedPeer);
 

@@ -27,9 +27,8 @@ fn state(call: &RequestContext) -> State {
     let forwards = services.settings().forward_writes;
     let sealed = services.vaults.vault().is_none();
     let can_write = match status.role {
-        RaftRole::Leader => true,
         RaftRole::Follower => forwards && status.leader.is_some(),
-        RaftRole::Standby => status.leader.is_some(),
+        RaftRole::Leader | RaftRole::Standby => status.leader.is_some(),
         RaftRole::Candidate | RaftRole::Joining | RaftRole::Stopped => false,
     };
     State { sealed, can_sign: can_write && !sealed, standby: status.role != RaftRole::Leader }

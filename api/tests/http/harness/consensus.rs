@@ -159,13 +159,18 @@ impl Proposer for SingleNodeConsensus {
         *self.age.lock().unwrap()
     }
 
+    fn is_removed(&self) -> bool {
+        false
+    }
+
     fn status(&self) -> ClusterStatus {
         let applied = self.state.applied_index();
         ClusterStatus {
             node_id: 1,
             role: self.role(),
             term: 1,
-            leader: Some(1),
+            leader: (self.role() != RaftRole::Candidate).then_some(1),
+            is_isolated: self.staleness().is_none_or(|age| age > Duration::from_secs(3)),
             leader_url: Some("https://leader.example".into()),
             last_log: applied,
             committed: applied,

@@ -130,7 +130,9 @@ impl QuicEndpoint {
         match self.check_identity(connection).await {
             Ok(identity) => Ok(identity),
             Err(rejection) => {
-                connection.close(VarInt::from_u32(code::REFUSED), rejection.reason.as_bytes());
+                let is_unknown = rejection.member.is_some() && rejection.maybe_outdated;
+                let code = if is_unknown { code::REMOVED } else { code::REFUSED };
+                connection.close(VarInt::from_u32(code), rejection.reason.as_bytes());
                 Err(rejection)
             }
         }
@@ -202,10 +204,24 @@ impl QuicEndpoint {
             }));
         }
         self.incoming().remove(&stable_id);
+        if let PeerKind::Member(id) = identity.who {
+            self.report_if_not_a_member(&connection, id);
+        }
         if let Some(ConnectionError::ApplicationClosed(close)) = connection.close_reason()
             && close.error_code == VarInt::from_u32(code::WRONG_DISK)
         {
             node.server.on_shut_out(identity, &String::from_utf8_lossy(&close.reason));
+        }
+    }
+
+    /// Tells the node if a voter has closed a connection because it does not know this node.
+    pub(super) fn report_if_not_a_member(&self, connection: &Connection, peer: u64) {
+        if let Some(ConnectionError::ApplicationClosed(close)) = connection.close_reason()
+            && close.error_code == VarInt::from_u32(code::REMOVED)
+            && !has_follower_certificate(connection)
+            && let Some(node) = self.node.get()
+        {
+            node.server.on_not_a_member(peer);
         }
     }
 

@@ -141,6 +141,7 @@ impl QuicEndpoint {
         match self.exchange_identity(&connection, peer, lane).await {
             Ok(()) => Ok(connection),
             Err(reason) => {
+                self.report_if_not_a_member(&connection, peer.id);
                 // The peer's close reason is more specific than the local error.
                 let reason = match connection.close_reason() {
                     Some(ConnectionError::ApplicationClosed(close)) => {

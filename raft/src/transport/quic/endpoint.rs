@@ -21,6 +21,7 @@ use crate::wire::Versions;
 pub(super) mod code {
     pub(crate) const SHUTDOWN: u32 = 1;
     pub(crate) const REFUSED: u32 = 2;
+    /// The peer is not in the member list.
     pub(crate) const REMOVED: u32 = 3;
     pub(crate) const SILENT: u32 = 4;
     /// Only sent by a dialer to an authenticated acceptor.
