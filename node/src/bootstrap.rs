@@ -28,6 +28,7 @@ use crate::propose::propose;
 use crate::reinitialize::new_cluster_id;
 use crate::running_node::Core;
 use crate::seed::SeedRole;
+use crate::text::Text;
 use crate::unseal;
 
 /// How long the first election and the first commands may take.
@@ -50,28 +51,20 @@ pub struct InitResult {
 
 impl InitResult {
     /// As text for people.
-    pub fn to_text(&self) -> String {
-        let mut text = format!(
-            "Created cluster {}; this is node {} ({}).\nRoot certificate for clients: {}\n\
-             Back up the key file, passphrase or HSM key separately from the data.\n\
-             Start the node: conclave server\n",
-            self.cluster_id,
-            self.node_id,
-            self.name,
-            self.root_certificate.display()
-        );
-        if let Some(account) = &self.account {
-            text.extend([
-                "Account ",
-                &account.account,
-                ": log in as ",
-                &account.login,
-                " with this API key, which is shown only now:\n",
-                &account.api_key,
-                "\n",
-            ]);
-        }
-        text
+    pub fn to_text(&self) -> Text {
+        let Self { cluster_id, node_id, name, .. } = self;
+        let text = Text::line(format_args!(
+            "Created cluster {cluster_id}; this is node {node_id} ({name})."
+        ))
+        .then(format_args!("Root certificate for clients: {}", self.root_certificate.display()))
+        .then("Back up the key file, passphrase or HSM key separately from the data.")
+        .then("Start the node: conclave server");
+        let Some(account) = &self.account else { return text };
+        text.then(format_args!(
+            "Account {}: log in as {} with this API key, which is shown only now:",
+            account.account, account.login
+        ))
+        .then(Text::line(&account.api_key))
     }
 }
 

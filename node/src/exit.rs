@@ -4,6 +4,8 @@
 use std::fmt;
 use std::process::ExitCode;
 
+use crate::text::Text;
+
 /// What an exit code means. The numbers are part of the command line's contract.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
@@ -47,13 +49,18 @@ impl From<Exit> for ExitCode {
 pub struct Failure {
     /// The process's exit code.
     pub exit: Exit,
-    /// One line that says what is wrong and, if possible, what to do.
+    /// What is wrong and, if possible, what to do. Control characters in it are escaped.
     pub message: String,
 }
 
 impl Failure {
-    /// Builds a failure from a code and a message.
+    /// Builds a failure from a code and a message of one line.
     pub fn new(exit: Exit, message: impl fmt::Display) -> Self {
+        Self::with_text(exit, &Text::line(message))
+    }
+
+    /// Builds a failure whose message may have several lines.
+    pub fn with_text(exit: Exit, message: &Text) -> Self {
         Self { exit, message: message.to_string() }
     }
 }

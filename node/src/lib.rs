@@ -69,6 +69,7 @@ mod service_ca;
 mod shutdown;
 mod systemd;
 pub mod telemetry;
+pub mod text;
 mod tls;
 pub mod unseal;
 

@@ -23,6 +23,7 @@ use crate::members::voter_info;
 use crate::node_dir::{NodeDir, NodeFile};
 use crate::reinitialize::{new_cluster_id, reinitialize_cluster};
 use crate::seed::SeedRole;
+use crate::text::Text;
 use crate::unseal;
 
 /// How long to wait for a connection to another voter.
@@ -90,32 +91,29 @@ pub struct Recovered {
 
 impl SurvivorStatus {
     /// As text for people: its condition, and what a recovery may lose.
-    pub fn to_text(&self) -> String {
-        let mut text = format!(
-            "This is {} {} (node {}) of cluster {}.\n\
-             It has applied all entries up to {}; its disk has entries up to {}.\n",
-            self.role.as_str(),
-            self.name,
-            self.node_id,
-            self.cluster_id,
-            self.applied,
-            self.last
-        );
-        for other in &self.others {
+    pub fn to_text(&self) -> Text {
+        let Self { name, node_id, cluster_id, applied, last, .. } = self;
+        let role = self.role.as_str();
+        let condition = Text::lines([
+            format!("This is {role} {name} (node {node_id}) of cluster {cluster_id}."),
+            format!(
+                "It has applied all entries up to {applied}; its disk has entries up to {last}."
+            ),
+        ]);
+        let others = self.others.iter().map(|other| {
             let part = if other.votes { "voter" } else { "follower" };
             let answers = if other.answers { "TAKES CONNECTIONS" } else { "does not answer" };
-            text.extend([format!("  {part} {} at {} {answers}\n", other.name, other.api_url)]);
-        }
-        text.push_str(
+            format!("  {part} {} at {} {answers}", other.name, other.api_url)
+        });
+        condition.then(Text::lines(others)).then(Text::document(
             "Recovery makes this node the only one of a new cluster, with the data on its disk:\n\
              - what the lost voters had committed and this node did not have is LOST, even if\n\
              \x20 clients were told that it succeeded;\n\
              - entries that only this node has are kept, even if clients were told that they\n\
              \x20 failed, or got no answer;\n\
              - other members and seeds of the old cluster cannot be used any more: delete the\n\
-             \x20 members' data directories and join them with new seeds. This cannot be undone.\n",
-        );
-        text
+             \x20 members' data directories and join them with new seeds. This cannot be undone.\n\n",
+        ))
     }
 
     /// Refuses if the cluster still has its majority: then no recovery is needed.

@@ -46,8 +46,7 @@ pub async fn reload(node: &RunningNode) -> Result<ReloadResult, Failure> {
 
 fn apply(node: &RunningNode) -> Result<ReloadResult, Failure> {
     let now = node.config();
-    let written = Config::load_for(&now.file, LoadPurpose::Reload);
-    let written = written.map_err(|error| Failure::new(Exit::Configuration, error))?;
+    let written = Config::load_for(&now.file, LoadPurpose::Reload)?;
     check(&written)?;
     let reloaded = now.diff(&written);
     let next = now.with_reloadable_values_of(&written);

@@ -17,6 +17,7 @@ use crate::config::ReloadResult;
 use crate::exit::{Exit, Failure};
 use crate::monitor::history::ClusterHistory;
 use crate::seed::{Seed, SeedRole};
+use crate::text::Text;
 
 /// A request to a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -254,7 +255,7 @@ impl Response {
     /// Turns a refusal, or a response of an unexpected kind, into a failure.
     pub fn into_failure(self) -> Failure {
         match self {
-            Self::Refused { exit, message } => Failure::new(
+            Self::Refused { exit, message } => Failure::with_text(
                 match exit {
                     code if code == Exit::Unavailable as u8 => Exit::Unavailable,
                     code if code == Exit::Refused as u8 => Exit::Refused,
@@ -264,7 +265,7 @@ impl Response {
                     code if code == Exit::Configuration as u8 => Exit::Configuration,
                     _ => Exit::Failed,
                 },
-                message,
+                &Text::document(&message),
             ),
             Self::Status(_)
             | Self::ClusterHistory(_)

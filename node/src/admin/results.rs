@@ -5,6 +5,7 @@ use conclave_api::disk_space::DiskSpace;
 use serde::{Deserialize, Serialize};
 
 use crate::seed::SeedRole;
+use crate::text::Text;
 
 /// The status of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -259,23 +260,16 @@ pub struct BackupInfo {
 
 impl BackupInfo {
     /// As text, one line for each value.
-    pub fn to_text(&self) -> String {
-        format!(
-            "cluster     {}\nmade on     {} (node {}) at {}\nindex       {}\n\
-             state       {} bytes in {} files\nfile        {} bytes\n\
-             opens with  master key {} (by {})\nroot key    {}",
-            self.cluster_id,
-            self.node,
-            self.node_id,
-            self.made_at,
-            self.index,
-            self.state_bytes,
-            self.files,
-            self.bytes,
-            self.master_key,
-            self.unseal,
-            self.root_key
-        )
+    pub fn to_text(&self) -> Text {
+        Text::lines([
+            format!("cluster     {}", self.cluster_id),
+            format!("made on     {} (node {}) at {}", self.node, self.node_id, self.made_at),
+            format!("index       {}", self.index),
+            format!("state       {} bytes in {} files", self.state_bytes, self.files),
+            format!("file        {} bytes", self.bytes),
+            format!("opens with  master key {} (by {})", self.master_key, self.unseal),
+            format!("root key    {}", self.root_key),
+        ])
     }
 }
 

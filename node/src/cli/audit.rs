@@ -13,11 +13,12 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::config_arg::ConfigArg;
-use super::output::{OutputFormat, check_write, print_line, print_note};
+use super::output::{OutputFormat, check_write, print, print_note};
 use crate::admin::client;
 use crate::audit_export;
 use crate::audit_export::VerifiedChain;
 use crate::exit::{Context, Exit, Failure};
+use crate::text::Text;
 
 /// How often `tail --follow` checks for new records.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
@@ -139,19 +140,12 @@ fn show_finding(
 ) -> Result<(), Failure> {
     match found {
         Ok(chain) => output.show(&json!({ "intact": true, "chain": chain }), || {
-            format!(
-                "Intact: records {} to {}, {} checkpoints (the last covers records up to {}), {} \
-                 gaps\n\
-                 last hash {}\n\
-                 signed by {}",
-                chain.first,
-                chain.last,
-                chain.checkpoints,
-                chain.signed_through,
-                chain.gaps,
-                chain.hash,
-                chain.key
-            )
+            Text::line(format_args!(
+                "Intact: records {} to {}, {} checkpoints (the last covers records up to {}), {} gaps",
+                chain.first, chain.last, chain.checkpoints, chain.signed_through, chain.gaps
+            ))
+            .then(format_args!("last hash {}", chain.hash))
+            .then(format_args!("signed by {}", chain.key))
         }),
         Err(broken) => {
             let (number, reason) = (broken.number, &broken.reason);
@@ -320,7 +314,7 @@ fn show(number: u64, record: &AuditRecord, output: OutputFormat) -> Result<(), F
     let (node, sequence) = record.origin();
     let record = &AuditRecord { node, sequence, ..record.clone() };
     if matches!(output, OutputFormat::Json) {
-        return print_line(audit_export::record_line(number, record).as_bytes());
+        return print(audit_export::record_line(number, record));
     }
     let value: Value = serde_json::from_str(&record.text).unwrap_or_default();
     let text = |field: &str| value[field].as_str().unwrap_or_default().to_owned();
@@ -332,5 +326,5 @@ fn show(number: u64, record: &AuditRecord, output: OutputFormat) -> Result<(), F
         let (at, message) = (text("at"), text("message"));
         format!("{number} {at} node {node} {} {message}", text("result"))
     };
-    print_line(shown.as_bytes())
+    print(shown)
 }

@@ -16,6 +16,7 @@ use crate::client::input;
 use crate::config::Config;
 use crate::exit::{Exit, Failure};
 use crate::restore;
+use crate::text::Text;
 use crate::unseal::{BackupKeySource, SealConfig, backup_master_key};
 
 /// What the operator does with backups.
@@ -97,18 +98,16 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
     let restored = restored.await?;
     bytes.finish();
     output.show(&restored, || {
-        format!(
-            "Restored cluster {} as the new cluster {}, as of index {} ({}).\n\
-             This is node {} ({}), the only one so far. Clients trust {}, as before.\n\
-             Start it: conclave server",
-            restored.backup.cluster_id,
-            restored.cluster_id,
-            restored.backup.index,
-            restored.backup.made_at,
-            restored.node_id,
-            restored.name,
-            restored.root_certificate.display()
-        )
+        let (backup, root) = (&restored.backup, restored.root_certificate.display());
+        Text::line(format_args!(
+            "Restored cluster {} as the new cluster {}, as of index {} ({}).",
+            backup.cluster_id, restored.cluster_id, backup.index, backup.made_at
+        ))
+        .then(format_args!(
+            "This is node {} ({}), the only one so far. Clients trust {root}, as before.",
+            restored.node_id, restored.name
+        ))
+        .then("Start it: conclave server")
     })
 }
 
@@ -117,8 +116,7 @@ fn master_key_and_secret(
     args: &RestoreArgs,
     config: &Config,
 ) -> Result<(MasterKey, Option<Secret>), Failure> {
-    let backup_config = args.backup_config.as_deref().map(Config::load).transpose();
-    let backup_config = backup_config.map_err(|error| Failure::new(Exit::Configuration, error))?;
+    let backup_config = args.backup_config.as_deref().map(Config::load).transpose()?;
     let sealing = backup::read_seal_config(&args.file)?;
     if args.backup_key_file.is_none() && backup_config.is_none() {
         // The new node has the same unseal method as the old one, so ask for the secret only once.
@@ -172,8 +170,10 @@ pub async fn backup(command: BackupCommand, output: OutputFormat) -> Result<(), 
                 );
             }
             output.show(&json!({ "file": args.out, "backup": created }), || {
-                let (shown, described) = (args.out.display(), created.to_text());
-                format!("Wrote {shown}:\n{described}\nCheck it: conclave backup verify {shown}")
+                let shown = args.out.display();
+                Text::line(format_args!("Wrote {shown}:"))
+                    .then(created.to_text())
+                    .then(format_args!("Check it: conclave backup verify {shown}"))
             })
         }
         BackupCommand::Verify(args) => {
@@ -197,7 +197,8 @@ pub async fn backup(command: BackupCommand, output: OutputFormat) -> Result<(), 
             bytes.finish();
             match verified {
                 Ok(found) => output.show(&json!({ "intact": true, "backup": found }), || {
-                    format!("Intact: {}\n{}", args.file.display(), found.to_text())
+                    Text::line(format_args!("Intact: {}", args.file.display()))
+                        .then(found.to_text())
                 }),
                 Err(failure) => {
                     if matches!(output, OutputFormat::Json) {

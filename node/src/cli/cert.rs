@@ -9,7 +9,7 @@ use conclave_domain::certificates::{CLUSTER_CA, ROOT_CA};
 use serde_json::json;
 
 use super::config_arg::ConfigArg;
-use super::output::{OutputFormat, table};
+use super::output::OutputFormat;
 use crate::admin::client;
 use crate::admin::protocol::{PrivateText, Request, Response};
 use crate::certificates::inventory::{CertificateInfo, ClockOffset};
@@ -20,6 +20,7 @@ use crate::client::follow::{FollowArgs, follow};
 use crate::client::input;
 use crate::client::print_key_token;
 use crate::exit::{Context, Exit, Failure};
+use crate::text::Text;
 
 /// The exit code of `cert list` when a certificate expires soon.
 const EXPIRES_SOON: u8 = 2;
@@ -198,7 +199,7 @@ pub async fn cert(command: CertCommand, output: OutputFormat) -> Result<ExitCode
             let mut rows = fetch_rows(&config).await?;
             rows.retain(|row| row.name == ROOT_CA);
             output
-                .show(&rows, || rows.iter().map(|row| row_text(row) + "\n").collect::<String>())?;
+                .show(&rows, || rows.iter().map(|row| row_text(row).then("")).collect::<Text>())?;
         }
         CertCommand::ExportCa(args) => {
             let data = args.config.load()?.node.data;
@@ -221,7 +222,9 @@ pub async fn cert(command: CertCommand, output: OutputFormat) -> Result<ExitCode
 }
 
 fn write_pem(out: Option<PathBuf>, pem: &str, output: OutputFormat) -> Result<(), Failure> {
-    let Some(path) = out else { return output.show(&json!({ "pem": pem }), || pem.to_owned()) };
+    let Some(path) = out else {
+        return output.show(&json!({ "pem": pem }), || Text::document(pem));
+    };
     std::fs::write(&path, pem).context(Exit::Configuration, path.display())?;
     output.show(&json!({ "written": path }), || format!("Wrote {}", path.display()))
 }
@@ -300,7 +303,7 @@ async fn remove(
     output.show(&json!({ "removed": name, "generation": generation }), || format!("Removed {name}"))
 }
 
-fn rows_text(rows: &[CertificateInfo], clocks: &[ClockOffset]) -> String {
+fn rows_text(rows: &[CertificateInfo], clocks: &[ClockOffset]) -> Text {
     let head = ["NAME", "REV", "USAGE", "SUBJECT", "EXPIRES", "RENEWS", "STATE", "LOADED"];
     let mut lines = vec![head.map(str::to_owned).to_vec()];
     for row in rows {
@@ -323,15 +326,15 @@ fn rows_text(rows: &[CertificateInfo], clocks: &[ClockOffset]) -> String {
         ]);
     }
     let reasons = rows.iter().filter_map(|row| {
-        row.reason.as_ref().map(|reason| format!("{}: {}: {reason}\n", row.name, row.state))
+        row.reason.as_ref().map(|reason| format!("{}: {}: {reason}", row.name, row.state))
     });
     let clocks = clocks.iter().map(|ClockOffset { node, seconds_ahead }| {
-        format!("{node}: its clock is {seconds_ahead} s ahead of the others\n")
+        format!("{node}: its clock is {seconds_ahead} s ahead of the others")
     });
-    table(&lines) + &reasons.chain(clocks).collect::<String>()
+    Text::table(&lines).then(Text::lines(reasons.chain(clocks)))
 }
 
-fn row_text(row: &CertificateInfo) -> String {
+fn row_text(row: &CertificateInfo) -> Text {
     let mut lines = vec![
         ("name", row.name.clone()),
         ("revision", row.revision.to_string()),
@@ -358,5 +361,5 @@ fn row_text(row: &CertificateInfo) -> String {
     }
     lines.retain(|(_, value)| !value.is_empty());
     let lines = lines.into_iter().map(|(name, value)| vec![name.to_owned(), value]);
-    table(&lines.collect::<Vec<_>>()) + &row.pem
+    Text::table(&lines.collect::<Vec<_>>()).then(Text::document(&row.pem))
 }

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::cluster_history;
 use super::config_arg::ConfigArg;
-use super::output::{OutputFormat, print_note, refuse_journal, table};
+use super::output::{OutputFormat, print_note, refuse_journal};
 use super::unseal::PassphraseArg;
 use crate::admin::client;
 use crate::admin::protocol::{AdminStatus, MemberStatus, Request, Response};
@@ -22,6 +22,7 @@ use crate::exit::{Context, Exit, Failure};
 use crate::join;
 use crate::recover;
 use crate::seed::{Seed, SeedRole};
+use crate::text::Text;
 
 /// What the operator does with a cluster.
 #[derive(Debug, Subcommand)]
@@ -233,14 +234,13 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<()
                 join::join(&config, &Seed::read(&args.seed)?, args.passphrase.new_secret(&config)?)
                     .await?;
             output.show(&joined, || {
-                format!(
-                    "Joined cluster {} as {} {} (node {}).\nStart it: conclave server\nDelete {}.",
-                    joined.cluster_id,
-                    joined.role.as_str(),
-                    joined.name,
-                    joined.node_id,
-                    args.seed.display()
-                )
+                let (cluster, role) = (&joined.cluster_id, joined.role.as_str());
+                Text::line(format_args!(
+                    "Joined cluster {cluster} as {role} {} (node {}).",
+                    joined.name, joined.node_id
+                ))
+                .then("Start it: conclave server")
+                .then(format_args!("Delete {}.", args.seed.display()))
             })
         }
         ClusterCommand::Seed(args) => {
@@ -263,15 +263,14 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<()
             client::issue_seed(&data, &request).await?.write(&args.out)?;
             output.show(&json!({ "seed": args.out, "minutes": args.minutes }), || {
                 let from = if from.is_empty() { from } else { format!(" at {from}") };
-                format!(
-                    "Wrote {}: valid once, for {} minutes, for the {} {}{from}.\n\
-                     Copy it there over a secure channel, then: conclave cluster join --seed {}",
-                    args.out.display(),
-                    args.minutes,
-                    args.role.as_str(),
-                    args.name,
-                    args.out.display()
-                )
+                let (seed, role) = (args.out.display(), args.role.as_str());
+                Text::line(format_args!(
+                    "Wrote {seed}: valid once, for {} minutes, for the {role} {}{from}.",
+                    args.minutes, args.name
+                ))
+                .then(format_args!(
+                    "Copy it there over a secure channel, then: conclave cluster join --seed {seed}"
+                ))
             })
         }
         ClusterCommand::Status(config) => {
@@ -351,7 +350,7 @@ pub async fn account(command: AccountCommand, output: OutputFormat) -> Result<()
         AccountCommand::Create(args) => args,
         AccountCommand::List(config) => {
             let names = client::accounts(&config.load()?.node.data).await?;
-            return output.show(&names, || names.join("\n"));
+            return output.show(&names, || Text::lines(&names));
         }
         AccountCommand::Delete(DeleteArgs { account, confirm }) => {
             if confirm != account.name {
@@ -370,10 +369,11 @@ pub async fn account(command: AccountCommand, output: OutputFormat) -> Result<()
     refuse_journal("the admin's API key")?;
     let account = client::create_account(&args.config.load()?.node.data, &args.name).await?;
     output.show(&account, || {
-        format!(
-            "Account {}: log in as {} with this API key, which cannot be shown again:\n{}",
-            account.account, account.login, account.api_key
-        )
+        Text::line(format_args!(
+            "Account {}: log in as {} with this API key, which cannot be shown again:",
+            account.account, account.login
+        ))
+        .then(Text::line(&account.api_key))
     })
 }
 
@@ -400,14 +400,14 @@ async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure
     }
     let recovered = recover::recover(survivor).await?;
     output.show(&recovered, || {
-        format!(
-            "{} is the only node of the new cluster {}.\nStart it: conclave server\n\
-             Wipe the data directories of all other nodes and join them again with new seeds.\n\
-             Clients need no change; they trust {}.",
-            recovered.name,
-            recovered.cluster_id,
-            recovered.root_certificate.display()
-        )
+        let (name, cluster) = (&recovered.name, &recovered.cluster_id);
+        let root = recovered.root_certificate.display();
+        Text::line(format_args!("{name} is the only node of the new cluster {cluster}."))
+            .then("Start it: conclave server")
+            .then(
+                "Wipe the data directories of all other nodes and join them again with new seeds.",
+            )
+            .then(format_args!("Clients need no change; they trust {root}."))
     })
 }
 
@@ -415,7 +415,7 @@ fn expect_done(response: Response) -> Result<(), Failure> {
     if matches!(response, Response::Done) { Ok(()) } else { Err(response.into_failure()) }
 }
 
-fn status_text(status: &AdminStatus) -> String {
+fn status_text(status: &AdminStatus) -> Text {
     let leader = status.leader.map_or_else(
         || "none known".to_owned(),
         |id| match status.members.iter().find(|member| member.id == id) {
@@ -423,30 +423,29 @@ fn status_text(status: &AdminStatus) -> String {
             None => format!("node {id}"),
         },
     );
-    format!(
-        "cluster    {}\nnode       {} (node {})\npart       {}{}\nleader     {leader}\nterm       {}\n\
-         log        last {}, committed {}, applied {}, snapshot {}\n{}\n{}",
-        status.cluster_id,
-        status.name,
-        status.node_id,
-        status.part,
-        if status.sealed {
-            sealed_text(status)
-        } else if status.part == "removed" {
-            " (stop this node, or delete its data directory and join with a new seed)".to_owned()
-        } else if status.draining {
-            " (out of service: conclave cluster drain --undo)".to_owned()
-        } else {
-            String::new()
-        },
-        status.term,
-        status.last_log,
-        status.committed,
-        status.applied,
-        status.snapshot,
-        writes_text(status) + &feature_level_text(status) + &rotations_text(status),
-        members_text(status)
-    )
+    let condition = if status.sealed {
+        sealed_text(status)
+    } else if status.part == "removed" {
+        " (stop this node, or delete its data directory and join with a new seed)".to_owned()
+    } else if status.draining {
+        " (out of service: conclave cluster drain --undo)".to_owned()
+    } else {
+        String::new()
+    };
+    let AdminStatus { last_log, committed, applied, snapshot, .. } = status;
+    Text::lines([
+        format!("cluster    {}", status.cluster_id),
+        format!("node       {} (node {})", status.name, status.node_id),
+        format!("part       {}{condition}", status.part),
+        format!("leader     {leader}"),
+        format!("term       {}", status.term),
+        format!("log        last {last_log}, committed {committed}, applied {applied}, snapshot {snapshot}"),
+    ])
+    .then(writes_text(status))
+    .then(feature_level_text(status))
+    .then(rotations_text(status))
+    .then("")
+    .then(members_text(status))
 }
 
 /// Why the node is sealed.
@@ -459,13 +458,13 @@ fn sealed_text(status: &AdminStatus) -> String {
 }
 
 /// Why writes are refused, if they are.
-fn writes_text(status: &AdminStatus) -> String {
+fn writes_text(status: &AdminStatus) -> Text {
     let refused = status.writes_refused.as_ref();
-    refused.map_or_else(String::new, |reason| format!("writes     refused: {reason}\n"))
+    Text::lines(refused.map(|reason| format!("writes     refused: {reason}")))
 }
 
 /// The feature level, which members hold it back, and after how long the leader removes dead members.
-fn feature_level_text(status: &AdminStatus) -> String {
+fn feature_level_text(status: &AdminStatus) -> Text {
     let mut text = format!("features   level {}", status.level);
     if status.level < status.level_max {
         let behind = status.members.iter().filter_map(|member| {
@@ -476,10 +475,9 @@ fn feature_level_text(status: &AdminStatus) -> String {
         text.extend([format!(" of {}, waits for {}", status.level_max, behind.join(", "))]);
     }
     let after = status.remove_dead_after_s.filter(|_| status.part == "leader");
-    if let Some(after) = after {
-        text.extend([format!("\nautopilot  removes members not heard from for {after} s")]);
-    }
-    text + "\n"
+    let autopilot =
+        after.map(|after| format!("autopilot  removes members not heard from for {after} s"));
+    Text::line(text).then(Text::lines(autopilot))
 }
 
 /// The health of a member, as last reported to the leader.
@@ -497,21 +495,19 @@ fn member_state(member: &MemberStatus) -> String {
 }
 
 /// A summary of secret rotations, if there are any, and one line for each failing one.
-fn rotations_text(status: &AdminStatus) -> String {
+fn rotations_text(status: &AdminStatus) -> Text {
     let failing: Vec<_> = status.rotations.iter().filter(|one| one.failures > 0).collect();
     if status.rotations.is_empty() {
-        return String::new();
+        return Text::default();
     }
-    let mut text =
-        format!("rotations  {} known, {} failing\n", status.rotations.len(), failing.len());
-    for one in failing {
+    let summary = format!("rotations  {} known, {} failing", status.rotations.len(), failing.len());
+    Text::line(summary).then(Text::lines(failing.iter().map(|one| {
         let error = one.error.as_deref().unwrap_or_default();
-        text.extend([format!("  {} failed {} times: {error}\n", one.resource, one.failures)]);
-    }
-    text
+        format!("  {} failed {} times: {error}", one.resource, one.failures)
+    })))
 }
 
-fn members_text(status: &AdminStatus) -> String {
+fn members_text(status: &AdminStatus) -> Text {
     let mut rows = vec![
         ["ID", "NAME", "ROLE", "VOTES", "LAG", "STATE", "VERSION", "PEER ADDRESS", "API"]
             .map(str::to_owned)
@@ -532,5 +528,5 @@ fn members_text(status: &AdminStatus) -> String {
             member.api_url.clone(),
         ]);
     }
-    table(&rows)
+    Text::table(&rows)
 }

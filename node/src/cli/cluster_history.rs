@@ -1,7 +1,7 @@
 //! `conclave cluster history`: the last day of the cluster, as one node saw it.
 
 use super::config_arg::ConfigArg;
-use super::output::{OutputFormat, table};
+use super::output::OutputFormat;
 use crate::admin::client;
 use crate::admin::protocol::{Request, Response};
 use crate::client::api::parse_response;
@@ -9,6 +9,7 @@ use crate::client::session;
 use crate::config::environment;
 use crate::exit::Failure;
 use crate::monitor::history::ClusterHistory;
+use crate::text::Text;
 
 pub(super) async fn show(config: &ConfigArg, output: OutputFormat) -> Result<(), Failure> {
     let history = if config.config.is_some() || environment::config_file().is_some() {
@@ -23,7 +24,7 @@ pub(super) async fn show(config: &ConfigArg, output: OutputFormat) -> Result<(),
     output.show(&history, || text(&history))
 }
 
-fn text(history: &ClusterHistory) -> String {
+fn text(history: &ClusterHistory) -> Text {
     let head = ["MINUTE", "LEADER", "LAG", "SILENT", "REQUESTS", "ERRORS"];
     let mut rows = vec![head.map(str::to_owned).to_vec()];
     for sample in &history.samples {
@@ -36,12 +37,11 @@ fn text(history: &ClusterHistory) -> String {
                 .collect(),
         );
     }
-    let mut lines = vec![
-        table(&rows),
-        format!("Elections that {} saw: {}", history.node, history.elections.len()),
-    ];
     let elections = history.elections.iter();
-    lines
-        .extend(elections.map(|one| format!("{}  {} leads term {}", one.at, one.leader, one.term)));
-    lines.join("\n")
+    Text::table(&rows)
+        .then("")
+        .then(format_args!("Elections that {} saw: {}", history.node, elections.len()))
+        .then(Text::lines(
+            elections.map(|one| format!("{}  {} leads term {}", one.at, one.leader, one.term)),
+        ))
 }

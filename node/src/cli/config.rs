@@ -6,11 +6,12 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::config_arg::ConfigArg;
-use super::output::{OutputFormat, print_note, table};
+use super::output::{OutputFormat, print_note};
 use crate::admin::client;
 use crate::admin::protocol::{Request, Response};
 use crate::config::{ConfigChange, ReloadResult, upgrade_notes};
 use crate::exit::Failure;
+use crate::text::Text;
 
 /// What the operator does with a configuration.
 #[derive(Debug, Subcommand)]
@@ -52,7 +53,7 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
                 format!("{} is valid", config.file.display())
             })?;
             if output == OutputFormat::Text {
-                changes.iter().for_each(print_note);
+                changes.iter().map(Text::line).for_each(print_note);
             }
             Ok(())
         }
@@ -66,10 +67,10 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
     }
 }
 
-fn text(reloaded: &ReloadResult) -> String {
+fn text(reloaded: &ReloadResult) -> Text {
     let ReloadResult { applied, needs_restart } = reloaded;
     if applied.is_empty() && needs_restart.is_empty() {
-        return "Nothing has changed".to_owned();
+        return "Nothing has changed".into();
     }
     let mut rows = vec![["KEY", "FROM", "TO", ""].map(str::to_owned).to_vec()];
     let mut add = |changes: &[ConfigChange], what: &str| {
@@ -79,5 +80,5 @@ fn text(reloaded: &ReloadResult) -> String {
     };
     add(applied, "in force");
     add(needs_restart, "after a restart");
-    table(&rows)
+    Text::table(&rows)
 }

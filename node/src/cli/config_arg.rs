@@ -49,6 +49,6 @@ impl ConfigArg {
         let path = self.config.clone().or_else(environment::config_file).ok_or_else(|| {
             Failure::new(Exit::Configuration, "pass --config FILE or set CONCLAVE_CONFIG")
         })?;
-        Config::load_for(&path, purpose).map_err(|error| Failure::new(Exit::Configuration, error))
+        Config::load_for(&path, purpose).map_err(Failure::from)
     }
 }

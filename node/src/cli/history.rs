@@ -6,10 +6,11 @@ use clap::Args;
 use serde_json::Value;
 
 use super::config_arg::ConfigArg;
-use super::output::{OutputFormat, print_line, print_note};
+use super::output::{OutputFormat, print, print_note};
 use crate::admin::client;
 use crate::exit::{Context, Exit, Failure};
 use crate::history::{HistoryFilter, HistoryItem};
+use crate::text::Text;
 
 /// Arguments of `history`.
 #[derive(Debug, Args)]
@@ -87,15 +88,15 @@ pub async fn history(args: HistoryArgs, output: OutputFormat) -> Result<(), Fail
 /// Prints an entry and its events, one line each; with `--output json`, one object per line.
 fn show(entry: &HistoryItem, output: OutputFormat) -> Result<(), Failure> {
     if matches!(output, OutputFormat::Json) {
-        return print_line(&serde_json::to_vec(entry).context(Exit::Failed, "cannot write JSON")?);
+        return print(serde_json::to_string(entry).context(Exit::Failed, "cannot write JSON")?);
     }
     let mut text = format!("{} {}", entry.index, entry.at);
     text.extend([" ", entry.role.as_deref().unwrap_or("the cluster or its operator")]);
     if !entry.client_ip.is_empty() {
         text.extend([" at ", &entry.client_ip]);
     }
-    for event in &entry.events {
-        text.extend(["\n    ", &event.event]);
+    let events = entry.events.iter().map(|event| {
+        let mut text = format!("    {}", event.event);
         for (name, value) in &event.fields {
             let value = if let Some(values) = value.as_array() {
                 values.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(", ")
@@ -104,6 +105,7 @@ fn show(entry: &HistoryItem, output: OutputFormat) -> Result<(), Failure> {
             };
             text.extend(["  ", name, " ", &value]);
         }
-    }
-    print_line(text.as_bytes())
+        text
+    });
+    print(Text::line(text).then(Text::lines(events)))
 }

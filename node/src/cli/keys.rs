@@ -8,6 +8,7 @@ use super::unseal::PassphraseArg;
 use crate::admin::client;
 use crate::admin::protocol::{KeysStatus, Request, Response};
 use crate::exit::Failure;
+use crate::text::Text;
 
 /// What the operator does with data keys.
 #[derive(Debug, Subcommand)]
@@ -65,7 +66,7 @@ pub async fn keys(command: KeysCommand, output: OutputFormat) -> Result<(), Fail
     Err(response.into_failure())
 }
 
-fn text(status: &KeysStatus) -> String {
+fn text(status: &KeysStatus) -> Text {
     let opens: Vec<String> = status.generations.iter().map(u32::to_string).collect();
     let resealing = match &status.resealing {
         None => "ask the leader".to_owned(),
@@ -84,13 +85,12 @@ fn text(status: &KeysStatus) -> String {
             format!("{state}: {} resources, {} values{error}", known.looked_at, known.resealed)
         }
     };
-    format!(
-        "unseal     {}\nmaster key {}\nroot key   {}\nseals      data key {}\nopens      data keys {}\n\
-         resealing  {resealing}",
-        status.unseal,
-        status.master_key,
-        status.root_key,
-        status.generation,
-        opens.join(", ")
-    )
+    Text::lines([
+        format!("unseal     {}", status.unseal),
+        format!("master key {}", status.master_key),
+        format!("root key   {}", status.root_key),
+        format!("seals      data key {}", status.generation),
+        format!("opens      data keys {}", opens.join(", ")),
+        format!("resealing  {resealing}"),
+    ])
 }

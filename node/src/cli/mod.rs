@@ -26,6 +26,7 @@ use crate::client;
 use crate::dev;
 use crate::exit::{EXIT_CODES, Exit, Failure};
 use crate::lifecycle;
+use crate::text::Text;
 use audit::AuditCommand;
 use backup::{BackupCommand, RestoreArgs};
 use cert::CertCommand;
@@ -402,10 +403,10 @@ pub fn fail(output: OutputFormat, failure: &Failure) -> std::process::ExitCode {
     match output {
         // The reader of the output has gone, which is not worth a message.
         _ if failure.exit == Exit::BrokenPipe => {}
-        OutputFormat::Text => output::print_note(format_args!("conclave: {failure}")),
-        OutputFormat::Json => output::print_note(serde_json::json!({
+        OutputFormat::Text => output::print_note(Text::document(&format!("conclave: {failure}"))),
+        OutputFormat::Json => output::print_note(Text::line(serde_json::json!({
             "error": { "exit": failure.exit as u8, "message": failure.message }
-        })),
+        }))),
     }
     let exit: Exit = failure.exit;
     exit.into()

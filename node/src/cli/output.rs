@@ -1,5 +1,5 @@
 //! Output of commands: text by default, JSON with `--output json`. Results go to standard output,
-//! everything else goes to standard error.
+//! everything else goes to standard error. All of it is [`Text`], except secret values and files.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -12,6 +12,7 @@ use serde_json::Value;
 use crate::client::api::parse_response;
 use crate::config::environment;
 use crate::exit::{Context, Exit, Failure};
+use crate::text::Text;
 
 /// Prefix of the error when writing to standard output fails.
 const CANNOT_WRITE: &str = "cannot write to standard output";
@@ -31,27 +32,44 @@ impl OutputFormat {
     ///
     /// # Errors
     /// When standard output is closed.
-    pub fn show(
+    pub fn show<T: Into<Text>>(
         self,
         value: &impl Serialize,
-        text: impl FnOnce() -> String,
+        text: impl FnOnce() -> T,
     ) -> Result<(), Failure> {
         match self {
-            Self::Text => print_line(text().as_bytes()),
+            Self::Text => print(text()),
             Self::Json => {
-                let json =
-                    serde_json::to_vec_pretty(value).context(Exit::Failed, "cannot write JSON")?;
-                print_line(&json)
+                let json = serde_json::to_string_pretty(value)
+                    .context(Exit::Failed, "cannot write JSON")?;
+                print(Text::document(&json))
             }
         }
     }
 }
 
-/// Writes bytes and a newline to standard output; writes nothing if `bytes` is empty.
+/// Writes text to standard output; writes nothing if it is empty.
 ///
 /// # Errors
 /// When standard output is closed.
-pub fn print_line(bytes: &[u8]) -> Result<(), Failure> {
+pub fn print(text: impl Into<Text>) -> Result<(), Failure> {
+    let text = text.into();
+    if text.is_empty() { Ok(()) } else { print_verbatim_line(text.to_string().as_bytes()) }
+}
+
+/// Writes a document that a server has sent, such as JSON, YAML or PEM, to standard output.
+///
+/// # Errors
+/// When standard output is closed.
+pub fn print_document(document: &[u8]) -> Result<(), Failure> {
+    print(Text::document(&String::from_utf8_lossy(document)))
+}
+
+/// Writes a secret and a newline to standard output, without escaping or copying it; writes nothing if it is empty.
+///
+/// # Errors
+/// When standard output is closed.
+pub fn print_verbatim_line(bytes: &[u8]) -> Result<(), Failure> {
     if bytes.is_empty() {
         return Ok(());
     }
@@ -101,55 +119,32 @@ pub fn check_write(written: io::Result<()>, what: &str) -> Result<(), Failure> {
 }
 
 /// Writes a message to standard error, and ignores errors.
-pub fn print_note(text: impl std::fmt::Display) {
-    let mut err = io::stderr().lock();
-    drop(writeln!(err, "{text}"));
+pub fn print_note(text: impl Into<Text>) {
+    drop(writeln!(io::stderr().lock(), "{}", text.into()));
 }
 
 /// Prints a JSON document from the server: formatted by `text`, or as it is with `--output json`.
 ///
 /// # Errors
 /// When it is not valid JSON, or standard output is closed.
-pub fn show_document(
+pub fn show_document<T: Into<Text>>(
     bytes: &[u8],
     output: OutputFormat,
-    text: impl FnOnce(&Value) -> String,
+    text: impl FnOnce(&Value) -> T,
 ) -> Result<(), Failure> {
     let document: Value = parse_response(bytes)?;
     output.show(&document, || text(&document))
 }
 
 /// Formats a document as indented JSON.
-pub fn pretty_json(document: &Value) -> String {
-    serde_json::to_string_pretty(document).unwrap_or_default()
+pub fn pretty_json(document: &Value) -> Text {
+    Text::document(&format!("{document:#}"))
 }
 
 /// Formats a JSON array of strings as sorted lines.
-pub fn sorted_lines(document: &Value) -> String {
+pub fn sorted_lines(document: &Value) -> Text {
     let mut lines: Vec<&str> =
         document.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     lines.sort_unstable();
-    lines.join("\n")
-}
-
-/// Formats rows as a table with aligned columns.
-pub fn table(rows: &[Vec<String>]) -> String {
-    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..columns)
-        .map(|column| {
-            rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max()
-        })
-        .map(Option::unwrap_or_default)
-        .collect();
-    let mut text = String::new();
-    for row in rows {
-        let mut line = String::new();
-        for (cell, width) in row.iter().zip(&widths) {
-            line.push_str(cell);
-            line.extend(std::iter::repeat_n(' ', width.saturating_sub(cell.chars().count()) + 2));
-        }
-        text.push_str(line.trim_end());
-        text.push('\n');
-    }
-    text
+    Text::lines(lines)
 }

@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::api::{Caller, ClientRequest, parse_response};
 use super::ids::FullId;
 use super::session::session;
-use crate::cli::output::{OutputFormat, table};
+use crate::cli::output::OutputFormat;
 use crate::exit::Failure;
+use crate::text::Text;
 
 /// Arguments of `access`.
 #[derive(Debug, Args)]
@@ -65,7 +66,7 @@ pub async fn access(args: AccessArgs, output: OutputFormat) -> Result<(), Failur
     output.show(&roles, || {
         let head = ["ROLE", "WHY", "DECLARED IN"].map(str::to_owned).to_vec();
         let rows = roles.iter().flat_map(|one| rows(one, &args.privilege));
-        table(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
+        Text::table(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
     })
 }
 

@@ -10,6 +10,7 @@ use super::api::{Caller, ClientRequest, HttpsClient, escape_segment, parse_respo
 use super::{input, session};
 use crate::cli::output::{self, OutputFormat};
 use crate::exit::{Exit, Failure};
+use crate::text::Text;
 
 /// What can be done with authenticators.
 #[derive(Debug, Subcommand)]
@@ -93,7 +94,7 @@ pub async fn authenticator(
                     .iter()
                     .map(|part| vec![(*part).to_owned(), names(&document[*part]).join(", ")])
                     .collect();
-                output::table(&rows)
+                Text::table(&rows)
             })
         }
         AuthenticatorCommand::Enable(args) => set_enabled(&args, true, output).await,
@@ -139,7 +140,7 @@ async fn try_token(args: TryArgs, output: OutputFormat) -> Result<(), Failure> {
                 vec![word.to_owned(), text(&step["check"]), about.collect::<Vec<_>>().join("  ")]
             })
             .collect();
-        output::table(&rows)
+        Text::table(&rows)
     })?;
     if fits {
         Ok(())

@@ -12,8 +12,9 @@ use zeroize::Zeroizing;
 use super::api::{Caller, ClientRequest, escape_segment, parse_response};
 use super::input;
 use super::session::{send, session};
-use crate::cli::output::{OutputFormat, print_note, table};
+use crate::cli::output::{OutputFormat, print_note};
 use crate::exit::Failure;
+use crate::text::Text;
 
 /// Which certificates of services to list.
 #[derive(Debug, Default, Args)]
@@ -106,11 +107,11 @@ pub async fn list_issued(args: IssuedArgs, output: OutputFormat) -> Result<(), F
     output.show(&rows, || rows_text(&rows))
 }
 
-fn rows_text(rows: &[Value]) -> String {
+fn rows_text(rows: &[Value]) -> Text {
     let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
     let head = ["ENDS", "STATE", "NAMES", "ISSUER", "FOR", "USED BY", "SERIAL"];
     let mut lines = vec![head.map(str::to_owned).to_vec()];
-    let mut notes = String::new();
+    let mut notes = Vec::new();
     for row in rows {
         let names = row["names"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let names: Vec<&str> =
@@ -143,14 +144,14 @@ fn rows_text(rows: &[Value]) -> String {
             text(&row["serial_number"]),
         ]);
         if let Some(reason) = row["reason"].as_str() {
-            let _infallible = writeln!(notes, "{owner}: {reason}");
+            notes.push(format!("{owner}: {reason}"));
         }
         for late in consumers.iter().filter(|one| one["is_behind"] == true) {
             let role = text(&late["role"]);
-            let _infallible = writeln!(notes, "{owner}: {role} uses the certificate before");
+            notes.push(format!("{owner}: {role} uses the certificate before"));
         }
     }
-    table(&lines) + &notes
+    Text::table(&lines).then(Text::lines(notes))
 }
 
 /// `cert revoke`.
@@ -201,7 +202,7 @@ pub async fn acme_binding(args: BindingArgs, output: OutputFormat) -> Result<(),
         let text = |name: &str| document[name].as_str().unwrap_or_default().to_owned();
         let rows =
             [("kid", text("kid")), ("HMAC key", text("hmac_key")), ("ends", text("expires"))];
-        table(&rows.map(|(name, value)| vec![name.to_owned(), value]))
+        Text::table(&rows.map(|(name, value)| vec![name.to_owned(), value]))
     })
 }
 
@@ -244,7 +245,7 @@ pub async fn request_ca(args: CaArgs, output: OutputFormat) -> Result<(), Failur
     let pem = change_ca(Method::POST, &args.name, "request", None).await?;
     let pem = String::from_utf8_lossy(&pem).into_owned();
     print_note("Have it signed as a CA, then run `conclave cert ca-import`");
-    output.show(&json!({ "pem": pem }), || pem.clone())
+    output.show(&json!({ "pem": pem }), || Text::document(&pem))
 }
 
 /// `cert ca-import`.

@@ -16,9 +16,10 @@ use super::api::{
 };
 use super::session;
 use super::settings::{Settings, replace_private_file};
-use crate::cli::output::{print_line, print_note};
+use crate::cli::output::{print, print_document, print_note, print_verbatim_line};
 use crate::config::environment::{ClientEnvironment, ConsulEnvironment};
 use crate::exit::{Exit, Failure};
+use crate::text::Text;
 
 const CONFIGURATION: &str = "/v1/connect/ca/configuration";
 /// The provider whose keys are in the cluster.
@@ -158,7 +159,7 @@ pub async fn ca(args: CaArgs) -> Result<ExitCode, Failure> {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(failure) if failure.exit == Exit::BrokenPipe => Err(failure),
         Err(failure) => {
-            print_note(&failure.message);
+            print_note(Text::document(&failure.message));
             Ok(ExitCode::FAILURE)
         }
     }
@@ -173,35 +174,35 @@ async fn run(args: &CaArgs) -> Result<(), Failure> {
     match &args.command {
         CaCommand::GetConfig => {
             let found = server.show(CONFIGURATION, "Error querying CA configuration").await?;
-            print_line(&with_tabs(&found))
+            print_document(&with_tabs(&found))
         }
         CaCommand::SetConfig { config_file, force_without_cross_signing } => {
             let file =
                 config_file.as_ref().ok_or_else(|| failed("The -config-file flag is required"))?;
             let body = read_config(file, *force_without_cross_signing)?;
             server.configure(body).await?;
-            print_line(b"Configuration updated!")
+            print("Configuration updated!")
         }
         CaCommand::SetRoot { root_cert, private_key, force_without_cross_signing } => {
             let (root, key) = (read_text(root_cert)?, read_text(private_key)?);
             let found = server.get(CONFIGURATION, "Error querying CA configuration").await?;
             let body = with_root(&found, &root, &key, *force_without_cross_signing)?;
             server.configure(body).await?;
-            print_line(b"The new root signs.")
+            print("The new root signs.")
         }
         CaCommand::Roots { pem: true } => {
             let found = server.get("/v1/connect/ca/roots?pem=true", "Error querying roots").await?;
-            print_line(&found)
+            print_document(&found)
         }
         CaCommand::Roots { pem: false } => {
             let found = server.show("/v1/connect/ca/roots", "Error querying roots").await?;
-            print_line(&with_tabs(&found))
+            print_document(&with_tabs(&found))
         }
         CaCommand::Leaf { service, out } => {
             let path = format!("/v1/agent/connect/ca/leaf/{}", escape_segment(service));
             let what = "Error getting the certificate";
             let Some(directory) = out else {
-                return print_line(&with_tabs(&server.show(&path, what).await?));
+                return print_verbatim_line(&with_tabs(&server.show(&path, what).await?));
             };
             let found = server.get(&path, what).await?;
             let roots = server.get("/v1/connect/ca/roots", "Error querying roots").await?;
@@ -213,23 +214,23 @@ async fn run(args: &CaArgs) -> Result<(), Failure> {
             let request = request.bytes(Zeroizing::new(body));
             let signed = server.send(request, "Error getting the certificate").await?;
             let signed = read_document(&signed)?;
-            print_line(signed["CertPEM"].as_str().unwrap_or_default().trim_end().as_bytes())
+            print(Text::document(signed["CertPEM"].as_str().unwrap_or_default().trim_end()))
         }
         CaCommand::Rotate => {
             let request = ClientRequest::new(Method::PUT, "/v1/connect/ca/rotate");
             server.send(request, "Error replacing the root").await?;
-            print_line(b"The new root signs.")
+            print("The new root signs.")
         }
         CaCommand::Revoke { serial, reason } => {
             let body = json!({"SerialNumber": serial, "Reason": reason}).to_string();
             let request = ClientRequest::new(Method::PUT, "/v1/connect/ca/revoke")
                 .bytes(Zeroizing::new(body.into_bytes()));
             server.send(request, "Error revoking the certificate").await?;
-            print_line(format!("Revoked {serial}.").as_bytes())
+            print(format_args!("Revoked {serial}."))
         }
         CaCommand::Status => {
             let found = server.show("/v1/connect/ca/status", "Error querying the status").await?;
-            print_line(&with_tabs(&found))
+            print_document(&with_tabs(&found))
         }
         CaCommand::Token => print_key_token(),
     }
@@ -245,7 +246,7 @@ pub fn print_key_token() -> Result<(), Failure> {
     let entry = session::credentials(environment, &settings)?;
     let text = Zeroizing::new(format!("{}:{}", entry.login, *entry.api_key));
     let token = Zeroizing::new(format!("key.{}", URL_SAFE_NO_PAD.encode(text.as_bytes())));
-    print_line(token.as_bytes())
+    print_verbatim_line(token.as_bytes())
 }
 
 impl ServerArgs {
@@ -382,7 +383,5 @@ fn write_files(directory: &Path, leaf: &[u8], roots: &[u8]) -> Result<(), Failur
     ] {
         replace_private_file(&directory.join(name), text.as_bytes())?;
     }
-    print_line(
-        format!("Wrote cert.pem, key.pem and roots.pem to {}.", directory.display()).as_bytes(),
-    )
+    print(format_args!("Wrote cert.pem, key.pem and roots.pem to {}.", directory.display()))
 }

@@ -126,7 +126,7 @@ async fn rotate(kind: &str, args: RotateArgs, output: OutputFormat) -> Result<()
     let written = match key_file {
         Some(file) => file.replace(Zeroizing::new(format!("{}\n", key.as_str())).as_bytes()),
         None => match output {
-            OutputFormat::Text => output::print_line(key.as_bytes()),
+            OutputFormat::Text => output::print_verbatim_line(key.as_bytes()),
             OutputFormat::Json => output
                 .show(&json!({ "role": target.to_string(), "api_key": key.as_str() }), String::new),
         },

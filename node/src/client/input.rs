@@ -8,6 +8,7 @@ use conclave_domain::text::{self, EncodingError};
 use zeroize::Zeroizing;
 
 use crate::exit::{Context, Exit, Failure};
+use crate::text::Text;
 
 /// Maximum size of input from a file or standard input.
 const INPUT_BYTES_MAX: u64 = 16 << 20;
@@ -70,7 +71,7 @@ fn decode(
 pub(crate) fn read_line(prompt: &str) -> Result<String, Failure> {
     if std::io::stdin().is_terminal() {
         let mut out = std::io::stderr().lock();
-        out.write_all(prompt.as_bytes())
+        write!(out, "{}", Text::line(prompt))
             .and_then(|()| out.flush())
             .context(Exit::Usage, "cannot show a prompt")?;
     }
@@ -132,7 +133,8 @@ pub(crate) fn read_value(file: Option<&Path>, prompt: &str) -> Result<Zeroizing<
 }
 
 fn prompt_secret(prompt: &str) -> Result<Zeroizing<String>, Failure> {
-    let answer = rpassword::prompt_password(prompt).context(Exit::Usage, "cannot show a prompt")?;
+    let answer = rpassword::prompt_password(Text::line(prompt))
+        .context(Exit::Usage, "cannot show a prompt")?;
     if answer.is_empty() {
         return Err(Failure::new(Exit::Usage, "the input is empty"));
     }

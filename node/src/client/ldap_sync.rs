@@ -10,6 +10,7 @@ use super::api::{ClientRequest, HttpsClient, escape_segment};
 use super::session;
 use crate::cli::output::{self, OutputFormat};
 use crate::exit::Failure;
+use crate::text::Text;
 
 /// Time limit of a run. It is longer than the server's own limits (30 s for the directory, 10 s for the policy
 /// change), so that the server can report which one was exceeded.
@@ -98,7 +99,7 @@ pub async fn ldap_sync(command: LdapSyncCommand, output: OutputFormat) -> Result
                 let rows: Vec<Vec<String>> = runs
                     .map(|run| vec![text(&run["at"]), text(&run["by"]), run_text(run)])
                     .collect();
-                output::table(&rows)
+                Text::table(&rows)
             })
         }
     }
@@ -126,19 +127,20 @@ fn run_text(run: &Value) -> String {
 }
 
 /// Formats a preview: the policy, followed by a summary as comments.
-fn draft_text(draft: &Value, whole: bool) -> String {
-    let mut out = text(&draft[if whole { "policy" } else { "changes" }]);
+fn draft_text(draft: &Value, whole: bool) -> Text {
+    let policy = Text::document(&text(&draft[if whole { "policy" } else { "changes" }]));
+    let mut comments = Vec::new();
     for (name, mark) in [("created", "+"), ("updated", "~"), ("deleted", "-")] {
         for id in draft[name].as_array().into_iter().flatten() {
-            out.extend(["# ", mark, " ", &text(id), "\n"]);
+            comments.push(format!("# {mark} {}", text(id)));
         }
     }
     for one in draft["skipped"].as_array().into_iter().flatten() {
-        out.extend(["# left out: ", &text(&one["what"]), ": ", &text(&one["reason"]), "\n"]);
+        comments.push(format!("# left out: {}: {}", text(&one["what"]), text(&one["reason"])));
     }
     let count = |name: &str| draft[name].as_array().map_or(0, Vec::len).to_string();
     let totals = format!(
-        "# {} users and {} groups; {} created, {} updated, {} disabled or deleted, {} memberships revoked\n",
+        "# {} users and {} groups; {} created, {} updated, {} disabled or deleted, {} memberships revoked",
         draft["people"],
         draft["groups"],
         count("created"),
@@ -146,11 +148,9 @@ fn draft_text(draft: &Value, whole: bool) -> String {
         count("removed"),
         draft["revoked"]
     );
-    out.push_str(&totals);
-    if let Some(guard) = draft["guard"].as_str() {
-        out.extend(["# guard: ", guard, "\n"]);
-    }
-    out
+    comments.push(totals);
+    comments.extend(draft["guard"].as_str().map(|guard| format!("# guard: {guard}")));
+    policy.then(Text::lines(comments))
 }
 
 #[cfg(test)]
@@ -166,12 +166,12 @@ mod tests {
             "deleted": [], "removed": [], "revoked": 1, "people": 2, "groups": 3,
             "skipped": [{"what": "cn=a", "reason": "it has no uid"}], "guard": null,
         });
-        let text = draft_text(&draft, false);
+        let text = draft_text(&draft, false).to_string();
         assert!(
             text.starts_with("# ~ x:group:g\n# left out: cn=a: it has no uid\n# 2 users"),
             "{text}"
         );
-        assert!(draft_text(&draft, true).starts_with("- !user a\n# ~"));
+        assert!(draft_text(&draft, true).to_string().starts_with("- !user a\n# ~"));
         let run = json!({"outcome": "failed", "reason": "the directory: gone"});
         assert_eq!(run_text(&run), "failed: the directory: gone");
     }

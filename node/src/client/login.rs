@@ -199,9 +199,9 @@ pub async fn authenticate(args: AuthenticateArgs, output: OutputFormat) -> Resul
     if args.header {
         let header = Zeroizing::new(format!("Authorization: {}", token.header().as_str()));
         return match output {
-            OutputFormat::Text => output::print_line(header.as_bytes()),
+            OutputFormat::Text => output::print_verbatim_line(header.as_bytes()),
             OutputFormat::Json => output.show(&json!({ "header": *header }), String::new),
         };
     }
-    output::print_line(token.json.as_bytes())
+    output::print_verbatim_line(token.json.as_bytes())
 }

@@ -230,7 +230,7 @@ async fn show(args: PolicyShowArgs, output: OutputFormat) -> Result<(), Failure>
             Ok(())
         }
         _ => match output {
-            OutputFormat::Text => output::print_line(&body),
+            OutputFormat::Text => output::print_document(&body),
             OutputFormat::Json => {
                 let value: serde_json::Value = parse_response(&body)?;
                 output.show(&value, String::new)

@@ -9,6 +9,7 @@ use super::ids::FullId;
 use super::session::{self, session};
 use crate::cli::output::{self, OutputFormat};
 use crate::exit::{Exit, Failure};
+use crate::text::Text;
 
 /// Arguments of `list`.
 #[derive(Debug, Args)]
@@ -156,7 +157,7 @@ pub async fn list(args: ListArgs, output: OutputFormat) -> Result<(), Failure> {
         return output.show(&documents, || output::pretty_json(&Value::Array(documents.clone())));
     }
     let ids: Vec<&str> = documents.iter().filter_map(|document| document["id"].as_str()).collect();
-    output.show(&ids, || ids.join("\n"))
+    output.show(&ids, || Text::lines(&ids))
 }
 
 /// Page size for long lists. Servers with a lower limit still accept exactly this number.
@@ -284,5 +285,5 @@ pub async fn pubkeys(command: PubkeysCommand, output: OutputFormat) -> Result<()
     let answer = api.send(Caller::Anonymous, ask).await?.success()?;
     let text = String::from_utf8_lossy(&answer);
     let keys: Vec<&str> = text.lines().filter(|line| !line.is_empty()).collect();
-    output.show(&keys, || keys.join("\n"))
+    output.show(&keys, || Text::lines(&keys))
 }

@@ -10,6 +10,7 @@ use super::resources::{ExistsArgs, IdArg, exists};
 use super::session;
 use crate::cli::output::{self, OutputFormat};
 use crate::exit::Failure;
+use crate::text::Text;
 
 /// What can be asked about a role.
 #[derive(Debug, Subcommand)]
@@ -92,7 +93,7 @@ async fn grants(
     ids.sort_unstable();
     // An owner that is also a member has two rows.
     ids.dedup();
-    output.show(&ids, || ids.join("\n"))
+    output.show(&ids, || Text::lines(&ids))
 }
 
 fn path(account: &str, id: &str) -> Result<String, Failure> {

@@ -125,7 +125,7 @@ impl ReadValues {
     fn show(self, output: OutputFormat) -> Result<(), Failure> {
         match (self, output) {
             (Self::Single(_, value), OutputFormat::Text) if std::io::stdout().is_terminal() => {
-                output::print_line(&value)
+                output::print_verbatim_line(&value)
             }
             (Self::Single(_, value), OutputFormat::Text) => output::print_bytes(&value),
             (Self::Single(id, value), OutputFormat::Json) => match std::str::from_utf8(&value) {

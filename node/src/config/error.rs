@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+use crate::exit::{Exit, Failure};
+use crate::text::Text;
+
 /// A value that a key cannot have, and how to fix it.
 #[derive(Debug, thiserror::Error)]
 #[error("{key} = {value:?} is not valid: {fix}")]
@@ -24,11 +27,22 @@ pub(super) fn invalid(
 #[derive(Debug, thiserror::Error)]
 pub struct ConfigError(pub(super) Vec<String>);
 
+impl ConfigError {
+    fn to_text(&self) -> Text {
+        let count = self.0.len();
+        let heading = (count > 1).then(|| format!("the configuration has {count} errors:"));
+        Text::lines(heading.iter().chain(&self.0))
+    }
+}
+
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.len() > 1 {
-            writeln!(f, "the configuration has {} errors:", self.0.len())?;
-        }
-        f.write_str(&self.0.join("\n"))
+        self.to_text().fmt(f)
+    }
+}
+
+impl From<ConfigError> for Failure {
+    fn from(error: ConfigError) -> Self {
+        Self::with_text(Exit::Configuration, &error.to_text())
     }
 }

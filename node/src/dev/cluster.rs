@@ -20,6 +20,7 @@ use crate::admin::protocol::{AdminStatus, Request, StateHash};
 use crate::client::settings::replace_private_file;
 use crate::exit::{Context, Exit, Failure};
 use crate::seed::SeedRole;
+use crate::text::Text;
 
 /// Time limit from the start of a node to its first response.
 const START_DEADLINE: Duration = Duration::from_secs(30);
@@ -721,23 +722,17 @@ fn certificate_names(nodes: &[NodeLayout]) -> Vec<String> {
 }
 
 /// The last lines of a log.
-fn last_log_lines(path: &Path) -> String {
+fn last_log_lines(path: &Path) -> Text {
     const LINES: usize = 15;
     let text = std::fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     let text = text.unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();
-    lines[lines.len().saturating_sub(LINES)..].join("\n")
+    Text::lines(&lines[lines.len().saturating_sub(LINES)..])
 }
 
 /// The failure for a node that exited unexpectedly.
 fn exit_failure(node: &DevNode) -> Failure {
-    Failure::new(
-        Exit::Failed,
-        format!(
-            "node {} exited unexpectedly; the last lines of {}:\n{}",
-            node.layout.name,
-            node.layout.log().display(),
-            last_log_lines(&node.layout.log())
-        ),
-    )
+    let (name, log) = (&node.layout.name, node.layout.log());
+    let heading = format!("node {name} exited unexpectedly; the last lines of {}:", log.display());
+    Failure::with_text(Exit::Failed, &Text::line(heading).then(last_log_lines(&log)))
 }

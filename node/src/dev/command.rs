@@ -16,12 +16,13 @@ use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 use super::cluster::{ClusterOptions, DevCluster, NodeSnapshot, Reexec};
-use crate::cli::output::{OutputFormat, print_line, print_note, table};
+use crate::cli::output::{OutputFormat, print, print_document, print_note};
 use crate::client::api::{HttpsClient, TrustedRoots};
 use crate::client::settings::replace_private_file;
 use crate::clock::monotonic;
 use crate::config::environment;
 use crate::exit::{Context, Exit, Failure};
+use crate::text::Text;
 
 /// The policy that is loaded at the first start.
 const SAMPLE_POLICY: &str = include_str!("../../deploy/sample-policy.yml");
@@ -86,7 +87,7 @@ pub async fn command(options: DevOptions) -> Result<ExitCode, Failure> {
         result = run_until_done(&cluster, &options, started.elapsed()) => result,
         () = &mut stop => {
             if options.run.is_empty() {
-                print_note("\nStopping the cluster.");
+                print_note(Text::lines(["", "Stopping the cluster."]));
                 Ok(ExitCode::SUCCESS)
             } else {
                 Ok(ExitCode::from(130))
@@ -108,9 +109,9 @@ async fn run_until_done(
     if options.run.is_empty() {
         match options.output {
             OutputFormat::Text => {
-                print_line(welcome_text(cluster, &nodes, took, options).as_bytes())?;
+                print(Text::document(&welcome_text(cluster, &nodes, took, options)))?;
             }
-            OutputFormat::Json => print_line(
+            OutputFormat::Json => print_document(
                 serde_json::to_string(&json!({
                     "folder": cluster.dir(),
                     "account": cluster.account(),
@@ -313,7 +314,7 @@ fn welcome_text(
         took.as_secs_f64(),
         if options.data.is_some() { "; the data stays" } else { " and removes their data" }
     );
-    for row in table(&rows).lines() {
+    for row in Text::table(&rows).to_string().lines() {
         text.push_str("  ");
         text.push_str(row);
         text.push('\n');

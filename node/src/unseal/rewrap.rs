@@ -39,7 +39,7 @@ pub async fn rewrap(node: &RunningNode, secret: Option<PrivateText>) -> Result<(
 
 async fn change(node: &RunningNode, secret: Option<PrivateText>) -> Result<String, Failure> {
     let file = node.config().file.clone();
-    let written = Config::load(&file).map_err(|error| Failure::new(Exit::Configuration, error))?;
+    let written = Config::load(&file)?;
     let new_secret = secret.map(|secret| Secret::new(secret.expose().as_bytes().to_vec()));
     let (master, sealing) = create_master_key(&written, new_secret).await?;
     let unseal = written.unseal;

@@ -7,4 +7,5 @@ mod certificates;
 mod console;
 mod failover;
 mod fixture;
+mod output;
 mod readiness;

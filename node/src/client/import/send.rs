@@ -44,7 +44,7 @@ pub(super) struct ImportSummary {
 impl ImportSummary {
     pub(super) fn print_notes(&self, keys_file: &Path) {
         for line in &self.refused {
-            output::print_note(line);
+            output::print_note(line.as_str());
         }
         if self.keys > 0 {
             output::print_note(format_args!(

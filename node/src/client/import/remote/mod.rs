@@ -20,6 +20,7 @@ use crate::client::input;
 use crate::client::netrc::NetrcEntry;
 use crate::client::session::Session;
 use crate::exit::{Exit, Failure};
+use crate::text::Text;
 use contents::Contents;
 
 #[derive(Debug, Args)]
@@ -113,7 +114,9 @@ pub(super) async fn import(
     result["differences"] = json!(differences);
     output.show(&result, || {
         let (sent, values, count) = (summary.to_text(), values.len(), differences.len());
-        format!("{sent}\nCompared {records} records and {values} values: {count} differences.")
+        Text::line(sent).then(format_args!(
+            "Compared {records} records and {values} values: {count} differences."
+        ))
     })?;
     if differences.is_empty() {
         return Ok(());
