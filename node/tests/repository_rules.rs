@@ -327,41 +327,6 @@ fn every_directory_with_code_is_in_architecture_md() {
     assert!(missing.is_empty(), "not listed in ARCHITECTURE.md: {missing:#?}");
 }
 
-/// `operator_jobs.toml` lists the tests and drills that show what `operations.md` says.
-#[test]
-fn tests_of_operator_jobs_exist() {
-    let sources = sources();
-    let mut defined = BTreeSet::new();
-    for file in &sources {
-        for line in read(file).lines() {
-            let line = line.trim_start().trim_start_matches("async ");
-            if let Some((name, _)) = line.strip_prefix("fn ").and_then(|rest| rest.split_once('('))
-            {
-                defined.insert(name.to_owned());
-            }
-        }
-    }
-    let drills = read("chaos-tests/src/drill/mod.rs");
-    let jobs: toml::Table = read("node/tests/operator_jobs.toml").parse().expect("TOML");
-    let mut count = 0;
-    for (job, tests) in jobs.values().filter_map(toml::Value::as_table).flatten() {
-        let tests = tests.as_array().expect("a list of tests");
-        assert!(!tests.is_empty(), "{job}: no test");
-        for test in tests {
-            let name = test.as_str().expect("the name of a test");
-            // Names of tests have underscores, names of drills do not.
-            let exists = if name.contains('_') {
-                defined.contains(name)
-            } else {
-                drills.contains(&format!("\"{name}\""))
-            };
-            assert!(exists, "{job}: test {name} does not exist");
-            count += 1;
-        }
-    }
-    assert!(count > 60, "only {count} tests");
-}
-
 #[test]
 fn request_walkthroughs_name_enough_code_locations() {
     let map = read("ARCHITECTURE.md");

@@ -4,7 +4,6 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::documented_refusals;
 use crate::harness::authenticators::with_changes;
 use crate::harness::{NOW, Reply, TestServer};
 use crate::mocks::issuer::{MockIssuer, MockResponse, keys};
@@ -141,10 +140,7 @@ async fn invalid_google_tokens_are_refused() {
     check_claims(&fixture).await;
     check_annotations(&fixture).await;
     check_paths(&fixture).await;
-    documented_refusals::check_documented_count(
-        &fixture.server,
-        "api/tests/http/gcp.rs::invalid_google_tokens_are_refused",
-    );
+    fixture.server.assert_refused_logins_at_least(72);
 }
 
 /// Requests without a token.

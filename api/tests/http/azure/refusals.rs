@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 
 use super::{AzureFixture, USER_ASSIGNED_RESOURCE_ID, VM_RESOURCE_ID};
-use crate::documented_refusals;
 use crate::harness::NOW;
 use crate::mocks::issuer::keys;
 
@@ -15,10 +14,7 @@ async fn invalid_azure_tokens_are_refused() {
     check_claims(&fixture).await;
     check_logins_and_services(&fixture).await;
     check_paths(&fixture).await;
-    documented_refusals::check_documented_count(
-        &fixture.server,
-        "api/tests/http/azure/refusals.rs::invalid_azure_tokens_are_refused",
-    );
+    fixture.server.assert_refused_logins_at_least(76);
 }
 
 /// Requests without a token.

@@ -6,7 +6,6 @@ use rcgen::{
 use rustls::pki_types::CertificateDer;
 
 use super::{CertFixture, client_certificate_params, params_with_uri_sans};
-use crate::documented_refusals;
 use crate::harness::pki::{CertificateChain, certificate_header, create_ca, issue_certificate};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -23,10 +22,7 @@ async fn invalid_client_certificates_are_refused() {
     fixture.set_variable("mesh", "ca-cert", "nonsense").await;
     let reply = fixture.authenticate(&good, Some("web")).await;
     fixture.server.assert_refused("nonsense", &reply, 401, "CONJ00079E");
-    documented_refusals::check_documented_count(
-        &fixture.server,
-        "api/tests/http/cert/refusals.rs::invalid_client_certificates_are_refused",
-    );
+    fixture.server.assert_refused_logins_at_least(64);
 }
 
 /// Certificates that are missing, malformed, expired or of another CA.

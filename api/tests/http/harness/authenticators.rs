@@ -60,6 +60,20 @@ impl TestServer {
         self.audit_records().pop().unwrap()
     }
 
+    /// Checks that the audit log has this many refused logins or more, each with a reason.
+    pub(crate) fn assert_refused_logins_at_least(&self, expected: usize) {
+        let mut found = 0;
+        for record in self.audit_records() {
+            let message = record["message"].as_str().unwrap();
+            if record["result"] == "failure" && message.contains(" with authenticator authn") {
+                let (_, reason) = message.split_once(": ").unwrap_or_default();
+                assert!(!reason.is_empty(), "refused without a reason: {record}");
+                found += 1;
+            }
+        }
+        assert!(found >= expected, "{found} logins were refused, expected {expected}");
+    }
+
     /// The last login succeeded, as this role: `demo:host:apps/web`.
     pub(crate) fn assert_logged_in(&self, what: &str, reply: &Reply, role: &str) {
         let record = self.last_record();

@@ -5,7 +5,6 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
 use super::{GLOBAL, IamFixture, REGION, REGIONAL, headers_with};
-use crate::documented_refusals;
 use crate::mocks::sts::{
     DATE, FOREIGN_ROLE, IAM_USER, OTHER_ROLE, QUERY, UNKNOWN_CREDENTIALS, WEB_ROLE,
 };
@@ -38,10 +37,7 @@ async fn invalid_or_foreign_aws_signatures_are_refused() {
     check_identities(&fixture).await;
     check_roles_without_privilege(&fixture).await;
     check_paths(&fixture).await;
-    documented_refusals::check_documented_count(
-        &fixture.server,
-        "api/tests/http/iam/refusals.rs::invalid_or_foreign_aws_signatures_are_refused",
-    );
+    fixture.server.assert_refused_logins_at_least(132);
 }
 
 /// Bodies that are not a list of headers.

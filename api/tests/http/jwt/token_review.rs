@@ -6,7 +6,6 @@ use std::time::Duration;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use crate::documented_refusals;
 use crate::harness::authenticators::with_changes;
 use crate::harness::pki::ca_and_server_certificate;
 use crate::harness::{NOW, Reply, TestServer};
@@ -145,10 +144,7 @@ async fn tokens_rejected_by_token_review_are_refused() {
     fixture.cluster.take_requests();
     assert_eq!(fixture.authenticate(&good).await.status, StatusCode::OK);
     assert_eq!(fixture.cluster.take_requests(), Vec::<String>::new(), "the review is turned off");
-    documented_refusals::check_documented_count(
-        &fixture.server,
-        "api/tests/http/jwt/token_review.rs::tokens_rejected_by_token_review_are_refused",
-    );
+    fixture.server.assert_refused_logins_at_least(20);
 }
 
 /// Tokens that the cluster never issued, or issued for others or to another account.

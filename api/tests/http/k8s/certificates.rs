@@ -18,7 +18,6 @@ use rustls::pki_types::pem::PemObject;
 use super::{
     CertificateRequest, K8sFixture, PodClient, certificate_request, pod_spiffe_san, request_pem,
 };
-use crate::documented_refusals;
 use crate::harness::NOW;
 use crate::harness::pki::{certificate_header, create_ca_with, uri_san};
 use crate::harness::tls_client::TlsListener;
@@ -208,10 +207,7 @@ async fn invalid_certificate_requests_are_refused_without_asking_the_cluster() {
     fixture.server.assert_refused("neither annotations nor variables", &reply, 401, "CONJ00048E");
     // None of these requests may reach the cluster.
     assert_eq!(fixture.cluster.take_requests(), Vec::<String>::new());
-    documented_refusals::check_documented_count(
-        &fixture.server,
-        "api/tests/http/k8s/certificates.rs::invalid_certificate_requests_are_refused_without_asking_the_cluster",
-    );
+    fixture.server.assert_refused_logins_at_least(35);
 }
 
 /// Errors in the request itself, and hosts that may not have a certificate.

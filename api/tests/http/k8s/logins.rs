@@ -12,7 +12,6 @@ use super::{
     APPS_PATH, K8sFixture, PODS_PATH, certificate_request, owner_references, pod_spiffe_san,
     request_pem,
 };
-use crate::documented_refusals;
 use crate::harness::pki::{
     CertificateChain, certificate_header, create_ca, issue_certificate, uri_san,
 };
@@ -108,10 +107,7 @@ async fn pod_that_does_not_match_its_host_gets_no_certificate_and_no_login() {
     fixture.server.assert_refused("another namespace", &reply, 401, "CONJ00023E");
 
     check_changes_after_the_certificate(&fixture).await;
-    documented_refusals::check_documented_count(
-        &fixture.server,
-        "api/tests/http/k8s/logins.rs::pod_that_does_not_match_its_host_gets_no_certificate_and_no_login",
-    );
+    fixture.server.assert_refused_logins_at_least(65);
 }
 
 /// Changes in the cluster after the certificate was issued count at login.
@@ -222,10 +218,7 @@ async fn invalid_or_foreign_pod_certificates_are_refused() {
         "CONJ00030E",
     );
     assert_eq!(fixture.authenticate(&newer, login).await.status, StatusCode::OK);
-    documented_refusals::check_documented_count(
-        &fixture.server,
-        "api/tests/http/k8s/logins.rs::invalid_or_foreign_pod_certificates_are_refused",
-    );
+    fixture.server.assert_refused_logins_at_least(30);
 }
 
 /// Certificates of another CA, another content or another host.

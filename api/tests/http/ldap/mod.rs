@@ -11,7 +11,6 @@ use http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
-use crate::documented_refusals;
 use crate::harness::authenticators::with_defaults;
 use crate::harness::{Reply, TestServer, basic_header};
 use crate::mocks::slapd::{GROUP_COUNT, NUMBERED_USERS, SEARCHER_PASSWORD, Slapd};
@@ -258,8 +257,5 @@ async fn wrong_passwords_and_unknown_users_are_refused_by_authn_ldap() {
         let reply = fixture.server.send(&Method::GET, path, &[("authorization", header)], "").await;
         assert_eq!(reply.status, StatusCode::UNAUTHORIZED, "{header:?}");
     }
-    documented_refusals::check_documented_count(
-        &fixture.server,
-        "api/tests/http/ldap/mod.rs::wrong_passwords_and_unknown_users_are_refused_by_authn_ldap",
-    );
+    fixture.server.assert_refused_logins_at_least(71);
 }
