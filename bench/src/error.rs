@@ -37,14 +37,9 @@ pub enum BenchError {
         /// The beginning of the body.
         body: String,
     },
-    /// A package is missing and could not be installed.
-    #[error("{package} is missing and could not be installed: {reason}")]
-    Install {
-        /// The package, by its name in its registry.
-        package: String,
-        /// What the installer said.
-        reason: String,
-    },
+    /// A server to compare with is not installed.
+    #[error(transparent)]
+    MissingTool(#[from] conclave_toolbox::MissingTool),
     /// The workload cannot be run against that peer, or the arguments make no sense together.
     #[error("{0}")]
     Usage(String),

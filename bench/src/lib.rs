@@ -19,7 +19,7 @@
 //! | [`scale`] | growth over three decades of secrets and roles |
 //! | `fixture` | the account and policies of both |
 //! | [`histogram`] | latencies in buckets of under one per cent |
-//! | [`tls`], [`install`], [`scratch`] | certificates, packages, temporary files |
+//! | [`tls`], [`scratch`] | certificates, temporary files |
 //!
 //! Nothing here asserts a speed. `results/README.md` explains how to read a report.
 
@@ -34,7 +34,6 @@ pub mod compare;
 pub mod error;
 mod fixture;
 pub mod histogram;
-pub mod install;
 pub mod layers;
 pub mod load;
 pub mod measure;

@@ -49,7 +49,8 @@ fn directory_of(source: &str) -> &str {
 #[test]
 fn crate_dependencies_follow_the_layers() {
     // Package, its directory, and the workspace packages that it may depend on (including dev-dependencies).
-    let crates: [(&str, &str, &[&str]); 7] = [
+    let crates: [(&str, &str, &[&str]); 8] = [
+        ("conclave-toolbox", "node/tests/toolbox", &[]),
         ("conclave-domain", "storage/domain", &[]),
         ("conclave-storage", "storage", &["conclave-domain"]),
         ("conclave-raft", "raft", &["conclave-storage", "conclave-domain"]),
@@ -87,8 +88,11 @@ fn crate_dependencies_follow_the_layers() {
             };
             for name in dependencies.keys().filter(|name| name.starts_with("conclave")) {
                 // A package may depend on itself, to enable a feature for its own tests.
+                let is_for_tests = section == "dev-dependencies" || allowed.contains(&"conclave");
                 assert!(
-                    allowed.contains(&name.as_str()) || name == package,
+                    allowed.contains(&name.as_str())
+                        || name == package
+                        || name == "conclave-toolbox" && is_for_tests,
                     "{dir}/Cargo.toml: {package} may not depend on {name}"
                 );
             }

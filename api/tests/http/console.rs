@@ -1,59 +1,19 @@
-//! Sessions of the web console: what a cookie allows, when it ends, and the three ways to log in.
+//! Sessions of the web console: what a cookie allows, when it ends, and how users log in.
 
 use std::time::Duration;
 
-use axum::body::Body;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level;
-use http::{Method, Request, StatusCode};
-use http_body_util::BodyExt;
+use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use crate::harness::{Reply, TestServer};
-use crate::ldap::LdapFixture;
+use crate::harness::TestServer;
+use crate::harness::console::{PAGE, ask, cookie, log_in, send};
 use crate::oidc::{LoginState, OidcCodeFixture, parse_query};
 
-const PAGE: [(&str, &str); 2] = [("x-conclave-console", "1"), ("sec-fetch-site", "same-origin")];
 const MINUTE: Duration = Duration::from_mins(1);
-
-/// Sends a request as a page of the console, which OpenAPI does not describe.
-async fn send(
-    server: &TestServer,
-    method: &Method,
-    uri: &str,
-    headers: &[(&str, &str)],
-    body: &Value,
-) -> Reply {
-    let mut request = Request::builder().method(method).uri(uri);
-    for (name, value) in headers {
-        request = request.header(*name, *value);
-    }
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    let response = server.send_unchecked(request.body(Body::from(body)).unwrap()).await;
-    let (parts, body) = response.into_parts();
-    let body = body.collect().await.unwrap().to_bytes().to_vec();
-    Reply { status: parts.status, headers: parts.headers, body }
-}
-
-/// The cookie that an answer sets, as the browser sends it back.
-fn cookie(reply: &Reply) -> String {
-    let whole = reply.header("set-cookie");
-    for part in ["__Host-conclave-", "; Path=/", "; Secure", "; HttpOnly", "; SameSite=Strict"] {
-        assert!(whole.contains(part), "{whole:?} lacks {part}");
-    }
-    whole.split(';').next().unwrap().to_owned()
-}
-
-async fn log_in(server: &TestServer, body: &Value) -> Reply {
-    send(server, &Method::POST, "/ui/session", &PAGE, body).await
-}
-
-async fn ask(server: &TestServer, cookie: &str, path: &str) -> Reply {
-    let headers = [&PAGE[..], &[("cookie", cookie)]].concat();
-    send(server, &Method::GET, path, &headers, &Value::Null).await
-}
 
 async fn server_with_alice() -> (TestServer, Value) {
     let server = TestServer::new();
@@ -112,31 +72,6 @@ async fn session_ends_without_use_after_log_out_and_with_another_key() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn people_log_in_by_ldap_alone_where_that_is_enabled() {
-    let fixture = LdapFixture::new().await;
-    let server = &fixture.server;
-    let reply = ask(server, "", "/ui/session").await;
-    assert_eq!(reply.json()["role"], Value::Null);
-    assert_eq!(reply.json()["ways"], json!([{ "type": "ldap", "service": "corp" }]));
-    let key = server.api_key("demo/admin");
-    let reply = log_in(server, &json!({ "login": "admin", "password": key })).await;
-    assert_eq!(reply.status, StatusCode::UNPROCESSABLE_ENTITY);
-    let mut alice = json!({ "login": "alice", "password": "wrong", "service": "corp" });
-    assert_eq!(log_in(server, &alice).await.status, StatusCode::UNAUTHORIZED);
-    alice["password"] = server.api_key("demo/alice").into();
-    assert_eq!(log_in(server, &alice).await.status, StatusCode::UNAUTHORIZED);
-    alice["password"] = "alice-Secret1!".into();
-    let reply = log_in(server, &alice).await;
-    assert_eq!(reply.status, StatusCode::OK, "{}", server.last_record());
-    assert_eq!((reply.status, &reply.json()["way"]), (StatusCode::OK, &json!("authn-ldap/corp")));
-    let cookie = cookie(&reply);
-    assert_eq!(ask(server, &cookie, "/ui/api/whoami").await.status, StatusCode::OK);
-    let path = "/authn-ldap/corp/demo";
-    server.send_as("demo/admin", &Method::PATCH, path, "enabled=false").await;
-    assert_eq!(ask(server, &cookie, "/ui/api/whoami").await.status, StatusCode::UNAUTHORIZED);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn browser_that_comes_back_from_its_provider_is_logged_in() {
     let fixture = OidcCodeFixture::new().await;
     let server = &fixture.server;
@@ -166,19 +101,6 @@ async fn browser_that_comes_back_from_its_provider_is_logged_in() {
     assert_eq!((reply.status, &reply.json()["login"]), (StatusCode::OK, &json!("alice")));
     let reply = ask(server, &cookie(&reply), "/ui/api/whoami").await;
     assert_eq!(reply.status, StatusCode::OK);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn session_ends_within_eight_minutes_when_the_directory_disables_its_user() {
-    let fixture = LdapFixture::with_key_recheck("people", &[]).await;
-    let server = &fixture.server;
-    let alice = json!({ "login": "alice", "password": "alice-Secret1!", "service": "people" });
-    let cookie = cookie(&log_in(server, &alice).await);
-    fixture.set_disabled("alice", true).await;
-    for (minutes, status) in [(7, StatusCode::OK), (1, StatusCode::UNAUTHORIZED)] {
-        server.clock.advance(minutes * MINUTE);
-        assert_eq!(ask(server, &cookie, "/ui/api/whoami").await.status, status);
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

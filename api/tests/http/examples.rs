@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use conclave_domain::command::{Actor, Command};
@@ -15,83 +14,12 @@ use rustls::pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
 
 use super::cert::{client_certificate_params, params_with_uri_sans};
+use super::harness::example::{Example, pages_dir};
 use super::harness::pki::{CertificateChain, create_ca, issue_certificate};
 use super::harness::{NOW, Reply, TestServer, token_header};
 use super::mocks::issuer::{MockIssuer, MockResponse, keys};
 use super::mocks::kubernetes::MockKubernetes;
-use super::mocks::slapd::{SEARCHER_PASSWORD, Slapd};
 use super::mocks::sts::{MockSts, OTHER_ROLE, WEB_ROLE};
-
-const SERVER: &str = "https://secrets.example.com";
-
-fn pages_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("node/docs/authentication")
-}
-
-/// An example of a page: its first policy, and the commands after it.
-struct Example {
-    policy: String,
-    commands: Vec<String>,
-    /// The path of the login, with the account of the test.
-    login: String,
-}
-
-impl Example {
-    /// Reads the first example of a page, or the first below a heading.
-    fn read(page: &str, heading: Option<&str>) -> Self {
-        let text = fs::read_to_string(pages_dir().join(page)).unwrap();
-        let text = match heading {
-            Some(heading) => text.split_once(&format!("\n## {heading}\n")).unwrap().1,
-            None => &text,
-        };
-        let (_, rest) = text.split_once("```yaml\n").unwrap();
-        let (policy, rest) = rest.split_once("```").unwrap();
-        let rest = rest.split("\n## ").next().unwrap();
-        let commands = rest.lines().filter(|line| line.starts_with("conclave "));
-        let urls = rest.split(SERVER).skip(1).filter_map(|rest| rest.split_whitespace().next());
-        let login = urls
-            .map(|path| path.trim_end_matches(')'))
-            .filter(|path| path.ends_with("/authenticate"))
-            .last();
-        Self {
-            policy: policy.to_owned(),
-            commands: commands.map(str::to_owned).collect(),
-            login: login.unwrap_or_default().replace("/acme/", "/demo/"),
-        }
-    }
-
-    /// Runs the commands. `values` has the values of variables that come from files, and replaces
-    /// addresses by those of the test's servers.
-    async fn run(&self, server: &TestServer, values: &[(&str, &str)]) {
-        for command in &self.commands {
-            let words: Vec<&str> = command.split_whitespace().collect();
-            match words[1..] {
-                ["policy", "load", "-b", "root", "-f", _] => {
-                    server.load_policy("demo", &self.policy).await;
-                }
-                ["variable", "set", "-i", id, source, value, ..] => {
-                    let replaced =
-                        values.iter().find(|(name, _)| id.ends_with(&format!("/{name}")));
-                    let value = match (replaced, source) {
-                        (Some((_, value)), _) => value,
-                        (None, "-v") => value,
-                        _ => panic!("the test has no file for: {command}"),
-                    };
-                    server.set_variable(id, value).await;
-                }
-                ["authenticator", "enable", "-i", service] => {
-                    let path = format!("/{service}/demo");
-                    let reply =
-                        server.send_as("demo/admin", &Method::PATCH, &path, "enabled=true").await;
-                    assert_eq!(reply.status, StatusCode::NO_CONTENT, "{command}");
-                }
-                // Its test sends the same requests.
-                ["hostfactory", ..] => {}
-                _ => panic!("unknown command: {command}"),
-            }
-        }
-    }
-}
 
 /// Adds the variable with which a service trusts the test's server.
 async fn set_issuer_ca(server: &TestServer, service: &str, issuer: &MockIssuer) {
@@ -138,7 +66,7 @@ async fn assert_logs_in_only_with(
 
 #[test]
 fn every_authentication_page_has_a_tested_example() {
-    let tests = include_str!("examples.rs");
+    let tests = concat!(include_str!("examples.rs"), include_str!("../interop/ldap/example.rs"));
     let tested: BTreeSet<&str> =
         tests.split("::read(\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
     for entry in fs::read_dir(pages_dir()).unwrap() {
@@ -312,27 +240,6 @@ async fn user_of_an_openid_provider_logs_in_as_documented() {
         let group = "conjur/authn-oidc/idp/groups/platform/eng";
         assert!(records.iter().any(|record| record.to_string().contains(group)));
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn directory_user_logs_in_as_documented() {
-    let slapd = tokio::task::spawn_blocking(Slapd::start).await.unwrap();
-    let server = TestServer::with_outbound_calls(|_| {});
-    let mut example = Example::read("ldap.md", None);
-    for (documented, tested) in [
-        ("ldap://ldap1.example.com ldap://ldap2.example.com", slapd.start_tls_url().as_str()),
-        ("dc=example,dc=com", "dc=example,dc=org"),
-        ("cn=conclave,", "cn=searcher,"),
-    ] {
-        assert!(example.policy.contains(documented), "{documented}");
-        example.policy = example.policy.replace(documented, tested);
-    }
-    let values = [("bind-password", SEARCHER_PASSWORD), ("tls-ca-cert", slapd.ca_pem.as_str())];
-    example.run(&server, &values).await;
-    let reply = server.post_form(&example.login, "alice-Secret1!").await;
-    server.assert_logged_in("the documented login", &reply, "demo:user:alice");
-    let reply = server.post_form(&example.login, "wrong").await;
-    assert_eq!(reply.status, StatusCode::UNAUTHORIZED);
 }
 
 async fn send_certificate(server: &TestServer, path: &str, chain: CertificateChain) -> Reply {

@@ -15,6 +15,7 @@ mod dynamic_issuers;
 mod examples;
 mod fuzz;
 mod gcp;
+#[expect(dead_code, reason = "some of it is only for the other tiers")]
 mod harness;
 mod health;
 mod host_factories;
@@ -22,17 +23,14 @@ mod iam;
 mod idempotency;
 mod jwt;
 mod k8s;
-mod ldap;
-mod ldap_sync;
 mod limits;
 mod listener;
+#[expect(dead_code, reason = "some of it is only for the other tiers")]
 mod mocks;
 mod negative;
 mod oidc;
 mod openapi;
 mod outbound_proxy;
-#[path = "../../../node/tests/support/package.rs"]
-mod package;
 mod panics;
 mod permission_matrix;
 mod policies;

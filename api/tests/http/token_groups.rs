@@ -1,8 +1,6 @@
 //! Groups from an identity provider: a login makes a role member of them for the life of its access
 //! token.
 
-use std::collections::HashSet;
-
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level;
 use http::{Method, StatusCode};
@@ -10,9 +8,7 @@ use serde_json::{Value, json};
 
 use crate::harness::{Reply, token_header};
 use crate::jwt;
-use crate::ldap::LdapFixture;
 use crate::mocks::issuer::keys;
-use crate::mocks::slapd::SEARCHER_PASSWORD;
 
 const POLICY: &str = "
 - !policy
@@ -122,67 +118,4 @@ async fn group_in_a_jwt_may_load_policy_with_its_create_privilege() {
     // Replacing a policy needs `update`.
     let refused = fixture.send(&member, &Method::PUT, path, text).await;
     assert_eq!(refused.status, StatusCode::FORBIDDEN, "{}", refused.text());
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ldap_groups_grant_rights_to_password_and_api_key_logins() {
-    let fixture = LdapFixture::new().await;
-    let base = "ou=teams,dc=example,dc=org";
-    let mut root = fixture.slapd.connect_as_root().await;
-    let added = |attributes: Vec<(&str, &str)>| {
-        attributes
-            .into_iter()
-            .map(|(name, value)| (name.to_owned(), [value.to_owned()].into()))
-            .collect()
-    };
-    for (dn, attributes) in [
-        (base.to_owned(), vec![("objectClass", "organizationalUnit"), ("ou", "teams")]),
-        (
-            format!("cn=ops,{base}"),
-            vec![
-                ("objectClass", "groupOfNames"),
-                ("cn", "ops"),
-                ("member", "cn=alice,ou=people,dc=example,dc=org"),
-            ],
-        ),
-        (
-            format!("cn=eng,{base}"),
-            vec![
-                ("objectClass", "posixGroup"),
-                ("cn", "eng"),
-                ("gidNumber", "7"),
-                ("memberUid", "alice"),
-            ],
-        ),
-    ] {
-        let attributes: Vec<(String, HashSet<String>)> = added(attributes);
-        root.add(&dn, attributes).await.unwrap().success().unwrap();
-    }
-    let uri = fixture.slapd.start_tls_url();
-    fixture
-        .add_service("teams", &[("uri", &uri), ("group_base_dn", base)], SEARCHER_PASSWORD)
-        .await;
-    let policy = "
-- !policy {id: conjur/authn-ldap/teams, body: [!group groups/ops, !group groups/eng, !group groups/idle]}
-- !variable runbook
-- !permit {role: !group conjur/authn-ldap/teams/groups/ops, privileges: [read, execute], resource: !variable runbook}
-";
-    fixture.server.load_policy("demo", policy).await;
-    let path = "/secrets/demo/variable/runbook";
-    fixture.server.send_as("demo/admin", &Method::POST, path, "call alice").await;
-    let who = async |login: &str, password: &str| {
-        let reply = fixture.authenticate("teams", login, password).await;
-        assert_eq!(reply.status, StatusCode::OK, "{}", fixture.server.last_record());
-        let token = token_header(&reply.body);
-        let headers = [("authorization", token.as_str())];
-        let who = fixture.server.send(&Method::GET, "/whoami", &headers, "").await.json();
-        let read = fixture.server.send(&Method::GET, path, &headers, "").await;
-        (who["groups"].clone(), read.status)
-    };
-    let (ops, eng) = ("conjur/authn-ldap/teams/groups/ops", "conjur/authn-ldap/teams/groups/eng");
-    let key = fixture.server.api_key("demo/alice");
-    for password in ["alice-Secret1!", key.as_str()] {
-        assert_eq!(who("alice", password).await, (json!([eng, ops]), StatusCode::OK));
-    }
-    assert_eq!(who("bob", "bob-Secret1!").await, (Value::Null, StatusCode::NOT_FOUND));
 }

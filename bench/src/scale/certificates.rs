@@ -79,7 +79,7 @@ pub async fn run(
         }
         Ok(points)
     };
-    let points = measured.await;
+    let points: Result<_, BenchError> = measured.await;
     cluster.stop().await;
     Ok(CertificateReport { provenance, points: points? })
 }

@@ -9,12 +9,12 @@ use super::running::{
     BenchConfig, KEYS_PER_CLIENT, MetricCounter, RunningServer, Workload, generate_value,
     request_ok, sum_metric, wait_ready,
 };
+use crate::BenchError;
 use crate::load::Client;
 use crate::scratch::ScratchDir;
 use crate::servers::process::{self, ServerProcess, free_ports};
 use crate::tls::{SERVER_NAME, TlsFiles};
 use crate::wire::{Endpoint, Protocol, Request, put_message, range_message};
-use crate::{BenchError, install};
 
 const NAME: &str = "etcd";
 const MEMBERS: usize = 3;
@@ -33,7 +33,7 @@ pub(super) async fn start(
             return Err(BenchError::Usage(text));
         }
     };
-    let program = install::etcd()?;
+    let program = conclave_toolbox::program("etcd")?;
     let folder = scratch.subdirectory(NAME)?;
     let material = TlsFiles::create(&folder)?;
     let found = free_ports::<{ 2 * MEMBERS }>()?;

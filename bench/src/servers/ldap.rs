@@ -8,12 +8,12 @@ use std::path::Path;
 use tokio::net::TcpStream;
 
 use super::running::{BenchConfig, PasswordHash, RunningServer, wait_ready};
+use crate::BenchError;
 use crate::load::Client;
 use crate::scratch::ScratchDir;
 use crate::servers::process::{self, ServerProcess, free_ports};
 use crate::tls::{self, SERVER_NAME, TlsFiles};
 use crate::wire::{Endpoint, Protocol, Request};
-use crate::{BenchError, install};
 
 const NAME: &str = "slapd";
 /// The webservice's name.
@@ -39,7 +39,7 @@ impl LdapServer {
         hash: PasswordHash,
         scratch: &ScratchDir,
     ) -> Result<Self, BenchError> {
-        let program = install::slapd()?;
+        let program = conclave_toolbox::program("slapd")?;
         let folder = scratch.subdirectory(NAME)?;
         let material = TlsFiles::create(&folder)?;
         let [port] = free_ports()?;
@@ -49,7 +49,7 @@ impl LdapServer {
         };
         let data = folder.join("data");
         std::fs::create_dir(&data).map_err(BenchError::path("make", &data))?;
-        write("slapd.conf", &configuration(&folder))?;
+        write("slapd.conf", &configuration(&conclave_toolbox::slapd_preamble()?, &folder))?;
         write("people.ldif", &users_ldif(people, &hash_password(hash)?))?;
         let path = program.to_string_lossy();
         let (conf, ldif) = (folder.join("slapd.conf"), folder.join("people.ldif"));
@@ -143,8 +143,13 @@ pub(super) async fn start(
 }
 
 fn version() -> String {
-    let query = ["-W", "-f", "${Version}", "slapd"];
-    process::command_output("dpkg-query", &query).unwrap_or_default()
+    let output = conclave_toolbox::program("slapd")
+        .ok()
+        .and_then(|program| std::process::Command::new(program).arg("-VV").output().ok());
+    let text = String::from_utf8_lossy(&output.map(|output| output.stderr).unwrap_or_default())
+        .into_owned();
+    let mut words = text.split_whitespace().skip_while(|word| *word != "slapd");
+    words.nth(1).unwrap_or_default().to_owned()
 }
 
 /// The password as hashed by slappasswd.
@@ -153,18 +158,17 @@ fn hash_password(hash: PasswordHash) -> Result<String, BenchError> {
         PasswordHash::Ssha => "{SSHA}",
         PasswordHash::Argon2 => "{ARGON2}",
     };
-    let modules = ["-o", "module-path=/usr/lib/ldap", "-o", "module-load=argon2.so"];
+    let module_path = format!("module-path={}", conclave_toolbox::slapd_modules()?.display());
+    let modules = ["-T", "passwd", "-o", &module_path, "-o", "module-load=argon2.so"];
     let arguments = [&modules[..], &["-n", "-h", scheme, "-s", PASSWORD]].concat();
-    process::command_output("slappasswd", &arguments)
+    process::command_output(&conclave_toolbox::program("slapd")?.to_string_lossy(), &arguments)
         .ok_or_else(|| BenchError::Usage(format!("slappasswd does not support {scheme}")))
 }
 
-fn configuration(folder: &Path) -> String {
+fn configuration(preamble: &str, folder: &Path) -> String {
     let here = folder.display();
     format!(
-        "include /etc/ldap/schema/core.schema\ninclude /etc/ldap/schema/cosine.schema\n\
-         include /etc/ldap/schema/nis.schema\ninclude /etc/ldap/schema/inetorgperson.schema\n\
-         modulepath /usr/lib/ldap\nmoduleload back_mdb\nmoduleload argon2\n\
+        "{preamble}moduleload argon2\n\
          TLSCACertificateFile {here}/ca.pem\nTLSCertificateFile {here}/server.pem\n\
          TLSCertificateKeyFile {here}/server.key\n\
          database mdb\nsuffix \"{BASE}\"\ndirectory {here}/data\nmaxsize 1073741824\nindex objectClass,uid eq\n\

@@ -9,7 +9,7 @@ use crate::scratch::ScratchDir;
 use crate::servers::process::{ServerProcess, free_ports};
 use crate::tls::{self, SERVER_NAME, TlsFiles};
 use crate::wire::{Endpoint, Protocol, Request};
-use crate::{BenchError, install, usage};
+use crate::{BenchError, usage};
 
 const NAME: &str = "nginx";
 
@@ -20,7 +20,7 @@ pub(super) async fn start(
     if setting.workload != Workload::Read {
         return Err(BenchError::Usage(format!("nginx has no workload `{}`", setting.workload)));
     }
-    let program = install::nginx()?;
+    let program = conclave_toolbox::program("nginx")?;
     let folder = scratch.subdirectory(NAME)?;
     let material = TlsFiles::create(&folder)?;
     let [port] = free_ports()?;

@@ -11,12 +11,12 @@ use serde_json::{Value, json};
 use super::running::{
     BenchConfig, KEYS_PER_CLIENT, RunningServer, Workload, generate_value, request_ok, wait_ready,
 };
+use crate::BenchError;
 use crate::load::Client;
 use crate::scratch::ScratchDir;
 use crate::servers::process::{self, ServerProcess, free_ports};
 use crate::tls::{self, SERVER_NAME, TlsFiles, signing_request};
 use crate::wire::{Endpoint, Protocol, Request};
-use crate::{BenchError, install};
 
 const NAME: &str = "openbao";
 const POLICY: &str = r#"
@@ -38,7 +38,7 @@ pub(super) async fn start(
                 .to_owned(),
         ));
     }
-    let program = install::openbao()?;
+    let program = conclave_toolbox::program("bao")?;
     let folder = scratch.subdirectory(NAME)?;
     let material = TlsFiles::create(&folder)?;
     let [port, cluster_port] = free_ports()?;

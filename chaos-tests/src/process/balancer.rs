@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::process::Child;
 
-use super::command::{HarnessError, child_command, ensure_program};
+use super::command::{HarnessError, child_command};
 use crate::poll::poll_until;
 
 /// The configuration for operators.
@@ -49,9 +49,9 @@ impl Balancer {
     /// Starts HAProxy without waiting until it listens.
     ///
     /// # Errors
-    /// When HAProxy cannot be installed or started.
+    /// When HAProxy is missing or cannot be started.
     pub fn start(setup: &BalancerConfig<'_>) -> Result<Self, HarnessError> {
-        let program = ensure_program("haproxy")?;
+        let program = conclave_toolbox::program("haproxy")?;
         let (file, more) = (setup.folder.join("voters.cfg"), setup.folder.join("admin.cfg"));
         let socket = setup.folder.join("haproxy.sock");
         let log = setup.folder.join("haproxy.log");

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::process::command::{HarnessError, ensure_program, run_command};
+use crate::process::command::{HarnessError, run_command};
 
 /// Every certificate has a key of its own.
 const NEW_KEY: [&str; 7] =
@@ -78,7 +78,8 @@ fn create_certificate(
     by: &[&str],
     extensions: &[&str],
 ) -> Result<(), HarnessError> {
-    let (program, subject) = (path_string(&ensure_program("openssl")?), format!("/CN={name}"));
+    let (program, subject) =
+        (path_string(&conclave_toolbox::program("openssl")?), format!("/CN={name}"));
     let (certificate, key) = (path_string(&into.certificate), path_string(&into.key));
     let mut command = vec![program.as_str(), "req", "-x509"];
     command.extend(by);

@@ -1,7 +1,7 @@
 //! Runs system commands, and others that clean up after them.
 
 use std::ffi::OsStr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// An error of the test harness, not of the system under test. A drill that fails with it has the
@@ -23,6 +23,12 @@ impl From<std::io::Error> for HarnessError {
     }
 }
 
+impl From<conclave_toolbox::MissingTool> for HarnessError {
+    fn from(missing: conclave_toolbox::MissingTool) -> Self {
+        Self(missing.to_string())
+    }
+}
+
 impl From<conclave::exit::Failure> for HarnessError {
     fn from(failure: conclave::exit::Failure) -> Self {
         Self(failure.to_string())
@@ -41,7 +47,7 @@ pub fn run_command<S: AsRef<OsStr>>(command: &[S]) -> Result<String, HarnessErro
     let Some((program, args)) = command.split_first() else {
         return Err(HarnessError::new("an empty command"));
     };
-    let output = Command::new(program)
+    let output = Command::new(conclave_toolbox::program(&program.as_ref().to_string_lossy())?)
         .args(args)
         .stdin(Stdio::null())
         .output()
@@ -51,38 +57,6 @@ pub fn run_command<S: AsRef<OsStr>>(command: &[S]) -> Result<String, HarnessErro
     }
     let stderr = String::from_utf8_lossy(&output.stderr);
     Err(HarnessError(format!("{}: {}: {}", text(), output.status, stderr.trim())))
-}
-
-/// Path of a program. Installs the Debian package of the same name if it is missing.
-///
-/// # Errors
-/// When it cannot be had.
-pub fn ensure_program(program: &str) -> Result<PathBuf, HarnessError> {
-    ensure_program_from(program, program)
-}
-
-/// Path of a program. Installs the given Debian package if it is missing.
-///
-/// # Errors
-/// When it cannot be had.
-pub fn ensure_program_from(program: &str, package: &str) -> Result<PathBuf, HarnessError> {
-    let find = || {
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let folders: Vec<PathBuf> = std::env::split_paths(&path).collect();
-        let more = ["/usr/sbin", "/sbin"].map(PathBuf::from);
-        let mut candidates = folders.into_iter().chain(more).map(|folder| folder.join(program));
-        candidates.find(|candidate| candidate.is_file())
-    };
-    if let Some(found) = find() {
-        return Ok(found);
-    }
-    eprintln!("{program} is missing; installing {package} with apt-get");
-    // Tests that need packages take turns by the same lock.
-    let install = "apt-get update -q >&2 && \
-                   DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 \
-                   apt-get install -qy --no-install-recommends \"$1\" >&2";
-    run_command(&["flock", "/tmp/conclave-tests-apt.lock", "sh", "-c", install, "sh", package])?;
-    find().ok_or_else(|| HarnessError(format!("{program} not found after installing {package}")))
 }
 
 /// A command in a network namespace, if one is given. The kernel kills it if the drill is killed.

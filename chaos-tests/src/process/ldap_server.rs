@@ -10,7 +10,7 @@ use tokio::process::Child;
 use tokio::time::{Instant, sleep};
 
 use crate::process::ca::CertificateAuthority;
-use crate::process::command::{HarnessError, child_command, ensure_program, run_command};
+use crate::process::command::{HarnessError, child_command, run_command};
 
 /// The base DN of all entries.
 pub const BASE: &str = "dc=drill,dc=test";
@@ -40,9 +40,9 @@ impl LdapServer {
     /// Starts it in that namespace, if any, and waits until it listens.
     ///
     /// # Errors
-    /// When slapd cannot be installed or started.
+    /// When slapd is missing or cannot be started.
     pub async fn start(listen: SocketAddr, namespace: Option<&str>) -> Result<Self, HarnessError> {
-        let program = ensure_program("slapd")?;
+        let program = conclave_toolbox::program("slapd")?;
         let authority = CertificateAuthority::create("directory's authority")?;
         let address = format!("subjectAltName=IP:{}", listen.ip());
         let leaf = authority.issue("directory", &[&address, "extendedKeyUsage=serverAuth"])?;
@@ -50,7 +50,15 @@ impl LdapServer {
         let file = |name: &str| folder.path().join(name).to_string_lossy().into_owned();
         let (config, entries, data, log) = (file("conf"), file("ldif"), file("data"), file("log"));
         std::fs::create_dir(&data)?;
-        std::fs::write(&config, configuration(&data, &leaf.certificate, &leaf.key))?;
+        std::fs::write(
+            &config,
+            configuration(
+                &conclave_toolbox::slapd_preamble()?,
+                &data,
+                &leaf.certificate,
+                &leaf.key,
+            ),
+        )?;
         std::fs::write(&entries, user_ldif())?;
         let shown = program.to_string_lossy();
         run_command(&[&*shown, "-T", "add", "-q", "-f", &config, "-l", &entries])?;
@@ -86,12 +94,10 @@ impl LdapServer {
     }
 }
 
-fn configuration(data: &str, certificate: &Path, key: &Path) -> String {
+fn configuration(preamble: &str, data: &str, certificate: &Path, key: &Path) -> String {
     let (certificate, key) = (certificate.display(), key.display());
     format!(
-        "include /etc/ldap/schema/core.schema\ninclude /etc/ldap/schema/cosine.schema\n\
-         include /etc/ldap/schema/nis.schema\ninclude /etc/ldap/schema/inetorgperson.schema\n\
-         modulepath /usr/lib/ldap\nmoduleload back_mdb\n\
+        "{preamble}\
          TLSCertificateFile {certificate}\nTLSCertificateKeyFile {key}\n\
          database mdb\nsuffix \"{BASE}\"\ndirectory {data}\nmaxsize 16777216\nindex objectClass,uid eq\n\
          access to attrs=userPassword by anonymous auth by * none\n\

@@ -7,9 +7,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-use super::command::{
-    CleanupCommands, HarnessError, ensure_program, ensure_program_from, run_command,
-};
+use super::command::{CleanupCommands, HarnessError, run_command};
 
 /// The bridge, the namespaces, and the link of the harness. All are removed on drop.
 #[derive(Debug)]
@@ -58,8 +56,8 @@ impl NodeNetwork {
     /// # Errors
     /// Without root, or when `ip` fails.
     pub fn create(nodes: u8) -> Result<Self, HarnessError> {
-        ensure_program_from("ip", "iproute2")?;
-        ensure_program("iptables")?;
+        conclave_toolbox::program("ip")?;
+        conclave_toolbox::program("iptables")?;
         let pid = std::process::id();
         let subnet = u8::try_from(pid % 250).unwrap_or(0) + 1;
         // Interface names have 15 characters at most.

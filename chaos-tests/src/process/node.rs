@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use conclave::seed::SeedRole;
 
-use super::command::{HarnessError, ensure_program};
+use super::command::HarnessError;
 
 /// How long a node may take to drain and exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -53,7 +53,7 @@ impl DiskDelay {
     /// The same command with delays. It keeps its process id, so signals reach the node.
     fn wrap(self, command: &Command) -> Result<Command, HarnessError> {
         let Self { ms, every } = self;
-        let mut traced = Command::new(ensure_program("strace")?);
+        let mut traced = Command::new(conclave_toolbox::program("strace")?);
         traced
             .args(["--daemonize", "--follow-forks", "--seccomp-bpf", "-qq", "--output=/dev/null"])
             .arg("--trace=fsync,fdatasync")

@@ -2,13 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-mod backup;
 mod feature_level;
 mod history;
-mod hsms;
+#[expect(dead_code, reason = "each tier uses only a part of it")]
+#[path = "../support/single_node.rs"]
 mod node;
-#[path = "../support/package.rs"]
-mod package;
 mod reload;
 mod seed;
 mod systemd;

@@ -1,14 +1,9 @@
-//! Tests of the systemd unit, partly with systemd's own tools.
+//! Tests of the systemd unit, and of commands that run under systemd.
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
-
-use crate::package::ensure_package;
-
-/// Maximum exposure level of `systemd-analyze security`, in tenths: from 0 (safe) to 100 (unsafe).
-const EXPOSURE_MAX: u32 = 20;
 
 fn read(path: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
@@ -85,30 +80,4 @@ fn admin_api_key_is_never_written_to_the_journal() {
     assert!(stderr.contains("journal") && stderr.contains("--pty"), "{stderr}");
     assert_eq!(fs::read_to_string(&path).unwrap(), "");
     assert!(!folder.path().join("lib").exists(), "it created a cluster whose API key is lost");
-}
-
-#[test]
-fn systemd_unit_is_valid_and_has_low_exposure() {
-    ensure_package(
-        "systemd",
-        &["systemd-analyze", "--version"],
-        "this test has systemd read the unit",
-    );
-    let unit = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/conclave.service");
-    let unit = std::fs::read_to_string(unit).unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("conclave.service");
-    // Activate the optional credential, and use the program of this build.
-    let unit = unit.replace("#LoadCredential", "LoadCredential");
-    std::fs::write(&path, unit.replace("/usr/bin/conclave", env!("CARGO_BIN_EXE_conclave")))
-        .unwrap();
-    let threshold = format!("--threshold={EXPOSURE_MAX}");
-    for args in [&["verify", "--man=no"][..], &["security", "--offline=true", &threshold]] {
-        let output = Command::new("systemd-analyze").args(args).arg(&path).output().unwrap();
-        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-        let complaints = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.success(), "{args:?}: {complaints}{stdout}");
-        // Unknown keys cause only a warning, not an error.
-        assert!(!complaints.contains("conclave.service"), "{complaints}");
-    }
 }

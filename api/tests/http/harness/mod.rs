@@ -3,6 +3,8 @@
 
 pub(crate) mod authenticators;
 mod consensus;
+pub(crate) mod console;
+pub(crate) mod example;
 pub(crate) mod pki;
 pub(crate) mod request_text;
 pub(crate) mod tls_client;

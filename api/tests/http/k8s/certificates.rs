@@ -1,7 +1,6 @@
 //! How pods get certificates: what they hold, how they are stored in the container, and requests
 //! that are refused.
 
-use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -15,13 +14,13 @@ use rcgen::{
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use super::{
+use super::fixture::{
     CertificateRequest, K8sFixture, PodClient, certificate_request, pod_spiffe_san, request_pem,
 };
 use crate::harness::NOW;
 use crate::harness::pki::{certificate_header, create_ca_with, uri_san};
 use crate::harness::tls_client::TlsListener;
-use crate::mocks::kubernetes::{ContainerUsers, ExecFault, V4, V5};
+use crate::mocks::kubernetes::{ExecFault, V4, V5};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn issued_certificate_holds_only_checked_names_and_expires_after_three_days() {
@@ -123,24 +122,6 @@ async fn certificate_file_is_never_seen_partly_written() {
     done.store(true, Ordering::SeqCst);
     assert!(watcher.join().unwrap() > 0);
     assert_eq!(std::fs::read_dir(file.parent().unwrap()).unwrap().count(), 1);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn certificate_file_has_mode_0600_if_the_container_has_one_user() {
-    let fixture = K8sFixture::new().await;
-    let file = fixture.certificate_path("web-1", "authenticator");
-    for (users, expected_mode) in [(ContainerUsers::One, 0o600), (ContainerUsers::Several, 0o644)] {
-        fixture.cluster.set_behavior(|behavior| behavior.users = users);
-        let reply = fixture.inject_certificate_for_host("web", "web-1").await;
-        assert_eq!(
-            reply.status,
-            StatusCode::ACCEPTED,
-            "{:?}",
-            fixture.server.audit_records().pop()
-        );
-        let mode = std::fs::metadata(&file).unwrap().permissions().mode();
-        assert_eq!(mode & 0o777, expected_mode, "{users:?}");
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::StatusCode;
 use serde_json::json;
 
-use super::{K8sFixture, certificate_request, pod_object};
+use super::fixture::{K8sFixture, certificate_request, pod_object};
 use crate::harness::pki::issue_certificate;
 use crate::mocks::kubernetes::ExecFault;
 

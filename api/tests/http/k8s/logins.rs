@@ -8,7 +8,7 @@ use rcgen::{
 use rustls::pki_types::CertificateDer;
 use serde_json::json;
 
-use super::{
+use super::fixture::{
     APPS_PATH, K8sFixture, PODS_PATH, certificate_request, owner_references, pod_spiffe_san,
     request_pem,
 };

@@ -4,7 +4,7 @@ use conclave_api::settings::Kubernetes;
 use http::StatusCode;
 use rcgen::{KeyPair, date_time_ymd};
 
-use super::{K8sFixture, certificate_request};
+use super::fixture::{K8sFixture, certificate_request};
 use crate::harness::pki::{
     ca_and_server_certificate, create_ca, create_ca_with, issue_certificate,
 };

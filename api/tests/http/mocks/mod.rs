@@ -2,9 +2,7 @@
 
 pub(crate) mod issuer;
 pub(crate) mod kubernetes;
-pub(crate) mod slapd;
 pub(crate) mod sts;
-pub(crate) mod tcp_relay;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;

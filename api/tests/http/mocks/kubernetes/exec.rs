@@ -1,7 +1,6 @@
 //! Commands in the containers of the mock: the WebSocket handshake, a real shell, and its output in
 //! the frames that Kubernetes uses.
 
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -98,17 +97,11 @@ type Socket = WebSocketStream<TokioIo<Upgraded>>;
 
 /// The shell of a container whose processes belong to these users.
 fn shell(users: ContainerUsers) -> Command {
-    let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;
     let alone = ["--pid", "--fork", "--kill-child", "--mount-proc"];
     let mut command = match users {
         ContainerUsers::Any => return Command::new("sh"),
-        // Without root, the other processes on this machine have to do.
-        ContainerUsers::Several if !is_root => return Command::new("sh"),
         ContainerUsers::One | ContainerUsers::Several => Command::new("unshare"),
     };
-    if !is_root {
-        command.args(["--user", "--map-root-user"]);
-    }
     command.args(alone).arg("sh");
     if users == ContainerUsers::Several {
         // A process of another user that lives as long as the shell.

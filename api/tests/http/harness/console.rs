@@ -1,0 +1,48 @@
+//! Requests as the pages of the web console send them.
+
+use axum::body::Body;
+use http::{Method, Request};
+use http_body_util::BodyExt;
+use serde_json::Value;
+
+use super::{Reply, TestServer};
+
+pub(crate) const PAGE: [(&str, &str); 2] =
+    [("x-conclave-console", "1"), ("sec-fetch-site", "same-origin")];
+
+/// Sends a request as a page of the console, which OpenAPI does not describe.
+pub(crate) async fn send(
+    server: &TestServer,
+    method: &Method,
+    uri: &str,
+    headers: &[(&str, &str)],
+    body: &Value,
+) -> Reply {
+    let mut request = Request::builder().method(method).uri(uri);
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let response = server.send_unchecked(request.body(Body::from(body)).unwrap()).await;
+    let (parts, body) = response.into_parts();
+    let body = body.collect().await.unwrap().to_bytes().to_vec();
+    Reply { status: parts.status, headers: parts.headers, body }
+}
+
+/// The cookie that an answer sets, as the browser sends it back.
+pub(crate) fn cookie(reply: &Reply) -> String {
+    let whole = reply.header("set-cookie");
+    for part in ["__Host-conclave-", "; Path=/", "; Secure", "; HttpOnly", "; SameSite=Strict"] {
+        assert!(whole.contains(part), "{whole:?} lacks {part}");
+    }
+    whole.split(';').next().unwrap().to_owned()
+}
+
+pub(crate) async fn log_in(server: &TestServer, body: &Value) -> Reply {
+    send(server, &Method::POST, "/ui/session", &PAGE, body).await
+}
+
+pub(crate) async fn ask(server: &TestServer, cookie: &str, path: &str) -> Reply {
+    let headers = [&PAGE[..], &[("cookie", cookie)]].concat();
+    send(server, &Method::GET, path, &headers, &Value::Null).await
+}

@@ -1,0 +1,221 @@
+//! Runs of the sync: the guard against mass removal, failures, the schedule, lost leadership, and
+//! events for Conjur clients.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use conclave_api::ports::RaftRole;
+use conclave_domain::id::ResourceId;
+use http::{Method, StatusCode};
+use serde_json::Value;
+
+use super::{LdapSyncFixture, small_directory_ldif};
+use crate::mocks::ClosedPort;
+use crate::tcp_relay::TcpRelay;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sync_that_fails_or_removes_too_many_users_changes_nothing() {
+    let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
+    fixture.add_profile("corp", &[("removal", "delete"), ("page_size", "2")]).await;
+    assert_eq!(fixture.run_sync("corp").await["outcome"], "applied");
+    // One of four users is more than the allowed ten percent.
+    fixture.set_directory_members("ops", &["uid=ann"]).await;
+    fixture.delete_entry("uid=dan").await;
+    let reply = fixture.send(&Method::POST, "/ldap-sync/demo/corp", "").await;
+    assert_eq!(reply.status, StatusCode::CONFLICT, "{}", reply.text());
+    for part in ["delete 1 of 4 users (dan@ldap-sync-corp)", "guard_percent = 10", "--force"] {
+        assert!(reply.text().contains(part), "{}", reply.text());
+    }
+    assert!(fixture.annotations("user", "dan@ldap-sync-corp").await.is_some());
+    assert_eq!(fixture.history("corp").await[0]["outcome"], "stopped");
+    assert!(fixture.preview_sync("corp").await["guard"].as_str().unwrap().contains("dan@"));
+    // A connection that breaks during the sync, and a server that is down, change nothing except
+    // the run history.
+    let before = fixture.group_members("ldap-sync/corp/devs").await;
+    let relay = TcpRelay::start(fixture.slapd.plain_port).await;
+    let uri = format!("ldap://localhost:{}", relay.port);
+    fixture.set_annotations("corp", &[("uri", &uri)]).await;
+    fixture.preview_sync("corp").await;
+    let all = relay.response_bytes();
+    for left in [700, all / 2] {
+        let relay = TcpRelay::with_byte_limit(fixture.slapd.plain_port, all - left).await;
+        let uri = format!("ldap://localhost:{}", relay.port);
+        fixture.set_annotations("corp", &[("uri", &uri)]).await;
+        let reply = fixture.send(&Method::POST, "/ldap-sync/demo/corp?force=true", "").await;
+        assert_eq!(reply.status, StatusCode::BAD_GATEWAY, "{left} of {all}: {}", reply.text());
+    }
+    let closed = ClosedPort::new();
+    let address = closed.address();
+    fixture.set_annotations("corp", &[("uri", &format!("ldap://{address}"))]).await;
+    let reply = fixture.send(&Method::POST, "/ldap-sync/demo/corp?force=true", "").await;
+    assert_eq!(reply.status, StatusCode::BAD_GATEWAY, "{}", reply.text());
+    let runs = fixture.history("corp").await;
+    assert_eq!((&runs[0]["outcome"], &runs[1]["outcome"]), (&"failed".into(), &"failed".into()));
+    assert!(runs[0]["reason"].as_str().unwrap().contains(&address), "{}", runs[0]);
+    let records = fixture.server.audit_records();
+    let ran = records.iter().rev().find(|one| one["operation"] == "run").unwrap();
+    assert_eq!(ran["result"], "failure", "{ran}");
+    assert_eq!(fixture.group_members("ldap-sync/corp/devs").await, before);
+    assert!(fixture.annotations("user", "dan@ldap-sync-corp").await.is_some());
+    // With `force` the guard is skipped.
+    fixture.set_annotations("corp", &[("uri", &fixture.slapd.start_tls_url())]).await;
+    let previewed = "/ldap-sync/demo/corp?force=true&removed_max=0";
+    let reply = fixture.send(&Method::POST, previewed, "").await;
+    assert!(reply.text().contains("but 'removed_max' is 0"), "{}", reply.text());
+    let run = fixture.send_for_json(&Method::POST, "/ldap-sync/demo/corp?force=true").await;
+    assert_eq!(run["removed"].as_u64(), Some(1), "{run}");
+    assert_eq!(fixture.annotations("user", "dan@ldap-sync-corp").await, None);
+    // Unknown and invalid settings are reported by name.
+    for (name, value, part) in [
+        ("usre_filter", "(uid=x)", "unknown setting ldap-sync/usre_filter"),
+        ("user_filter", "(uid=", "user_filter is not a valid filter"),
+        ("removal", "forget", "not keep, disable or delete"),
+        ("guard_percent", "101", "not a number from 0 to 100"),
+        ("connect_type", "plain", "plain text is not allowed"),
+        ("branch", "nowhere", "policy nowhere not found"),
+        ("base_dn", "", "ldap-sync/base_dn is not set"),
+        ("uri", "dc1.example.com", "uri or host: a server's address starts with neither"),
+        ("import_uid_numbers", "yes", "neither true nor false"),
+    ] {
+        let profile = format!("bad-{name}").replace('_', "-");
+        fixture.add_profile(&profile, &[(name, value)]).await;
+        let reply = fixture.send(&Method::GET, &format!("/ldap-sync/demo/{profile}"), "").await;
+        assert_eq!(reply.status, StatusCode::UNPROCESSABLE_ENTITY, "{name}");
+        assert!(reply.text().contains(part), "{name}: {}", reply.text());
+    }
+    // In the root policy: users that exist already are not taken over.
+    fixture.server.load_policy("demo", "- !user ann").await;
+    let root = [("branch", "root"), ("removal", "delete")];
+    fixture.add_profile("top", &root).await;
+    let permit = "- !permit {role: !policy conjur/ldap-sync/top, privileges: [update], resource: !policy root}";
+    fixture.server.load_policy("demo", permit).await;
+    let run = fixture.run_sync("top").await;
+    assert_eq!((run["people"].as_u64(), run["skipped"].as_u64()), (Some(2), Some(2)), "{run}");
+    assert_eq!(fixture.group_members("devs").await, ["group:leads", "user:ben"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scheduled_sync_is_due_once_per_interval_even_after_a_failure() {
+    let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
+    fixture.add_profile("corp", &[("schedule", "PT1H")]).await;
+    fixture.add_profile("by-hand", &[]).await;
+    let webservice: ResourceId = "demo:webservice:conjur/ldap-sync/corp".parse().unwrap();
+    let due = || -> Vec<ResourceId> {
+        fixture.server.app.due_ldap_syncs().into_iter().map(|due| due.webservice).collect()
+    };
+    assert_eq!(due(), std::slice::from_ref(&webservice));
+    fixture.server.app.run_ldap_sync(&webservice).await;
+    assert!(fixture.annotations("user", "ann@ldap-sync-corp").await.is_some());
+    // The time of the last run is in the replicated state, so every node knows it.
+    assert_eq!(due(), Vec::<ResourceId>::new());
+    fixture.server.clock.advance(Duration::from_mins(59));
+    assert_eq!(due(), Vec::<ResourceId>::new());
+    fixture.server.clock.advance(Duration::from_mins(2));
+    assert_eq!(due(), std::slice::from_ref(&webservice));
+    fixture.slapd.signal("KILL");
+    fixture.server.app.run_ldap_sync(&webservice).await;
+    assert_eq!(due(), Vec::<ResourceId>::new(), "a failed run is not repeated at once");
+    let runs = fixture.history("corp").await;
+    assert_eq!((&runs[0]["outcome"], &runs[0]["by"]), (&"failed".into(), &"schedule".into()));
+    assert_eq!(runs[1]["outcome"], "applied");
+    let records = fixture.server.audit_records();
+    let ran: Vec<&Value> = records.iter().filter(|one| one["operation"] == "run").collect();
+    let outcomes: Vec<&str> = ran.iter().map(|one| one["result"].as_str().unwrap()).collect();
+    assert_eq!(outcomes, ["success", "failure"]);
+    // An invalid schedule is reported.
+    fixture.set_annotations("corp", &[("schedule", "daily")]).await;
+    fixture.server.clock.advance(Duration::from_hours(1));
+    fixture.server.app.run_ldap_sync(&webservice).await;
+    let message = fixture.server.last_record()["message"].as_str().unwrap().to_owned();
+    assert!(message.contains("not a duration such as PT1H"), "{message}");
+    assert_eq!(fixture.history("corp").await[0]["outcome"], "failed");
+    assert_eq!(due(), Vec::<ResourceId>::new());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sync_is_recorded_even_if_its_node_loses_leadership() {
+    let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
+    fixture.add_profile("corp", &[("schedule", "PT1H")]).await;
+    let webservice: ResourceId = "demo:webservice:conjur/ldap-sync/corp".parse().unwrap();
+    let recorded = || -> Vec<Value> {
+        let records = fixture.server.audit_records().into_iter();
+        records.filter(|one| one["operation"] == "run").collect()
+    };
+    // The node loses leadership while it reads the directory: the new leader will run the sync.
+    *fixture.server.consensus.role.lock().unwrap() = RaftRole::Standby;
+    fixture.server.app.run_ldap_sync(&webservice).await;
+    *fixture.server.consensus.role.lock().unwrap() = RaftRole::Leader;
+    assert_eq!((recorded(), fixture.history("corp").await), (Vec::new(), Vec::new()));
+    // The job is aborted after the change was committed, but before its reply arrived.
+    fixture.server.consensus.lost_replies.store(u32::MAX, Ordering::SeqCst);
+    let (app, due) = (fixture.server.app.clone(), webservice.clone());
+    let job = tokio::spawn(async move { app.run_ldap_sync(&due).await });
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
+    while fixture.annotations("user", "ann@ldap-sync-corp").await.is_none() {
+        assert!(tokio::time::Instant::now() < deadline, "the sync changes nothing");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    job.abort();
+    assert!(job.await.unwrap_err().is_cancelled());
+    assert_eq!(recorded(), Vec::<Value>::new());
+    fixture.server.consensus.lost_replies.store(0, Ordering::SeqCst);
+    while fixture.history("corp").await.is_empty() {
+        assert!(tokio::time::Instant::now() < deadline, "the run is not in the history");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    assert_eq!(fixture.history("corp").await[0]["outcome"], "applied");
+    let recorded = recorded();
+    assert_eq!((recorded.len(), &recorded[0]["result"]), (1, &"success".into()), "{recorded:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn conjur_clients_get_the_sync_policy_as_server_sent_events() {
+    let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
+    fixture.add_profile("corp", &[]).await;
+    let token = fixture.server.auth_header("demo/admin").await;
+    let ask = async |accept: &str, name: &str| {
+        let uri = format!("/api/ldap-sync/policy?config_name={name}");
+        let headers = [("authorization", token.as_str()), ("accept", accept)];
+        fixture.server.send(&Method::GET, &uri, &headers, "").await
+    };
+    assert_eq!(ask("application/json", "corp").await.status, StatusCode::NOT_ACCEPTABLE);
+    assert_eq!(ask("text/event-stream", "nowhere").await.status, StatusCode::UNPROCESSABLE_ENTITY);
+    let events = async || -> Vec<Value> {
+        let reply = ask("text/event-stream", "corp").await;
+        assert_eq!(reply.status, StatusCode::OK, "{}", reply.text());
+        let text = reply.text();
+        let events = text.split("\n\n").filter(|event| !event.is_empty());
+        events
+            .map(|one| serde_json::from_str(one.strip_prefix("data: ").unwrap()).unwrap())
+            .collect()
+    };
+    let received = events().await;
+    assert_eq!(received.first().unwrap()["severity"], "info");
+    let last = received.last().unwrap();
+    assert_eq!(last["ok"], true);
+    // The policy in the event can be loaded.
+    let policy = last["policy"].as_str().unwrap();
+    let reply = fixture.send(&Method::POST, "/policies/demo/policy/ldap-sync%2Fcorp", policy).await;
+    assert_eq!(reply.status, StatusCode::CREATED, "{}", reply.text());
+    assert_eq!(fixture.run_sync("corp").await["outcome"], "unchanged");
+    fixture.slapd.signal("KILL");
+    let received = events().await;
+    let last = received.last().unwrap();
+    assert_eq!(last["ok"], false);
+    assert!(last["error"]["message"].as_str().unwrap().starts_with("the directory:"));
+    // A role that may read but not run the sync gets 403.
+    fixture.server.load_policy("demo", "- !user reader\n- !permit {role: !user reader, privileges: [read], resource: !webservice conjur/ldap-sync/corp}").await;
+    let token = fixture.server.auth_header("demo/reader").await;
+    let headers = [("authorization", token.as_str()), ("accept", "text/event-stream")];
+    let uri = "/ldap-sync/policy?config_name=corp";
+    assert_eq!(
+        fixture.server.send(&Method::GET, uri, &headers, "").await.status,
+        StatusCode::FORBIDDEN
+    );
+    let reply =
+        fixture.server.send_as("demo/reader", &Method::POST, "/ldap-sync/demo/corp", "").await;
+    assert_eq!(reply.status, StatusCode::FORBIDDEN);
+    let reply =
+        fixture.server.send_as("demo/reader", &Method::GET, "/ldap-sync/demo/corp/runs", "").await;
+    assert_eq!(reply.status, StatusCode::OK);
+}

@@ -1,0 +1,14 @@
+//! Tests of the HTTP API with a real OpenLDAP server: `authn-ldap` and LDAP Sync.
+
+#![expect(clippy::unwrap_used, reason = "a failed step fails the test")]
+
+#[expect(dead_code, reason = "this tier uses only a part of it")]
+#[path = "../http/harness/mod.rs"]
+mod harness;
+mod ldap;
+mod ldap_sync;
+#[expect(dead_code, reason = "this tier uses only a part of it")]
+#[path = "../http/mocks/mod.rs"]
+mod mocks;
+mod slapd;
+mod tcp_relay;

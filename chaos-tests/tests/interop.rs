@@ -1,0 +1,40 @@
+//! Short runs of the drills that need tools: strace, OpenLDAP, OpenSSL and HAProxy.
+
+#![expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
+
+#[path = "support/drill.rs"]
+mod drill;
+
+use drill::{assert_nothing_lost, drill};
+
+#[test]
+fn killing_the_leader_under_load_and_with_slow_disks_loses_no_write() {
+    let report = drill("leader-kill", &["--trials", "2", "--load", "20", "--disk-delay-ms", "20"]);
+    assert_nothing_lost(&report);
+    assert!(report["background"]["acknowledged"].as_u64() > Some(0), "{report:#}");
+}
+
+#[test]
+fn valid_logins_succeed_while_leaders_are_killed() {
+    let report = drill("leader-kill", &["--trials", "2", "--seed", "7", "--logins", "mixed"]);
+    assert_nothing_lost(&report);
+    assert_eq!(report["follower_read_failures"], 0);
+    let counts = report["logins"].as_array().expect("counts of each way");
+    let ways: Vec<&str> = counts.iter().filter_map(|count| count["way"].as_str()).collect();
+    assert_eq!(ways, ["key", "jwt", "ldap", "cert"]);
+    assert!(counts.iter().all(|count| count["let_in"].as_u64() > Some(0)), "{report:#}");
+    let again = report["replay"].as_str().expect("the command");
+    assert!(again.ends_with("--logins mixed"), "{again}");
+}
+
+#[test]
+fn operator_jobs_under_load_fail_no_request_after_retries() {
+    let report = drill("jobs", &["--trials", "1", "--seed", "7", "--rate", "20"]);
+    assert_nothing_lost(&report);
+    let jobs = report["jobs"].as_array().expect("figures of each job");
+    assert_eq!(jobs.len(), 19);
+    assert!(
+        jobs.iter().all(|job| job["times"] == 1 && job["failed_after_retry"] == 0),
+        "{jobs:#?}"
+    );
+}

@@ -1,0 +1,33 @@
+//! Runs a drill through the command line and checks its report.
+
+use std::process::Command;
+use std::sync::{Mutex, PoisonError};
+
+use serde_json::Value;
+
+/// Runs one cluster at a time, because concurrent ones would slow each other down.
+static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+
+/// Runs a drill and returns its report. The verdict must be valid.
+pub(crate) fn drill(name: &str, args: &[&str]) -> Value {
+    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let program = env!("CARGO_BIN_EXE_conclave-chaos");
+    let output = Command::new(program)
+        .args(["drill", name, "--json"])
+        .args(args)
+        .output()
+        .expect("the program starts");
+    let text = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let report: Value =
+        serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text} {stderr}"));
+    assert_eq!(report["verdict"], "valid", "{report:#} {stderr}");
+    assert_eq!(output.status.code(), Some(0));
+    report
+}
+
+pub(crate) fn assert_nothing_lost(report: &Value) {
+    assert_eq!(report["lost"], 0, "{report:#}");
+    assert_eq!(report["nonlinearizable"], 0, "{report:#}");
+    assert!(report["acknowledged"].as_u64() > Some(50), "{report:#}");
+}

@@ -1,0 +1,68 @@
+//! Short runs of the drills that need root, for network namespaces or loop devices.
+
+#![expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
+
+#[path = "support/drill.rs"]
+mod drill;
+
+use drill::{assert_nothing_lost, drill};
+
+fn require_root() {
+    assert!(
+        rustix::process::geteuid().is_root(),
+        "the system tier needs root: run this test as root"
+    );
+}
+
+#[test]
+fn isolated_leader_serves_no_stale_reads() {
+    require_root();
+    assert_nothing_lost(&drill("leader-isolate", &["--trials", "1", "--seed", "7"]));
+}
+
+#[test]
+fn power_cut_loses_no_write() {
+    require_root();
+    assert_nothing_lost(&drill("power-cut", &["--trials", "1", "--seed", "7"]));
+}
+
+#[test]
+fn balancer_clients_survive_leader_faults_and_followers_serve_without_voters() {
+    require_root();
+    let report = drill("failover", &["--trials", "2", "--seed", "7", "--rate", "60"]);
+    assert_nothing_lost(&report);
+    let found = report["failovers"].as_array().expect("figures of each fault");
+    let faults: Vec<&str> = found.iter().filter_map(|found| found["fault"].as_str()).collect();
+    assert_eq!(faults, ["kill", "pause", "isolate", "hand-over"]);
+    assert!(found.iter().all(|found| found["failed_after_retry"] == 0), "{report:#}");
+    assert_eq!(found[3]["failed_without_retry"], 0, "{report:#}");
+    assert_eq!(report["follower_read_failures"], 0);
+    assert_eq!(report["all_voters_down"]["failed"], 0);
+}
+
+#[test]
+fn cluster_converges_after_network_faults_and_membership_changes() {
+    require_root();
+    let report = drill("converge", &["--trials", "1", "--seed", "7"]);
+    assert_nothing_lost(&report);
+    assert!(report["restarts"].as_u64() > Some(0), "{report:#}");
+}
+
+#[test]
+fn every_answered_request_is_in_the_audit_chain_once() {
+    require_root();
+    let report = drill("audit", &["--trials", "2", "--seed", "7"]);
+    let found = report["audited"].as_array().expect("a finding for each durability");
+    assert_eq!(found.len(), 3);
+    assert!(found.iter().all(|found| found["answers"].as_u64() > Some(40)), "{report:#}");
+}
+
+#[test]
+fn rolling_upgrade_fails_no_request_after_retries() {
+    require_root();
+    let report = drill("upgrade", &["--seed", "7", "--rate", "20"]);
+    assert_nothing_lost(&report);
+    assert_eq!((&report["trials"], &report["upgraded"]["nodes"]), (&4.into(), &4.into()));
+    assert_eq!(report["upgraded"]["failed_after_retry"], 0, "{report:#}");
+    assert_eq!(report["follower_read_failures"], 0, "{report:#}");
+}

@@ -1,0 +1,82 @@
+//! Tests of the web console in Chromium, each against its own cluster of `conclave dev`.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{OnceLock, PoisonError};
+
+use conclave_toolbox::installed;
+
+use crate::scripts::{MACHINE, python_environment, require, run, run_unlocked};
+
+fn source(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+}
+
+/// A copy of the console outside the checkout, with the packages that check and test it.
+fn installed_console() -> &'static Path {
+    static FOLDER: OnceLock<PathBuf> = OnceLock::new();
+    FOLDER.get_or_init(|| {
+        require(&["npm", "chromium"]);
+        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("console");
+        let script = "rm -rf \"$1\"; cp -r \"$0\" \"$1\"; ln -sfT \"$2\" \"$1/node_modules\"";
+        let mut copy = Command::new("sh");
+        copy.args(["-ec", script]).arg(source("../api/console")).arg(&folder);
+        run(copy.arg(installed("npm/console/node_modules").unwrap()), "copying the console");
+        folder
+    })
+}
+
+/// Runs a script in a cluster of this many voters and followers.
+fn run_script(voters: u8, followers: u8, interpreter: &Path, script: &str) {
+    // A browser and a cluster take two cores, and some tests measure.
+    let packages = installed_console().join("node_modules");
+    let _alone = MACHINE.write().unwrap_or_else(PoisonError::into_inner);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_conclave"));
+    command.env("CONCLAVE", env!("CARGO_BIN_EXE_conclave"));
+    command.env("NODE_PATH", packages);
+    command.args(["dev", "--voters", &voters.to_string(), "--followers", &followers.to_string()]);
+    run_unlocked(
+        command.arg("--run").arg(interpreter).arg(source("tests/console").join(script)),
+        script,
+    );
+}
+
+#[test]
+fn pages_work_full_empty_refused_failing_and_by_keyboard() {
+    run_script(1, 0, Path::new("node"), "run.mjs");
+}
+
+#[test]
+fn people_come_from_a_real_directory_and_a_real_provider() {
+    let python = python_environment("issuing");
+    run_script(1, 0, &python, "partners.py");
+}
+
+#[test]
+fn forms_outlive_the_leader_and_a_follower_serves_without_voters() {
+    run_script(3, 1, Path::new("node"), "outages.mjs");
+}
+
+#[test]
+fn budgets_hold_with_100_000_secrets() {
+    run_script(1, 0, Path::new("node"), "budgets.mjs");
+}
+
+/// With `BLESS=1` it replaces those in the README.
+#[test]
+fn screenshots_show_an_api_platform_after_an_election() {
+    run_script(3, 1, Path::new("node"), "screenshots.mjs");
+}
+
+#[test]
+fn types_are_right_and_the_vendored_file_is_that_of_its_packages() {
+    for script in ["check", "vendor"] {
+        run(
+            Command::new("npm").args(["run", "--silent", script]).current_dir(installed_console()),
+            script,
+        );
+    }
+    let [made, committed] = [installed_console(), &source("../api/console")]
+        .map(|folder| std::fs::read(folder.join("vendor.js")).unwrap());
+    assert!(made == committed, "make vendor.js anew, as api/console/vendor.md says");
+}
