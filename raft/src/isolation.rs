@@ -22,9 +22,13 @@ impl RaftNode {
     /// Whether this node has had no leader with a majority for longer than an election takes, or has not caught up
     /// with one since its start.
     pub(crate) fn is_isolated(&self) -> bool {
-        let limit = to_real_time(self.config.election_max * LEADERLESS_TIMEOUTS);
-        let age = self.quorum.age().or_else(|| self.staleness.contact_age());
-        self.removal.is_removed() || age.is_none_or(|age| age > limit.max(LEADERLESS_MIN))
+        let has_contact = self.staleness.contact_age().is_some() || self.recent_quorum().is_some();
+        !has_contact || self.removal.is_removed()
+    }
+
+    /// On the leader: how long ago it had a majority, if that was recently.
+    fn recent_quorum(&self) -> Option<Duration> {
+        self.quorum.age().filter(|age| *age <= LEADERLESS_MIN)
     }
 
     /// Records that a peer has refused this node because it is not in the peer's member list.
@@ -38,9 +42,12 @@ impl RaftNode {
 
     /// Updates what the two checks are based on. Called regularly.
     pub(crate) fn update_isolation(&self) {
-        if let Some(quorum_age) = self.quorum.age() {
+        if let Some(quorum_age) = self.recent_quorum() {
             self.staleness.record_quorum(quorum_age);
         }
+        // The limit grows with the round trips, which must not end an isolation.
+        let limit = to_real_time(self.config.election_max * LEADERLESS_TIMEOUTS);
+        self.staleness.expire_contact(limit.max(LEADERLESS_MIN));
         let is_removed = self.is_refused_by_half_of_the_voters();
         let was_removed = self.removal.set_removed(is_removed);
         if is_removed && !was_removed {

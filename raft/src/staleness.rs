@@ -84,6 +84,11 @@ impl Staleness {
         inner.contact_at = inner.contact_at.max(Instant::now().checked_sub(quorum_age));
     }
 
+    /// Forgets the last contact if it is older than `limit`. The next one counts once this node has caught up again.
+    pub(crate) fn expire_contact(&self, limit: Duration) {
+        self.lock_state().contact_at.take_if(|at| at.elapsed() > limit);
+    }
+
     /// Records that the process is running. Call it every [`TICK_INTERVAL`].
     pub(crate) fn tick(&self) {
         let mut inner = self.lock_state();
@@ -109,7 +114,8 @@ impl Staleness {
         self.lock_state().up_to_date_at.map(|at| at.elapsed())
     }
 
-    /// Time since the last contact with a leader that had a majority; `None` until the state was up to date.
+    /// Time since the last contact with a leader that had a majority; `None` until the state was up to date,
+    /// and after the contact has expired.
     pub(crate) fn contact_age(&self) -> Option<Duration> {
         self.lock_state().contact_at.map(|at| at.elapsed())
     }
@@ -151,6 +157,10 @@ mod tests {
         staleness.record_append(6, Instant::now(), Duration::from_secs(1), 5);
         assert_eq!(staleness.contact_age(), Some(Duration::from_secs(1)));
         assert_eq!(staleness.age(), Some(Duration::from_secs(9)));
+        for (limit_ms, is_known) in [(1_000, true), (999, false), (60_000, false)] {
+            staleness.expire_contact(Duration::from_millis(limit_ms));
+            assert_eq!(staleness.contact_age().is_some(), is_known, "{limit_ms} ms");
+        }
     }
 
     #[tokio::test(start_paused = true)]
