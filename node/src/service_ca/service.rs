@@ -296,13 +296,24 @@ impl CaService {
             return Err(failed(text));
         }
         let settings = CaSettings::parse(&sent)?;
-        let change = plan(&node, &context, &order.provider, &sent, &settings).await?;
-        let is_outdated = order.modify_index != 0 && order.modify_index != context.modified.0;
-        if matches!(change, RootChange::Keep) && is_outdated {
-            return Err(failed("ModifyIndex did not match existing"));
+        let result = async {
+            let change = plan(&node, &context, &order.provider, &sent, &settings).await?;
+            let is_outdated = order.modify_index != 0 && order.modify_index != context.modified.0;
+            if matches!(change, RootChange::Keep) && is_outdated {
+                return Err(failed("ModifyIndex did not match existing"));
+            }
+            let force = order.force_without_cross_signing;
+            self.apply(&node, caller, &context, (&order.provider, &sent, force), change).await
+        };
+        let result = result.await;
+        // After `Unavailable`, the change may still be committed.
+        if !matches!(result, Ok(()) | Err(CaError::Unavailable(_)))
+            && let Ok(active) = self.context(&node, &order.ca)
+            && let Backend::Vault(provider) = &active.backend
+        {
+            provider.restore_intermediate(&node.app, &active.material.intermediate_pem).await;
         }
-        let force = order.force_without_cross_signing;
-        self.apply(&node, caller, &context, (&order.provider, &sent, force), change).await
+        result
     }
 
     /// Publishes the new root if there is one, and activates it with the new settings.
@@ -620,8 +631,8 @@ async fn plan(
     let domain = &context.trust_domain;
     if provider == VAULT {
         let vault = VaultProvider::new(settings, &node.config().connect.files)?;
-        let ca = vault.prepare(&node.app, domain, parsed, now).await?;
         let known = &context.material;
+        let ca = vault.prepare(&node.app, domain, parsed, &known.intermediate_pem, now).await?;
         if context.provider == VAULT && known.root_pem == ca.root_pem {
             if parsed.key != context.settings.key {
                 return Err(failed(

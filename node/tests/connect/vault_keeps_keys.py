@@ -45,18 +45,30 @@ def contents(path):
     return keys(path), issuers, default, settings, set(bao.call("GET", "sys/mounts")["data"])
 
 
-def assert_signs():
-    assert verify(mesh.leaf("web")["CertPEM"], [mesh.active_root()["RootCert"]], strict=False) is None
+def assert_signs(service="web"):
+    assert verify(mesh.leaf(service)["CertPEM"], [mesh.active_root()["RootCert"]], strict=False) is None
 
 
 def engine_with_a_foreign_ca_is_refused_and_unchanged():
     create_root("company")
     create_intermediate("company-issuing", "company")
-    for root, intermediate in (("new-root", "company"), ("company", "/company/"), ("new-root", "company-issuing")):
-        before = contents(intermediate.strip("/")), mesh.active_root()
+    create_intermediate("company-web", "company")
+    bao.call("POST", "company-web/roles/leaf-cert", {"allowed_domains": "corp.example"})
+    create_root("no-default")
+    bao.call("POST", "no-default/root/generate/internal", {"common_name": "second", **EC})
+    bao.call("DELETE", "no-default/issuer/default")
+    for root, intermediate, foreign in (
+        ("new-root", "company", "company"),
+        ("company", "/company/", "company"),
+        ("new-root", "company-issuing", "company-issuing"),
+        ("company", "company-web", "company-web"),
+        ("new-root", "no-default", "no-default"),
+        ("no-default", "new-intermediate", "no-default"),
+    ):
+        before = contents(foreign), mesh.active_root()
         answer = configure(root, intermediate)
-        assert (contents(intermediate.strip("/")), mesh.active_root()) == before, (root, intermediate)
-        assert answer.status == 500 and "IntermediatePKIPath" in answer.text, answer.text
+        assert (contents(foreign), mesh.active_root()) == before, (root, intermediate)
+        assert answer.status == 500 and f'PKIPath "{foreign}"' in answer.text, answer.text
 
 
 def intermediate_of_the_operator_is_replaced_but_not_deleted():
@@ -90,6 +102,7 @@ def own_intermediate_is_deleted_only_after_its_successor_is_active():
     assert configure("second", "mesh", limited).status == 200
     assert configure("third", "mesh", limited).status == 500
     assert second in keys("mesh")
+    assert_signs("after-the-refusal")
 
 
 try:

@@ -208,6 +208,22 @@ impl VaultClient {
         Ok(parse(status, &answer, path)?["data"].take())
     }
 
+    /// The names below a path; none if there is no such path.
+    pub(super) async fn list(
+        &self,
+        app: &App,
+        namespace: &str,
+        path: &str,
+    ) -> Result<Vec<String>, CaError> {
+        let url = format!("{path}?list=true");
+        let (status, answer) = self.call(app, Method::GET, namespace, &url, None).await?;
+        if status == 404 {
+            return Ok(Vec::new());
+        }
+        let keys = parse(status, &answer, path)?["data"]["keys"].take();
+        Ok(serde_json::from_value(keys).unwrap_or_default())
+    }
+
     pub(super) async fn delete(
         &self,
         app: &App,

@@ -5,7 +5,7 @@
 
 use conclave_api::App;
 use conclave_api::connect::port::CaError;
-use serde_json::Value;
+use serde_json::{Value, json};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::pem::Pem;
@@ -13,6 +13,18 @@ use x509_parser::pem::Pem;
 use super::client::VaultClient;
 use crate::service_ca::root::certificate_pem;
 use crate::service_ca::signer::{authority_key_id, failed, first_certificate, key_id};
+
+/// The role with which certificates of services are signed, and the URIs that it allows.
+pub(super) const LEAF_ROLE: &str = "leaf-cert";
+pub(super) const LEAF_ROLE_URIS: &str = "spiffe://*";
+
+/// A CA certificate in an engine.
+pub(super) struct Issuer {
+    id: String,
+    pem: String,
+    /// The id of its private key, if the engine has it.
+    key: Option<String>,
+}
 
 /// A PKI engine of a Vault.
 pub(super) struct PkiEngine<'a> {
@@ -33,11 +45,13 @@ impl PkiEngine<'_> {
         Ok(normalized(&self.client.read_pem(app, self.namespace, &url).await?.unwrap_or_default()))
     }
 
-    /// Refuses this engine for the intermediates below `root` if its CA has another purpose. It changes nothing.
+    /// Refuses this engine for the intermediates below `root` if it has another purpose. It changes nothing. `in_use`
+    /// is the intermediate that the cluster signs with; its engine has already been accepted.
     pub(super) async fn check_for_intermediates(
         &self,
         app: &App,
         root: &Self,
+        in_use: &str,
     ) -> Result<(), CaError> {
         let refuse = |problem: &str| {
             Err(failed(format!(
@@ -49,24 +63,77 @@ impl PkiEngine<'_> {
         if self.is_same_as(root) {
             return refuse("is the same as RootPKIPath");
         }
-        let Ok(present) = first_certificate(&self.default_issuer(app).await?) else {
+        let default = self.default_issuer(app).await?;
+        if default == in_use && !default.is_empty() {
             return Ok(());
-        };
-        let present = present.parse_x509().map_err(failed)?;
-        if is_signed_by(&present, &present) {
-            return refuse(&format!("contains the root CA \"{}\"", present.subject()));
         }
         let root = first_certificate(&root.default_issuer(app).await?).ok();
         let root = root.as_ref().and_then(|pem| pem.parse_x509().ok());
-        let is_prepared = root.is_some_and(|root| is_signed_by(&present, &root));
-        if is_prepared || uris(&present).any(is_mesh_uri) {
+        // Issuers without a key are only the chains of others.
+        let issuers = self.issuers(app).await?.into_iter().filter(|issuer| issuer.key.is_some());
+        let mut has_foreign_ca = false;
+        for pem in issuers.map(|issuer| issuer.pem).chain([default]) {
+            let Ok(pem) = first_certificate(&pem) else { continue };
+            let ca = pem.parse_x509().map_err(failed)?;
+            if is_signed_by(&ca, &ca) {
+                return refuse(&format!("contains the root CA \"{}\"", ca.subject()));
+            }
+            if uris(&ca).any(is_mesh_uri) {
+                continue;
+            }
+            if !root.as_ref().is_some_and(|root| is_signed_by(&ca, root)) {
+                return refuse(&format!(
+                    "contains the CA \"{}\", which does not belong to a service mesh and is not signed by \
+                     the CA at RootPKIPath",
+                    ca.subject()
+                ));
+            }
+            has_foreign_ca = true;
+        }
+        if has_foreign_ca && let Some(role) = self.foreign_role(app).await? {
+            return refuse(&format!("issues other certificates with the role {role:?}"));
+        }
+        Ok(())
+    }
+
+    /// A role that was not made for a service mesh, if there is one.
+    async fn foreign_role(&self, app: &App) -> Result<Option<String>, CaError> {
+        let url = format!("{}/roles", self.path);
+        for role in self.client.list(app, self.namespace, &url).await? {
+            let found = self.client.read(app, self.namespace, &format!("{url}/{role}")).await?;
+            if role != LEAF_ROLE || found["allowed_uri_sans"] != json!([LEAF_ROLE_URIS]) {
+                return Ok(Some(role));
+            }
+        }
+        Ok(None)
+    }
+
+    /// All issuers; none if the engine is missing, or before Vault 1.11.
+    pub(super) async fn issuers(&self, app: &App) -> Result<Vec<Issuer>, CaError> {
+        let (path, namespace) = (self.path, self.namespace);
+        let mut issuers = Vec::new();
+        for id in self.client.list(app, namespace, &format!("{path}/issuers")).await? {
+            let found = self.client.read(app, namespace, &format!("{path}/issuer/{id}")).await?;
+            let pem = normalized(found["certificate"].as_str().unwrap_or_default());
+            let key = found["key_id"].as_str().filter(|key| !key.is_empty()).map(str::to_owned);
+            issuers.push(Issuer { id, pem, key });
+        }
+        Ok(issuers)
+    }
+
+    async fn find_issuer(&self, app: &App, pem: &str) -> Result<Option<Issuer>, CaError> {
+        Ok(self.issuers(app).await?.into_iter().find(|issuer| issuer.pem == pem))
+    }
+
+    async fn set_default(&self, app: &App, issuer: &str) -> Result<(), CaError> {
+        let url = format!("{}/config/issuers", self.path);
+        let config = self.client.read(app, self.namespace, &url).await?;
+        if config["default"] == *issuer {
             return Ok(());
         }
-        refuse(&format!(
-            "contains the CA \"{}\", which does not belong to a service mesh and is not signed by \
-             the CA at RootPKIPath",
-            present.subject()
-        ))
+        let mut config = config.as_object().cloned().unwrap_or_default();
+        config.insert("default".to_owned(), issuer.into());
+        self.client.write(app, self.namespace, &url, &Value::Object(config)).await.map(drop)
     }
 
     /// Makes a new issuer the default. Since Vault 1.11 it does not replace the old one by itself.
@@ -82,15 +149,13 @@ impl PkiEngine<'_> {
         };
         let issuer = mapping.iter().find(|(_, key)| key.as_str() == Some(key_id));
         let Some((issuer, _)) = issuer else { return Ok(()) };
-        let (path, namespace) = (self.path, self.namespace);
-        let url = format!("{path}/config/issuers");
-        let config = self.client.read(app, namespace, &url).await?;
-        if config["default"] == **issuer {
-            return Ok(());
-        }
-        let mut config = config.as_object().cloned().unwrap_or_default();
-        config.insert("default".to_owned(), issuer.as_str().into());
-        self.client.write(app, namespace, &url, &Value::Object(config)).await.map(drop)
+        self.set_default(app, issuer).await
+    }
+
+    /// Makes the issuer with this certificate the default again, if the engine still has it.
+    pub(super) async fn restore_default(&self, app: &App, pem: &str) -> Result<(), CaError> {
+        let Some(issuer) = self.find_issuer(app, pem).await? else { return Ok(()) };
+        self.set_default(app, &issuer.id).await
     }
 
     /// Deletes an issuer with its key, so that issuers do not pile up. It stays if this cluster has not generated it,
@@ -104,20 +169,13 @@ impl PkiEngine<'_> {
         if !is_generated_by(trust_domain, pem) || self.default_issuer(app).await? == pem {
             return Ok(());
         }
+        let Some(Issuer { id, key, .. }) = self.find_issuer(app, pem).await? else { return Ok(()) };
         let (path, namespace) = (self.path, self.namespace);
-        let list = self.client.read(app, namespace, &format!("{path}/issuers?list=true")).await?;
-        for issuer in list["keys"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-            let url = format!("{path}/issuer/{issuer}");
-            let found = self.client.read(app, namespace, &url).await?;
-            if normalized(found["certificate"].as_str().unwrap_or_default()) != pem {
-                continue;
-            }
-            self.client.delete(app, namespace, &url).await?;
-            if let Some(key) = found["key_id"].as_str().filter(|key| !key.is_empty()) {
-                self.client.delete(app, namespace, &format!("{path}/key/{key}")).await?;
-            }
-            tracing::info!(path, issuer, "deleted the replaced intermediate CA in Vault");
+        self.client.delete(app, namespace, &format!("{path}/issuer/{id}")).await?;
+        if let Some(key) = key {
+            self.client.delete(app, namespace, &format!("{path}/key/{key}")).await?;
         }
+        tracing::info!(path, issuer = id, "deleted the replaced intermediate CA in Vault");
         Ok(())
     }
 }

@@ -18,13 +18,12 @@ use serde_json::{Map, Value, json};
 
 use self::client::VaultClient;
 use self::files::SettingsFiles;
-use self::issuers::{PkiEngine, intermediate_name, is_signed_by, normalized};
+use self::issuers::{
+    LEAF_ROLE, LEAF_ROLE_URIS, PkiEngine, intermediate_name, is_signed_by, normalized,
+};
 use super::root::certificate_pem;
 use super::settings::{CaSettings, KeySpec, text};
 use super::signer::{failed, first_certificate, middle};
-
-/// The role with which certificates of services are signed.
-const LEAF_ROLE: &str = "leaf-cert";
 
 /// The PKI engines of a configuration.
 pub(super) struct VaultProvider {
@@ -81,18 +80,21 @@ impl VaultProvider {
     }
 
     /// Prepares both engines. The intermediate in the Vault stays if it is still good and was signed by
-    /// this root.
+    /// this root. `in_use` is the intermediate that the cluster signs with, if any.
     pub(super) async fn prepare(
         &self,
         app: &App,
         trust_domain: &str,
         settings: &CaSettings,
+        in_use: &str,
         now: Timestamp,
     ) -> Result<VaultCa, CaError> {
         self.client.check_token(app).await?;
-        self.intermediate_engine().check_for_intermediates(app, &self.root_engine()).await?;
-        let present = self.prepare_intermediate_engine(app, settings).await?;
+        self.intermediate_engine()
+            .check_for_intermediates(app, &self.root_engine(), in_use)
+            .await?;
         let root_pem = self.prepare_root(app, trust_domain, settings).await?;
+        let present = self.prepare_intermediate_engine(app, settings).await?;
         if let Some(intermediate_pem) = present
             && let Some(not_after) = good_until(&intermediate_pem, &root_pem, now)
         {
@@ -129,7 +131,7 @@ impl VaultProvider {
         }
         let role = json!({
             "allow_any_name": true,
-            "allowed_uri_sans": "spiffe://*",
+            "allowed_uri_sans": LEAF_ROLE_URIS,
             "key_type": "any",
             "max_ttl": format_go(settings.leaf_ttl),
             "no_store": true,
@@ -157,6 +159,12 @@ impl VaultProvider {
             self.client.write(app, namespace, &format!("sys/mounts/{path}"), &mount).await?;
         }
         if present.unwrap_or_default().trim().is_empty() {
+            if !self.root_engine().issuers(app).await?.is_empty() {
+                return Err(failed(format!(
+                    "error configuring provider: RootPKIPath {path:?} has issuers but no default issuer; \
+                     set the default issuer in Vault, or use another PKI engine"
+                )));
+            }
             let (key_type, key_bits) = key_fields(settings.key);
             let short = trust_domain.get(..8).unwrap_or(trust_domain);
             let root = json!({
@@ -251,6 +259,14 @@ impl VaultProvider {
     /// The intermediate that signs at the moment.
     pub(super) async fn intermediate(&self, app: &App) -> Result<String, CaError> {
         self.intermediate_engine().default_issuer(app).await
+    }
+
+    /// Lets the cluster's intermediate sign again after a refused change has replaced it.
+    pub(super) async fn restore_intermediate(&self, app: &App, pem: &str) {
+        if let Err(error) = self.intermediate_engine().restore_default(app, pem).await {
+            let path = &self.intermediate_path;
+            tracing::warn!(%error, path, "cannot restore the default issuer in Vault");
+        }
     }
 
     /// Deletes an intermediate that the cluster no longer uses, if the cluster has generated it.
