@@ -5,14 +5,16 @@
 
 use std::fmt::{self, Write as _};
 
-/// Lines of text without control characters.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Text(Vec<String>);
+use zeroize::Zeroizing;
+
+/// Lines of text without control characters. They are wiped on drop, because some results contain keys.
+#[derive(Default)]
+pub struct Text(Vec<Zeroizing<String>>);
 
 impl Text {
     /// A single line.
     pub fn line(line: impl fmt::Display) -> Self {
-        Self(vec![escape(&line.to_string(), |_| false)])
+        Self(vec![escape(&Zeroizing::new(line.to_string()), |_| false)])
     }
 
     /// One line for each item.
@@ -30,20 +32,21 @@ impl Text {
     pub fn table(rows: &[Vec<String>]) -> Self {
         let escape_row =
             |row: &Vec<String>| row.iter().map(|cell| escape(cell, |_| false)).collect();
-        let rows: Vec<Vec<String>> = rows.iter().map(escape_row).collect();
+        let rows: Vec<Vec<Zeroizing<String>>> = rows.iter().map(escape_row).collect();
         let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
         let width = |column: usize| {
             let cells = rows.iter().filter_map(|row| row.get(column));
             cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
         };
         let widths: Vec<usize> = (0..columns).map(width).collect();
-        let align = |row: &Vec<String>| {
+        let align = |row: &Vec<Zeroizing<String>>| {
             let mut line = String::new();
             for (cell, width) in row.iter().zip(&widths) {
                 line.push_str(cell);
                 line.extend(std::iter::repeat_n(' ', width - cell.chars().count() + 2));
             }
-            line.trim_end().to_owned()
+            line.truncate(line.trim_end().len());
+            Zeroizing::new(line)
         };
         Self(rows.iter().map(align).collect())
     }
@@ -57,7 +60,7 @@ impl Text {
 
     /// Whether there is nothing to print.
     pub fn is_empty(&self) -> bool {
-        self.0.iter().all(String::is_empty)
+        self.0.iter().all(|line| line.is_empty())
     }
 }
 
@@ -88,13 +91,15 @@ impl FromIterator<Self> for Text {
 /// Without a line break at the end.
 impl fmt::Display for Text {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.join("\n"))
+        let mut lines = self.0.iter();
+        lines.next().map_or(Ok(()), |first| f.write_str(first))?;
+        lines.try_for_each(|line| write!(f, "\n{}", line.as_str()))
     }
 }
 
 /// Uses the escapes of JSON and YAML, so that a document of either format keeps its meaning.
-fn escape(text: &str, is_kept: fn(char) -> bool) -> String {
-    let mut escaped = String::with_capacity(text.len());
+fn escape(text: &str, is_kept: fn(char) -> bool) -> Zeroizing<String> {
+    let mut escaped = Zeroizing::new(String::with_capacity(text.len()));
     for character in text.chars() {
         match character {
             _ if !is_control(character) || is_kept(character) => escaped.push(character),

@@ -20,6 +20,7 @@ mod version;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::client;
@@ -386,7 +387,18 @@ pub fn parse(args: impl Iterator<Item = OsString>) -> Result<Cli, clap::Error> {
     if args.get(1).is_some_and(|command| command == "connect" || command == "ca") {
         args.iter_mut().skip(2).for_each(accept_single_hyphen);
     }
-    Cli::try_parse_from(args)
+    Cli::try_parse_from(args).map_err(escape_arguments)
+}
+
+/// Escapes the arguments that a usage error repeats.
+fn escape_arguments(mut error: clap::Error) -> clap::Error {
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidSubcommand, ContextKind::InvalidValue]
+    {
+        if let Some(ContextValue::String(argument)) = error.get(kind) {
+            error.insert(kind, ContextValue::String(Text::line(argument).to_string()));
+        }
+    }
+    error
 }
 
 /// Consul's options have one hyphen.

@@ -8,6 +8,7 @@ use std::os::unix::fs::MetadataExt;
 
 use serde::Serialize;
 use serde_json::Value;
+use zeroize::Zeroizing;
 
 use crate::client::api::parse_response;
 use crate::config::environment;
@@ -54,7 +55,11 @@ impl OutputFormat {
 /// When standard output is closed.
 pub fn print(text: impl Into<Text>) -> Result<(), Failure> {
     let text = text.into();
-    if text.is_empty() { Ok(()) } else { print_verbatim_line(text.to_string().as_bytes()) }
+    if text.is_empty() {
+        Ok(())
+    } else {
+        print_verbatim_line(Zeroizing::new(text.to_string()).as_bytes())
+    }
 }
 
 /// Writes a document that a server has sent, such as JSON, YAML or PEM, to standard output.

@@ -202,7 +202,7 @@ async fn run(args: &CaArgs) -> Result<(), Failure> {
             let path = format!("/v1/agent/connect/ca/leaf/{}", escape_segment(service));
             let what = "Error getting the certificate";
             let Some(directory) = out else {
-                return print_verbatim_line(&with_tabs(&server.show(&path, what).await?));
+                return print_document(&with_tabs(&server.show(&path, what).await?));
             };
             let found = server.get(&path, what).await?;
             let roots = server.get("/v1/connect/ca/roots", "Error querying roots").await?;

@@ -13,6 +13,7 @@ use super::session::session;
 use super::settings::replace_private_file;
 use crate::cli::output::{self, OutputFormat};
 use crate::exit::{Exit, Failure};
+use crate::text::Text;
 
 /// The root policy.
 const ROOT: &str = "root";
@@ -211,12 +212,12 @@ async fn show(args: PolicyShowArgs, output: OutputFormat) -> Result<(), Failure>
     let mut body = api.send(Caller::Token(&token), ask).await?.success()?;
     let above = parent_branch(&args.branch, &body).filter(|_| output == OutputFormat::Text);
     if let Some(above) = above {
-        let head = format!(
+        let head = Text::line(format_args!(
             "# Current policy of {}. Load it into the parent branch: conclave policy update -b \
-             {above}\n",
+             {above}",
             args.branch
-        );
-        body = Zeroizing::new([head.as_bytes(), body.as_slice()].concat());
+        ));
+        body = Zeroizing::new([format!("{head}\n").as_bytes(), body.as_slice()].concat());
     }
     match &args.file {
         Some(file) if file != std::path::Path::new("-") => {

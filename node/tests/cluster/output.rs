@@ -10,6 +10,7 @@ const ESCAPED: &str = "x\\nFORGED\\r\\u001b[2K\\u009b";
 #[track_caller]
 fn assert_escaped(output: &str) {
     assert!(output.contains(ESCAPED), "{output:?}");
+    assert!(!output.contains("\nFORGED"), "{output:?}");
     assert!(output.chars().all(|character| character == '\n' || !character.is_control()));
 }
 
@@ -27,7 +28,8 @@ async fn control_characters_are_escaped_everywhere_except_in_a_secret_value() {
     .await;
     assert_escaped(&failures);
 
-    admin.load_policy(&format!("- !variable \"{ESCAPED}\"\n- !host \"{ESCAPED}\"")).await;
+    let records = ["variable", "host", "policy"].map(|kind| format!("- !{kind} \"{ESCAPED}\"\n"));
+    admin.load_policy(&records.concat()).await;
     admin.set_secret(HOSTILE, HOSTILE).await;
     assert_escaped(node.operator_cli(&["history"]).await.assert_success());
     let variable = format!("variable:{HOSTILE}");
@@ -37,12 +39,14 @@ async fn control_characters_are_escaped_everywhere_except_in_a_secret_value() {
         &["resource", "show", &variable],
         &["role", "memberships", "user:admin"],
         &["policy", "show", "-b", "root"],
+        &["policy", "show", "-b", HOSTILE],
     ] {
         assert_escaped(cluster.admin_cli(arguments).await.assert_success());
     }
     let missing = cluster.admin_cli(&["variable", "get", "-i", &format!("{HOSTILE}-2")]).await;
     missing.assert_exit_code(6);
     assert_escaped(&missing.stderr);
+    assert_escaped(&cluster.admin_cli(&["list", "--limit", HOSTILE]).await.stderr);
 
     let value = cluster.admin_cli(&["variable", "get", "-i", HOSTILE]).await;
     assert_eq!(value.assert_success(), HOSTILE);
