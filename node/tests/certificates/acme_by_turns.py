@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 
 import policy
-from server import ACCOUNT, call, certificates, run_all, sans, wait
+from server import ACCOUNT, call, certificates, program, run_all, sans, wait
 
 CONFIGURATION = """
 global
@@ -66,7 +66,7 @@ def balancer(work):
     def requests():
         with open(log, encoding="utf-8") as lines:
             return [line.split() for line in lines if line.startswith("n")]
-    with open(log, "wb") as out, subprocess.Popen(["/usr/sbin/haproxy", "-f", file], stdout=out, stderr=out) as process:
+    with open(log, "wb") as out, subprocess.Popen([program("haproxy"), "-f", file], stdout=out, stderr=out) as process:
         try:
             wait("HAProxy", lambda: socket.socket().connect_ex(("127.0.0.1", port)) == 0)
             yield f"https://127.0.0.1:{port}", requests
@@ -80,7 +80,7 @@ def certbot_meets_no_bad_nonce_if_each_request_goes_to_another_voter():
         roots = os.path.join(work, "roots.pem")
         with open(roots, "w", encoding="ascii") as file:
             file.write(call("GET", f"/ca/{ACCOUNT}/internal/chain").text)
-        done = subprocess.run(["/usr/bin/certbot", "certonly", "--server",
+        done = subprocess.run([program("/usr/bin/certbot"), "certonly", "--server",
                                f"{url}/acme/{ACCOUNT}/internal/plain/directory", "--standalone", "--non-interactive",
                                "-d", "a.corp.example", "--agree-tos", "-m", "web@corp.example", "--eab-kid",
                                bound["kid"], "--eab-hmac-key", bound["hmac_key"], "--config-dir", work, "--work-dir",

@@ -14,7 +14,7 @@ import threading
 from cryptography import x509
 
 import policy
-from server import ACCOUNT, END, URL, call, certificates, run_all, sans, verify
+from server import ACCOUNT, END, URL, call, certificates, program, run_all, sans, verify
 
 admin, web, db, stranger = policy.load()
 CA_FILE = os.environ["CONJUR_CERT_FILE"]
@@ -39,7 +39,7 @@ def site():
         os.makedirs(proofs)
         server = http.server.ThreadingHTTPServer((SITE, 80), functools.partial(Files, directory=folder))
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        with subprocess.Popen(["/usr/sbin/dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--no-resolv",
+        with subprocess.Popen([program("dnsmasq"), "--keep-in-foreground", "--conf-file=/dev/null", "--no-resolv",
                                "--no-hosts", "--pid-file", "--bind-interfaces", f"--listen-address={address}",
                                f"--port={port}", f"--address=/corp.example/{SITE}"]) as dns:
             try:
@@ -60,8 +60,8 @@ def binding():
     return answer.json["kid"], answer.json["hmac_key"]
 
 
-def run(*command, **more):
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60, **more)
+def run(name, *arguments, **more):
+    done = subprocess.run([program(name), *arguments], capture_output=True, text=True, check=False, timeout=60, **more)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 

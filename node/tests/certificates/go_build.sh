@@ -3,7 +3,7 @@
 set -eu
 sources=$(cd "$(dirname "$0")/go/$1" && pwd)
 . "$(dirname "$0")/../support/go.sh"
-provide go golang
+require go
 
 mkdir -p "$2"
 cd "$2"

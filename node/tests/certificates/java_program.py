@@ -7,6 +7,7 @@ import tempfile
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 
+import server
 from server import certificates
 
 # Most of the time goes into starting.
@@ -22,6 +23,7 @@ def run_java(program, roots, *arguments, packages=None):
         with open(store, "wb") as file:
             file.write(pkcs12.serialize_java_truststore(entries, serialization.BestAvailableEncryption(b"roots")))
         libraries = ["-cp", os.path.join(packages, "*")] if packages else []
-        command = ["java", *FAST, f"-Djavax.net.ssl.trustStore={store}", "-Djavax.net.ssl.trustStorePassword=roots",
+        command = [server.program("java"), *FAST, f"-Djavax.net.ssl.trustStore={store}",
+                   "-Djavax.net.ssl.trustStorePassword=roots",
                    *libraries, os.path.join(os.path.dirname(os.path.abspath(__file__)), "java", program), *arguments]
         return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True, timeout=100).stdout

@@ -12,8 +12,9 @@ import threading
 from cryptography import x509
 
 import policy
-from server import ACCOUNT, wait
+from server import ACCOUNT, program, wait
 
+NGINX = program("nginx")
 NAME = "shop.corp.example"
 CONFIGURATION = """
 daemon off; pid {work}/pid; error_log {work}/error.log;
@@ -60,7 +61,7 @@ def main(work):
     configuration, roots = os.path.join(work, "nginx.conf"), os.path.join(work, "tls/ca.crt")
     with open(configuration, "w", encoding="ascii") as file:
         file.write(CONFIGURATION.format(work=work, port=port))
-    reload = f"test ! -e {work}/pid || nginx -c {configuration} -s reload"
+    reload = f"test ! -e {work}/pid || {NGINX} -e stderr -c {configuration} -s reload"
     follow = [sys.argv[1], "cert", "follow", "shop", "--dir", work + "/tls", "--every", "1", "--exec", reload]
     stop, served, faults = threading.Event(), [], []
 
@@ -72,7 +73,7 @@ def main(work):
                 faults.append(error)
     with subprocess.Popen(follow) as following:
         wait("the files", lambda: os.path.exists(roots))
-        with subprocess.Popen(["nginx", "-c", configuration]) as nginx:
+        with subprocess.Popen([NGINX, "-e", "stderr", "-c", configuration]) as nginx:
             threads = [threading.Thread(target=load) for _ in range(4)]
             try:
                 wait("nginx", lambda: os.path.exists(work + "/pid") and os.path.getsize(work + "/pid"))

@@ -6,6 +6,7 @@ import json
 import os
 import ssl
 import subprocess
+import sys
 import tempfile
 import time
 import urllib.error
@@ -16,6 +17,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import NameOID
+
+sys.path.append(os.path.join(os.path.dirname(__file__), "../support"))
+from toolbox import program  # noqa: E402
 
 ACCOUNT = os.environ["CONJUR_ACCOUNT"]
 URL = os.environ["CONJUR_APPLIANCE_URL"].rstrip("/")
@@ -146,7 +150,7 @@ def verify(chain, roots, *options, strict=True):
             with open(path, "w", encoding="ascii") as file:
                 file.write(text)
             return path
-        command = ["openssl", "verify", "-CAfile", write("roots", roots)]
+        command = [program("openssl"), "verify", "-CAfile", write("roots", roots)]
         command += ["-x509_strict"] if strict else []
         if blocks[1:]:
             command += ["-untrusted", write("rest", "".join(blocks[1:]))]

@@ -11,7 +11,7 @@ import threading
 import policy
 import go_clients
 from java_program import run_java
-from server import ACCOUNT, END, call, csr, key_pem, new_key, run_all
+from server import ACCOUNT, END, call, csr, key_pem, new_key, program, run_all
 
 KINDS = ("ec-p256", "ec-p384", "rsa-2048")
 
@@ -73,7 +73,7 @@ def curl_connects():
     with tempfile.NamedTemporaryFile("w", encoding="ascii") as file:
         file.write(ROOT)
         file.flush()
-        check(subprocess.run(["curl", "-sS", "--fail", "--cacert", file.name, *urls], stdout=subprocess.PIPE,
+        check(subprocess.run([program("curl"), "-sS", "--fail", "--cacert", file.name, *urls], stdout=subprocess.PIPE,
                              text=True, check=True, timeout=60).stdout)
 
 
@@ -89,9 +89,9 @@ def chromium_connects():
     with tempfile.TemporaryDirectory() as home:
         database = os.path.join(home, ".pki/nssdb")
         os.makedirs(database)
-        trust = ["certutil", "-d", f"sql:{database}", "-A", "-n", "root", "-t", "C,,", "-a"]
+        trust = [program("certutil"), "-d", f"sql:{database}", "-A", "-n", "root", "-t", "C,,", "-a"]
         subprocess.run([*trust, "--empty-password"], input=ROOT, text=True, check=True, timeout=60)
-        chromium = ["chromium", "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
+        chromium = [program("chromium"), "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
                     "--disable-background-networking", "--dump-dom", urls[0] + "/page"]
         check(subprocess.run(chromium, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, check=True,
                              timeout=60, env={**os.environ, "HOME": home}).stdout)

@@ -2,8 +2,7 @@
 standby, and then the lookup plugin reads a secret with the files that the role has created. Run by
 `node/tests/clients.rs` inside `conclave dev --run`, with the directory of the collection.
 
-The role writes to /etc and /usr/local, so it runs in its own mount namespace with overlays of both. The test is
-skipped if this machine does not support that.
+The role writes to /etc and /usr/local, so it runs in its own mount namespace with overlays of both. That needs root.
 
 The last two steps of the role would download summon and summon-conjur from GitHub. Empty files make it skip them."""
 
@@ -18,6 +17,9 @@ import urllib.parse
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
 import around  # noqa: E402
+
+sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
+import toolbox  # noqa: E402
 
 COLLECTIONS = sys.argv[1]
 INSIDE = sys.argv[2:] == ["inside"]
@@ -58,15 +60,15 @@ LOOKUP = """
 """
 
 
-def skip(reason):
-    print(f"skipped, nothing shown: {reason}")
-    sys.exit(0)
-
-
 def outside():
-    """Installs what the role needs, and runs this script again inside the mount namespace."""
-    if os.getuid() != 0:
-        skip("the role needs root")
+    """Checks that the packages of the role are installed, and runs this script again inside the mount namespace."""
+    toolbox.require_root()
+    # Otherwise the role would install them on this machine.
+    toolbox.program("c_rehash", "system")
+    if not pathlib.Path("/etc/ssl/certs/ca-certificates.crt").exists():
+        toolbox.missing("the package ca-certificates", "system")
+    if subprocess.run(["/usr/bin/python3", "-c", "import apt"], check=False, capture_output=True).returncode != 0:
+        toolbox.missing("the package python3-apt", "system")
     overlay = ["unshare", "--mount", "--propagation", "private", "sh", "-euc", """
         mount -t tmpfs none "$1"
         for place in etc usr/local; do
@@ -77,18 +79,7 @@ def outside():
     work = tempfile.mkdtemp()
     try:
         trial = subprocess.run([*overlay, work, "true"], capture_output=True, text=True, check=False)
-        if trial.returncode != 0:
-            skip(f"no overlay in a mount namespace here: {trial.stderr.strip()}")
-        apt = shutil.which("apt-get")
-        if not apt:
-            skip("the role's packages are installed with apt-get here, which is missing")
-        has = subprocess.run(["/usr/bin/python3", "-c", "import apt"], check=False, capture_output=True)
-        if has.returncode != 0 or not shutil.which("c_rehash") or not pathlib.Path(
-                "/etc/ssl/certs/ca-certificates.crt").exists():
-            install = "apt-get update -q && apt-get install -qy --no-install-recommends "
-            subprocess.run(["flock", "/tmp/conclave-tests-apt.lock",
-                            "sh", "-c", install + "python3-apt ca-certificates openssl"], check=True,
-                           env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"})
+        assert trial.returncode == 0, f"the system tier needs root, with the privilege to mount overlays: {trial.stderr}"
         inside = [sys.executable, __file__, COLLECTIONS, "inside"]
         return subprocess.run([*overlay, work, *inside], check=False).returncode
     finally:

@@ -27,6 +27,7 @@ from conjur_api.providers import SimpleCredentialsProvider
 from conjur_api.providers.oidc_authentication_strategy import OidcAuthenticationStrategy
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
+import around  # noqa: E402
 from around import ACCOUNT, CERT, free_port, header, paused_voters, request, set_up  # noqa: E402
 
 from certificates import certificates  # noqa: E402
@@ -40,7 +41,7 @@ certificates(WORK)
 script = pathlib.Path(__file__).with_name("provider.mjs")
 with (WORK / "provider.err").open("wb") as said:
     provider = subprocess.Popen(
-        ["node", script, sys.argv[1], WORK, str(PORT), SECRET, BACK],
+        [around.program("node"), script, sys.argv[1], WORK, str(PORT), SECRET, BACK],
         stdout=subprocess.PIPE, stderr=said, text=True)
 
 

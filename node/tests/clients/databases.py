@@ -17,6 +17,9 @@ import urllib.error
 import urllib.parse
 import urllib.request
 
+sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
+import toolbox  # noqa: E402
+
 CONCLAVE = sys.argv[1]
 FOLDER = pathlib.Path(os.environ["CONCLAVE_DEV_DIR"])
 TLS = ssl.create_default_context(cafile=os.environ["CONJUR_CERT_FILE"])
@@ -27,24 +30,7 @@ ROLE = "app role"
 
 def program(name):
     """One of PostgreSQL's own."""
-    places = sorted(pathlib.Path("/usr/lib/postgresql").glob(f"*/bin/{name}"))
-    return str(places[-1]) if places else shutil.which(name)
-
-
-def install(what, command):
-    print(f"{what} is missing; asking apt-get for it", flush=True)
-    install = "apt-get install -qy --no-install-recommends"
-    # Prevent installed services from starting.
-    subprocess.run(["flock", "/tmp/conclave-tests-apt.lock", "sh", "-euc",
-                    f"apt-get update -q; {command.format(install=install)}"], check=True,
-                   env={**os.environ, "DEBIAN_FRONTEND": "noninteractive", "RUNLEVEL": "1"})
-
-
-if not program("initdb"):
-    # Prevent the package from creating its own server.
-    install("PostgreSQL", "{install} postgresql-common; echo 'create_main_cluster = false' >> "
-            "/etc/postgresql-common/createcluster.conf; {install} postgresql openssl")
-assert program("initdb"), "this test needs PostgreSQL, and apt-get could not bring it"
+    return str(toolbox.installed(f"servers/usr/lib/postgresql/*/bin/{name}"))
 
 
 def unprivileged(*command):

@@ -1,4 +1,4 @@
-"""An OpenLDAP server for tests. Missing packages are installed with the package manager."""
+"""An OpenLDAP server for tests."""
 
 import atexit
 import os
@@ -10,10 +10,10 @@ import time
 import urllib.parse
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
-from around import free_port, provide  # noqa: E402
+from around import free_port, installed, program  # noqa: E402
 
-provide("slapd")
-provide("openssl")
+SCHEMAS = installed("servers/etc/ldap/schema")
+MODULES = installed("servers/usr/lib/ldap")
 
 EXAMPLE = """dn: dc=example,dc=org
 objectClass: dcObject
@@ -35,11 +35,11 @@ class Slapd:
         self.local = "ldapi://" + urllib.parse.quote(str(work / "ldapi"), safe="")
         (work / "data").mkdir()
         (work / "slapd.conf").write_text(f"""
-include /etc/ldap/schema/core.schema
-include /etc/ldap/schema/cosine.schema
-include /etc/ldap/schema/nis.schema
-include /etc/ldap/schema/inetorgperson.schema
-modulepath /usr/lib/ldap
+include {SCHEMAS}/core.schema
+include {SCHEMAS}/cosine.schema
+include {SCHEMAS}/nis.schema
+include {SCHEMAS}/inetorgperson.schema
+modulepath {MODULES}
 moduleload back_mdb
 TLSCACertificateFile {work}/ca.pem
 TLSCertificateFile {work}/server.pem
@@ -52,7 +52,7 @@ maxsize 16777216
 access to attrs=userPassword by anonymous auth by * none
 access to * by * read
 """)
-        subprocess.run([provide("slapadd", "slapd"), "-q", "-f", "slapd.conf"], check=True, cwd=work,
+        subprocess.run([program("slapadd"), "-q", "-f", "slapd.conf"], check=True, cwd=work,
                        capture_output=True, input=(EXAMPLE + entries).encode(), timeout=60)
         self.start()
         atexit.register(self.kill)
@@ -60,7 +60,7 @@ access to * by * read
     def start(self):
         """Starts it, and waits until it listens."""
         urls = f"ldap://127.0.0.1:{self.port} {self.local}"
-        self.server = subprocess.Popen([provide("slapd"), "-d", "0", "-f", "slapd.conf", "-h", urls],
+        self.server = subprocess.Popen([program("slapd"), "-d", "0", "-f", "slapd.conf", "-h", urls],
                                        cwd=self.work, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         end = time.monotonic() + 20
         while True:
@@ -80,11 +80,11 @@ access to * by * read
 
     def change(self, ldif):
         """Changes entries while the server runs, one after the other."""
-        self.carry_out(ldif, provide("ldapmodify", "ldap-utils"), "-Q", "-Y", "EXTERNAL", "-H", self.local)
+        self.carry_out(ldif, program("ldapmodify"), "-Q", "-Y", "EXTERNAL", "-H", self.local)
 
     def change_offline(self, ldif):
         """Changes entries while the server is stopped, so that clients see all changes at once."""
-        self.carry_out(ldif, provide("slapmodify", "slapd"), "-f", "slapd.conf")
+        self.carry_out(ldif, program("slapmodify"), "-f", "slapd.conf")
 
     def carry_out(self, ldif, *command):
         done = subprocess.run(command, input=ldif, capture_output=True, text=True, timeout=60, check=False,

@@ -4,9 +4,7 @@ set -eu
 module=$1 version=$2 folder=$3
 . "$(dirname "$0")/../support/go.sh"
 
-provide go golang
-provide ip iproute2
-provide openssl openssl
+require go ip openssl
 
 rm -rf "$folder"
 mkdir -p "$folder/programs"

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from certificates import certificates
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
-from around import free_port, until  # noqa: E402
+from around import free_port, program, until  # noqa: E402
 
 # Options for a quick start: optimized compilation does not pay off here.
 JAVA = ("-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xms512m -Xmx512m -Xmn256m -XX:MetaspaceSize=256m "
@@ -83,6 +83,7 @@ def realm(name, users, **what):
 def keycloak(folder, work, *realms):
     """Runs the Keycloak in `folder` without modifying it, and yields its URL. All files, including its CA and
     certificate, are written to `work`."""
+    program("java")
     certificates(work)
     home = work / "keycloak"
     (home / "bin").mkdir(parents=True)

@@ -25,7 +25,7 @@ from directory import Slapd
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
 import around  # noqa: E402
 from around import (  # noqa: E402
-    ACCOUNT, FOLDER, KEY, WITHIN_S, by_name, free_port, header, nodes, provide, request)
+    ACCOUNT, FOLDER, KEY, WITHIN_S, by_name, free_port, header, nodes, program, request)
 
 CONCLAVE = sys.argv[1]
 DOCUMENT = pathlib.Path(__file__).parents[2] / "docs" / "ldap-sync.md"
@@ -37,7 +37,6 @@ RUNS = "variable:conjur/ldap-sync/corp/runs"
 MANY = [f"p{number:02}" for number in range(20)]
 EVERY_S = 2
 NOT_FOUND, REFUSED, UNAVAILABLE = 6, 7, 8  # Exit codes.
-provide("curl")
 
 
 def person(uid, number):
@@ -296,7 +295,7 @@ def stream(url, name="corp"):
                           'header = "Accept: text/event-stream"', r'write-out = "\n%{http_code} %{content_type}"',
                           fr'header = "Authorization: Token token=\"{token}\""',
                           f'url = "{url}/ldap-sync/policy?config_name={name}"'])
-    ended = subprocess.run(["curl", "--config", "-"], input=settings, capture_output=True, text=True,
+    ended = subprocess.run([program("curl"), "--config", "-"], input=settings, capture_output=True, text=True,
                            timeout=60, check=False)
     assert ended.returncode == 0, ended.stderr
     *events, tail = ended.stdout.split("\n\n")

@@ -2,16 +2,12 @@
 with the value of the variable, even if a rotation is interrupted. Run by `node/tests/clients.rs`."""
 
 import concurrent.futures
-import pathlib
-import shutil
 import subprocess
 
-from databases import POLICY, ROLE, WORK, Cluster, Postgres, Way, free_port, install, unprivileged
+from databases import POLICY, ROLE, WORK, Cluster, Postgres, Way, free_port, program, toolbox, unprivileged
 
 FIRST = "the first one is set by hand"
-PGBOUNCER = shutil.which("pgbouncer") or "/usr/sbin/pgbouncer"
-if not pathlib.Path(PGBOUNCER).exists():
-    install("pgbouncer", "{install} pgbouncer")
+PGBOUNCER = toolbox.program("pgbouncer")
 DATABASE = Postgres()
 CLUSTER = Cluster(DATABASE)
 POOLERS = []
@@ -77,7 +73,7 @@ try:
 
     # The same with an interruption: the next attempt restores the hash through an open connection.
     with concurrent.futures.ThreadPoolExecutor() as several:
-        sleep = [shutil.which("psql"), "-h", "127.0.0.1", "-p", str(copy), "-U", ROLE, "-d", "postgres",
+        sleep = [program("psql"), "-h", "127.0.0.1", "-p", str(copy), "-U", ROLE, "-d", "postgres",
                  "-c", "select pg_sleep(1)"]
         call = lambda _: subprocess.run(sleep, check=True, env={"PGPASSWORD": FIRST},  # noqa: E731
                                         capture_output=True, timeout=30)

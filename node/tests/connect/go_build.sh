@@ -2,7 +2,7 @@
 set -eu
 sources=$(cd "$(dirname "$0")/go" && pwd)
 . "$(dirname "$0")/../support/go.sh"
-provide go golang
+require go
 
 rm -rf "$1"
 mkdir -p "$1"

@@ -6,6 +6,7 @@ import json
 import os
 import ssl
 import subprocess
+import sys
 import tempfile
 import time
 import urllib.error
@@ -13,6 +14,9 @@ import urllib.parse
 import urllib.request
 
 from cryptography import x509
+
+sys.path.append(os.path.join(os.path.dirname(__file__), "../support"))
+from toolbox import program  # noqa: E402
 
 DEFAULTS = {"LeafCertTTL": "72h", "IntermediateCertTTL": "8760h", "RootCertTTL": "87600h"}
 
@@ -136,7 +140,7 @@ def verify(chain_pem, trusted, strict=True, purpose=None):
                 file.write(text)
             return path
         end = "-----END CERTIFICATE-----\n"
-        arguments = ["openssl", "verify", "-CAfile", write("roots", "".join(trusted)),
+        arguments = [program("openssl"), "verify", "-CAfile", write("roots", "".join(trusted)),
                      "-partial_chain"]
         if strict:
             arguments.append("-x509_strict")

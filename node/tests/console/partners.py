@@ -8,7 +8,7 @@ import tempfile
 
 HERE = pathlib.Path(__file__).parent
 sys.path += [str(HERE.parent / "clients"), str(HERE.parent / "dev")]
-from around import free_port, provide, set_up  # noqa: E402
+from around import free_port, program, set_up  # noqa: E402
 from certificates import certificates  # noqa: E402
 from directory import Slapd  # noqa: E402
 
@@ -67,13 +67,13 @@ POLICY = "".join(f"- !variable {name}\n" for name in values) + f"""
 - !variable conjur/ldap-sync/corp/runs
 """
 
-command = ["node", HERE.parent / "clients/provider.mjs", os.environ["NODE_PATH"], WORK, str(port), CLIENT_SECRET,
+command = [program("node"), HERE.parent / "clients/provider.mjs", os.environ["NODE_PATH"], WORK, str(port), CLIENT_SECRET,
            f"{URL}/ui/"]
 with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as provider:
     try:
         assert provider.stdout.readline() == "listening\n", "the provider did not start"
         set_up(URL, POLICY, values, ["authn-oidc/idp"])
-        provide("ldapdelete", "ldap-utils")
+        program("ldapdelete")
         subprocess.run(["node", HERE / "partners.mjs", slapd.local, str(slapd.server.pid), WORK, CLIENT_SECRET],
                        check=True)
     finally:

@@ -31,9 +31,11 @@ export async function test(name, run) {
 
 /** Runs tests with a browser, checks what all its pages did, and exits. @param {(browser: Browser) => Promise<void>} tests */
 export async function inBrowser(tests) {
+  const executablePath = process.env.PATH.split(delimiter).map((folder) => join(folder, 'chromium')).find(existsSync);
+  assert.ok(executablePath, 'the program chromium is missing: run .ci/install-tools interop');
   const browser = new Browser();
   browser.chromium = await require('playwright-core').chromium.launch({
-    executablePath: process.env.PATH.split(delimiter).map((folder) => join(folder, 'chromium')).find(existsSync),
+    executablePath,
     args: ['--ignore-certificate-errors', '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1'],
   });
   openPages = () => browser.chromium.contexts().flatMap((context) => context.pages());

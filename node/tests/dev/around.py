@@ -1,12 +1,11 @@
-"""Shared code for scripts that run inside `conclave dev --run`: the nodes of the cluster, requests to them, HAProxy,
-and installation of missing programs."""
+"""Shared code for scripts that run inside `conclave dev --run`: the nodes of the cluster, requests to them, and
+HAProxy."""
 
 import base64
 import contextlib
 import json
 import os
 import pathlib
-import shutil
 import signal
 import socket
 import ssl
@@ -16,6 +15,9 @@ import time
 import urllib.error
 import urllib.parse
 import urllib.request
+
+sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
+from toolbox import installed, program  # noqa: E402, F401
 
 ACCOUNT = os.environ["CONJUR_ACCOUNT"]
 LOGIN = os.environ["CONJUR_AUTHN_LOGIN"]
@@ -128,18 +130,6 @@ def free_port(kind=socket.SOCK_STREAM):
         return one.getsockname()[1]
 
 
-def provide(program, package=None):
-    """Returns the path of a program; installs its Debian package if it is missing."""
-    path = os.pathsep.join([os.environ["PATH"], "/usr/sbin"])
-    if shutil.which(program, path=path) is None:
-        package = package or program
-        print(f"{program} is missing; asking apt-get for {package}", file=sys.stderr)
-        install = f"apt-get update -q && apt-get install -qy --no-install-recommends {package}"
-        subprocess.run(["flock", "/tmp/conclave-tests-apt.lock", "sh", "-c", install], check=True,
-                       env=dict(os.environ, DEBIAN_FRONTEND="noninteractive"), stdout=subprocess.DEVNULL)
-    return shutil.which(program, path=path)
-
-
 def address(node):
     url = urllib.parse.urlparse(node["url"])
     return f"127.0.0.1:{url.port}"
@@ -153,7 +143,7 @@ def balancer(file, scratch, **variables):
                        CLUSTER_NAME="localhost", **variables)
     said = scratch / f"{file.name}.log"
     log = said.open("wb")
-    process = subprocess.Popen([provide("haproxy"), "-f", str(file)], env=environment, stdout=log,
+    process = subprocess.Popen([program("haproxy"), "-f", str(file)], env=environment, stdout=log,
                                stderr=subprocess.STDOUT)
     try:
         yield port

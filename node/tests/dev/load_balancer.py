@@ -16,7 +16,7 @@ import time
 import urllib.error
 import urllib.request
 
-from around import ACCOUNT, KEY, SECRET, address, balancer, kill_for_good, nodes, provide
+from around import ACCOUNT, KEY, SECRET, address, balancer, kill_for_good, nodes, program
 
 CERT = os.environ["CONJUR_CERT_FILE"]
 DEPLOY = pathlib.Path(sys.argv[1])
@@ -111,7 +111,7 @@ def voters():
 def followers():
     site = SCRATCH / "site.pem"
     subprocess.run(
-        [provide("openssl"), "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+        [program("openssl"), "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
          "-days", "1", "-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1", "-keyout",
          str(SCRATCH / "site.key"), "-out", str(SCRATCH / "site.crt")],
         check=True, capture_output=True)

@@ -112,7 +112,7 @@ def form_cluster() -> None:
 
 
 require_root()
-from_conda(*PACKAGES)
+from_conda(*PACKAGES, tier="system")
 isolate()
 with api_server():
     install_and_upgrade()

@@ -6,10 +6,10 @@ import re
 import sys
 from typing import Any
 
-from containers import debian_root, isolate, require_root
+from containers import isolate, require_root
 from control_plane import PACKAGES, api_server, get, next_chart
-from kubelet import DEBIAN_PACKAGES, add_volumes, load_image, worker
-from tools import CONCLAVE, DEPLOY, NODE, SCRATCH, attempt, code_blocks, from_conda, from_debian, refusal, run, until
+from kubelet import add_volumes, load_image, worker
+from tools import CONCLAVE, DEPLOY, NODE, SCRATCH, attempt, code_blocks, from_conda, refusal, require, run, toolbox, until
 
 IMAGE = "images.test/conclave"
 
@@ -86,9 +86,9 @@ def check() -> None:
 
 
 require_root()
-from_debian("umoci", "catatonit")
-from_conda(*PACKAGES, "coredns")
-base = debian_root(*DEBIAN_PACKAGES)
+require("umoci", "catatonit", tier="kubelet")
+from_conda(*PACKAGES, "coredns", tier="kubelet")
+base = toolbox.installed("rootfs/kubelet", "kubelet")
 isolate()
 with api_server(), worker(base) as machine:
     load_image(machine, run(DEPLOY / "image.sh", CONCLAVE, SCRATCH), IMAGE)

@@ -5,7 +5,7 @@ import pty
 import select
 import subprocess
 
-from tools import CONCLAVE, SCRATCH, from_debian, refusal, run
+from tools import CONCLAVE, SCRATCH, refusal, require, run
 
 
 def completes(shell: list[str], set_up: str, typed: str, expected: str) -> None:
@@ -24,7 +24,7 @@ def completes(shell: list[str], set_up: str, typed: str, expected: str) -> None:
         process.wait()
 
 
-from_debian("zsh", "fish")
+require("zsh", "fish")
 home = SCRATCH / "home"
 home.mkdir()
 os.environ |= {"HOME": str(home), "TERM": "xterm", "PATH": f"{CONCLAVE.parent}:{os.environ['PATH']}"}

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from tools import SCRATCH, attempt, background, cached, from_debian, run, until
+from tools import SCRATCH, attempt, background, require, run, toolbox, until
 
 Spec = dict[str, Any]
 
@@ -18,11 +18,8 @@ MACHINE_CAPABILITIES = ("CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_ADMIN N
 
 
 def require_root() -> None:
-    if attempt("unshare", "--net", "--mount", "true").returncode != 0:
-        assert "CI" not in os.environ, "this test needs root, with the right to create namespaces"
-        print(f"skipped {sys.argv[0]}: it needs root, with the right to create namespaces", file=sys.stderr)
-        sys.exit(0)
-    from_debian("iproute2", "runc", "tini")
+    toolbox.require_root()
+    require("ip", "runc", "tini", tier="system")
 
 
 def isolate() -> None:
@@ -34,16 +31,6 @@ def isolate() -> None:
     for directory in (SCRATCH, Path("/run")):
         run("mount", "-t", "tmpfs", "-o", "mode=755", "none", directory)
     run("ip", "link", "set", "lo", "up")
-
-
-def debian_root(*packages: str) -> Path:
-    """A minimal system of this machine's Debian release, so that it can run what is built here."""
-    from_debian("mmdebstrap")
-    suite = run("sh", "-c", '. /etc/os-release && echo "$VERSION_CODENAME"')
-    apt_settings = run("apt-config", "dump", "Acquire::Check-Valid-Until", "Acquire::Check-Date", "Acquire::http")
-    return cached("-".join([suite, *packages]), lambda directory: run(
-        "unshare", "--mount", "mmdebstrap", "--variant=apt", f"--include={','.join(packages)}",
-        *(f"--aptopt={line}" for line in apt_settings.splitlines()), suite, directory))
 
 
 def bind(source: Path, destination: str | Path, mode: str = "rw") -> Spec:

@@ -5,7 +5,7 @@ import os
 from pathlib import Path
 
 from containers import RUNC, Container, bind, isolate, require_root, share_network
-from tools import CONCLAVE, DEPLOY, SCRATCH, from_debian, run, until
+from tools import CONCLAVE, DEPLOY, SCRATCH, require, run, until
 
 USER = 65532
 CONFIG = """
@@ -15,7 +15,7 @@ api = {listen = "127.0.0.1:8443", url = "https://127.0.0.1:8443"}
 """
 
 require_root()
-from_debian("umoci", "skopeo")
+require("umoci", "skopeo", tier="system")
 isolate()
 archive = run(DEPLOY / "image.sh", CONCLAVE, SCRATCH)
 assert json.loads(run("skopeo", "inspect", "--config", f"oci-archive:{archive}"))["config"]["User"] == f"{USER}:{USER}"

@@ -3,15 +3,13 @@ containerd. There is no kube-proxy."""
 
 import contextlib
 import json
-import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
 from containers import RUNC, Container, bind, machine_spec, share_network
 from control_plane import ADDRESS, CERTIFICATE, FILES, KUBECONFIG
-from tools import CACHE, SCRATCH, background, run, until
+from tools import SCRATCH, background, run, toolbox, until
 
-DEBIAN_PACKAGES = ("containerd", "containernetworking-plugins", "mount", "tini")
 CONTAINERD = """
 version = 2
 [plugins."io.containerd.grpc.v1.cri"]
@@ -63,7 +61,7 @@ def add_volumes(machine: Container, count: int) -> None:
 def worker(base: Path) -> Iterator[Container]:
     machine, spec = Container("worker"), machine_spec("worker", base, "tini", "containerd")
     share_network(spec)
-    spec["mounts"] += [bind(FILES, FILES), bind(CACHE, CACHE, "ro"),
+    spec["mounts"] += [bind(FILES, FILES), bind(toolbox.TOOLS, toolbox.TOOLS, "ro"),
                        {"type": "tmpfs", "source": "none", "destination": "/var/lib"}]
     # The settings of the network belong to the test's namespace.
     spec["linux"]["readonlyPaths"].remove("/proc/sys")
@@ -84,7 +82,8 @@ def worker(base: Path) -> Iterator[Container]:
         machine.run("touch", "/dev/kmsg")
         for name, value in KERNEL_SETTINGS.items():
             machine.shell(f"file=$(mktemp); echo {value} >$file; mount --bind $file /proc/sys/{name}")
-        with background("kubelet", *RUNC, "exec", machine.id, str(shutil.which("kubelet")), f"--node-ip={ADDRESS}",
+        kubelet = toolbox.installed("conda/kubernetes-server/bin/kubelet", "kubelet")
+        with background("kubelet", *RUNC, "exec", machine.id, kubelet, f"--node-ip={ADDRESS}",
                         f"--kubeconfig={KUBECONFIG}", "--config=/etc/kubelet.json"):
             until("the worker is ready", lambda: " Ready " in run("kubectl", "get", "nodes"), 60)
             yield machine

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from tools import CONCLAVE, DEPLOY, SCRATCH, from_debian, refusal, run
+from tools import CONCLAVE, DEPLOY, SCRATCH, refusal, require, run
 
 
 def page_names(*command: str) -> Iterator[str]:
@@ -18,7 +18,7 @@ def lines_of(page: str) -> list[str]:
     return [line.strip() for line in text.splitlines()]
 
 
-from_debian("man-db")
+require("man")
 run(CONCLAVE, "man-pages", SCRATCH)
 assert {page.stem for page in (SCRATCH / "man1").iterdir()} == set(page_names())
 assert "--account <NAME>" in lines_of("conclave-cluster-init")

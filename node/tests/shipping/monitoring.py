@@ -13,7 +13,7 @@ from grafana_foundation_sdk.cog.encoder import JSONEncoder
 from grafana_foundation_sdk.cog.plugins import register_default_plugins
 from grafana_foundation_sdk.models.dashboard import Dashboard
 
-from tools import CONCLAVE, DEPLOY, NODE, SCRATCH, background, code_blocks, from_debian, inside_dev_cluster, run, until
+from tools import CONCLAVE, DEPLOY, NODE, SCRATCH, background, code_blocks, inside_dev_cluster, require, run, until
 
 ALERTS = DEPLOY / "monitoring/alerts.yml"
 RULES = yaml.safe_load(ALERTS.read_text())["groups"][0]["rules"]
@@ -69,7 +69,7 @@ def check_alerts(url: str, nodes: list[Any]) -> None:
 
 
 def main() -> None:
-    from_debian("prometheus")
+    require("curl", "prometheus", "promtool")
     inside_dev_cluster(voters=1, followers=1)
     check_files()
     cluster = Path(os.environ["CONCLAVE_DEV_DIR"])

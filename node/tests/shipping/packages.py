@@ -8,8 +8,8 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from containers import Container, bind, debian_root, isolate, machine_spec, require_root
-from tools import CONCLAVE, DEPLOY, SCRATCH, code_blocks, from_debian, run, until
+from containers import Container, bind, isolate, machine_spec, require_root
+from tools import CONCLAVE, DEPLOY, SCRATCH, code_blocks, require, run, toolbox, until
 
 ADDRESSES = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
 WITH_RPM = "n3"
@@ -129,8 +129,8 @@ def removal_keeps_the_data(machine: Container) -> None:
 
 def main() -> None:
     require_root()
-    from_debian("dpkg-dev", "rpm")
-    base = debian_root("systemd", "ca-certificates", "rpm")
+    require("dpkg-shlibdeps", "rpmbuild", "strip", tier="system")
+    base = toolbox.installed("rootfs/systemd", "system")
     isolate()
     build_packages()
     run("ip", "link", "add", "lan", "up", "type", "bridge")

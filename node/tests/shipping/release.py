@@ -6,12 +6,12 @@ import os
 from cyclonedx.schema import SchemaVersion
 from cyclonedx.validation.json import JsonStrictValidator
 
-from tools import CONCLAVE, DEPLOY, SCRATCH, code_blocks, from_conda, from_debian, refusal, run
+from tools import CONCLAVE, DEPLOY, SCRATCH, code_blocks, from_conda, refusal, require, run
 
 RELEASE = DEPLOY / "release/release.sh"
 
-from_debian("dpkg-dev", "rpm", "umoci", "skopeo", "minisign", "zstd")
-from_conda("kubernetes-helm", "mdbook", "lychee", "syft")
+require("dpkg-shlibdeps", "rpmbuild", "strip", "umoci", "skopeo", "minisign", "zstd", tier="system")
+from_conda("kubernetes-helm", "mdbook", "lychee", "syft", tier="system")
 binary, first, second = SCRATCH / "conclave", SCRATCH / "first", SCRATCH / "second"
 run("strip", "-o", binary, CONCLAVE)
 run("minisign", "-G", "-W", "-s", SCRATCH / "minisign.key", "-p", SCRATCH / "minisign.pub")

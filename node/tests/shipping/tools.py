@@ -1,10 +1,8 @@
-"""Installs and runs the programs that the tests in this directory need."""
+"""Finds and runs the programs that the tests in this directory need."""
 
 import contextlib
-import fcntl
 import os
 import re
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -13,19 +11,16 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
 
+sys.path.append(str(Path(__file__).parent.parent / "support"))
+import toolbox  # noqa: E402
+
 T = TypeVar("T")
 
 CONCLAVE = Path(os.environ["CONCLAVE"])
-CACHE = Path(os.environ["CONCLAVE_TOOLS"])
 NODE = Path(__file__).resolve().parents[2]
 DEPLOY = NODE / "deploy"
 # The test that runs the script removes it.
 SCRATCH = Path(tempfile.gettempdir())
-
-CONDA_VERSIONS = {
-    "coredns": "1.8.4", "etcd": "3.4.16", "kubernetes-client": "1.34.3", "kubernetes-helm": "4.2.0",
-    "kubernetes-server": "1.34.3", "lychee": "0.23.0", "mdbook": "0.5.2", "syft": "1.44.0",
-}
 
 
 def attempt(*command: str | Path, env: dict[str, str] | None = None, **options: Any) -> subprocess.CompletedProcess[str]:
@@ -76,36 +71,15 @@ def background(name: str, *command: str | Path, env: dict[str, str] | None = Non
         process.wait()
 
 
-def cached(name: str, make: Callable[[Path], object]) -> Path:
-    """A directory that is made once, and kept with the build."""
-    CACHE.mkdir(parents=True, exist_ok=True)
-    directory, ready = CACHE / name, CACHE / f"{name}.ready"
-    if not ready.exists():
-        with (CACHE / "lock").open("w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
-            if not ready.exists():
-                run("rm", "-rf", "--one-file-system", directory)
-                make(directory)
-                ready.touch()
-    return directory
+def require(*programs: str, tier: str = "interop") -> None:
+    for name in programs:
+        toolbox.program(name, tier)
 
 
-def from_debian(*packages: str) -> None:
-    states = attempt("dpkg-query", "-W", "-f=${db:Status-Status} ", *packages).stdout.split()
-    if states != ["installed"] * len(packages):
-        install = 'apt-get update -q && apt-get install -qy --no-install-recommends "$@"'
-        run("flock", "/tmp/conclave-tests-apt.lock", "sh", "-c", install, "sh", *packages,
-            env={"DEBIAN_FRONTEND": "noninteractive", "RUNLEVEL": "1"})
-
-
-def from_conda(*packages: str) -> None:
+def from_conda(*packages: str, tier: str = "interop") -> None:
     """Puts the programs of these packages into PATH."""
-    assert shutil.which("micromamba"), f"install micromamba: this test takes {packages} from conda-forge"
     for name in packages:
-        version = CONDA_VERSIONS[name]
-        prefix = cached(f"{name}-{version}", lambda directory: run(
-            "micromamba", "create", "-qy", "-p", directory, "-c", "conda-forge", f"{name}={version}"))
-        os.environ["PATH"] = f"{prefix}/bin:{os.environ['PATH']}"
+        os.environ["PATH"] = f"{toolbox.installed(f'conda/{name}/bin', tier)}:{os.environ['PATH']}"
 
 
 def inside_dev_cluster(voters: int, followers: int) -> None:

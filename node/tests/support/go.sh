@@ -1,13 +1,16 @@
-# Provides Go for tests, which source this file. `provide` installs a program; `choose_go` sets `go` to a Go that builds
-# current modules, and may download it into the working directory.
+# shellcheck shell=sh
+# Provides Go for tests, which source this file. `require` checks that programs are installed; `choose_go` sets `go` to a
+# Go that builds current modules, and may download it into the working directory.
 # The Go version of Debian 12 cannot download the newer toolchain that a module requires.
 newer=go1.26.8
 
-# Installs a missing program; a lock serializes calls of the package manager.
-provide() {
-    command -v "$1" >/dev/null || flock /tmp/conclave-tests-apt.lock sh -c '
-        export DEBIAN_FRONTEND=noninteractive
-        apt-get update -q && apt-get install -qy --no-install-recommends "$1"' sh "$2"
+require() {
+    for program in "$@"; do
+        if ! command -v "$program" >/dev/null; then
+            echo "the program $program is missing: run .ci/install-tools interop" >&2
+            exit 1
+        fi
+    done
 }
 
 # Copies the files of a module, because those in the cache are read-only.
