@@ -47,5 +47,6 @@ if __name__ == "__main__":
         go_clients.run("clients", "acme", env={
             "BINDING_ID": binding.json["kid"], "BINDING_KEY": binding.json["hmac_key"],
             "CHALLENGE_HOST": HOST, "DNS_MANAGEMENT_URL": f"http://{MANAGEMENT}"})
-    assert len(certificates_for("file.corp.example")) == 1
+    if os.environ.get("CONCLAVE_CASE", "") in ("", "file on port 80 proves a name"):
+        assert len(certificates_for("file.corp.example")) == 1
     assert not certificates_for("wrong-file.corp.example") + certificates_for("wrong-tls.corp.example")

@@ -7,11 +7,17 @@ import (
 	"fmt"
 	"time"
 
+	"conclave.example/cases"
 	"github.com/hashicorp/consul/api"
 )
 
 func makeCalls(client *api.Client) error {
-	return errors.Join(readRoots(client), changeConfiguration(client), getLeaf(client), authorize(client))
+	return cases.Run([]cases.Case{
+		cases.New("roots are read", func() error { return readRoots(client) }),
+		cases.New("configuration is changed", func() error { return changeConfiguration(client) }),
+		cases.New("leaf has the configured TTL", func() error { return getLeaf(client) }, "configuration is changed"),
+		cases.New("intention authorizes a service", func() error { return authorize(client) }),
+	})
 }
 
 func readRoots(client *api.Client) error {

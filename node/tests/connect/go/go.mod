@@ -23,3 +23,7 @@ require (
 	golang.org/x/exp v0.0.0-20260218203240-3dfff04db8fa // indirect
 	golang.org/x/sys v0.48.0 // indirect
 )
+
+require conclave.example/cases v0.0.0
+
+replace conclave.example/cases => ../../support/cases-go

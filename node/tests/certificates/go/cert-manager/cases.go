@@ -18,6 +18,7 @@ import (
 	"syscall"
 	"time"
 
+	"conclave.example/cases"
 	apiutil "github.com/cert-manager/cert-manager/pkg/api/util"
 	acme "github.com/cert-manager/cert-manager/pkg/apis/acme/v1"
 	certmanager "github.com/cert-manager/cert-manager/pkg/apis/certmanager/v1"
@@ -139,34 +140,35 @@ func (c *cluster) refusedIssuer(name string, modifier gen.IssuerModifier) error 
 	return nil
 }
 
-func (c *cluster) cases() []testCase {
-	return []testCase{
-		{"issuer with a role and its secret is ready", func() error {
+func (c *cluster) cases() []cases.Case {
+	const roleIsReady = "issuer with a role and its secret is ready"
+	return []cases.Case{
+		cases.New(roleIsReady, func() error {
 			return errors.Join(
 				c.readyIssuer("role", verified, vault(appRole("web"))),
 				c.refusedIssuer("wrong-secret", vault(appRole("wrong"))),
 			)
-		}},
-		{"certificate comes with its issuer, and the root apart", c.signNames},
-		{"service account is known by a token for this issuer alone", func() error {
+		}),
+		cases.New("certificate comes with its issuer, and the root apart", c.signNames, roleIsReady),
+		cases.New("service account is known by a token for this issuer alone", func() error {
 			login := gen.SetIssuerVaultKubernetesAuthServiceAccount("issuer", setting("WEB_LOGIN"), "")
 			return errors.Join(
 				c.readyIssuer("service-account", verified, vault(login)),
 				c.signName("by-service-account", "service-account"),
 				c.refusedIssuer("other-audience", vault(login)),
 			)
-		}},
-		{"client certificate logs in", func() error {
+		}),
+		cases.New("client certificate logs in", func() error {
 			return errors.Join(
 				c.readyIssuer("certificate", verified, vault(gen.SetIssuerVaultClientCertificateAuth("", "certificate"))),
 				c.signName("by-certificate", "certificate"),
 			)
-		}},
-		{"token ends with its API key", c.replaceKey},
-		{"workload gets a certificate without a subject", c.signWorkload},
-		{"requests succeed while the root is replaced", c.replaceRoot},
-		{"granted names need no challenge", c.orderGranted},
-		{"no request fails when the leader is killed", c.killLeader},
+		}),
+		cases.New("token ends with its API key", c.replaceKey),
+		cases.New("workload gets a certificate without a subject", c.signWorkload),
+		cases.New("requests succeed while the root is replaced", c.replaceRoot, roleIsReady),
+		cases.New("granted names need no challenge", c.orderGranted),
+		cases.New("no request fails when the leader is killed", c.killLeader),
 	}
 }
 

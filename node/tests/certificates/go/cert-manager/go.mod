@@ -152,3 +152,7 @@ require (
 	sigs.k8s.io/structured-merge-diff/v6 v6.4.0 // indirect
 	sigs.k8s.io/yaml v1.6.0 // indirect
 )
+
+require conclave.example/cases v0.0.0
+
+replace conclave.example/cases => ../../../support/cases-go

@@ -4,11 +4,11 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"time"
 
+	"conclave.example/cases"
 	"github.com/cert-manager/cert-manager/pkg/acme/accounts"
 	apiutil "github.com/cert-manager/cert-manager/pkg/api/util"
 	acme "github.com/cert-manager/cert-manager/pkg/apis/acme/v1"
@@ -177,12 +177,6 @@ func until(condition func() (bool, error)) error {
 	return wait.PollUntilContextTimeout(background, 10*time.Millisecond, patience, true, check)
 }
 
-// What is tried, and what comes out.
-type testCase struct {
-	name string
-	run  func() error
-}
-
 func main() {
 	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -203,14 +197,5 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	var failures []error
-	for _, one := range started.cases() {
-		start := time.Now()
-		if err := one.run(); err != nil {
-			failures = append(failures, fmt.Errorf("%s: %w", one.name, err))
-			continue
-		}
-		fmt.Printf("%s: ok, %.1f s\n", one.name, time.Since(start).Seconds())
-	}
-	return errors.Join(failures...)
+	return cases.Run(started.cases())
 }

@@ -18,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"conclave.example/cases"
 	"github.com/go-acme/lego/v5/acme"
 	"github.com/go-acme/lego/v5/acme/api"
 	"github.com/go-acme/lego/v5/certcrypto"
@@ -243,31 +244,31 @@ func runACME() error {
 		}
 	}
 	http01Server, tlsServer := http01.NewProviderServer(host, ""), tlsalpn01.NewProviderServer(host, "")
-	return runAll([]testCase{
-		{"file on port 80 proves a name", solve(
+	return cases.Run([]cases.Case{
+		cases.New("file on port 80 proves a name", solve(
 			func() error { return proven.Challenge.SetHTTP01Provider(http01Server) },
 			func() error { _, err := proven.obtain("file.corp.example"); return err },
-		)},
-		{"file with other content is refused", solve(
+		)),
+		cases.New("file with other content is refused", solve(
 			func() error { return proven.Challenge.SetHTTP01Provider(wrongContent{http01Server}) },
 			func() error { return proven.obtainNothing("wrong-file.corp.example", "incorrectResponse") },
-		)},
-		{"two TXT records prove a name and its wildcard", solve(
+		)),
+		cases.New("two TXT records prove a name and its wildcard", solve(
 			func() error {
 				return proven.Challenge.SetDNS01Provider(records{setting("DNS_MANAGEMENT_URL")},
 					dns01.DisableAuthoritativeNssPropagationRequirement())
 			},
 			func() error { _, err := proven.obtain("*.txt.corp.example", "txt.corp.example"); return err },
-		)},
-		{"certificate on port 443 proves a name", solve(
+		)),
+		cases.New("certificate on port 443 proves a name", solve(
 			func() error { return proven.Challenge.SetTLSALPN01Provider(tlsServer) },
 			func() error { _, err := proven.obtain("tls.corp.example"); return err },
-		)},
-		{"certificate without the extension is refused", solve(
+		)),
+		cases.New("certificate without the extension is refused", solve(
 			func() error { return proven.Challenge.SetTLSALPN01Provider(&noExtension{address: host + ":443"}) },
 			func() error { return proven.obtainNothing("wrong-tls.corp.example", "incorrectResponse") },
-		)},
-		{"renewal names what it replaces, and goes on if that was replaced before", granted.renewTwice},
+		)),
+		cases.New("renewal names what it replaces, and goes on if that was replaced before", granted.renewTwice),
 	})
 }
 

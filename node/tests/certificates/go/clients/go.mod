@@ -76,3 +76,7 @@ require (
 	gopkg.in/yaml.v2 v2.4.0 // indirect
 	software.sslmate.com/src/go-pkcs12 v0.7.4 // indirect
 )
+
+require conclave.example/cases v0.0.0
+
+replace conclave.example/cases => ../../../support/cases-go

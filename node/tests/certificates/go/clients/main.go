@@ -4,34 +4,13 @@ package main
 import (
 	"crypto/x509"
 	"encoding/pem"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
-	"time"
 
 	"github.com/go-acme/lego/v5/lego"
 )
-
-// What is tried, and what comes out.
-type testCase struct {
-	name string
-	run  func() error
-}
-
-func runAll(cases []testCase) error {
-	var failures []error
-	for _, one := range cases {
-		start := time.Now()
-		if err := one.run(); err != nil {
-			failures = append(failures, fmt.Errorf("%s: %w", one.name, err))
-			continue
-		}
-		fmt.Printf("%s: ok, %.1f s\n", one.name, time.Since(start).Seconds())
-	}
-	return errors.Join(failures...)
-}
 
 func setting(name string) string {
 	value, found := os.LookupEnv(name)

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"conclave.example/cases"
 	"github.com/hashicorp/vault/api"
 	"github.com/spiffe/go-spiffe/v2/bundle/spiffebundle"
 	"github.com/spiffe/go-spiffe/v2/bundle/x509bundle"
@@ -221,9 +222,9 @@ func trustNewRootInTime() error {
 }
 
 func runSPIFFE() error {
-	return runAll([]testCase{
-		{"workloads talk by mutual TLS", talkByMutualTLS},
-		{"workload of another trust domain is refused", refuseOtherDomain},
-		{"new root signs when everybody has fetched it", trustNewRootInTime},
+	return cases.Run([]cases.Case{
+		cases.New("workloads talk by mutual TLS", talkByMutualTLS),
+		cases.New("workload of another trust domain is refused", refuseOtherDomain),
+		cases.New("new root signs when everybody has fetched it", trustNewRootInTime),
 	})
 }

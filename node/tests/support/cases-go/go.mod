@@ -1,0 +1,3 @@
+module conclave.example/cases
+
+go 1.26.0
