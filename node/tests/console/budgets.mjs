@@ -55,7 +55,11 @@ await inBrowser(async (browser) => {
     }
     await checkSize('all pages', 400);
   });
-  await browser.check(page, 'many secrets');
+  await visit(page, 'secrets');
+  await test('the list of many secrets is accessible', async () => {
+    await sees(page, '100,003 secrets');
+    await browser.check(page, 'many secrets');
+  });
 
   const tools = await page.context().newCDPSession(page);
   await page.addInitScript(whenListed, 'app/db/password');

@@ -37,14 +37,14 @@ await inBrowser(async (browser) => {
     await visit(atFollower, 'overview');
     await sees(atFollower, `Member ${first.name}: silent.`);
   });
-  await test('a text typed at a standby is loaded by the next leader', async () => {
+  const policyLoaded = await test('a text typed at a standby is loaded by the next leader', async () => {
     assert.equal(await atStandby.getByLabel('Policy text').inputValue(), policy);
     await button(atStandby, 'Dry run').click();
     await button(atStandby, 'Load').click();
     await sees(atStandby, 'Loaded as version 1.');
     await atStandby.context().close();
   });
-  await test('a value typed at the killed leader stays in its form, and is set when that node is back', async () => {
+  const valueSet = await test('a value typed at the killed leader stays in its form, and is set when that node is back', async () => {
     await button(atLeader, 'Set').click();
     await sees(atLeader, 'Whether this was done is not known.');
     await sees(atLeader, 'Unreachable');
@@ -56,7 +56,7 @@ await inBrowser(async (browser) => {
     await sees(atLeader, 'The new value is set.');
     await until('the value at the follower', () => api('GET', secretPath('app/db/url'), undefined, admin, follower.url).catch(() => ''));
   });
-  await test('the session counts at another node; a follower names the leader in place of taking changes', async () => {
+  const sessionCopied = await test('the session counts at another node; a follower names the leader in place of taking changes', async () => {
     await visit(atFollower, 'secret/app/db/url');
     await atFollower.context().addCookies(await atLeader.context().cookies());
     await atFollower.reload();
@@ -64,17 +64,18 @@ await inBrowser(async (browser) => {
     assert.ok(await button(atFollower, 'Set').isDisabled());
     await browser.check(atFollower, 'follower');
   });
-  await test('a log-out ends a copy of the cookie on another node', async () => {
+  await test('a log-out ends a copy of the cookie on another node', { needs: [valueSet, sessionCopied] }, async () => {
     await button(atLeader, 'Log out').click();
     await heading(atLeader, 'Log in').waitFor();
     await atFollower.getByRole('dialog', { name: 'Your session has ended' }).waitFor();
     await Promise.all([atLeader, atFollower].map((page) => page.context().close()));
   });
 
-  await until('all voters', () => nodes().every((node) => node.pid));
-  nodes().filter((node) => node.role === 'voter').forEach(kill);
-  const page = await openAt(follower, '#/secret/app/db/url');
-  await test('with every voter down, a follower logs in, shows secrets and every page, and says what is wrong', async () => {
+  let page;
+  const votersDown = await test('with every voter down, a follower logs in, shows secrets and every page, and says what is wrong', { needs: [policyLoaded, valueSet] }, async () => {
+    await until('all voters', () => nodes().every((node) => node.pid));
+    nodes().filter((node) => node.role === 'voter').forEach(kill);
+    page = await openAt(follower, '#/secret/app/db/url');
     await button(page, 'Show').click();
     await sees(page, value);
     for (const [address, text] of Object.entries({
@@ -90,7 +91,7 @@ await inBrowser(async (browser) => {
       await browser.check(page, `no voters ${address}`);
     }
   });
-  await test('a log-out without a leader removes the cookie, and says that it could not be recorded', async () => {
+  await test('a log-out without a leader removes the cookie, and says that it could not be recorded', { needs: [votersDown] }, async () => {
     await button(page, 'Log out').click();
     await sees(page, 'The log-out could not be recorded');
     assert.deepEqual(await page.context().cookies(), []);

@@ -14,7 +14,7 @@ export async function testPages(browser, { admin, account, id }) {
     await heading(page, title).waitFor();
   };
 
-  await test('log in, read the keys and choose a theme; what ends soon stands first', async () => {
+  const loggedIn = await test('log in, read the keys and choose a theme; what ends soon stands first', async () => {
     await page.getByLabel('Name').waitFor();
     await keys.type(admin.login);
     await enter(page.getByLabel('Password'), admin.key);
@@ -28,7 +28,7 @@ export async function testPages(browser, { admin, account, id }) {
     await keys.press('Home');
     await keys.press('Tab');
   });
-  await test('search by beginnings of words, open a secret, set and show its value', async () => {
+  await test('search by beginnings of words, open a secret, set and show its value', { needs: [loggedIn] }, async () => {
     await keys.press('/');
     await keys.type('sh uns');
     await keys.press('Enter');
@@ -40,7 +40,7 @@ export async function testPages(browser, { admin, account, id }) {
     await enter(button(page, 'Show'));
     await sees(page, 'set-by-keyboard');
   });
-  await test('the tree leads to the secrets of a branch, in pages of 100, and to odd names', async () => {
+  await test('the tree leads to the secrets of a branch, in pages of 100, and to odd names', { needs: [loggedIn] }, async () => {
     await turnTo('Secrets');
     await enter(link(page, id));
     await enter(link(page, 'x-many'));
@@ -52,7 +52,7 @@ export async function testPages(browser, { admin, account, id }) {
     await sees(page, 'No value yet.');
     await browser.check(page, 'odd name');
   });
-  await test('a group leads to its member, who leads to a secret, which says why', async () => {
+  await test('a group leads to its member, who leads to a secret, which says why', { needs: [loggedIn] }, async () => {
     await turnTo('Identities');
     await enter(link(page, 'Groups'));
     await link(page, 'developers').waitFor();
@@ -67,7 +67,7 @@ export async function testPages(browser, { admin, account, id }) {
     await steps.first().waitFor();
     assert.deepEqual(await steps.allTextContents(), [`member of group\u00a0${id}/<u>team (policy root)`, 'permitted to read (policy root)']);
   });
-  await test('the audit trail follows new records without prolonging the session, and exports what its filters find', async () => {
+  await test('the audit trail follows new records without prolonging the session, and exports what its filters find', { needs: [loggedIn] }, async () => {
     await turnTo('Audit');
     await (await tabTo(page.getByLabel('About'))).type('app/db/password');
     await enter(page.getByLabel('Sort of record'), 'fetch');
@@ -81,13 +81,13 @@ export async function testPages(browser, { admin, account, id }) {
     const lines = (await text(await (await download).createReadStream())).trim().split('\n');
     assert.deepEqual(lines.map((line) => JSON.parse(line).msgid), ['fetch']);
   });
-  await test('each chart of the cluster has its table', async () => {
+  await test('each chart of the cluster has its table', { needs: [loggedIn] }, async () => {
     await turnTo('Cluster');
     await row(page, 'Members', /n1.*leaderhealthy/).waitFor();
     await enter(page.getByText('As a table'));
     await row(page, 'History', 'n1').waitFor();
   });
-  await test('certificates hang below their authorities, with usage and consumers', async () => {
+  const certificates = await test('certificates hang below their authorities, with usage and consumers', { needs: [loggedIn] }, async () => {
     await turnTo('Certificates');
     await page.locator('li', { hasText: 'CN=Conclave root 1' }).locator('li', { hasText: 'cluster-ca' }).getByText('loaded by n1').waitFor();
     await enter(page.locator('li', { hasText: 'Conclave root of' }).locator('li').getByText(`Certificates of ${id}`));
@@ -96,7 +96,7 @@ export async function testPages(browser, { admin, account, id }) {
     await leaf.getByText('not yet').waitFor();
     await browser.check(page, 'certificate tree');
   });
-  await test('a renewal that fails is found by its state, with the reason, and is a problem on the overview', async () => {
+  await test('a renewal that fails is found by its state, with the reason, and is a problem on the overview', { needs: [certificates] }, async () => {
     await (await tabTo(page.getByLabel('State'))).type('F');
     await enter(button(page, 'Search'));
     await sees(page, 'No certificate that you may see is like this.');
@@ -106,7 +106,7 @@ export async function testPages(browser, { admin, account, id }) {
     await turnTo('Overview');
     await sees(page, '1 certificate cannot be issued.');
   });
-  await test('a way to log in is enabled at once, and disabled after its name is typed', async () => {
+  await test('a way to log in is enabled at once, and disabled after its name is typed', { needs: [loggedIn] }, async () => {
     await turnTo('Log-in ways');
     await enter(button(page, 'Enable'));
     await row(page, 'Services', /enabled.*conjur\/authn-jwt\/ci\/status/).waitFor();

@@ -50,14 +50,14 @@ await inBrowser(async (browser) => {
   });
 
   const page = await browser.openAs(admin, '#/ldap-sync', { meetsErrors: true });
-  await test('LDAP Sync shows what a run would create, and names with markup stay text', async () => {
+  const previewed = await test('LDAP Sync shows what a run would create, and names with markup stay text', async () => {
     await enter(link(page, 'corp'));
     await sees(page, 'The directory has 3 users and 1 group.');
     await row(page, 'Preview', 'user e<b>rincreated').waitFor();
     await sees(page, 'It has not run yet.');
     await browser.check(page, 'sync preview');
   });
-  await test('a filter is tried at the directory, and cannot be run', async () => {
+  await test('a filter is tried at the directory, and cannot be run', { needs: [previewed] }, async () => {
     await enter(page.getByLabel('filter for users'), '(uid=c*');
     await sees(page, 'write an LDAP filter');
     await enter(page.getByLabel('filter for users'), ')');
@@ -67,12 +67,12 @@ await inBrowser(async (browser) => {
     await enter(link(page, 'Clear'));
     await sees(page, 'The directory has 3 users');
   });
-  await test('a run is listed, and leaves nothing to change', async () => {
+  const synced = await test('a run is listed, and leaves nothing to change', { needs: [previewed] }, async () => {
     await enter(button(page, 'Run'));
     await row(page, 'Runs', /applied4 created/).waitFor();
     await sees(page, 'There is nothing to change.');
   });
-  await test('the guard stops a large removal until the name is typed; who is gone is disabled', async () => {
+  await test('the guard stops a large removal until the name is typed; who is gone is disabled', { needs: [synced] }, async () => {
     execFileSync('ldapdelete', ['-Q', '-Y', 'EXTERNAL', '-H', directoryUrl, 'cn=person1,dc=example,dc=org', 'cn=person2,dc=example,dc=org']);
     await enter(button(page, 'Preview'));
     await sees(page, 'The guard would stop this run');
@@ -88,7 +88,7 @@ await inBrowser(async (browser) => {
 
   const early = await browser.open('', { meetsErrors: true });
   await early.getByLabel('Password or API key').waitFor();
-  await test('once a directory is enabled, the server takes no other way, not even for admin', async () => {
+  const enabled = await test('once a directory is enabled, the server takes no other way, not even for admin', { needs: [synced] }, async () => {
     await load('- !permit {role: !group ops, privileges: [authenticate], resource: !webservice conjur/authn-ldap/corp}');
     await visit(page, 'authenticators');
     await row(page, 'Services', /authn-oidc.*works/).waitFor();
@@ -103,13 +103,13 @@ await inBrowser(async (browser) => {
     await early.getByRole('alert').waitFor();
     assert.deepEqual(await early.getByRole('button').allTextContents(), ['Log in']);
   });
-  await test('the password of the directory logs in, with the rights of its groups', async () => {
+  await test('the password of the directory logs in, with the rights of its groups', { needs: [enabled] }, async () => {
     const own = await browser.openAs(carol, '#/secret/app/db/password');
     await enter(button(own, 'Show'));
     await sees(own, 'correct horse battery staple');
     await own.context().close();
   });
-  await test('with the directory down, log-in, status and preview say so', async () => {
+  await test('with the directory down, log-in, status and preview say so', { needs: [enabled] }, async () => {
     process.kill(Number(directoryPid), 'SIGKILL');
     await logIn(early, carol.login, carol.key);
     await sees(early, /the directory does not answer.*conclave login/);

@@ -16,7 +16,7 @@ export async function testPolicy(browser, { admin, account, id }) {
   }
   const exists = (path) => api('GET', `/resources/${account}/${path}`).then(() => true, () => false);
 
-  await test('an error stands at its line', async () => {
+  const opened = await test('an error stands at its line', async () => {
     await enter(link(page, id));
     await dryRun('- !host a\n- !nonsense b\n');
     await enter(button(page, 'Go to line 2'));
@@ -24,7 +24,7 @@ export async function testPolicy(browser, { admin, account, id }) {
     assert.equal(await button(page, 'Load').count(), 0);
     await browser.check(page, 'policy with an error');
   });
-  await test('a dry run tells who gains and who loses access, and changes nothing', async () => {
+  const previewed = await test('a dry run tells who gains and who loses access, and changes nothing', { needs: [opened] }, async () => {
     await (await tabTo(page.getByLabel('How to load it'))).press('ArrowDown');
     await dryRun('- !host new\n- !grant {role: !group web/consumers, member: !host new}\n- !delete {record: !group "<u>team"}\n');
     await row(page, 'Changes of access', `host ${id}/newgains execute, readvariable ${id}/web/tls.key`).waitFor();
@@ -32,14 +32,14 @@ export async function testPolicy(browser, { admin, account, id }) {
     assert.ok(!(await exists(`host/${id}/new`)));
     await browser.check(page, 'dry run');
   });
-  await test('the load makes a version, and shows no API key', async () => {
+  const loaded = await test('the load makes a version, and shows no API key', { needs: [previewed] }, async () => {
     await enter(button(page, 'Load'));
     await enter(page.getByLabel('to go on'), id);
     await sees(page, 'Loaded as version 1. The console shows no API keys');
     assert.ok(await exists(`host/${id}/new`));
     await link(page, 'Version 1').waitFor();
   });
-  await test('a draft outlives a look at another page; after a load by another, both texts are shown', async () => {
+  const drafted = await test('a draft outlives a look at another page; after a load by another, both texts are shown', { needs: [loaded] }, async () => {
     await dryRun('- !delete {record: !host new}');
     await visit(page, `policy/${id}`);
     assert.equal(await field.inputValue(), '- !delete {record: !host new}');
@@ -49,7 +49,7 @@ export async function testPolicy(browser, { admin, account, id }) {
     assert.equal(await both.locator('ins').textContent(), '+- !delete {record: !host new}\n');
     await browser.check(page, 'loaded by another');
   });
-  await test('a load that deletes wants the name typed', async () => {
+  const deleted = await test('a load that deletes wants the name typed', { needs: [drafted] }, async () => {
     await enter(button(page, 'Go on with my text'));
     await enter(button(page, 'Dry run'));
     await enter(button(page, 'Load'));
@@ -60,7 +60,7 @@ export async function testPolicy(browser, { admin, account, id }) {
     await link(page, 'Version 3').waitFor();
     assert.ok(!(await exists(`host/${id}/new`)));
   });
-  await test('a text that would give more than its dry run showed is not loaded', async () => {
+  await test('a text that would give more than its dry run showed is not loaded', { needs: [deleted] }, async () => {
     await dryRun('- !host late\n- !grant {role: !group web/consumers, member: !host late}\n');
     await button(page, 'Load').waitFor();
     await load(`- !permit {role: !group ${id}/web/consumers, privileges: [update], resource: !variable ${id}/other}`);
@@ -69,7 +69,7 @@ export async function testPolicy(browser, { admin, account, id }) {
     await row(page, 'Changes of access', `host ${id}/lategains updatevariable ${id}/other`).waitFor();
     assert.ok(!(await exists(`host/${id}/late`)));
   });
-  await test('versions are compared, and all loads are shown as one text', async () => {
+  await test('versions are compared, and all loads are shown as one text', { needs: [deleted] }, async () => {
     await enter(link(page, 'Version 2'));
     await page.getByRole('region', { name: 'Difference' }).locator('ins', { hasText: '!variable other' }).waitFor();
     await enter(button(page, 'Show all loads as one text'));

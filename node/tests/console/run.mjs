@@ -50,6 +50,5 @@ const roles = await load(`
 await certificatesIssued(1);
 
 const people = { admin, nobody: roles[`nobody@${id}`], reader: roles[`reader@${id}`], account, id, markup };
-await inBrowser(async (browser) => {
-  for (const tests of [testLogIn, testStates, testPages, testSecret, testPolicy, testSession]) await tests(browser, people);
-});
+const groups = [testLogIn, testStates, testPages, testSecret, testPolicy, testSession];
+await inBrowser(...groups.map((tests) => (browser) => tests(browser, people)));

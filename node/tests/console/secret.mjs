@@ -12,7 +12,7 @@ export async function testSecret(browser, { admin, reader, account, id }) {
   const [first, second] = ['first-value', 'second\n  <b>value</b> 🔑'];
   for (const text of ['first-value', '<b>value</b>']) browser.confidential.add(text);
 
-  await test('a new value is set, and the field is empty afterwards', async () => {
+  const valueSet = await test('a new value is set, and the field is empty afterwards', async () => {
     for (const text of [first, second]) {
       await page.getByLabel('New value, taken as it is').fill(text);
       await page.getByRole('button', { name: 'Set', exact: true }).click();
@@ -21,7 +21,7 @@ export async function testSecret(browser, { admin, reader, account, id }) {
     }
     await page.getByText('2, the newest').waitFor({ state: 'attached' });
   });
-  await test('the value is fetched only when shown, as it was stored, and the look is listed', async () => {
+  await test('the value is fetched only when shown, as it was stored, and the look is listed', { needs: [valueSet] }, async () => {
     const before = fetches();
     assert.equal(await value.textContent(), 'hidden');
     await show.click();
@@ -32,13 +32,13 @@ export async function testSecret(browser, { admin, reader, account, id }) {
     assert.equal(await value.textContent(), 'hidden');
     await row(page, 'Records', 'fetch in the console').waitFor();
   });
-  await test('copying shows nothing', async () => {
+  await test('copying shows nothing', { needs: [valueSet] }, async () => {
     await enter(button(page, 'Copy'));
     await page.getByText('Copied.').waitFor();
     assert.equal(await value.textContent(), 'hidden');
     assert.equal(await page.evaluate(() => navigator.clipboard.readText()), second);
   });
-  await test('two versions are compared by two recorded reads', async () => {
+  await test('two versions are compared by two recorded reads', { needs: [valueSet] }, async () => {
     const before = fetches();
     await enter(button(page, 'Compare with 1'));
     assert.equal(await page.locator('del').textContent(), `-${first}\n`);
@@ -46,19 +46,19 @@ export async function testSecret(browser, { admin, reader, account, id }) {
     assert.equal(fetches(), before + 2);
     await browser.check(page, 'values compared');
   });
-  await test('an older version has an address of its own', async () => {
+  await test('an older version has an address of its own', { needs: [valueSet] }, async () => {
     await (await tabTo(page.getByLabel('Version'))).press('ArrowDown');
     await page.waitForURL(/version=1$/);
     await sees(page, '--version 1');
     await show.click();
     await page.getByText(first).waitFor();
   });
-  await test('a refusal to show is said where the value would be', async () => {
+  await test('a refusal to show is said where the value would be', { needs: [valueSet] }, async () => {
     await visit(page, `secret/${id}/password?version=99`);
     await show.click();
     await page.locator('section').filter({ has: value }).getByRole('alert').waitFor();
   });
-  await test('bytes that are no text are not shown', async () => {
+  const bytesSet = await test('bytes that are no text are not shown', async () => {
     await page.evaluate(
       ([account, id]) =>
         fetch(`/ui/api/secrets/${account}/variable/${encodeURIComponent(`${id}/bytes`)}`, {
@@ -72,9 +72,8 @@ export async function testSecret(browser, { admin, reader, account, id }) {
     await show.click();
     await page.getByText('The value is 4 bytes that are not text.').waitFor();
   });
-  await page.context().close();
 
-  await test('a value set elsewhere is shown under its own version, and hidden when the tab is left', async () => {
+  await test('a value set elsewhere is shown under its own version, and hidden when the tab is left', { needs: [bytesSet] }, async () => {
     const own = await browser.openAs(admin, `#/secret/${id}/bytes`);
     await button(own, 'Show').waitFor();
     await api('POST', secretPath(`${id}/bytes`), 'set elsewhere');
@@ -88,7 +87,7 @@ export async function testSecret(browser, { admin, reader, account, id }) {
     await browser.check(own, 'value shown');
     await own.context().close();
   });
-  await test('a session that runs out while the node cannot be reached covers the page', async () => {
+  await test('a session that runs out while the node cannot be reached covers the page', { needs: [valueSet] }, async () => {
     const own = await browser.openAs(admin, `#/secret/${id}/password`, { meetsErrors: true });
     await own.clock.install();
     await own.reload();
@@ -97,7 +96,7 @@ export async function testSecret(browser, { admin, reader, account, id }) {
     await until('the cover', () => own.clock.fastForward('16:00').then(() => own.getByRole('dialog', { name: 'Your session has ended' }).isVisible()));
     await own.context().close();
   });
-  await test('a value is hidden again after 30 seconds', async () => {
+  await test('a value is hidden again after 30 seconds', { needs: [valueSet] }, async () => {
     const own = await browser.openAs(admin);
     await own.clock.install();
     await own.goto(`${browser.base}#/secret/${id}/password`);
@@ -109,7 +108,7 @@ export async function testSecret(browser, { admin, reader, account, id }) {
     assert.equal(await own.getByText('<b>value</b>').count(), 0);
     await own.context().close();
   });
-  await test('who may only see that it exists gets no buttons, but the privileges that are needed', async () => {
+  await test('who may only see that it exists gets no buttons, but the privileges that are needed', { needs: [valueSet] }, async () => {
     const own = await browser.openAs(reader, `#/secret/${id}/password`, { meetsErrors: true });
     await own.getByText('execute, which you lack').waitFor();
     await own.getByText('update, which you lack').waitFor();
@@ -118,4 +117,5 @@ export async function testSecret(browser, { admin, reader, account, id }) {
     await assert.rejects(call(own, 'GET', `secrets/${account}/variable/${encodeURIComponent(`${id}/password`)}`), /40[34]/);
     await own.context().close();
   });
+  await page.context().close();
 }

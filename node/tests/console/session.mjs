@@ -14,12 +14,12 @@ export async function testLogIn(browser, { admin }) {
     assert.equal(await page.getByLabel('Name').inputValue(), admin.login);
     assert.equal(await page.getByLabel(/^Password/).inputValue(), '');
   });
-  await test('the right one opens the page of the address', async () => {
+  const loggedIn = await test('the right one opens the page of the address', async () => {
     await logIn(page, admin.login, admin.key);
     await heading(page, 'Secrets').waitFor();
     await page.getByText('With “nothing”').waitFor();
   });
-  await test('another tab is logged in already', async () => {
+  await test('another tab is logged in already', { needs: [loggedIn] }, async () => {
     const tab = await page.context().newPage();
     await tab.goto(`${browser.base}#/overview`);
     await heading(tab, 'Overview').waitFor();

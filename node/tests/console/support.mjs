@@ -1,4 +1,5 @@
-// What the tests share: the browser with its guards, and the lines that are printed. Packages come from NODE_PATH.
+// What the tests share: the browser with its guards, and the runner of cases. Packages come from NODE_PATH.
+// CONCLAVE_CASE=name runs only that case and the prerequisites that it declares.
 // With CONSOLE_SCREENSHOTS, a directory, pictures of all states are kept for people to look at.
 
 import assert from 'node:assert/strict';
@@ -11,46 +12,108 @@ import { credentials, firstUrl, nodes } from './cluster.mjs';
 
 const require = createRequire(import.meta.url);
 const AXE = readFileSync(require.resolve('axe-core/axe.min.js'), 'utf8');
-const counts = { passed: 0, failed: 0 };
-/** @type {() => Page[]} */
-let openPages = () => [];
+/** These cases check what all the others did, so selecting one of them runs the whole script. */
+const TRACES = {
+  requests: 'no request leaves the node',
+  secrets: 'no value, key or password is in an address, in storage or in a log, and no key or password in an answer',
+  complaints: 'the console of the browser has no complaint',
+};
+const selected = Object.values(TRACES).includes(process.env.CONCLAVE_CASE) ? undefined : process.env.CONCLAVE_CASE;
+/** @typedef {{name: string, run: () => unknown, needs: Case[], passed?: boolean}} Case */
+/** @type {Case[]} */
+const cases = [];
+/** @type {string[]} */
+const failedSetups = [];
+/** @type {import('playwright-core').Browser} */
+let chromium;
 
-/** Runs a test and prints a line. @param {string} name what is tried and what comes out @param {() => unknown} run */
-export async function test(name, run) {
-  const begin = Date.now();
-  try {
-    await run();
-    counts.passed += 1;
-    console.log(`ok      ${name} (${Date.now() - begin} ms)`);
-  } catch (error) {
-    counts.failed += 1;
-    console.log(`FAILED  ${name}\n${String(error.stack ?? error).replace(/^/gm, '        ')}`);
-    for (const page of openPages()) console.log(`        ${page.url()}: ${JSON.stringify(await page.innerText('body').catch(String)).slice(0, 1000)}`);
+/** @param {string} name @param {any} error */
+async function printFailure(name, error) {
+  console.log(`${name}: FAILED\n${String(error.stack ?? error).replace(/^/gm, '        ')}`);
+  for (const page of chromium.contexts().flatMap((context) => context.pages())) {
+    console.log(`        ${page.url()}: ${JSON.stringify(await page.innerText('body').catch(String)).slice(0, 1000)}`);
   }
 }
 
-/** Runs tests with a browser, checks what all its pages did, and exits. @param {(browser: Browser) => Promise<void>} tests */
-export async function inBrowser(tests) {
+/** @param {Case} one */
+async function runCase(one) {
+  const unmet = one.needs.find((need) => !need.passed);
+  const begin = Date.now();
+  one.passed = false;
+  if (unmet) return console.log(`${one.name}: FAILED, not run because its prerequisite "${unmet.name}" failed`);
+  try {
+    await one.run();
+    one.passed = true;
+    console.log(`${one.name}: ok, ${((Date.now() - begin) / 1000).toFixed(1)} s`);
+  } catch (error) {
+    await printFailure(one.name, error);
+  }
+}
+
+/** @param {Case} one @returns {Case[]} */
+const withPrerequisites = (one) => [one, ...one.needs.flatMap(withPrerequisites)];
+
+/**
+ * Runs a case, and returns it for the `needs` of later cases that use its state. If one case is selected, its
+ * prerequisites run only once it is reached, so the code between them must not close their pages.
+ * @param {string} name what is tried and what comes out
+ * @param {[() => unknown] | [{needs: Case[]}, () => unknown]} rest
+ */
+export async function test(name, ...rest) {
+  assert.ok(!cases.some((other) => other.name === name), `two cases are named "${name}"`);
+  const one = { name, run: rest.at(-1), needs: rest.length > 1 ? rest[0].needs : [] };
+  cases.push(one);
+  if (!selected) await runCase(one);
+  if (selected === name) {
+    const wanted = withPrerequisites(one);
+    for (const other of cases) if (wanted.includes(other)) await runCase(other);
+    await finish();
+  }
+  return one;
+}
+
+async function finish() {
+  await chromium.close();
+  const lines = (names) => names.map((name) => `\n  ${name}`).join('');
+  const ran = cases.filter((one) => 'passed' in one);
+  const failed = ran.filter((one) => !one.passed).map((one) => one.name);
+  if (failedSetups.length) console.log(`Cases were not run, because their setup failed:${lines(failedSetups)}`);
+  else if (!ran.length) console.log(`unknown case "${selected}" in CONCLAVE_CASE; the cases are:${lines(cases.map((one) => one.name))}`);
+  if (failed.length) {
+    console.log(`${failed.length} of ${ran.length} cases failed:${lines(failed)}`);
+    console.log(`To run one case, repeat the test with CONCLAVE_CASE=${JSON.stringify(failed[0])}`);
+  }
+  process.exit(ran.length && !failed.length && !failedSetups.length ? 0 : 1);
+}
+
+/**
+ * Runs groups of cases with a browser, checks what all its pages did, and exits. An error outside of a case ends only
+ * its group.
+ * @param {((browser: Browser) => Promise<void>)[]} groups
+ */
+export async function inBrowser(...groups) {
   const executablePath = process.env.PATH.split(delimiter).map((folder) => join(folder, 'chromium')).find(existsSync);
   assert.ok(executablePath, 'the program chromium is missing: run .ci/install-tools interop');
-  const browser = new Browser();
-  browser.chromium = await require('playwright-core').chromium.launch({
+  chromium = await require('playwright-core').chromium.launch({
     executablePath,
     args: ['--ignore-certificate-errors', '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1'],
   });
-  openPages = () => browser.chromium.contexts().flatMap((context) => context.pages());
-  try {
-    await tests(browser);
-    await browser.testTraces();
-  } finally {
-    await browser.chromium.close();
+  const browser = new Browser();
+  for (const group of groups) {
+    try {
+      await group(browser);
+    } catch (error) {
+      failedSetups.push(cases.length ? `setup after "${cases.at(-1).name}"` : 'setup before the first case');
+      await printFailure(failedSetups.at(-1), error);
+    }
   }
-  console.log(`${counts.passed} passed, ${counts.failed} failed`);
-  process.exit(counts.failed ? 1 : 0);
+  await browser.testTraces();
+  await finish();
 }
 
 /** Chromium; it notes what no page may do. */
 class Browser {
+  chromium = chromium;
   base = `${firstUrl}/ui/`;
   /** Secret values: a page may get them, but not keep them. */
   confidential = new Set();
@@ -118,15 +181,15 @@ class Browser {
 
   /** What all pages together did. */
   async testTraces() {
-    await test('no request leaves the node', () => assert.deepEqual(this.foreignUrls, []));
-    await test('no value, key or password is in an address, in storage or in a log, and no key or password in an answer', () => {
+    await test(TRACES.requests, () => assert.deepEqual(this.foreignUrls, []));
+    await test(TRACES.secrets, () => {
       const logs = nodes().map((node) => readFileSync(node.log, 'utf8'));
       const places = [...this.urls.map(unescape), ...this.stored, ...logs];
       assert.ok(this.stored.length > 0 && this.answers.length > 0);
       for (const text of [...this.confidential, ...credentials]) assert.deepEqual(places.filter((place) => place.includes(text)), []);
       for (const text of [...credentials, '"api_key"', '"protected"']) assert.deepEqual(this.answers.filter((answer) => answer.includes(text)), []);
     });
-    await test('the console of the browser has no complaint', () => assert.deepEqual(this.complaints, []));
+    await test(TRACES.complaints, () => assert.deepEqual(this.complaints, []));
   }
 }
 
