@@ -7,7 +7,7 @@ import signal
 import subprocess
 import time
 
-from machines import CONCLAVE, WORK, Machine, found, intact, leads, level, run, until
+from machines import CONCLAVE, WORK, Case, Machine, found, intact, leads, level, run, run_all, until
 
 KILLS = 4
 
@@ -124,8 +124,7 @@ def main():
     level([n1, n2])
     backup = WORK / "n1.backup"
     n1.run("backup", "create", "--out", backup)
-    restored(n1, host, backup)
-    recovered(n1, n2, host)
+    run_all([Case(restored, n1, host, backup), Case(recovered, n1, n2, host)])
 
 
 run(main)

@@ -14,6 +14,9 @@ import time
 import urllib.parse
 import urllib.request
 
+sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
+from cases import Case, run_all  # noqa: E402, F401
+
 CONCLAVE = sys.argv[1]
 ACCOUNT = "acme"
 WORK = pathlib.Path(tempfile.mkdtemp(dir=sys.argv[2]))

@@ -7,7 +7,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import NameOID
 
-from server import ACCOUNT, Client, call, certificates, csr, new_key, run_all, sans, verify
+from server import ACCOUNT, Case, Client, call, certificates, csr, new_key, run_all, sans, verify
 
 admin = Client()
 hosts = admin.load("""
@@ -163,4 +163,6 @@ if __name__ == "__main__":
     run_all([host_gets_certificate_with_the_names_of_its_id, pem_is_sent_to_those_who_accept_it,
              refusals_come_in_conjurs_order, key_with_a_password_in_variables_signs,
              certificates_end_with_their_limit_and_with_their_ca, nothing_else_of_a_request_is_issued,
-             bad_requests_leave_no_trace, list_keeps_revocations_when_variables_bring_the_same_key_again])
+             Case(bad_requests_leave_no_trace, needs=[host_gets_certificate_with_the_names_of_its_id]),
+             Case(list_keeps_revocations_when_variables_bring_the_same_key_again,
+                  needs=[certificates_end_with_their_limit_and_with_their_ca])])

@@ -15,7 +15,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID as Usage
 
-from server import ACCOUNT, Client, call, certificates, run_all, sans, verify, wait
+from server import ACCOUNT, Case, Client, call, certificates, run_all, sans, verify, wait
 
 TABLE = sys.argv[1]
 CONCLAVE = sys.argv[2]
@@ -238,11 +238,13 @@ def follow_keeps_files_and_runs_a_command_after_each_change():
 
 
 if __name__ == "__main__":
-    run_all([table_becomes_certificates_with_the_right_usage, pages_of_the_inventory_have_each_certificate_once,
+    table = table_becomes_certificates_with_the_right_usage
+    later = [pages_of_the_inventory_have_each_certificate_once,
              pod_of_the_second_site_gets_the_same_certificate_from_its_follower,
              key_and_certificate_match_in_every_read_during_renewals,
              old_certificate_stays_valid_after_a_renewal,
              declaration_without_the_right_fails_with_the_reason_and_recovers,
              consumers_are_listed_with_what_they_have_fetched, follow_keeps_files_and_runs_a_command_after_each_change,
              revoked_certificate_fails_the_check_of_lists, new_root_is_trusted_before_it_signs_and_both_sides_verify,
-             consumer_is_behind_until_it_fetches])
+             consumer_is_behind_until_it_fetches]
+    run_all([table, *(Case(one, needs=[table]) for one in later)])

@@ -6,7 +6,7 @@ import subprocess
 import sys
 import tempfile
 
-from server import ACCOUNT, Client, certificates, run_all, sans, wait
+from server import ACCOUNT, Case, Client, certificates, run_all, sans, wait
 
 PAGES, CONCLAVE = sys.argv[1:]
 admin = Client()
@@ -73,5 +73,6 @@ def workload_gets_a_token():
 
 
 if __name__ == "__main__":
-    run_all([chain_of_a_declared_ca_is_public_and_a_host_gets_a_certificate_with_curl, certbot_registers_with_a_binding,
-             declared_certificate_is_written_to_files, workload_gets_a_token])
+    ca = chain_of_a_declared_ca_is_public_and_a_host_gets_a_certificate_with_curl
+    run_all([ca, Case(certbot_registers_with_a_binding, needs=[ca]),
+             Case(declared_certificate_is_written_to_files, needs=[ca]), Case(workload_gets_a_token, needs=[ca])])

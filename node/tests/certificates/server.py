@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import NameOID
 
 sys.path.append(os.path.join(os.path.dirname(__file__), "../support"))
+from cases import Case, run_all  # noqa: E402, F401
 from toolbox import program  # noqa: E402
 
 ACCOUNT = os.environ["CONJUR_ACCOUNT"]
@@ -166,11 +167,3 @@ def wait(what, condition, seconds=30):
         assert time.monotonic() < end, f"{what}: not within {seconds} s"
         time.sleep(0.05)
     return found
-
-
-def run_all(cases):
-    """Runs every function; its name says what is tried and what comes out."""
-    for case in cases:
-        start = time.monotonic()
-        case()
-        print(f"{case.__name__}: ok, {time.monotonic() - start:.1f} s", flush=True)

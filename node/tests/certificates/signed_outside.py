@@ -11,7 +11,7 @@ import time
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from server import ACCOUNT, Client, call, csr, key_pem, new_key, run_all, verify
+from server import ACCOUNT, Case, Client, call, csr, key_pem, new_key, run_all, verify
 
 CONCLAVE = sys.argv[1]
 admin = Client()
@@ -142,6 +142,6 @@ def certificates_are_listed_by_their_end():
 
 
 if __name__ == "__main__":
-    run_all([ca_signed_by_a_company_chains_to_its_root, ca_with_names_signs_no_others_even_if_a_profile_allows_them,
-             certificates_are_listed_by_their_end, ca_for_ten_years_gets_one_key,
+    issuing = [ca_signed_by_a_company_chains_to_its_root, ca_with_names_signs_no_others_even_if_a_profile_allows_them]
+    run_all([*issuing, Case(certificates_are_listed_by_their_end, needs=issuing), ca_for_ten_years_gets_one_key,
              ca_of_one_policy_cannot_have_the_key_of_another])

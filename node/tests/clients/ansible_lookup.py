@@ -8,6 +8,9 @@ import subprocess
 import sys
 import tempfile
 
+sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
+from cases import Case, run_all  # noqa: E402
+
 COLLECTIONS = sys.argv[1]
 LEADER = os.environ["CONJUR_APPLIANCE_URL"]
 CERT = os.environ["CONJUR_CERT_FILE"]
@@ -56,28 +59,36 @@ def play(home, env, fails=False):
     return done.stdout + done.stderr
 
 
-for url in (LEADER, STANDBY, FOLLOWER):
-    # By environment variables.
+def by_environment_variables(url):
     play(tempfile.mkdtemp(), {
         "CONJUR_APPLIANCE_URL": url, "CONJUR_ACCOUNT": "dev", "CONJUR_CERT_FILE": CERT,
         "CONJUR_AUTHN_LOGIN": "host/app/web-01", "CONJUR_AUTHN_API_KEY": HOST_KEY,
     })
 
-# By the files that the collection's role leaves on a machine.
-home = tempfile.mkdtemp()
-pathlib.Path(home, "conjur.conf").write_text(
-    f"account: dev\nappliance_url: {STANDBY}\ncert_file: {CERT}\n"
-)
-identity = pathlib.Path(home, "conjur.identity")
-identity.write_text(f"machine {STANDBY}/authn\n login host/app/web-01\n password {HOST_KEY}\n")
-identity.chmod(0o600)
-FILES = {
-    "CONJUR_CONFIG_FILE": f"{home}/conjur.conf", "CONJUR_IDENTITY_FILE": str(identity),
-    # The plugin asks for this one before it reads its file.
-    "CONJUR_CERT_FILE": CERT,
-}
-play(home, FILES)
-# A wrong key is reported.
-identity.write_text(f"machine {STANDBY}/authn\n login host/app/web-01\n password wrong\n")
-assert "401" in play(home, FILES, fails=True)
-print("all facts hold for Ansible's lookup")
+
+def by_identity_files():
+    """The files that the collection's role leaves on a machine."""
+    home = tempfile.mkdtemp()
+    pathlib.Path(home, "conjur.conf").write_text(
+        f"account: dev\nappliance_url: {STANDBY}\ncert_file: {CERT}\n"
+    )
+    identity = pathlib.Path(home, "conjur.identity")
+    identity.write_text(f"machine {STANDBY}/authn\n login host/app/web-01\n password {HOST_KEY}\n")
+    identity.chmod(0o600)
+    files = {
+        "CONJUR_CONFIG_FILE": f"{home}/conjur.conf", "CONJUR_IDENTITY_FILE": str(identity),
+        # The plugin asks for this one before it reads its file.
+        "CONJUR_CERT_FILE": CERT,
+    }
+    play(home, files)
+    # A wrong key is reported.
+    identity.write_text(f"machine {STANDBY}/authn\n login host/app/web-01\n password wrong\n")
+    assert "401" in play(home, files, fails=True)
+
+
+run_all([
+    Case(by_environment_variables, LEADER, name="at_the_leader"),
+    Case(by_environment_variables, STANDBY, name="at_a_standby"),
+    Case(by_environment_variables, FOLLOWER, name="at_the_follower"),
+    by_identity_files,
+])

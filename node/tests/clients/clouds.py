@@ -4,7 +4,6 @@ all voters are paused. `standins.py` simulates the clouds.
 Run by `node/tests/clients.rs` with the program's path. Nodes need the cloud endpoints at their start, so this script
 starts the simulated clouds first, and then runs itself again inside `conclave dev --run`."""
 
-import asyncio
 import json
 import os
 import pathlib
@@ -29,17 +28,16 @@ def outside(program):
                        "METADATA_URL": f"http://127.0.0.1:{clouds.metadata.server_port}"}
         ended = subprocess.run([program, "dev", "--run", sys.executable, __file__],
                                env=environment, check=False)
-        assert ended.returncode == 0, ended.returncode
+        return ended.returncode
     finally:
         shutil.rmtree(work, ignore_errors=True)
 
 
 if len(sys.argv) > 1:
-    outside(sys.argv[1])
-    sys.exit()
+    sys.exit(outside(sys.argv[1]))
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
-from around import ACCOUNT, CERT, header, paused_voters, request, set_up  # noqa: E402
+from around import ACCOUNT, CERT, Case, header, paused_voters, request, run_all, set_up  # noqa: E402
 from conjur_api import Client  # noqa: E402
 from conjur_api.models import ConjurConnectionInfo, SslVerificationMode  # noqa: E402
 from conjur_api.providers.aws_iam_authentication_strategy import (  # noqa: E402
@@ -196,8 +194,9 @@ def by_hand(url):
         assert (status, answer) == (401, b""), (path, status, answer)
 
 
-asyncio.run(through_conjur_api())
-by_hand(URL)
-with paused_voters(f"/secrets/{ACCOUNT}/variable/shared", ADMIN) as follower:
-    by_hand(follower)
-print("all facts hold")
+def at_the_follower():
+    with paused_voters(f"/secrets/{ACCOUNT}/variable/shared", ADMIN) as follower:
+        by_hand(follower)
+
+
+run_all([through_conjur_api, Case(by_hand, URL), at_the_follower])

@@ -3,7 +3,6 @@ paused, and with `conclave login --oidc`, by a browser and by a device code. The
 with PKCE and a private CA; this script simulates the browser. Run by `node/tests/clients.rs` inside `conclave dev
 --run`, with the directory of the provider's packages."""
 
-import asyncio
 import html
 import http.cookiejar
 import json
@@ -28,7 +27,7 @@ from conjur_api.providers.oidc_authentication_strategy import OidcAuthentication
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
 import around  # noqa: E402
-from around import ACCOUNT, CERT, free_port, header, paused_voters, request, set_up  # noqa: E402
+from around import ACCOUNT, CERT, Case, free_port, header, paused_voters, request, run_all, set_up  # noqa: E402
 
 from certificates import certificates  # noqa: E402
 
@@ -245,6 +244,11 @@ def from_a_terminal():
     assert run("logout").returncode == 0 and run("whoami").returncode == 4
 
 
+def at_the_follower(admin):
+    with paused_voters(f"/secrets/{ACCOUNT}/variable/shared", admin) as follower:
+        by_hand(follower)
+
+
 def everything():
     if provider.stdout.readline() != "listening\n":
         raise SystemExit(f"the provider did not start: {(WORK / 'provider.err').read_text()}")
@@ -289,11 +293,7 @@ def everything():
     values |= {f"conjur/authn-oidc/terminal/{name}": value for name, value in terminal.items()}
     services = ["authn-oidc/terminal", "authn-oidc/idp"]
     admin, _ = set_up(URL, policy, {"shared": "the value", **values}, services)
-    asyncio.run(through_conjur_api())
-    by_hand(URL)
-    from_a_terminal()
-    with paused_voters(f"/secrets/{ACCOUNT}/variable/shared", admin) as follower:
-        by_hand(follower)
+    run_all([through_conjur_api, Case(by_hand, URL), from_a_terminal, Case(at_the_follower, admin)])
 
 
 try:
@@ -302,4 +302,3 @@ finally:
     provider.terminate()
     provider.wait()
     shutil.rmtree(WORK, ignore_errors=True)
-print("all facts hold")

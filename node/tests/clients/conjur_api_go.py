@@ -12,6 +12,9 @@ import sys
 import tempfile
 import time
 
+sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
+from cases import Case, run_all  # noqa: E402
+
 SAAS = "asks the vendor's cloud for what no server of one's own has"
 LEFT_OUT = {
     "TestAuthnAzure": "logs in by a token that a machine at Azure gets",
@@ -110,9 +113,8 @@ def results(program, env):
     return found, done.stdout
 
 
-env = environment()
-passed, wrong = 0, []
-for program in sorted((folder / "programs").iterdir()):
+def package_passes(program, env):
+    passed, wrong = 0, []
     found, said = results(program, env)
     print(said if os.environ.get("VERBOSE") else "", end="")
     for name, result in found.items():
@@ -125,5 +127,10 @@ for program in sorted((folder / "programs").iterdir()):
             wrong.append(name)
             log = said.partition(f"=== RUN   {name}\n")[2].partition("\n=== RUN")[0]
             print(f"{name}: {result}\n{log[:4000]}\n")
-print(f"{passed} tests and parts of tests passed, {len(wrong)} did not, {len(LEFT_OUT)} are left out")
-assert not wrong, wrong
+    left_out = len(LEFT_OUT.keys() & found.keys())
+    print(f"{passed} tests and parts of tests passed, {len(wrong)} did not, {left_out} are left out")
+    assert passed and not wrong, wrong
+
+
+env = environment()
+run_all(Case(package_passes, program, env, name=program.stem) for program in sorted((folder / "programs").iterdir()))

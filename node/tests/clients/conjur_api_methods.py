@@ -2,11 +2,11 @@
 the leader and a standby, and reading ones against a follower. Fails if the client has a method that is not tested.
 Run by `node/tests/clients.rs` inside `conclave dev --run`."""
 
-import asyncio
 import inspect
 import json
 import os
 import pathlib
+import sys
 import tempfile
 
 from conjur_api import Client
@@ -17,6 +17,9 @@ from conjur_api.models import (
 )
 from conjur_api.models.general.resource import Resource
 from conjur_api.providers import AuthnAuthenticationStrategy, SimpleCredentialsProvider
+
+sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
+from cases import Case, run_all  # noqa: E402
 
 LEADER = os.environ["CONJUR_APPLIANCE_URL"]
 KEY = os.environ["CONJUR_AUTHN_API_KEY"]
@@ -187,10 +190,7 @@ async def reading_a_follower():
     await refused(405, me.set("leader/a", "x"))
 
 
-async def main():
-    await all_methods("leader", LEADER)
-    await all_methods("standby", STANDBY)
-    await reading_a_follower()
+def no_method_is_left_out():
     methods = {
         name for name, thing in inspect.getmembers(Client)
         if inspect.iscoroutinefunction(thing) and not name.startswith("_")
@@ -200,5 +200,9 @@ async def main():
     assert not left_out, left_out
 
 
-asyncio.run(main())
-print("all facts hold for conjur-api")
+run_all([
+    Case(all_methods, "leader", LEADER, name="all_methods_at_the_leader"),
+    Case(all_methods, "standby", STANDBY, name="all_methods_at_a_standby"),
+    Case(reading_a_follower, needs=["all_methods_at_the_leader", "all_methods_at_a_standby"]),
+    Case(no_method_is_left_out, needs=["all_methods_at_the_leader"]),
+])

@@ -8,6 +8,9 @@ import subprocess
 import sys
 import tempfile
 
+sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
+from cases import Case, run_all  # noqa: E402
+
 LEADER = os.environ["CONJUR_APPLIANCE_URL"]
 KEY = os.environ["CONJUR_AUTHN_API_KEY"]
 CERT = os.environ["CONJUR_CERT_FILE"]
@@ -179,9 +182,10 @@ def reading_a_follower():
     me("logout")
 
 
-everyday("leader", LEADER)
-everyday("standby", STANDBY)
-host_factory("hf-leader", LEADER)
-host_factory("hf-standby", STANDBY)
-reading_a_follower()
-print("all facts hold for the command line of PyPI conjur")
+run_all([
+    Case(everyday, "leader", LEADER, name="everyday_at_the_leader"),
+    Case(everyday, "standby", STANDBY, name="everyday_at_a_standby"),
+    Case(host_factory, "hf-leader", LEADER, name="host_factory_at_the_leader"),
+    Case(host_factory, "hf-standby", STANDBY, name="host_factory_at_a_standby"),
+    Case(reading_a_follower, needs=["everyday_at_the_leader", "everyday_at_a_standby"]),
+])

@@ -33,19 +33,18 @@ def outside(program, files):
                        "EVERY_WAY_WORK": str(WORK)}
         ended = subprocess.run([program, "dev", "--run", sys.executable, __file__],
                                env=environment, check=False)
-        assert ended.returncode == 0, ended.returncode
+        return ended.returncode
     finally:
         shutil.rmtree(WORK, ignore_errors=True)
 
 
 if len(sys.argv) > 1:
-    outside(*sys.argv[1:])
-    sys.exit()
+    sys.exit(outside(*sys.argv[1:]))
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
 from around import (  # noqa: E402
-    ACCOUNT, CERT, FOLDER, KEY, address, balancer, header, kill_for_good, nodes, request, set_up,
-    until)
+    ACCOUNT, CERT, FOLDER, KEY, Case, address, balancer, header, kill_for_good, nodes, request,
+    run_all, set_up, until)
 from conjur_api.providers.aws_iam_authentication_strategy import (  # noqa: E402
     build_signed_headers)
 
@@ -286,16 +285,16 @@ def everything():
             everybody_logs_in(ended, site, are_certificates_seen=False)
             everybody_logs_in(handed, site)
 
-        everybody_logs_in(to_voters)
-        at_the_follower()
-        for name in voters:
-            kill_for_good(by_name[name])
-        until("every voter is dead",
-              lambda: all(node["pid"] is None for node in nodes() if node["name"] != "f1"))
-        at_the_follower()
-        until("the voters' balancer has nobody",
-              lambda: not answers(200, "GET", to_voters, "/health"))
+        def with_all_voters_dead():
+            for name in voters:
+                kill_for_good(by_name[name])
+            until("every voter is dead",
+                  lambda: all(node["pid"] is None for node in nodes() if node["name"] != "f1"))
+            at_the_follower()
+            until("the voters' balancer has nobody",
+                  lambda: not answers(200, "GET", to_voters, "/health"))
+
+        run_all([Case(everybody_logs_in, to_voters, name="at_the_voters"), at_the_follower, with_all_voters_dead])
 
 
 everything()
-print("all facts hold")

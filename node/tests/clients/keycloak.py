@@ -23,7 +23,7 @@ from keycloak_server import (
     account, client, component, keycloak, mapper, person, realm, rsa_key)
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
-from around import ACCOUNT, free_port, header, request, set_up  # noqa: E402
+from around import ACCOUNT, Case, free_port, header, request, run_all, set_up  # noqa: E402
 
 URL = os.environ["CONJUR_APPLIANCE_URL"]
 WORK = pathlib.Path(tempfile.mkdtemp())
@@ -298,13 +298,22 @@ def everything(keycloak_url):
     values = {f"conjur/{service}/{name}": value for service, variables in services.items()
               for name, value in ({**variables, "groups-claim": "groups"}).items()}
     set_up(URL, policy, {"shared": "the value", "team": "the value", **values}, services)
-    by_login_form()
+    run_all([by_login_form, Case(tokens_log_in, provider), Case(others_are_refused, provider),
+             Case(tokens_are_tried, provider), Case(from_a_terminal, provider),
+             Case(with_new_keys, provider, needs=[by_login_form])])
+
+
+def tokens_log_in(provider):
+    what_tokens_say(*by_tokens(provider))
+
+
+def tokens_are_tried(provider):
+    assert re.search(r"ok +annotation groups", tried(token_of_job(provider, "deploy"), 0))
+    assert re.search(r"no +aud .*is for another audience", tried(id_token_of_carol(provider), 4))
+
+
+def with_new_keys(provider):
     before = by_tokens(provider)
-    what_tokens_say(*before)
-    others_are_refused(provider)
-    assert re.search(r"ok +annotation groups", tried(before[1], 0))
-    assert re.search(r"no +aud .*is for another audience", tried(before[0], 4))
-    from_a_terminal(provider)
     new_keys(provider)
     after = by_tokens(provider)
     for old, new in zip(before, after):
@@ -320,4 +329,3 @@ try:
         everything(url)
 finally:
     shutil.rmtree(WORK, ignore_errors=True)
-print("all facts hold")

@@ -25,7 +25,7 @@ from directory import Slapd
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
 import around  # noqa: E402
 from around import (  # noqa: E402
-    ACCOUNT, FOLDER, KEY, WITHIN_S, by_name, free_port, header, nodes, program, request)
+    ACCOUNT, FOLDER, KEY, WITHIN_S, Case, by_name, free_port, header, nodes, program, request, run_all)
 
 CONCLAVE = sys.argv[1]
 DOCUMENT = pathlib.Path(__file__).parents[2] / "docs" / "ldap-sync.md"
@@ -446,18 +446,22 @@ def everything():
     certificates(WORK)
     slapd = Slapd(WORK, entries())
     watch = Watch()
+    kept = {}
     try:
-        not_in_order(slapd)
-        slow_directory_gives_up = slow_directory()
         watch.start()
-        policy = by_hand()
-        as_events(policy)
-        without_an_answer(slapd)
-        who_leaves_and_comes_back(slapd, watch)
-        slow_directory_gives_up()
-        leader_dies(slapd, watch)
-        guarded(slapd, watch)
-        none_is_lost_or_doubled(watch)
+        run_all([
+            Case(not_in_order, slapd),
+            # It takes long to time out, so other cases run in the meantime.
+            Case(lambda: kept.update(slow=slow_directory()), name="slow_directory_is_asked"),
+            Case(lambda: kept.update(policy=by_hand()), name="by_hand", needs=[not_in_order]),
+            Case(lambda: as_events(kept["policy"]), name="as_events", needs=[by_hand]),
+            Case(without_an_answer, slapd, needs=[not_in_order]),
+            Case(who_leaves_and_comes_back, slapd, watch, needs=[by_hand]),
+            Case(lambda: kept["slow"](), name="slow_directory_times_out", needs=["slow_directory_is_asked"]),
+            Case(leader_dies, slapd, watch, needs=[who_leaves_and_comes_back]),
+            Case(guarded, slapd, watch, needs=[leader_dies]),
+            Case(none_is_lost_or_doubled, watch, needs=[leader_dies]),
+        ])
     finally:
         watch.ended.set()
         slapd.kill()
@@ -465,4 +469,3 @@ def everything():
 
 
 everything()
-print("all facts hold")

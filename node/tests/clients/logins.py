@@ -2,7 +2,6 @@
 while all voters are paused. The issuer and the OpenLDAP server have certificates of a private CA. Run by
 `node/tests/clients.rs` inside `conclave dev --run`."""
 
-import asyncio
 import base64
 import http.server
 import json
@@ -24,7 +23,7 @@ from conjur_api.providers import cert_authentication_strategy as by_certificates
 from conjur_api.providers.ldap_authentication_strategy import LdapAuthenticationStrategy
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "dev"))
-from around import ACCOUNT, CERT, header, paused_voters, request, set_up  # noqa: E402
+from around import ACCOUNT, CERT, header, paused_voters, request, run_all, set_up  # noqa: E402
 
 from directory import directory  # noqa: E402
 
@@ -226,7 +225,5 @@ def at_the_follower():
 
 
 mend()
-asyncio.run(through_conjur_api())
-at_the_follower()
+run_all([through_conjur_api, at_the_follower])
 shutil.rmtree(WORK, ignore_errors=True)
-print("all facts hold")

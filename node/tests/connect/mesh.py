@@ -16,6 +16,7 @@ import urllib.request
 from cryptography import x509
 
 sys.path.append(os.path.join(os.path.dirname(__file__), "../support"))
+from cases import Case, run_all  # noqa: E402, F401
 from toolbox import program  # noqa: E402
 
 DEFAULTS = {"LeafCertTTL": "72h", "IntermediateCertTTL": "8760h", "RootCertTTL": "87600h"}
@@ -156,11 +157,3 @@ def verify(chain_pem, trusted, strict=True, purpose=None):
 
 def colon_hex(data):
     return ":".join(f"{byte:02x}" for byte in data)
-
-
-def run_all(cases):
-    """Runs every function; its name says what is tried and what comes out."""
-    for case in cases:
-        start = time.monotonic()
-        case()
-        print(f"{case.__name__}: ok, {time.monotonic() - start:.1f} s", flush=True)

@@ -7,7 +7,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from mesh import DEFAULTS, Mesh, certificates, colon_hex, run_all, verify
+from mesh import DEFAULTS, Case, Mesh, certificates, colon_hex, run_all, verify
 from own_root import make_root, pem_of_key, unsound_roots
 
 mesh = Mesh().wait_ready()
@@ -185,7 +185,8 @@ def old_root_stays_when_no_lifetime_is_set():
 run_all([
     unsound_roots_are_refused_with_the_reason_and_without_the_key,
     own_root_is_used_and_signed_by_the_old_one,
-    read_configuration_hides_the_key_and_written_back_changes_nothing,
+    Case(read_configuration_hides_the_key_and_written_back_changes_nothing,
+         needs=[own_root_is_used_and_signed_by_the_old_one]),
     rsa_and_ec_roots_sign_each_other,
     keys_in_other_forms_are_read,
     key_without_root_gets_a_generated_root,

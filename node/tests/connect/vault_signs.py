@@ -8,7 +8,7 @@ import urllib.request
 
 from cryptography import x509
 
-from mesh import DEFAULTS, Mesh, certificates, colon_hex, run_all, verify
+from mesh import DEFAULTS, Case, Mesh, certificates, colon_hex, run_all, verify
 from openbao import Bao
 
 mesh = Mesh().wait_ready()
@@ -158,16 +158,18 @@ def short_token_is_renewed_before_it_ends():
     assert mesh.leaf("later")["Service"] == "later"
 
 
+VAULT_SIGNS = [empty_vault_gets_engines_role_root_and_intermediate]
 try:
     run_all([
         incomplete_settings_are_refused,
         empty_vault_gets_engines_role_root_and_intermediate,
-        certificate_is_followed_by_its_intermediate,
-        changed_lifetime_keeps_root_and_intermediate,
-        while_the_vault_is_away_services_keep_their_certificates_and_the_reason_is_told,
-        way_back_needs_the_right_to_sign_a_foreign_root,
+        Case(certificate_is_followed_by_its_intermediate, needs=VAULT_SIGNS),
+        Case(changed_lifetime_keeps_root_and_intermediate, needs=VAULT_SIGNS),
+        Case(while_the_vault_is_away_services_keep_their_certificates_and_the_reason_is_told, needs=VAULT_SIGNS),
+        Case(way_back_needs_the_right_to_sign_a_foreign_root, needs=VAULT_SIGNS),
         other_root_path_makes_a_new_root_and_keeps_the_engine_of_the_intermediate,
-        revoked_token_is_replaced_by_a_login,
+        Case(revoked_token_is_replaced_by_a_login,
+             needs=[other_root_path_makes_a_new_root_and_keeps_the_engine_of_the_intermediate]),
         short_token_is_renewed_before_it_ends,
     ])
 finally:

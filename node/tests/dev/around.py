@@ -17,6 +17,7 @@ import urllib.parse
 import urllib.request
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
+from cases import Case, run_all  # noqa: E402, F401
 from toolbox import installed, program  # noqa: E402, F401
 
 ACCOUNT = os.environ["CONJUR_ACCOUNT"]

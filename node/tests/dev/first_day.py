@@ -1,7 +1,6 @@
 """Tests the basic use of a cluster with PyPI `conjur-api` and plain HTTPS, and that clients survive a killed leader.
 Run by `node/tests/dev.rs` inside `conclave dev --run`."""
 
-import asyncio
 import json
 import os
 import signal
@@ -13,7 +12,7 @@ from conjur_api.models import ConjurConnectionInfo, CredentialsData, SslVerifica
 from conjur_api.providers import AuthnAuthenticationStrategy, SimpleCredentialsProvider
 
 import around
-from around import ACCOUNT, CERT, FOLDER, KEY, LOGIN, header, nodes
+from around import ACCOUNT, CERT, FOLDER, KEY, LOGIN, Case, header, nodes, run_all
 
 URL = os.environ["CONJUR_APPLIANCE_URL"]
 
@@ -118,11 +117,11 @@ def through_https():
     error = json.loads(body)["error"]
     assert status == 422 and error["code"] == "policy_invalid", (status, body)
     assert error["innererror"]["line"] == 1, body
-    return token
 
 
-def through_the_leaders_death(token):
+def through_the_leaders_death():
     """Kills the leader: no acknowledged write is lost, and another node takes over."""
+    token = token_of(URL, LOGIN, KEY)
     leader, follower = part("leader"), part("follower")
     value = os.urandom(32).hex().encode()
     assert request("POST", leader["url"], secret_path("app/db/password"), value, token)[0] == 201
@@ -171,6 +170,4 @@ def through_the_leaders_death(token):
     assert (status, read) == (200, b"after"), (status, read)
 
 
-asyncio.run(through_conjur_api())
-through_the_leaders_death(through_https())
-print("all facts hold")
+run_all([through_conjur_api, Case(through_https, needs=[through_conjur_api]), through_the_leaders_death])

@@ -16,6 +16,9 @@ import tempfile
 import urllib.parse
 import urllib.request
 
+sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
+from cases import Case, run_all  # noqa: E402
+
 URL = os.environ["CONJUR_APPLIANCE_URL"]
 ACCOUNT = os.environ["CONJUR_ACCOUNT"]
 CERT = os.environ["CONJUR_CERT_FILE"]
@@ -102,14 +105,15 @@ def run(folder, name, names):
         "--exclude-path", "/health/leader",
     ]
     environment = dict(os.environ, SCHEMATHESIS_HOOKS="hooks", PYTHONPATH=str(folder))
-    return subprocess.run(command, env=environment, cwd=folder, check=False).returncode
+    subprocess.run(command, env=environment, cwd=folder, check=True)
 
 
 def main():
     with tempfile.TemporaryDirectory() as name:
         folder = pathlib.Path(name)
         (folder / "hooks.py").write_text(HOOKS)
-        sys.exit(run(folder, "strange", "") or run(folder, "known", NAMES))
+        run_all([Case(run, folder, "strange", "", name="random_names"),
+                 Case(run, folder, "known", NAMES, name="existing_names")])
 
 
 main()

@@ -16,7 +16,7 @@ import time
 import urllib.error
 import urllib.request
 
-from around import ACCOUNT, KEY, SECRET, address, balancer, kill_for_good, nodes, program
+from around import ACCOUNT, KEY, SECRET, Case, address, balancer, kill_for_good, nodes, program, run_all
 
 CERT = os.environ["CONJUR_CERT_FILE"]
 DEPLOY = pathlib.Path(sys.argv[1])
@@ -108,7 +108,7 @@ def voters():
         assert status == 502 and not json.loads(body)["ok"], (status, body)
 
 
-def followers():
+def make_site_certificate():
     site = SCRATCH / "site.pem"
     subprocess.run(
         [program("openssl"), "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
@@ -116,6 +116,10 @@ def followers():
          str(SCRATCH / "site.key"), "-out", str(SCRATCH / "site.crt")],
         check=True, capture_output=True)
     site.write_bytes((SCRATCH / "site.crt").read_bytes() + (SCRATCH / "site.key").read_bytes())
+
+
+def followers():
+    site = SCRATCH / "site.pem"
     tls = ssl.create_default_context(cafile=str(SCRATCH / "site.crt"))
     follower = next(node for node in nodes() if node["part"] == "follower")
     with balancer(DEPLOY / "followers.cfg", SCRATCH, F1=address(follower), SITE_PEM=str(site)) as port:
@@ -180,6 +184,5 @@ def dying_follower():
     server.shutdown()
 
 
-voters()
-followers()
-dying_follower()
+make_site_certificate()
+run_all([voters, Case(followers, needs=[voters]), dying_follower])

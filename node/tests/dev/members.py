@@ -11,7 +11,7 @@ import threading
 import time
 import urllib.parse
 
-from around import AUTHENTICATE, KEY, SECRET, TLS, WITHIN_S, by_name, exchange, nodes
+from around import AUTHENTICATE, KEY, SECRET, TLS, WITHIN_S, by_name, exchange, nodes, run_all
 from newcomers import SCRATCH, blank, change, conclave, done, hand_over, leader, serving, status, until
 
 
@@ -20,7 +20,7 @@ class Load:
 
     def __init__(self, urls):
         self.urls, self.done, self.failed, self.asked, self.lost = urls, threading.Event(), 0, 0, []
-        self.threads = [threading.Thread(target=self.run, args=(n,)) for n in range(3)]
+        self.threads = [threading.Thread(target=self.run, args=(n,), daemon=True) for n in range(3)]
         for thread in self.threads:
             thread.start()
 
@@ -201,7 +201,7 @@ def one_leader():
             finally:
                 connection.close()
 
-    threads = [threading.Thread(target=ask, args=(node,)) for node in voters()]
+    threads = [threading.Thread(target=ask, args=(node,), daemon=True) for node in voters()]
     for thread in threads:
         thread.start()
     for number in range(4):
@@ -233,5 +233,4 @@ def one_leader():
     print(f"{len(yes)} times yes in terms {sorted(by_term)}, never of two")
 
 
-for complaint in sys.argv[1:]:
-    globals()[complaint]()
+run_all(globals()[name] for name in sys.argv[1:])

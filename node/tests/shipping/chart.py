@@ -9,7 +9,7 @@ from typing import Any
 
 from containers import isolate, require_root
 from control_plane import ADDRESS, CERTIFICATE, PACKAGES, api_server, get, next_chart
-from tools import CONCLAVE, DEPLOY, SCRATCH, attempt, background, from_conda, refusal, run, until
+from tools import CONCLAVE, DEPLOY, SCRATCH, Case, attempt, background, from_conda, refusal, run, run_all, until
 
 VALUES = json.dumps({
     "image": {"repository": "conclave"}, "followers": {"replicas": 1},
@@ -115,5 +115,4 @@ require_root()
 from_conda(*PACKAGES, tier="system")
 isolate()
 with api_server():
-    install_and_upgrade()
-    form_cluster()
+    run_all([install_and_upgrade, Case(form_cluster, needs=[install_and_upgrade])])

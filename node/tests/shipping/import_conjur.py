@@ -5,7 +5,7 @@ import os
 import subprocess
 from typing import Any
 
-from tools import CONCLAVE, SCRATCH, attempt, inside_dev_cluster, refusal, run
+from tools import CONCLAVE, SCRATCH, Case, attempt, inside_dev_cluster, refusal, run, run_all
 
 ROOT = """
 - !group ops
@@ -68,6 +68,12 @@ def documents(login: dict[str, str]) -> Any:
     return json.loads(json.dumps(found).replace(f'"{login["CONJUR_ACCOUNT"]}:', '"'))
 
 
+def wrong_key_and_check_copy_nothing(target: dict[str, str]) -> None:
+    assert "source https://" in refusal(4, *IMPORT, env=target, input="wrong")
+    assert json.loads(run(*IMPORT, "--check", env=target, input=SOURCE_KEY))["records"] > 520
+    assert conclave(target, "list", "-k", "variable") == []
+
+
 def interrupted_import_continues(target: dict[str, str]) -> None:
     (SCRATCH / "key").write_text(SOURCE_KEY)
     with subprocess.Popen([*IMPORT, "--source-key-file=key"], env=os.environ | target, stderr=subprocess.PIPE) as process:
@@ -124,13 +130,13 @@ def main() -> None:
     run(CONCLAVE, "variable", "set", "-i", "shop/odd: name #1", "-v", "first", env=SOURCE)
 
     target = new_account("copy")
-    assert "source https://" in refusal(4, *IMPORT, env=target, input="wrong")
-    assert json.loads(run(*IMPORT, "--check", env=target, input=SOURCE_KEY))["records"] > 520
-    assert conclave(target, "list", "-k", "variable") == []
-    interrupted_import_continues(target)
-    enrolled_host_is_copied_and_policy_files_keep_working(target)
-    next_import_sets_changed_values_and_reports_differences(target)
-    limited_login_copies_what_it_may_read(roles["dev:host:reader"]["api_key"])
+    run_all([
+        Case(wrong_key_and_check_copy_nothing, target),
+        Case(interrupted_import_continues, target),
+        Case(enrolled_host_is_copied_and_policy_files_keep_working, target, needs=[interrupted_import_continues]),
+        Case(next_import_sets_changed_values_and_reports_differences, target, needs=[interrupted_import_continues]),
+        Case(limited_login_copies_what_it_may_read, roles["dev:host:reader"]["api_key"]),
+    ])
 
 
 main()

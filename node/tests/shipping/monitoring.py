@@ -13,7 +13,8 @@ from grafana_foundation_sdk.cog.encoder import JSONEncoder
 from grafana_foundation_sdk.cog.plugins import register_default_plugins
 from grafana_foundation_sdk.models.dashboard import Dashboard
 
-from tools import CONCLAVE, DEPLOY, NODE, SCRATCH, background, code_blocks, inside_dev_cluster, require, run, until
+from tools import (CONCLAVE, DEPLOY, NODE, SCRATCH, Case, background, code_blocks, inside_dev_cluster, require, run,
+                   run_all, until)
 
 ALERTS = DEPLOY / "monitoring/alerts.yml"
 RULES = yaml.safe_load(ALERTS.read_text())["groups"][0]["rules"]
@@ -71,7 +72,6 @@ def check_alerts(url: str, nodes: list[Any]) -> None:
 def main() -> None:
     require("curl", "prometheus", "promtool")
     inside_dev_cluster(voters=1, followers=1)
-    check_files()
     cluster = Path(os.environ["CONCLAVE_DEV_DIR"])
     nodes = json.loads((cluster / "nodes.json").read_text())
     with (cluster / "n1/conclave.toml").open("a") as file:
@@ -87,8 +87,8 @@ def main() -> None:
                     f"--storage.tsdb.path={SCRATCH}/series", "--web.listen-address=127.0.0.1:0"):
         log = SCRATCH / "prometheus.log"
         address = until("Prometheus listens", lambda: re.search(r"address=(127.0.0.1:[1-9]\d+)\s", log.read_text()))[1]
-        check_queries(f"http://{address}")
-        check_alerts(f"http://{address}", nodes)
+        url = f"http://{address}"
+        run_all([check_files, Case(check_queries, url), Case(check_alerts, url, nodes, needs=[check_queries])])
 
 
 main()

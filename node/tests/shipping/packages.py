@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from containers import Container, bind, isolate, machine_spec, require_root
-from tools import CONCLAVE, DEPLOY, SCRATCH, code_blocks, require, run, toolbox, until
+from tools import CONCLAVE, DEPLOY, SCRATCH, Case, code_blocks, require, run, run_all, toolbox, until
 
 ADDRESSES = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
 WITH_RPM = "n3"
@@ -127,6 +127,14 @@ def removal_keeps_the_data(machine: Container) -> None:
     machine.shell("ls /etc/conclave/conclave.toml /etc/conclave/master.key /var/lib/conclave/node.json")
 
 
+def secret_is_still_read(machine: Container) -> None:
+    assert until("the secret is read", lambda: machine.shell("conclave variable get -i password")) == "s3cret"
+
+
+def dev_cluster_starts(machine: Container) -> None:
+    assert "admin" in machine.shell("conclave dev --voters 1 --followers 0 --run conclave whoami")
+
+
 def main() -> None:
     require_root()
     require("dpkg-shlibdeps", "rpmbuild", "strip", tier="system")
@@ -135,15 +143,17 @@ def main() -> None:
     build_packages()
     run("ip", "link", "add", "lan", "up", "type", "bridge")
     with booted("n1", base) as n1, booted("n2", base) as n2, booted("n3", base) as n3:
-        set_up([n1, n2, n3])
-        unit_confines_reloads_and_restarts(n2)
-        upgrade_restarts_nothing(n3)
-        upgrade_restarts_nothing(n2)
-        sealed_node_counts_as_started(n2)
-        assert until("the secret is read", lambda: n1.shell("conclave variable get -i password")) == "s3cret"
-        removal_keeps_the_data(n3)
-        removal_keeps_the_data(n1)
-        assert "admin" in n2.shell("conclave dev --voters 1 --followers 0 --run conclave whoami")
+        run_all([
+            Case(set_up, [n1, n2, n3]),
+            Case(unit_confines_reloads_and_restarts, n2, needs=[set_up]),
+            Case(upgrade_restarts_nothing, n3, name="rpm_upgrade_restarts_nothing", needs=[set_up]),
+            Case(upgrade_restarts_nothing, n2, name="deb_upgrade_restarts_nothing", needs=[set_up]),
+            Case(sealed_node_counts_as_started, n2, needs=[set_up]),
+            Case(secret_is_still_read, n1, needs=[set_up]),
+            Case(removal_keeps_the_data, n3, name="rpm_removal_keeps_the_data", needs=[set_up]),
+            Case(removal_keeps_the_data, n1, name="deb_removal_keeps_the_data", needs=[set_up]),
+            Case(dev_cluster_starts, n2, needs=[set_up]),
+        ])
 
 
 main()

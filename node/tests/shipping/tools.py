@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 sys.path.append(str(Path(__file__).parent.parent / "support"))
 import toolbox  # noqa: E402
+from cases import Case, run_all  # noqa: E402, F401
 
 T = TypeVar("T")
 
