@@ -1,6 +1,6 @@
-"""Recovery from a permanent loss of quorum: the last of three voters becomes a new cluster without changes for
-clients, and grows again. Then all voters are lost, and the follower becomes a new cluster. Run by
-`node/tests/dev.rs`; its arguments are the program and a directory."""
+"""Recovery from a permanent loss of quorum: the last of three voters becomes a new cluster without changes for clients,
+and grows again. Then all voters are lost, and the follower becomes a new cluster. Its arguments are the program and a
+directory."""
 
 import json
 import signal

@@ -1,6 +1,5 @@
-"""Backups are made on a leader, a standby and a follower under load. One is restored as a new cluster, which grows
-and restarts; clients keep their API keys and root certificate. Run by `node/tests/dev.rs`; its arguments are the
-program and a directory."""
+"""Backups are made on a leader, a standby and a follower under load. One is restored as a new cluster, which grows and
+restarts; clients keep their API keys and root certificate. Its arguments are the program and a directory."""
 
 import json
 import signal

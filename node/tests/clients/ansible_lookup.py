@@ -1,5 +1,5 @@
-"""Tests the lookup plugin of Ansible's `cyberark.conjur` collection, without changes, against the leader, a standby
-and a follower. Run by `node/tests/clients.rs` inside `conclave dev --run`, with the directory of the collection."""
+"""Tests the lookup plugin of Ansible's `cyberark.conjur` collection, without changes, against the leader, a standby and
+a follower. Runs inside `conclave dev --run`, with the directory of the collection."""
 
 import json
 import os

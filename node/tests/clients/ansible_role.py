@@ -1,6 +1,6 @@
 """Tests Ansible's role `cyberark.conjur.conjur_host_identity` without changes: it enrols this machine as a host at a
-standby, and then the lookup plugin reads a secret with the files that the role has created. Run by
-`node/tests/clients.rs` inside `conclave dev --run`, with the directory of the collection.
+standby, and then the lookup plugin reads a secret with the files that the role has created. Runs inside `conclave dev
+--run`, with the directory of the collection.
 
 The role writes to /etc and /usr/local, so it runs in its own mount namespace with overlays of both. That needs root.
 

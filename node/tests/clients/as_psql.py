@@ -1,5 +1,5 @@
 """Password rotation accepts the same server certificates and URLs as `psql` with `sslmode=verify-full`. The
-certificates are made as in PostgreSQL's manual and used by a real server. Run by `node/tests/clients.rs`."""
+certificates are made as in PostgreSQL's manual and used by a real server."""
 
 from databases import POLICY, ROLE, WORK, Cluster, Postgres, openssl
 

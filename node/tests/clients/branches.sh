@@ -1,5 +1,5 @@
-# The output of `policy show` for a branch cannot replace the branch by mistake. Run by node/tests/clients.rs with the
-# program as $1; every line is an assertion.
+# The output of `policy show` for a branch cannot replace the branch by mistake. The binary is $1; every line is an
+# assertion.
 conclave=$1
 cd "$(mktemp -d)"
 code() { set +e; "$@" >out 2>err; echo $?; set -e; }

@@ -1,7 +1,6 @@
 """Tests PyPI `conjur` 7.1.0, the Python command line of Conjur, with an LDAP user. It supports only the default
 authenticator, so HAProxy rewrites its logins to authn-ldap, with the optional line of
-`node/deploy/haproxy/followers.cfg`. Run by `node/tests/clients.rs` inside `conclave dev --run`, with the path of that
-file."""
+`node/deploy/haproxy/followers.cfg`. Runs inside `conclave dev --run`, with the path of that file."""
 
 import json
 import os

@@ -1,8 +1,8 @@
 """Cloud machines log in with the strategies of PyPI `conjur-api` for AWS, Azure and Google, and at the follower while
 all voters are paused. `standins.py` simulates the clouds.
 
-Run by `node/tests/clients.rs` with the program's path. Nodes need the cloud endpoints at their start, so this script
-starts the simulated clouds first, and then runs itself again inside `conclave dev --run`."""
+Runs with the program's path. Nodes need the cloud endpoints at their start, so this script starts the simulated clouds
+first, and then runs itself again inside `conclave dev --run`."""
 
 import json
 import os

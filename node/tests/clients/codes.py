@@ -1,7 +1,7 @@
 """Users log in at an OpenID provider: with the strategy of PyPI `conjur-api`, at the follower while all voters are
-paused, and with `conclave login --oidc`, by a browser and by a device code. The provider is npm's `oidc-provider`
-with PKCE and a private CA; this script simulates the browser. Run by `node/tests/clients.rs` inside `conclave dev
---run`, with the directory of the provider's packages."""
+paused, and with `conclave login --oidc`, by a browser and by a device code. The provider is npm's `oidc-provider` with
+PKCE and a private CA; this script simulates the browser. Runs inside `conclave dev --run`, with the directory of the
+provider's packages."""
 
 import html
 import http.cookiejar

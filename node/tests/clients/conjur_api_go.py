@@ -1,6 +1,6 @@
 """Runs the tests of conjur-api-go, which `go_tests.sh` has built, against a cluster. All must pass except LEFT_OUT,
-which need external services. Run by `node/tests/clients.rs` inside `conclave dev --run`, without access to other
-networks; its arguments are the program and the directory of the tests."""
+which need external services. Runs inside `conclave dev --run`, without access to other networks; its arguments are the
+program and the directory of the tests."""
 
 import base64
 import json

@@ -1,6 +1,6 @@
-"""Tests every method of the `Client` of PyPI `conjur-api` 0.2.0 that needs no external service: all of them against
-the leader and a standby, and reading ones against a follower. Fails if the client has a method that is not tested.
-Run by `node/tests/clients.rs` inside `conclave dev --run`."""
+"""Tests every method of the `Client` of PyPI `conjur-api` 0.2.0 that needs no external service: all of them against the
+leader and a standby, and reading ones against a follower. Fails if the client has a method that is not tested. Runs
+inside `conclave dev --run`."""
 
 import inspect
 import json

@@ -1,5 +1,5 @@
-"""Tests PyPI `conjur` 7.1.0, the Python command line of Conjur, against the leader and a standby, and reading
-commands against a follower. Run by `node/tests/clients.rs` inside `conclave dev --run`."""
+"""Tests PyPI `conjur` 7.1.0, the Python command line of Conjur, against the leader and a standby, and reading commands
+against a follower. Runs inside `conclave dev --run`."""
 
 import json
 import os

@@ -1,6 +1,6 @@
 """Tests every authenticator, directly and through HAProxy with the files of `node/deploy/haproxy`: at the voters, at
-the follower, and at the follower after `kill -9` of all voters. Run by `node/tests/dev.rs` with the program's path
-and the directory of these files; it starts simulated clouds, and then itself inside `conclave dev --run`."""
+the follower, and at the follower after `kill -9` of all voters. Runs with the program's path and the directory of these
+files; it starts simulated clouds, and then itself inside `conclave dev --run`."""
 
 import json
 import os

@@ -1,5 +1,4 @@
-# Reads files that Windows and other Conjur clients have written. Run by node/tests/clients.rs with the program as $1;
-# every line is an assertion.
+# Reads files that Windows and other Conjur clients have written. The binary is $1; every line is an assertion.
 conclave=$1
 export HOME=$(mktemp -d)
 trap 'rm -rf "$HOME"' EXIT

@@ -1,5 +1,5 @@
-# Tests `conclave import`: directories, a manifest, values, and resuming after an interruption. Run by
-# node/tests/clients.rs with the program as $1; every line is an assertion.
+# Tests `conclave import`: directories, a manifest, values, and resuming after an interruption. The binary is $1; every
+# line is an assertion.
 conclave=$1
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

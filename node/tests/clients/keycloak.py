@@ -1,7 +1,7 @@
-"""A user and jobs log in with tokens of a real Keycloak: the user by the login form, an ID token, and
-`conclave login --oidc` with a browser and a device code; jobs by the access tokens of their clients. Everything is
-repeated after the realm has new keys. This script simulates the browser. Run by `node/tests/clients.rs` inside
-`conclave dev --run`, with the directory of an unpacked Keycloak."""
+"""A user and jobs log in with tokens of a real Keycloak: the user by the login form, an ID token, and `conclave login
+--oidc` with a browser and a device code; jobs by the access tokens of their clients. Everything is repeated after the
+realm has new keys. This script simulates the browser. Runs inside `conclave dev --run`, with the directory of an
+unpacked Keycloak."""
 
 import base64
 import html

@@ -1,6 +1,6 @@
 """Tests LDAP Sync with a real OpenLDAP: the commands and their exit codes, the guard, and a schedule that survives a
-leader change. The profile is the example of `node/docs/ldap-sync.md`. Run by `node/tests/dev.rs` inside `conclave dev
---run`, with the program's path."""
+leader change. The profile is the example of `node/docs/ldap-sync.md`. Runs inside `conclave dev --run`, with the
+program's path."""
 
 import base64
 import datetime

@@ -1,5 +1,5 @@
-"""Tests the local socket that issues tokens: it is off by default, accessible to its owner only, and returns one
-token per request. Run by `node/tests/clients.rs` with the program's path."""
+"""Tests the local socket that issues tokens: it is off by default, accessible to its owner only, and returns one token
+per request. Runs with the program's path."""
 
 import base64
 import json

@@ -1,6 +1,6 @@
-"""Tests logins by JWT, LDAP and client certificate: with the strategies of PyPI `conjur-api`, and at the follower
-while all voters are paused. The issuer and the OpenLDAP server have certificates of a private CA. Run by
-`node/tests/clients.rs` inside `conclave dev --run`."""
+"""Tests logins by JWT, LDAP and client certificate: with the strategies of PyPI `conjur-api`, and at the follower while
+all voters are paused. The issuer and the OpenLDAP server have certificates of a private CA. Runs inside `conclave dev
+--run`."""
 
 import base64
 import http.server

@@ -1,5 +1,4 @@
-# Reads unusual ids, binary values and large numbers of both. Run by node/tests/clients.rs with the program as $1;
-# every line is an assertion.
+# Reads unusual ids, binary values and large numbers of both. The binary is $1; every line is an assertion.
 conclave=$1
 cd "$(mktemp -d)"
 code() { set +e; "$@" >out 2>err; echo $?; set -e; }

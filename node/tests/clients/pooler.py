@@ -1,5 +1,5 @@
 """Tests password rotation through pgbouncer, with each of its authentication modes: the application can always log in
-with the value of the variable, even if a rotation is interrupted. Run by `node/tests/clients.rs`."""
+with the value of the variable, even if a rotation is interrupted."""
 
 import concurrent.futures
 import subprocess

@@ -1,6 +1,5 @@
-"""Tests password rotation with a real PostgreSQL: scheduled and forced rotations, reported failures, TLS
-verification, and a leader that dies between the change in the database and its own commit. Run by
-`node/tests/clients.rs` inside `conclave dev --run`."""
+"""Tests password rotation with a real PostgreSQL: scheduled and forced rotations, reported failures, TLS verification,
+and a leader that dies between the change in the database and its own commit. Runs inside `conclave dev --run`."""
 
 import json
 import os

@@ -1,5 +1,4 @@
-# Tests the client commands: their output and exit codes. Run by node/tests/clients.rs with the program as $1; every
-# line is an assertion.
+# Tests the client commands: their output and exit codes. The binary is $1; every line is an assertion.
 conclave=$1
 export HOME=$(mktemp -d)
 trap 'rm -rf "$HOME"' EXIT

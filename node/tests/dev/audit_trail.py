@@ -1,5 +1,5 @@
-"""Nodes are killed under load, and every response that contained a secret must be in the audit chain exactly once.
-Run by `node/tests/dev.rs` inside `conclave dev --run`; its argument is the program."""
+"""Nodes are killed under load, and every response that contained a secret must be in the audit chain exactly once. Runs
+inside `conclave dev --run`; its argument is the program."""
 
 import collections
 import json

@@ -1,6 +1,6 @@
 """Tests the autopilot and `cluster drain`: the leader promotes only healthy members to voters, and removes dead ones
-after a timeout, but never goes below the configured number of voters. Run by `node/tests/dev.rs` inside `conclave dev
---voters 3 --followers 1 --run`."""
+after a timeout, but never goes below the configured number of voters. Runs inside `conclave dev --voters 3 --followers
+1 --run`."""
 
 import os
 import signal

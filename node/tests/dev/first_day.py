@@ -1,5 +1,5 @@
 """Tests the basic use of a cluster with PyPI `conjur-api` and plain HTTPS, and that clients survive a killed leader.
-Run by `node/tests/dev.rs` inside `conclave dev --run`."""
+Runs inside `conclave dev --run`."""
 
 import json
 import os

@@ -1,6 +1,6 @@
 """Sends requests that PyPI `schemathesis` generates from the OpenAPI document. No response may be a server error, and
-all must match the document. Run by `node/tests/dev.rs` inside `conclave dev --run`; the random seed is fixed, so that
-failures are reproducible.
+all must match the document. Runs inside `conclave dev --run`; the random seed is fixed, so that failures are
+reproducible.
 
 Responses without a body need no content type, so type and schema are checked only if there is a body.
 

@@ -1,6 +1,5 @@
-"""The data key is rotated several times under load: no request fails on any node, even without retries, and all
-values are re-encrypted with the newest key. Run by `node/tests/dev.rs` inside `conclave dev --run`; its argument is
-the program."""
+"""The data key is rotated several times under load: no request fails on any node, even without retries, and all values
+are re-encrypted with the newest key. Runs inside `conclave dev --run`; its argument is the program."""
 
 import json
 import subprocess

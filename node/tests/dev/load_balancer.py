@@ -1,5 +1,5 @@
-"""Tests HAProxy with the files of `node/deploy/haproxy`: TLS passthrough to the voters, and TLS termination in front
-of the followers. Run by `node/tests/dev.rs` inside `conclave dev --run`."""
+"""Tests HAProxy with the files of `node/deploy/haproxy`: TLS passthrough to the voters, and TLS termination in front of
+the followers. Runs inside `conclave dev --run`."""
 
 import base64
 import http.client

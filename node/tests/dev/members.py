@@ -1,5 +1,5 @@
-"""Tests changes of members and leaders under load; clients retry failed requests. Run by `node/tests/dev.rs` inside
-`conclave dev --run`; its arguments are the names of the test functions to run."""
+"""Tests changes of members and leaders under load; clients retry failed requests. Runs inside `conclave dev --run`; its
+arguments are the names of the test functions to run."""
 
 import contextlib
 import http.client

@@ -1,5 +1,5 @@
 """Every member exports exactly the documented metrics with their types, and the values of Raft's metrics are correct.
-Run by `node/tests/dev.rs` inside `conclave dev --run`; its argument is the documentation page of the metrics."""
+Runs inside `conclave dev --run`; its argument is the documentation page of the metrics."""
 
 import json
 import math

@@ -1,6 +1,6 @@
 """Invalid joins are refused quickly, and recorded in the audit chain with their source address: seeds that are used,
-expired, or issued for another role, name or network; made-up tokens; and removed nodes. Run by `node/tests/dev.rs`
-inside `conclave dev --run`."""
+expired, or issued for another role, name or network; made-up tokens; and removed nodes. Runs inside `conclave dev
+--run`."""
 
 import json
 import socket

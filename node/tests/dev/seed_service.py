@@ -1,6 +1,6 @@
 """An automation host joins a follower with only its API key and the address of the load balancer: it gets a seed over
-HTTPS from any voter, the seed is valid once, and the follower serves requests. Run by `node/tests/dev.rs` inside
-`conclave dev --run`; its argument is the directory of HAProxy's files."""
+HTTPS from any voter, the seed is valid once, and the follower serves requests. Runs inside `conclave dev --run`; its
+argument is the directory of HAProxy's files."""
 
 import json
 import pathlib

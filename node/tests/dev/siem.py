@@ -1,6 +1,6 @@
 """Audit records reach a real syslog-ng by mutual TLS (RFC 5425), even if it was down, killed or stuck, and requests
-never wait for it. Also tests a source that splits records at newlines. Run by `node/tests/dev.rs` inside `conclave
-dev --run`; its argument is a directory for files."""
+never wait for it. Also tests a source that splits records at newlines. Runs inside `conclave dev --run`; its argument
+is a directory for files."""
 
 import contextlib
 import os
