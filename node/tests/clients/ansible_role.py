@@ -79,7 +79,7 @@ def outside():
     work = tempfile.mkdtemp()
     try:
         trial = subprocess.run([*overlay, work, "true"], capture_output=True, text=True, check=False)
-        assert trial.returncode == 0, f"the system tier needs root, with the privilege to mount overlays: {trial.stderr}"
+        assert trial.returncode == 0, f"the system tier needs root and overlay mounts: {trial.stderr}"
         inside = [sys.executable, __file__, COLLECTIONS, "inside"]
         return subprocess.run([*overlay, work, *inside], check=False).returncode
     finally:

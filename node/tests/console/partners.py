@@ -67,8 +67,8 @@ POLICY = "".join(f"- !variable {name}\n" for name in values) + f"""
 - !variable conjur/ldap-sync/corp/runs
 """
 
-command = [program("node"), HERE.parent / "clients/provider.mjs", os.environ["NODE_PATH"], WORK, str(port), CLIENT_SECRET,
-           f"{URL}/ui/"]
+command = [program("node"), HERE.parent / "clients/provider.mjs", os.environ["NODE_PATH"], WORK, str(port),
+           CLIENT_SECRET, f"{URL}/ui/"]
 with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as provider:
     try:
         assert provider.stdout.readline() == "listening\n", "the provider did not start"

@@ -11,7 +11,7 @@ import sys
 import time
 
 import around
-from around import ACCOUNT, FOLDER, LOGIN, SECRET, authenticate, by_name, exchange, free_port, program
+from around import ACCOUNT, FOLDER, LOGIN, SECRET, authenticate, by_name, exchange, free_port
 
 SCRATCH = pathlib.Path(sys.argv[1])
 RECEIVED = SCRATCH / "received.log"
@@ -53,7 +53,7 @@ key_file = "{folder}/node.key"
 
 
 def openssl(*words):
-    subprocess.run([program("openssl"), *words], check=True, capture_output=True)
+    subprocess.run([around.program("openssl"), *words], check=True, capture_output=True)
 
 
 def authority(name):
@@ -106,7 +106,7 @@ def collector(port, lines_port):
     files = [f"{letter}{SCRATCH}/syslog-ng.{end}" for letter, end in
              [("--persist-file=", "persist"), ("--pidfile=", "pid"), ("--control=", "ctl"), ("--cfgfile=", "conf")]]
     with (SCRATCH / "syslog-ng.out").open("ab") as out:
-        process = subprocess.Popen([program("syslog-ng"), "--foreground", "--no-caps", "--stderr",
+        process = subprocess.Popen([around.program("syslog-ng"), "--foreground", "--no-caps", "--stderr",
                                     *files], stdout=out, stderr=out)
     try:
         yield process

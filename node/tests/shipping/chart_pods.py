@@ -9,7 +9,8 @@ from typing import Any
 from containers import isolate, require_root
 from control_plane import PACKAGES, api_server, get, next_chart
 from kubelet import add_volumes, load_image, worker
-from tools import CONCLAVE, DEPLOY, NODE, SCRATCH, attempt, code_blocks, from_conda, refusal, require, run, toolbox, until
+from tools import (CONCLAVE, DEPLOY, NODE, SCRATCH, attempt, code_blocks, from_conda, refusal, require, run, toolbox,
+                   until)
 
 IMAGE = "images.test/conclave"
 

@@ -12,8 +12,9 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 sys.path.append(str(Path(__file__).parent.parent / "support"))
-import toolbox  # noqa: E402
-from cases import Case, run_all  # noqa: E402, F401
+import toolbox as toolbox  # noqa: E402
+from cases import Case as Case  # noqa: E402
+from cases import run_all as run_all  # noqa: E402
 
 T = TypeVar("T")
 

@@ -1,6 +1,6 @@
-# shellcheck shell=sh
-# Provides Go for tests, which source this file. `require` checks that programs are installed; `choose_go` sets `go` to a
-# Go that builds current modules, and may download it into the working directory.
+# shellcheck shell=sh disable=SC2034
+# Provides Go for tests, which source this file. `require` checks that programs are installed; `choose_go` sets `go` to
+# a Go that builds current modules, and may download it into the working directory.
 # The Go version of Debian 12 cannot download the newer toolchain that a module requires.
 newer=go1.26.8
 
