@@ -109,6 +109,7 @@ def with_second_signature(chain: str) -> str:
 
 
 def revoked_certificate_logs_in_at_no_node_and_the_list_is_served_without_voters():
+    wait("the CA", lambda: admin.call("GET", f"/ca/{ACCOUNT}/internal/chain").status == 200)
     root = call("GET", f"/ca/{ACCOUNT}/internal/chain").text.split("-----END CERTIFICATE-----\n")[1]
     root += "-----END CERTIFICATE-----\n"
     admin.set("conjur/authn-cert/corp/ca-cert", root)

@@ -10,7 +10,7 @@ from cryptography import x509
 from hvac import exceptions
 
 import policy
-from server import ACCOUNT, URL, call, certificates, csr, new_key, program, run_all, sans, verify
+from server import ACCOUNT, URL, call, certificates, csr, new_key, program, run_all, sans, verify, wait
 
 admin, web, db, stranger = policy.load()
 
@@ -174,6 +174,7 @@ def health_says_whether_the_node_can_sign():
 
 
 def public_paths_need_no_token():
+    wait("the CA", lambda: admin.call("GET", f"/ca/{ACCOUNT}/internal/chain").status == 200)
     for path, kind in {"ca": "application/pkix-cert", "ca/pem": "application/pem-certificate-chain",
                        "ca_chain": "application/pkix-cert", "crl": "application/pkix-crl",
                        "crl/pem": "application/x-pem-file"}.items():
