@@ -2,6 +2,7 @@
 
 import go_clients
 import policy
+from server import ACCOUNT, call, wait
 
 admin, web, db, stranger = policy.load()
 admin.load("""
@@ -13,6 +14,7 @@ admin.load("""
 """)
 
 if __name__ == "__main__":
+    wait("the bundle", lambda: call("GET", f"/spiffe/{ACCOUNT}/internal/bundle").status == 200)
     go_clients.run("clients", "spiffe", env={
         "ADMIN_AUTHORIZATION": admin.authorization()["Authorization"],
         "WEB_TOKEN": web.vault_token(), "DB_TOKEN": db.vault_token()})

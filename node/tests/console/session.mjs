@@ -47,6 +47,7 @@ export async function testSession(browser, { admin, id }) {
   await page.route('**/api/changes*', () => {});
   await page.reload();
   const field = page.getByLabel('New value, taken as it is');
+  await field.waitFor();
   await test('a session that has ended covers the page; after log-in in place the form is still there', async () => {
     await field.fill('typed before the end');
     await settled(page);
