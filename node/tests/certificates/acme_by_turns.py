@@ -80,7 +80,7 @@ def certbot_meets_no_bad_nonce_if_each_request_goes_to_another_voter():
         roots = os.path.join(work, "roots.pem")
         with open(roots, "w", encoding="ascii") as file:
             file.write(call("GET", f"/ca/{ACCOUNT}/internal/chain").text)
-        done = subprocess.run([program("/usr/bin/certbot"), "certonly", "--server",
+        done = subprocess.run([program("old-certbot"), "certonly", "--server",
                                f"{url}/acme/{ACCOUNT}/internal/plain/directory", "--standalone", "--non-interactive",
                                "-d", "a.corp.example", "--agree-tos", "-m", "web@corp.example", "--eab-kid",
                                bound["kid"], "--eab-hmac-key", bound["hmac_key"], "--config-dir", work, "--work-dir",

@@ -65,6 +65,8 @@ log_level = "error"
         end = time.monotonic() + 30
         while True:
             try:
+                # A standby already serves reads, but this check fails until it is active.
+                self.call("GET", "sys/health")
                 self.call("GET", "sys/mounts")
                 return
             except urllib.error.HTTPError:

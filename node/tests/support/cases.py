@@ -36,7 +36,7 @@ class Case:
             result = self.function(*self.arguments)
             if inspect.iscoroutine(result):
                 asyncio.run(result)
-        except (Exception, SystemExit):
+        except (Exception, SystemExit):  # noqa: BLE001 - any error is the failure of this case only
             print(f"{self.name}: FAILED\n{traceback.format_exc()}", flush=True)
             return False
         print(f"{self.name}: ok, {time.monotonic() - start:.1f} s", flush=True)
