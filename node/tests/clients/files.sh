@@ -66,7 +66,7 @@ for more in '' --dry-run; do
   grep -q 'follows "- !variable caf" is not UTF-8 text; save it as UTF-8 (line 2, column 16)' err
 done
 curl -H "$header" --data-binary @policy.yml "$url/policies/dev/policy/root" >out
-grep -q '"column":16' out && grep -q '"line":2' out
+grep -q '"column":16' out; grep -q '"line":2' out
 cp policy.yml tree
 test "$(code $conclave import -d tree)" = 3
 grep -q 'policy.yml:2: what follows' err

@@ -44,7 +44,7 @@ $conclave list -k variable -s backend -l 1000 -i | grep -c '"version": 2' | grep
 # The API key of the new host is saved.
 test "$(stat -c %a conclave-import-keys.jsonl)" = 600
 grep -q dev:host:shop/till conclave-import-keys.jsonl
-! grep -rq 'value 5' tree/.conclave-import* 2>/dev/null
+grep -rq 'value 5' tree/.conclave-import* 2>/dev/null && exit 1
 
 # A new import skips equal values, reports refused ones, and sets the rest.
 $conclave import -v values.yml | grep -q '0 set, 601 equal already'

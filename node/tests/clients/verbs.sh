@@ -68,7 +68,7 @@ cfg=$CONCLAVE_DEV_DIR/n1/conclave.toml
 mkfifo closed
 unread() {
     { read -r _ <closed; set +e; "$@" 2>err; echo $? >status; } | { exec 0<&-; echo >closed; }
-    test "$(cat status)" = 141 && test ! -s err
+    test "$(cat status)" = 141; test ! -s err
 }
 test "$($conclave list | head -1 | wc -l)" = 1
 for verb in list 'list -k host -i' 'list --count --output json' whoami 'variable get -i shop/pin' \
@@ -98,15 +98,15 @@ $conclave role members -v group:shop/clerks | grep -q '"ownership": true'
 $conclave role memberships host:shop/till | grep -qx dev:group:shop/clerks
 test "$($conclave role memberships --direct host:shop/till)" = dev:group:shop/clerks
 $conclave role show host:shop/till | grep -q created_at
-test "$(code $conclave resource show shop/pin)" = 2 && grep -q KIND:ID err
+test "$(code $conclave resource show shop/pin)" = 2; grep -q KIND:ID err
 
 # API keys and passwords: output files are private.
 $conclave host rotate-api-key -i shop/till --key-file till.key
-test "$(stat -c %a till.key)" = 600 && test "$(cat till.key)" != "$till"
-new=$($conclave user rotate-api-key -i carol) && test "$new" != "$carol" && test ${#new} -ge 45
+test "$(stat -c %a till.key)" = 600; test "$(cat till.key)" != "$till"
+new=$($conclave user rotate-api-key -i carol); test "$new" != "$carol"; test ${#new} -ge 45
 test "$(code $conclave host rotate-api-key)" = 2
-test "$(code $conclave user rotate-api-key -i nobody)" = 6 && grep -q CONJ00123E err
-echo "$carol" > stale && test "$(code $conclave login -i carol --password-file stale)" = 4
+test "$(code $conclave user rotate-api-key -i nobody)" = 6; grep -q CONJ00123E err
+echo "$carol" > stale; test "$(code $conclave login -i carol --password-file stale)" = 4
 grep -q 'Unable to authenticate' err
 echo "$new" | $conclave login -i carol
 echo weak > weak && test "$(code $conclave user change-password --password-file weak)" = 7
@@ -114,18 +114,18 @@ grep -q CONJ00046E err
 printf 'Correct-Horse-9!\n' > strong
 $conclave user change-password --password-file strong | grep -qx 'Password changed'
 $conclave login -i carol --password-file strong
-own=$($conclave user rotate-api-key) && test "$own" != "$new"
+own=$($conclave user rotate-api-key); test "$own" != "$new"
 $conclave whoami | grep -q 'carol in account dev'
 test "$(code $conclave variable get -i shop/pin)" = 6
 $conclave login -i host/shop/till --password-file till.key
 test "$($conclave variable get -i shop/pin)" = 5678
 test "$(code $conclave variable set -i shop/pin -v 1)" = 5
-$conclave host rotate-api-key --key-file till.key && $conclave whoami | grep -q host/shop/till
+$conclave host rotate-api-key --key-file till.key; $conclave whoami | grep -q host/shop/till
 $conclave authenticate | grep -q '"protected"'
 curl -sf --cacert "$cert" -H "$($conclave authenticate -H)" "$url/whoami" | grep -q host/shop/till
 curl -sf --http1.0 --cacert "$cert" "$url/authenticators" | grep -q installed
 $conclave logout | grep -qx 'Logged out'
-test "$(code $conclave whoami)" = 4 && grep -q 'conclave login' err
+test "$(code $conclave whoami)" = 4; grep -q 'conclave login' err
 
 # Current policies, public keys, host factories, authenticators.
 echo "$key" | $conclave login -i admin
@@ -145,7 +145,7 @@ YAML
 $conclave policy load -b root -f more.yml
 $conclave policy show -b shop | grep -q 'variable pin'
 $conclave policy fetch -b shop --output json | grep -q '"policy"'
-$conclave policy show -b shop -f shop.yml && test "$(stat -c %a shop.yml)" = 600
+$conclave policy show -b shop -f shop.yml; test "$(stat -c %a shop.yml)" = 600
 $conclave policy replace -b root -f shop.yml --dry-run | grep -q 'Valid YAML'
 $conclave pubkeys show dave | grep -q '^ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJ dave@laptop$'
 $conclave hostfactory tokens create -i farm/factory --duration-minutes 10 --cidr 127.0.0.0/8 -n 2 > tokens
@@ -153,7 +153,7 @@ test "$(grep -c '"token"' tokens)" = 2
 sed -n '0,/"token"/s/.*"token": "\([a-z0-9]*\)".*/\1/p' tokens > token
 $conclave hostfactory hosts create -i box-1 --token-file token --key-file box.key --annotation rack=7 | grep -q box-1
 test "$(stat -c %a box.key)" = 600
-$conclave login -i host/box-1 --password-file box.key && $conclave whoami | grep -q host/box-1
+$conclave login -i host/box-1 --password-file box.key; $conclave whoami | grep -q host/box-1
 echo "$key" | $conclave login -i admin
 $conclave role members layer:farm/boxes | grep -qx dev:host:box-1
 $conclave hostfactory tokens revoke --token-file token | grep -qx 'Token has been revoked'

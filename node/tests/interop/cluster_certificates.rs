@@ -141,7 +141,7 @@ fn root_ca_rotation_keeps_clients_of_old_root_connected() {
         test "$(term)" = "$before" # no election
         $conclave cert export-ca --config $cfg --out new.pem
         test $(grep -c BEGIN new.pem) = 1
-        ! cmp -s old.pem new.pem
+        cmp -s old.pem new.pem && exit 1
         for port in $(ports); do verify $port old.pem; verify $port new.pem; done
         cmp new.pem $CONCLAVE_DEV_DIR/n2/data/tls/root.pem
         "#,
@@ -285,15 +285,15 @@ fn imported_certificate_is_served_on_every_node_and_invalid_chain_is_refused() {
             done
             curl -sf --cacert root.crt --resolve shop.example.com:$port:127.0.0.1 -o /dev/null https://shop.example.com:$port/authenticators
             curl -sf --cacert $root -o /dev/null https://localhost:$port/authenticators
-            ! named $port other.example.com >/dev/null
+            named $port other.example.com >/dev/null && exit 1
         done
-        set +e; $conclave cert list --config $cfg > list; test $? = 0 || exit 1
+        $conclave cert list --config $cfg > list
         $conclave cert list --config $cfg --within 25 > /dev/null; test $? = 2 || exit 1; set -e
         cat list; grep -q '^edge/shop .* Ready .*2/2' list
         curl -sf --cacert $root https://localhost:$(ports | head -1)/metrics | grep 'conclave_certificate_not_loaded{name="edge/shop"} 0'
         $conclave cert remove --config $cfg edge/shop
         for i in $(seq 100); do named $(ports | tail -1) shop.example.com >/dev/null || break; sleep 0.1; done
-        ! named $(ports | tail -1) shop.example.com >/dev/null
+        named $(ports | tail -1) shop.example.com >/dev/null && exit 1
         named $(ports | tail -1) late.example.com >/dev/null
         test $($conclave cert remove --config $cfg cluster >/dev/null 2>&1; echo $?) = 7
         $conclave cert trust --config $cfg | grep -q 'used by *n1 (has it)'
@@ -366,7 +366,7 @@ fn cluster_switches_to_external_root_ca_and_back() {
         $conclave cert export-ca --config $cfg --out trusted.pem
         openssl x509 -in trusted.pem -noout -subject | grep -q 'company root'
         for port in $(ports); do verify $port trusted.pem; done
-        ! $conclave cert renew --config $cfg cluster-ca 2> why; grep -q 'is external' why
+        $conclave cert renew --config $cfg cluster-ca 2> why && exit 1; grep -q 'is external' why
         cat list
         $conclave cert rotate-ca --config $cfg
         gone_over 3

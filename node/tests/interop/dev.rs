@@ -101,11 +101,11 @@ fn cli_commands_end_with_their_documented_exit_codes() {
         $1 policy load -b root -f policy.yml --output json | grep -q version
         head -c 4096 /dev/urandom > value
         $1 variable set -i from-cli -f value
-        $1 variable get -i from-cli > read && cmp value read
+        $1 variable get -i from-cli > read; cmp value read
         $1 variable get -i app/db/password,from-cli | grep -q '"base64"'
-        test $(code $1 variable get -i nothing) = 6 && grep -q CONJ00076E err
+        test $(code $1 variable get -i nothing) = 6; grep -q CONJ00076E err
         printf '%s\n' '- !nonsense x' > bad.yml
-        test $(code $1 policy load -b root -f bad.yml) = 7 && grep -q 'line 1' err
+        test $(code $1 policy load -b root -f bad.yml) = 7; grep -q 'line 1' err
         curl -sf --cacert $cert -H "$($1 authenticate -H)" $url/whoami | grep -q admin
         # An API key that could not be written is not changed, and a policy whose keys could not be written is not loaded.
         test $(code $1 user rotate-api-key --key-file none/key) = 3
