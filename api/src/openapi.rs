@@ -63,7 +63,7 @@ fn operations() -> Vec<Operation> {
             .accepts(Form("Parameters"), "enabled=true or enabled=false")
             .accepts(Json("Parameters"), "enabled: true or false")
             .responds(204, Empty, "Switched")
-            .errors([401, 403])
+            .errors([400, 401, 403])
     };
     let status = |name, about| {
         [403, 404, 500].into_iter().fold(
@@ -305,7 +305,7 @@ fn operations() -> Vec<Operation> {
             .accepts(Form("Parameters"), "The same parameters")
             .accepts(Json("Parameters"), "The same parameters")
             .responds(200, List("HostFactoryToken"), "The tokens")
-            .errors([403, 404, 422, 503]),
+            .errors([400, 403, 404, 422, 503]),
         operation("host_factories.revoke_token", "Makes a host factory token void")
             .responds(204, Empty, "Void")
             .errors([403, 404]),
@@ -318,7 +318,7 @@ fn operations() -> Vec<Operation> {
         .accepts(Form("Parameters"), "The same, and annotations as annotations[name]=value")
         .accepts(Json("Parameters"), "The same, and annotations as an object")
         .responds(201, Json("Resource"), "The host, with its api_key")
-        .errors([401, 403, 422]),
+        .errors([400, 401, 403, 422]),
         operation("seeds.follower", "Issues a seed, good once, with which a follower joins")
             .query("follower_hostname", Words, "Its group's load balancer, or its own name")
             .query("name", Words, "What the node is called; the first label of that without")
@@ -328,7 +328,7 @@ fn operations() -> Vec<Operation> {
             .accepts(Form("Parameters"), "The same parameters")
             .accepts(Json("Parameters"), "The same parameters")
             .responds(200, Json("Seed"), "The seed file: secret, and to be deleted after use")
-            .errors([403, 404, 409, 422]),
+            .errors([400, 403, 404, 409, 422]),
         // The v2 API.
         v2("v2.authenticators.list", "Authenticators with what they are configured with")
             .query("type", Words, "Only of this type")
