@@ -222,6 +222,25 @@ fn no_unfinished_marks_and_no_ignored_tests() {
 }
 
 #[test]
+fn tests_drills_and_benchmarks_call_no_system_package_manager() {
+    let directories = ["node/tests", "api/tests", "chaos-tests", "bench"];
+    let files = directories.iter().flat_map(|dir| {
+        ["rs", "py", "sh", "mjs"].into_iter().flat_map(|extension| files_below(dir, extension))
+    });
+    // The second one installs Conclave's own package in a container.
+    let exceptions = ["node/tests/repository_rules.rs", "node/tests/shipping/packages.py"];
+    for file in files.filter(|file| !exceptions.contains(&file.as_str())) {
+        let text = read(&file);
+        for program in ["apt-get", "micromamba", "mmdebstrap"] {
+            assert!(
+                !text.contains(program),
+                "{file} calls {program}: add the tool to .ci/tools.txt"
+            );
+        }
+    }
+}
+
+#[test]
 fn repository_root_has_only_expected_entries() {
     let expected: BTreeSet<&str> = [
         "ARCHITECTURE.md",
