@@ -1,4 +1,5 @@
-//! Short runs of the drills that need tools: strace, OpenLDAP, OpenSSL and HAProxy.
+//! Short runs of the drills that need tools (strace, OpenLDAP, OpenSSL and HAProxy), or are too slow for the default
+//! tier.
 
 #![expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
 
@@ -37,4 +38,22 @@ fn operator_jobs_under_load_fail_no_request_after_retries() {
         jobs.iter().all(|job| job["times"] == 1 && job["failed_after_retry"] == 0),
         "{jobs:#?}"
     );
+}
+
+#[test]
+fn no_election_happens_without_a_fault() {
+    let report = drill("calm", &["--seconds", "10"]);
+    assert_eq!(report["elections"], 0);
+}
+
+#[test]
+fn nodes_refuse_damaged_and_outdated_disks() {
+    drill("disk-faults", &["--trials", "8", "--seed", "7"]);
+}
+
+#[test]
+fn certificate_rotation_survives_a_leader_kill_and_refuses_no_client() {
+    let report = drill("certificates", &["--trials", "3", "--seed", "7"]);
+    assert!(report["connections"].as_u64() > Some(50), "{report:#}");
+    assert!(report["connections_refused"].is_null(), "{report:#}");
 }

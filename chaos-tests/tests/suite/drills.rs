@@ -1,4 +1,4 @@
-//! Short runs of the drills that need neither tools nor root.
+//! Short runs of the drills that are quick and need neither tools nor root.
 
 use crate::drill::{assert_nothing_lost, drill};
 
@@ -23,29 +23,11 @@ fn killing_all_nodes_loses_no_write() {
 }
 
 #[test]
-fn no_election_happens_without_a_fault() {
-    let report = drill("calm", &["--seconds", "10"]);
-    assert_eq!(report["elections"], 0);
-}
-
-#[test]
 fn no_secret_is_stored_in_plain_text() {
     drill("canary", &["--seed", "7"]);
 }
 
 #[test]
-fn nodes_refuse_damaged_and_outdated_disks() {
-    drill("disk-faults", &["--trials", "8", "--seed", "7"]);
-}
-
-#[test]
 fn malformed_input_is_refused_and_nodes_keep_serving() {
     drill("garbage", &["--trials", "1", "--seed", "7"]);
-}
-
-#[test]
-fn certificate_rotation_survives_a_leader_kill_and_refuses_no_client() {
-    let report = drill("certificates", &["--trials", "3", "--seed", "7"]);
-    assert!(report["connections"].as_u64() > Some(50), "{report:#}");
-    assert!(report["connections_refused"].is_null(), "{report:#}");
 }
