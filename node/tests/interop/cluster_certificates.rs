@@ -288,7 +288,7 @@ fn imported_certificate_is_served_on_every_node_and_invalid_chain_is_refused() {
             named $port other.example.com >/dev/null && exit 1
         done
         $conclave cert list --config $cfg > list
-        $conclave cert list --config $cfg --within 25 > /dev/null; test $? = 2 || exit 1; set -e
+        set +e; $conclave cert list --config $cfg --within 25 > /dev/null; test $? = 2 || exit 1; set -e
         cat list; grep -q '^edge/shop .* Ready .*2/2' list
         curl -sf --cacert $root https://localhost:$(ports | head -1)/metrics | grep 'conclave_certificate_not_loaded{name="edge/shop"} 0'
         $conclave cert remove --config $cfg edge/shop
