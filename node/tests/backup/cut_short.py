@@ -19,13 +19,14 @@ def killed(machine, words, takes, look):
     for number in range(1, KILLS + 1):
         command = [CONCLAVE, *words, "--config", machine.config]
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
-                                   stderr=subprocess.DEVNULL)
+                                   stderr=subprocess.PIPE)
         try:
             process.wait(takes * number / (KILLS + 1))
         except subprocess.TimeoutExpired:
             process.kill()
-        code = process.wait()
-        assert code in (0, -signal.SIGKILL), code
+        _, error = process.communicate()
+        code = process.returncode
+        assert code in (0, -signal.SIGKILL), (code, error)
         # It finished before the kill, so there is nothing left to interrupt.
         if code == 0:
             break
