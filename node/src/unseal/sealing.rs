@@ -199,9 +199,11 @@ pub fn create_master_key_blocking(
     let secret = provided.or(read.as_ref());
     let (master, method) = match config {
         UnsealConfig::Key(SecretSource::File(path)) if secret.is_none() => {
-            let master =
-                if path.exists() { MasterKey::load(path) } else { MasterKey::create(path) };
-            (master.context(Exit::Configuration, "master key")?, SealMethod::Key)
+            if !path.exists() {
+                let what = format!("master key: cannot create {}", path.display());
+                create_key_file(path).context(Exit::Configuration, what)?;
+            }
+            (MasterKey::load(path).context(Exit::Configuration, "master key")?, SealMethod::Key)
         }
         UnsealConfig::Key(source) => (parse_master_key(secret, source)?, SealMethod::Key),
         UnsealConfig::Passphrase(_) => {
@@ -243,6 +245,16 @@ pub async fn create_master_key(
     let making =
         tokio::task::spawn_blocking(move || create_master_key_blocking(&unseal, secret.as_ref()));
     making.await.context(Exit::Failed, "master key")?
+}
+
+/// The file gets its name only once it is complete. A process that is killed would otherwise leave an empty key file,
+/// which every later attempt refuses.
+fn create_key_file(path: &std::path::Path) -> std::io::Result<()> {
+    let path = std::path::absolute(path)?;
+    let directory = path.parent().unwrap_or(&path);
+    let create = |draft: &std::path::Path| MasterKey::create(draft).map_err(std::io::Error::other);
+    tempfile::Builder::new().make_in(directory, create)?.persist_noclobber(&path)?;
+    std::fs::File::open(directory)?.sync_all()
 }
 
 /// Derives a key with a new salt; refuses a passphrase that is too short.
