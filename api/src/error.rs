@@ -7,9 +7,10 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use axum::body::Body;
+use conclave_domain::budget::Exhausted;
 use conclave_domain::id::{AccountName, Id, IdError, ResourceId, RoleId};
 use conclave_domain::outcome::Rejection;
-use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, LOCATION, RETRY_AFTER};
+use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
 
@@ -52,6 +53,13 @@ pub enum ApiError {
         target: String,
         /// The caller.
         role: String,
+    },
+    /// The caller's credential is not valid.
+    Credential {
+        /// What Conjur's clients get. Other protocols have one response for all such refusals.
+        response: Box<Self>,
+        /// Why, for the audit record.
+        reason: Cow<'static, str>,
     },
     /// 401 with JSON, whose text clients print.
     Unauthorized(&'static str),
@@ -212,6 +220,11 @@ impl ApiError {
         Self::CredentialMissing { target: target.to_owned(), role: role.to_string() }
     }
 
+    /// Refuses the caller's credential.
+    pub(crate) fn credential(response: Self, reason: impl Into<Cow<'static, str>>) -> Self {
+        Self::Credential { response: Box::new(response), reason: reason.into() }
+    }
+
     /// Temporarily unavailable; clients may retry.
     pub(crate) fn unavailable(reason: impl Into<Cow<'static, str>>) -> Self {
         Self::Unavailable { reason: reason.into() }
@@ -226,6 +239,7 @@ impl ApiError {
             | Self::V2(status, _)
             | Self::Acme { status, .. }
             | Self::AuthenticatorStatus { status, .. } => *status,
+            Self::Credential { response, .. } => response.status(),
             Self::BadRequest(_) => StatusCode::BAD_REQUEST,
             Self::RecordMissing { .. }
             | Self::IssuerMissing { .. }
@@ -294,7 +308,9 @@ impl ApiError {
             )
             .into(),
             Self::TooManyFailures { .. } => "too many failed attempts".into(),
-            Self::Unavailable { reason } => reason.as_ref().into(),
+            Self::Unavailable { reason } | Self::Credential { reason, .. } => {
+                reason.as_ref().into()
+            }
             Self::Internal(_) => "internal error".into(),
         }
     }
@@ -304,6 +320,7 @@ impl ApiError {
         Some(match self {
             Self::Empty(_)
             | Self::Acme { .. }
+            | Self::Credential { .. }
             | Self::Text(..)
             | Self::Plain(..)
             | Self::BodyTooLarge { .. }
@@ -390,112 +407,11 @@ impl ApiError {
         }
     }
 
-    /// The response for clients of the v2 API, in its media type and error format.
-    pub(crate) fn into_v2_response(self, media_type: HeaderValue) -> Response<Body> {
-        let status = self.status();
-        let says_nothing = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
-            || matches!(self, Self::Empty(_) | Self::Unavailable { .. } | Self::Internal(_));
-        let message = self.reason().into_owned();
-        let mut response = self.into_response();
-        let headers = response.headers_mut();
-        headers.remove(CONTENT_TYPE);
-        if says_nothing {
-            *response.body_mut() = Body::empty();
-        } else {
-            headers.insert(CONTENT_TYPE, media_type);
-            let document = json!({"code": status.as_str(), "message": message});
-            *response.body_mut() = Body::from(json::to_vec(&document));
-        }
-        response
-    }
-
-    /// The response for clients of ACME: a problem document.
-    pub(crate) fn into_acme_response(self) -> Response<Body> {
-        let (kind, location) = if let Self::Acme { kind, location, .. } = &self {
-            (*kind, location.clone())
-        } else {
-            let kind = match self.status() {
-                StatusCode::TOO_MANY_REQUESTS => "rateLimited",
-                StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => "unauthorized",
-                status if status.is_server_error() => "serverInternal",
-                _ => "malformed",
-            };
-            (kind, None)
-        };
-        // Clients repeat a request after 503 alone.
-        let status = match self.status() {
-            StatusCode::METHOD_NOT_ALLOWED => StatusCode::SERVICE_UNAVAILABLE,
-            StatusCode::UNAUTHORIZED => StatusCode::FORBIDDEN,
-            other => other,
-        };
-        let document = json!({
-            "type": format!("urn:ietf:params:acme:error:{kind}"),
-            "detail": self.reason(),
-            "status": status.as_u16(),
-        });
-        let mut response = self.into_response();
-        *response.status_mut() = status;
-        *response.body_mut() = Body::from(json::to_vec(&document));
-        let headers = response.headers_mut();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
-        if let Some(location) = location.and_then(|url| HeaderValue::from_str(&url).ok()) {
-            headers.insert(LOCATION, location);
-        }
-        response
-    }
-
-    /// The response for clients of Vault's API: a list of texts, which is empty if there is nothing.
-    pub(crate) fn into_vault_response(self) -> Response<Body> {
-        let status = match self.status() {
-            StatusCode::UNAUTHORIZED => StatusCode::FORBIDDEN,
-            StatusCode::UNPROCESSABLE_ENTITY => StatusCode::BAD_REQUEST,
-            // Clients repeat a request after 5xx, and give up after any other code.
-            StatusCode::CONFLICT | StatusCode::METHOD_NOT_ALLOWED => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
-            other => other,
-        };
-        let texts = if let Self::Plain(_, text) = &self {
-            vec![text.clone()]
-        } else if status == StatusCode::NOT_FOUND {
-            Vec::new()
-        } else if status == StatusCode::FORBIDDEN {
-            vec!["permission denied".to_owned()]
-        } else {
-            vec![self.reason().into_owned()]
-        };
-        let mut response = self.into_response();
-        *response.status_mut() = status;
-        *response.body_mut() = Body::from(json::to_vec(&json!({ "errors": texts })));
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        response
-    }
-
-    /// The response for clients of Consul's API: the reason as plain text.
-    pub(crate) fn into_connect_response(self) -> Response<Body> {
-        let status = match self.status() {
-            StatusCode::UNAUTHORIZED => StatusCode::FORBIDDEN,
-            StatusCode::UNPROCESSABLE_ENTITY | StatusCode::CONFLICT => {
-                StatusCode::INTERNAL_SERVER_ERROR
-            }
-            other => other,
-        };
-        let text = if self == Self::FORBIDDEN {
-            "Permission denied".to_owned()
-        } else if matches!(self, Self::ReadOnly { .. }) {
-            "this node is read-only: ask a voter".to_owned()
-        } else {
-            self.reason().into_owned()
-        };
-        let mut response = self.into_response();
-        *response.status_mut() = status;
-        *response.body_mut() = Body::from(text);
-        response.headers_mut().insert(CONTENT_TYPE, TEXT);
-        response
-    }
-
     /// The response for the client.
     pub(crate) fn into_response(self) -> Response<Body> {
+        if let Self::Credential { response, .. } = self {
+            return response.into_response();
+        }
         let status = self.status();
         let (body, content_type) = match (self.document(), &self) {
             (Some(document), _) => (Body::from(json::to_vec(&document)), Some(JSON)),
@@ -583,6 +499,12 @@ impl From<ProposeError> for ApiError {
 
 impl From<ReadError> for ApiError {
     fn from(error: ReadError) -> Self {
+        Self::unavailable(error.to_string())
+    }
+}
+
+impl From<Exhausted> for ApiError {
+    fn from(error: Exhausted) -> Self {
         Self::unavailable(error.to_string())
     }
 }

@@ -1,7 +1,7 @@
 //! The health of this node.
 //!
 //! *Alive* means that the process responds. *Ready* means that it can serve: unsealed, not failed,
-//! not removed, and either a voter that is not isolated or a follower that is recent enough.
+//! not removed or stuck, and either a voter that is not isolated or a follower that is recent enough.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +31,7 @@ pub(crate) struct HealthReport {
     audit_waiting: u64,
     draining: bool,
     is_removed: bool,
+    stuck: Option<&'static str>,
     has_leader: bool,
     /// Whether there is a leader with a majority, or was one a moment ago.
     has_recent_leader: bool,
@@ -57,6 +58,7 @@ impl HealthReport {
         Self {
             has_recent_leader,
             is_removed: services.proposer.is_removed(),
+            stuck: services.stuck_reason(),
             sealed: services.vaults.vault().is_none(),
             audit: spool.failure.map_or(Ok(()), Err),
             audit_waiting: spool.last.saturating_sub(spool.written),
@@ -80,6 +82,8 @@ impl HealthReport {
     fn unhealthy_reason(&self) -> Option<&'static str> {
         if self.is_removed {
             Some(REMOVED)
+        } else if self.stuck.is_some() {
+            self.stuck
         } else if self.audit.is_err() {
             Some("audit records cannot be written")
         } else if self.sealed {

@@ -4,8 +4,9 @@
 //! list. Modules import only from their own line or from lines below it:
 //!
 //! ```text
-//! app                               what every request goes through: token, handler, audit, response
-//! openapi, router                   the one table of routes, and its description
+//! app, pipeline                     the steps of every request: limits, barrier, caller, handler, audit
+//! openapi, router                   finds the route of a request, and describes all routes
+//! protocols                         for each API: its routes, its credential and its error format
 //! routes                            one handler each
 //! authn, ldap_sync, policy_load     who the caller is, and the larger pieces of work
 //! health, request                   what a handler uses: context, permission, consistency, proposing
@@ -28,6 +29,7 @@ pub mod app;
 pub mod audit;
 mod authenticator_names;
 mod authn;
+mod capacity;
 pub mod certificates;
 pub mod connect;
 mod console;
@@ -39,12 +41,13 @@ mod health;
 pub mod http;
 mod ldap;
 pub mod ldap_sync;
-mod load_queue;
 pub mod metrics;
 pub mod openapi;
 mod outbound;
+mod pipeline;
 mod policy_load;
 pub mod ports;
+mod protocols;
 pub mod request;
 pub mod router;
 mod routes;

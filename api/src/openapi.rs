@@ -65,17 +65,22 @@ fn operations() -> Vec<Operation> {
             .responds(204, Empty, "Switched")
             .errors([400, 401, 403])
     };
+    let allow_disabled = "true: also test an authenticator that is not enabled";
     let status = |name, about| {
         [403, 404, 500].into_iter().fold(
-            operation(name, about).responds(200, Json("Status"), "It is").errors([401]),
+            operation(name, about)
+                .query("allow_disabled", Words, allow_disabled)
+                .responds(200, Json("Status"), "It is")
+                .errors([401]),
             |row, status| row.responds(status, Json("Status"), "What is wrong"),
         )
     };
     let try_token = |name, about| {
         operation(name, about)
+            .query("allow_disabled", Words, allow_disabled)
             .accepts(
                 Form("Parameters"),
-                "jwt or id_token: the token; login: who the path of a login would name",
+                "jwt or id_token: the token; password: for authn-ldap; login: who the path of a login would name",
             )
             .responds(200, Json("Trial"), "What a login would look at")
             .responds(403, Json("Status"), "Not allowed to ask")
@@ -198,7 +203,18 @@ fn operations() -> Vec<Operation> {
         // Credentials.
         operation("authn.login", "The API key of a role, for its password or for the key itself")
             .responds(200, Text, "The API key")
-            .errors([401, 403, 429]),
+            .errors([401, 403, 429, 502, 504]),
+        operation(
+            "authn.login_ldap_users",
+            "The API key of a user of the only enabled LDAP service",
+        )
+        .responds(200, Text, "The API key")
+        .errors([401, 403, 429, 502, 504]),
+        authenticate(
+            "authn.authenticate_ldap_users",
+            "An access token from the only enabled LDAP service",
+        )
+        .errors([422, 502, 504]),
         operation("authn.login_service", "The same by an authenticator of its own")
             .responds(200, Text, "The API key")
             .errors([401, 403, 429, 502, 504]),
@@ -503,7 +519,20 @@ fn common_responses(route: &Route, has_body: bool) -> Vec<(u16, BodyType, &'stat
         .map(|status| (status, BodyType::Empty, status_description(status)))
         .into();
     answers.push((414, BodyType::Json("Error"), status_description(414)));
-    if route.auth != Auth::Open {
+    let is_conjur = route.protocol_name().starts_with("conjur");
+    if is_conjur || route.protocol_name() == "console" {
+        // Too many parameters, an unsupported one that looks like a protection, or too large a response.
+        let refusal = if route.protocol_name() == "conjur-v2" {
+            BodyType::V2("Error2")
+        } else {
+            BodyType::Json("Error")
+        };
+        answers.push((400, refusal, status_description(400)));
+        if route.access == Access::Scan {
+            answers.push((422, refusal, status_description(422)));
+        }
+    }
+    if is_conjur && route.auth != Auth::Open {
         // An invalid token, or one that is restricted to other addresses.
         answers
             .extend([401, 403].map(|status| (status, BodyType::Text, status_description(status))));
@@ -511,7 +540,11 @@ fn common_responses(route: &Route, has_body: bool) -> Vec<(u16, BodyType, &'stat
     }
     if route.access == Access::Write {
         answers.push((413, BodyType::Empty, status_description(413)));
-        let refusal = if route.is_v2() { BodyType::V2("Error2") } else { BodyType::Json("Error") };
+        let refusal = if route.protocol_name() == "conjur-v2" {
+            BodyType::V2("Error2")
+        } else {
+            BodyType::Json("Error")
+        };
         answers.extend([405, 507].map(|status| (status, refusal, status_description(status))));
     }
     if has_body {
@@ -525,7 +558,7 @@ fn common_responses(route: &Route, has_body: bool) -> Vec<(u16, BodyType, &'stat
 pub fn document() -> Value {
     let operations = operations();
     let mut paths: BTreeMap<String, BTreeMap<String, Map<String, Value>>> = BTreeMap::new();
-    for route in ROUTES {
+    for route in ROUTES.iter() {
         let Some(operation) = operations.iter().find(|known| known.name == route.name) else {
             continue;
         };
@@ -597,7 +630,7 @@ pub fn undocumented_response(
     if operation.is_null() {
         return None;
     }
-    // A path that only normalises to an open one needs a token: see `PathClass`.
+    // A path that only normalises to an open one needs a token: see `Protocol::auth_at`.
     if status == StatusCode::UNAUTHORIZED && route.auth == Auth::Open && path != route.pattern {
         return None;
     }
@@ -642,7 +675,9 @@ fn add_operation(entry: &mut Map<String, Value>, route: &Route, operation: &Oper
     entry.insert("tags".to_owned(), json!([tag]));
     let security = match route.auth {
         Auth::Open => json!([]),
-        Auth::Optional => json!([{}, {"token": []}, {"bearer": []}, {"basic": []}]),
+        // The credential is the request's signature, or the session's cookie.
+        _ if matches!(route.protocol_name(), "acme" | "console") => json!([]),
+        Auth::Login | Auth::Optional => json!([{}, {"token": []}, {"bearer": []}, {"basic": []}]),
         Auth::Token => json!([{"token": []}, {"bearer": []}]),
     };
     entry.insert("security".to_owned(), security);

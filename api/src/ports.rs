@@ -19,7 +19,7 @@ pub use conclave_domain::time::Clock;
 pub use conclave_raft::{Leadership, NodeState as RaftRole};
 use conclave_raft::{NodeRole, RaftHandle};
 pub use conclave_storage::seal::{Secret, Vault};
-pub use conclave_storage::{StateStore, View};
+pub use conclave_storage::{StateStore, StateVersion, View};
 
 /// A member that the leader has not heard from for this long counts as silent.
 const SILENT_AFTER: Duration = Duration::from_secs(3);

@@ -5,12 +5,13 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use arc_swap::{ArcSwap, Guard};
+use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use bytes::Bytes;
 use conclave_storage::StorageError;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::audit::Spool;
+use crate::capacity::Capacity;
 use crate::certificates::fetches::FetchLog;
 use crate::certificates::inventory::count_behind;
 use crate::certificates::port::CertificateIssuer;
@@ -21,17 +22,13 @@ use crate::credentials::passwords::PasswordService;
 use crate::credentials::token_service::TokenService;
 use crate::disk_space::StorageStatus;
 use crate::error::ApiError;
-use crate::http::limits::{CONNECTIONS_MAX, FailureLimiter};
-use crate::load_queue::LoadQueue;
+use crate::http::limits::FailureLimiter;
 use crate::metrics::{ApiMetrics, RequestCounts};
 use crate::outbound::OutboundClient;
 use crate::ports::{
     Clock, ClusterReporter, Proposer, RaftRole, SeedIssuer, StateStore, Vault, VaultSource,
 };
 use crate::settings::{Settings, SettingsError};
-
-/// Most requests that wait for a change at the same time: as many as there are connections.
-const WAITING_MAX: usize = CONNECTIONS_MAX;
 
 /// Renders the metrics of the whole process as Prometheus text.
 pub type MetricsText = dyn Fn() -> String + Send + Sync;
@@ -80,7 +77,7 @@ pub struct Services {
     pub(crate) tokens: TokenService,
     pub(crate) passwords: PasswordService,
     pub(crate) login_failures: FailureLimiter,
-    pub(crate) policy_load_queue: LoadQueue,
+    pub(crate) capacity: Capacity,
     /// Calls servers that policies name.
     pub(crate) outbound: Arc<OutboundClient>,
     pub(crate) metrics: ApiMetrics,
@@ -88,6 +85,8 @@ pub struct Services {
     pub(crate) openapi: fn() -> Bytes,
     /// Set while the node shuts down: `/health` then reports not ready.
     draining: AtomicBool,
+    /// Why the node is stuck, if it is.
+    stuck: ArcSwapOption<&'static str>,
     storage_status: ArcSwap<StorageStatus>,
     seed_issuer: OnceLock<Arc<dyn SeedIssuer>>,
     ca_signer: OnceLock<Arc<dyn ServiceCaSigner>>,
@@ -99,8 +98,6 @@ pub struct Services {
     pub(crate) fetches: FetchLog,
     /// The index of the last change of the mesh's CA, for those who wait for one.
     pub(crate) ca_changes: watch::Sender<u64>,
-    /// Places for requests that wait for a change.
-    pub(crate) waiting: Arc<Semaphore>,
 }
 
 impl fmt::Debug for Services {
@@ -125,7 +122,7 @@ impl Services {
                 settings.hashing_queue_max,
             )?,
             login_failures: FailureLimiter::new(settings.failures_max, settings.failure_window),
-            policy_load_queue: LoadQueue::default(),
+            capacity: Capacity::new(&settings),
             outbound: Arc::new(OutboundClient::new(
                 settings.outbound_networks.clone(),
                 settings.outbound_time_max,
@@ -134,6 +131,7 @@ impl Services {
             metrics: ApiMetrics::new(routes),
             openapi,
             draining: AtomicBool::new(false),
+            stuck: ArcSwapOption::empty(),
             storage_status: ArcSwap::default(),
             seed_issuer: OnceLock::new(),
             ca_signer: OnceLock::new(),
@@ -142,7 +140,6 @@ impl Services {
             directory_checks: DirectoryChecks::default(),
             fetches: FetchLog::default(),
             ca_changes: watch::Sender::default(),
-            waiting: Arc::new(Semaphore::new(WAITING_MAX)),
             state,
             proposer,
             vaults,
@@ -173,6 +170,15 @@ impl Services {
     /// Reverts [`Self::drain`].
     pub fn cancel_drain(&self) {
         self.draining.store(false, Ordering::Relaxed);
+    }
+
+    /// Makes the health checks fail with this reason, or succeed again.
+    pub fn set_stuck(&self, reason: Option<&'static str>) {
+        self.stuck.store(reason.map(Arc::new));
+    }
+
+    pub(crate) fn stuck_reason(&self) -> Option<&'static str> {
+        self.stuck.load().as_deref().copied()
     }
 
     /// Updates the free disk space and the reason why writes are refused, if they are.

@@ -58,6 +58,12 @@ pub struct Settings {
     pub policy_bytes_max: usize,
     /// Most requests in progress; more get 503.
     pub requests_in_flight_max: usize,
+    /// Most requests of one client that wait for a change; more get 429.
+    pub waiting_per_client_max: usize,
+    /// Most certificates of one role in the inventory of one CA; more get 429.
+    pub certificates_per_host_max: usize,
+    /// Longest chain of groups in groups that a change may create.
+    pub group_depth_max: usize,
     /// Number of token-signing threads.
     pub signing_parallel_max: usize,
     /// Most logins waiting for a signature; more get 503.
@@ -334,6 +340,9 @@ impl Default for Settings {
             body_bytes_max: 1 << 20,
             policy_bytes_max: 16 << 20,
             requests_in_flight_max: 4096,
+            waiting_per_client_max: 4096,
+            certificates_per_host_max: 250_000,
+            group_depth_max: 100,
             signing_parallel_max: cores,
             signing_queue_max: 2048,
             hashing_parallel_max: (cores / 2).max(1),

@@ -133,3 +133,4 @@ pub fn install_crypto() {
         tracing::trace!("a crypto provider is already installed");
     }
 }
+pub mod watchdog;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
+use tokio::runtime::Handle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -27,6 +28,7 @@ use crate::shutdown::{StopReason, wait_for_stop, watch_stop_signals};
 use crate::systemd;
 use crate::telemetry;
 use crate::unseal;
+use crate::watchdog::{CHECK_INTERVAL, Watchdog, exit_process};
 
 /// How long a leadership transfer may delay the stop.
 const TRANSFER_DEADLINE: Duration = Duration::from_secs(3);
@@ -111,6 +113,8 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     last_jobs.spawn(jobs::audit_outputs(node.clone()));
     last_jobs.spawn(jobs::watch_disk_space(node.clone()));
     let unseal = jobs::open_vault(node.clone());
+    let _watchdog = Watchdog::start(&node, Handle::current(), CHECK_INTERVAL, exit_process)
+        .context(Exit::Failed, "cannot start the watchdog")?;
     systemd::notify_running();
     let result = tokio::select! {
         end = ends.recv() => Ok(end.unwrap_or(StopReason::Orphaned)),

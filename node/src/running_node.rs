@@ -79,19 +79,9 @@ impl Core {
     }
 }
 
-/// How often reading the keyring is tried while commands are being applied.
-const KEYRING_READ_ATTEMPTS: usize = 1000;
-
-/// The keyring in the state, for a vault that needs it during a read. It must not wait for the
-/// state's lock: a writer may be waiting for that same read to end.
+/// The keyring in the state, for a vault that needs it during a read.
 fn active_keyring(state: &StateStore, root_key: &RootKey) -> Option<Keyring> {
-    for _ in 0..KEYRING_READ_ATTEMPTS {
-        if let Ok(wrapped) = state.try_read(|view| view.state.keyring().cloned()) {
-            return Keyring::unwrap(&wrapped?, root_key).ok();
-        }
-        std::thread::yield_now();
-    }
-    None
+    state.read(|view| Keyring::unwrap(view.state.keyring()?, root_key).ok())
 }
 
 /// A whole node, ready to serve.

@@ -247,6 +247,18 @@ impl RaftHandle {
             .map_err(|reason| CallError::Refused { peer: peer.to_string(), reason })
     }
 
+    /// The last entry in this node's log that it knows to be committed; 0 if there is none.
+    pub fn committed_index(&self) -> u64 {
+        let committed =
+            self.0.raft().and_then(|raft| raft.metrics().borrow_watched().local_committed);
+        committed.map_or(0, |id| to_log_index(id.index))
+    }
+
+    /// Whether committed entries cannot be applied yet because the disk has not synced them.
+    pub fn is_waiting_for_disk(&self) -> bool {
+        !self.0.flusher.is_synced(self.committed_index())
+    }
+
     /// How long the oldest append of the last sync waited for it: a measure of the disk's speed.
     pub fn fsync_wait(&self) -> Duration {
         self.0.flusher.oldest_wait()

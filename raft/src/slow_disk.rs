@@ -25,7 +25,7 @@ const SYNC_CHECKS_MAX: u32 = 4;
 
 impl RaftNode {
     /// Holds back entries of that size while a database is behind with its flushes. Otherwise its write would
-    /// block, and with it the heartbeats of this thread or the readers of the state.
+    /// block, and with it the heartbeats of this thread.
     pub(crate) async fn throttle(&self, bytes: usize) {
         for _ in 0..bytes.div_ceil(BYTES_PER_CHECK).min(BACKLOG_CHECKS_MAX) {
             let is_backlogged = self.log.is_backlogged() || self.state.is_backlogged();

@@ -3,6 +3,7 @@
 
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
+use std::sync::Arc;
 
 use crate::error::StorageError;
 
@@ -41,6 +42,15 @@ pub struct EngineCounters {
 /// Called for each row of a scan; `Break` ends the scan.
 pub type RowVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, StorageError> + 'a;
 
+/// The rows of a database at one moment. Later writes do not change them.
+pub trait EngineSnapshot: Send + Sync {
+    /// The value of a key.
+    ///
+    /// # Errors
+    /// [`StorageError::Database`] or [`StorageError::Corrupt`].
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError>;
+}
+
 /// A database in one directory.
 pub trait Engine: Send + Sync + 'static {
     /// The value of a key.
@@ -48,6 +58,9 @@ pub trait Engine: Send + Sync + 'static {
     /// # Errors
     /// [`StorageError::Database`] or [`StorageError::Corrupt`].
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError>;
+
+    /// The rows as they are now.
+    fn snapshot(self: Arc<Self>) -> Box<dyn EngineSnapshot>;
 
     /// Visits the rows with `from <= key < to` in order, from a consistent view at the time of the call.
     ///

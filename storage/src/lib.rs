@@ -51,4 +51,4 @@ pub use error::StorageError;
 pub use failpoint::{FailPoints, SeededBug};
 pub use log::{LogRecord, LogRecovery, LogStore};
 pub use snapshot::{Manifest, SnapshotFiles, SnapshotImport};
-pub use state::{CommittedEntry, EntryKind, HistoryEntry, StateStore, View};
+pub use state::{CommittedEntry, EntryKind, HistoryEntry, StateStore, StateVersion, View};

@@ -10,6 +10,7 @@
 use std::hash::{BuildHasher, RandomState};
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rocksdb::checkpoint::Checkpoint;
@@ -18,12 +19,14 @@ use rocksdb::properties::{
 };
 use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, Env, ErrorKind, Options,
-    ReadOptions, WriteBatch, WriteOptions,
+    ReadOptions, Snapshot, WriteBatch, WriteOptions,
 };
 
 use crate::background::at_low_priority;
 use crate::compaction_pacer::CompactionPacer;
-use crate::engine::{Batch, BatchWrite, Durability, Engine, EngineCounters, Profile, RowVisitor};
+use crate::engine::{
+    Batch, BatchWrite, Durability, Engine, EngineCounters, EngineSnapshot, Profile, RowVisitor,
+};
 use crate::error::StorageError;
 
 /// Block cache of the state database.
@@ -112,7 +115,26 @@ impl RocksEngine {
     }
 }
 
+self_cell::self_cell!(
+    struct RocksSnapshot {
+        owner: Arc<RocksEngine>,
+        #[covariant]
+        dependent: Snapshot,
+    }
+);
+
+impl EngineSnapshot for RocksSnapshot {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
+        let value = self.borrow_dependent().get(key);
+        value.map_err(|error| storage_error(&self.borrow_owner().folder, &error))
+    }
+}
+
 impl Engine for RocksEngine {
+    fn snapshot(self: Arc<Self>) -> Box<dyn EngineSnapshot> {
+        Box::new(RocksSnapshot::new(self, |engine| engine.db.snapshot()))
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         self.db.get(key).map_err(|error| storage_error(&self.folder, &error))
     }

@@ -16,7 +16,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::disk::{Disk, DiskFile};
 use crate::encoding::{Reader, put_bytes};
-use crate::engine::{Batch, BatchWrite, Durability, Engine, EngineCounters, Profile, RowVisitor};
+use crate::engine::{
+    Batch, BatchWrite, Durability, Engine, EngineCounters, EngineSnapshot, Profile, RowVisitor,
+};
 use crate::error::StorageError;
 
 /// The only file in a checkpoint of a simulated database.
@@ -25,7 +27,8 @@ const CHECKPOINT_FILE: &str = "DATA";
 /// Maximum number of pending changes.
 const PENDING_MAX: usize = 8192;
 
-type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
+/// Persistent, so that a snapshot costs as little as in a real database.
+type Rows = immutable_chunkmap::map::Map<Vec<u8>, Vec<u8>, 16>;
 
 /// A simulated disk. Clones share it.
 #[derive(Clone)]
@@ -159,7 +162,7 @@ impl SimDisk {
             live.databases
                 .iter_mut()
                 .filter(|(path, _)| path.starts_with(under))
-                .flat_map(|(_, rows)| rows.values_mut()),
+                .flat_map(|(_, rows)| rows.iter_mut_cow().map(|(_, value)| value)),
         );
         contents.retain(|content| !content.is_empty());
         if contents.is_empty() {
@@ -220,7 +223,7 @@ impl Disk for SimDisk {
         let Some(bytes) = disk.live.files.get(&folder.join(CHECKPOINT_FILE)) else {
             return Ok(None);
         };
-        Ok(read_rows(bytes)?.remove(key))
+        Ok(read_rows(bytes)?.get(key).cloned())
     }
 
     fn open_file(&self, path: &Path) -> Result<Option<Box<dyn DiskFile>>, StorageError> {
@@ -311,7 +314,24 @@ impl SimEngine {
     }
 }
 
+struct SimSnapshot {
+    engine: Arc<SimEngine>,
+    rows: Rows,
+}
+
+impl EngineSnapshot for SimSnapshot {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
+        drop(self.engine.lock_live()?);
+        Ok(self.rows.get(key).cloned())
+    }
+}
+
 impl Engine for SimEngine {
+    fn snapshot(self: Arc<Self>) -> Box<dyn EngineSnapshot> {
+        let rows = self.disk.lock().live.databases.get(&self.folder).cloned().unwrap_or_default();
+        Box::new(SimSnapshot { engine: self, rows })
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         let disk = self.lock_live()?;
         Ok(disk.live.databases.get(&self.folder).and_then(|rows| rows.get(key)).cloned())
@@ -560,16 +580,16 @@ impl DiskContent {
                 for write in batch.iter() {
                     match write {
                         BatchWrite::Put(key, value) => {
-                            rows.insert(key.to_vec(), value.to_vec());
+                            rows.insert_cow(key.to_vec(), value.to_vec());
                         }
                         BatchWrite::Delete(key) => {
-                            rows.remove(key);
+                            rows.remove_cow(&key.to_vec());
                         }
                         BatchWrite::DeleteRange(from, to) => {
                             let range = (Bound::Included(from), Bound::Excluded(to));
                             let keys = rows.range::<[u8], _>(range).map(|(key, _)| key.clone());
                             for key in keys.collect::<Vec<_>>() {
-                                rows.remove(&key);
+                                rows.remove_cow(&key);
                             }
                         }
                     }
@@ -608,7 +628,7 @@ fn read_rows(bytes: &[u8]) -> Result<Rows, StorageError> {
     let mut rows = Rows::new();
     while !reader.is_empty() {
         let key = reader.bytes()?.to_vec();
-        rows.insert(key, reader.bytes()?.to_vec());
+        rows.insert_cow(key, reader.bytes()?.to_vec());
     }
     Ok(rows)
 }

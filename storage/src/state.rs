@@ -7,6 +7,9 @@
 //! state/<generation>/      its database
 //! ```
 //!
+//! Readers take no lock. Each call that changes the state publishes a new immutable [`StateVersion`],
+//! which shares all unchanged memory with the previous one.
+//!
 //! Invariants: the applied mark in the database names exactly the entries whose effects are in it;
 //! memory equals the rows of the active generation, except for secret values.
 
@@ -18,11 +21,10 @@ mod load;
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError,
-};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use arc_swap::ArcSwap;
 use conclave_domain::audit::AuditRecord;
 use conclave_domain::codec::DecodeError;
 use conclave_domain::command::Envelope;
@@ -47,7 +49,7 @@ use self::history::{decode_history, decode_history_head};
 use self::load::{load_and_check, load_state};
 use crate::applied_mark::AppliedMark;
 use crate::datadir::Datadir;
-use crate::engine::{Batch, Durability, Engine, EngineCounters};
+use crate::engine::{Batch, Durability, Engine, EngineCounters, EngineSnapshot};
 use crate::error::StorageError;
 use crate::failpoint::{FailPoints, SeededBug};
 use crate::keys::{self, Table};
@@ -59,15 +61,15 @@ pub struct View<'a> {
     pub state: &'a State,
     /// The last entry applied.
     pub applied: LogIndex,
-    engine: &'a dyn Engine,
+    engine: &'a dyn EngineSnapshot,
 }
 
 impl View<'_> {
     /// The encrypted value of a version of a secret; `None` if that version is no longer kept.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`], also if memory knows the version but its row is missing: its write has
-    /// failed, and the node is about to stop. [`StorageError::Database`].
+    /// [`StorageError::Corrupt`], also if memory knows the version but its row is missing.
+    /// [`StorageError::Database`].
     pub fn secret_value(
         &self,
         resource: &ResourceId,
@@ -102,35 +104,64 @@ impl View<'_> {
     }
 }
 
+/// One version of the state: the rows in memory and the values in the database at the same log index.
+/// It never changes, and holding it delays no write. It does keep old rows alive, so do not hold it
+/// while waiting.
+pub struct StateVersion {
+    state: State,
+    mark: Option<AppliedMark>,
+    /// Declared before the generation, so that it is dropped before the database's files are removed.
+    rows: Box<dyn EngineSnapshot>,
+    generation: Arc<Generation>,
+}
+
+impl StateVersion {
+    fn new(state: State, mark: Option<AppliedMark>, generation: Arc<Generation>) -> Self {
+        let rows = Arc::clone(generation.engine()).snapshot();
+        Self { state, mark, rows, generation }
+    }
+
+    /// Reads this version.
+    pub fn view(&self) -> View<'_> {
+        let applied = LogIndex(self.mark.as_ref().map_or(0, |mark| mark.index));
+        View { state: &self.state, applied, engine: &*self.rows }
+    }
+}
+
 /// The state of one node. Clones share it.
 #[derive(Clone)]
 pub struct StateStore(Arc<Inner>);
 
 struct Inner {
     datadir: Datadir,
-    current: RwLock<CurrentState>,
+    /// The newest version, which is all that readers use.
+    published: ArcSwap<StateVersion>,
     applied: AtomicU64,
-    /// Serializes changes of the state (apply, install); the batch is reused for its memory.
-    apply_lock: Mutex<Batch>,
+    /// Serializes changes of the state (apply, install). Readers never take it.
+    writer: Mutex<Writer>,
     /// The newest snapshot.
     newest_snapshot: Mutex<Option<Arc<SnapshotFiles>>>,
     /// Held while a snapshot is built.
     build_lock: Mutex<()>,
     stopped: AtomicBool,
-    is_backlogged: AtomicBool,
+    /// How many steps that may take long are in progress.
+    long_steps: AtomicUsize,
 }
 
-struct CurrentState {
-    state: State,
-    mark: Option<AppliedMark>,
-    generation: Arc<Generation>,
-}
+/// Marks a step that may take long, until it is dropped.
+struct LongStep<'a>(&'a AtomicUsize);
 
-impl CurrentState {
-    fn view(&self) -> View<'_> {
-        let applied = LogIndex(self.mark.as_ref().map_or(0, |mark| mark.index));
-        View { state: &self.state, applied, engine: &**self.generation.engine() }
+impl Drop for LongStep<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
+}
+
+struct Writer {
+    /// Shares its memory with the published version, except while entries are applied.
+    state: State,
+    /// Reused for its memory.
+    batch: Batch,
 }
 
 impl StateStore {
@@ -167,13 +198,13 @@ impl StateStore {
         let ahead = snapshot.clone().filter(|snapshot| snapshot.mark().index > applied);
         let store = Self(Arc::new(Inner {
             datadir: datadir.clone(),
-            current: RwLock::new(CurrentState { state, mark, generation: Arc::new(generation) }),
+            writer: Mutex::new(Writer { state: state.clone(), batch: Batch::new() }),
+            published: ArcSwap::from_pointee(StateVersion::new(state, mark, Arc::new(generation))),
             applied: AtomicU64::new(applied),
-            apply_lock: Mutex::new(Batch::new()),
             newest_snapshot: Mutex::new(snapshot),
             build_lock: Mutex::new(()),
             stopped: AtomicBool::new(false),
-            is_backlogged: AtomicBool::new(false),
+            long_steps: AtomicUsize::new(0),
         }));
         if let Some(snapshot) = ahead {
             // The node crashed after an import and before its installation.
@@ -199,51 +230,44 @@ impl StateStore {
     /// Any error stops the store and the node.
     pub fn apply(&self, entries: &[CommittedEntry]) -> Result<Vec<Vec<u8>>, StorageError> {
         self.fail_points().hit("state.apply.before")?;
-        let batch = self.apply_lock();
-        // Large commands take long to decode, so decode them before readers are locked out.
-        let commands = entries.iter().map(decode_command).collect();
-        self.apply_locked(batch, self.current_mut(), entries, commands)
+        let _long = self.long_step();
+        self.apply_decoded(entries, entries.iter().map(decode_command).collect())
     }
 
-    /// As [`StateStore::apply`], but `None` if that could take long: because of a reader, or of a
-    /// command whose work is not bounded by its size, such as the deletion of an account.
+    /// As [`StateStore::apply`], but `None` if that could take long because of a command whose work is
+    /// not bounded by its size, such as the deletion of an account.
     pub fn try_apply(
         &self,
         entries: &[CommittedEntry],
     ) -> Option<Result<Vec<Vec<u8>>, StorageError>> {
-        let batch = self.apply_lock();
         let commands: Vec<_> = entries.iter().map(decode_command).collect();
         if !commands.iter().flatten().flatten().all(|envelope| is_quick(&envelope.body)) {
             return None;
         }
-        let current = self.0.current.try_write().ok()?;
         let allowed = self.fail_points().hit("state.apply.before");
-        Some(allowed.and_then(|()| self.apply_locked(batch, current, entries, commands)))
+        Some(allowed.and_then(|()| self.apply_decoded(entries, commands)))
     }
 
-    fn apply_locked(
+    fn apply_decoded(
         &self,
-        mut batch: MutexGuard<'_, Batch>,
-        mut current: RwLockWriteGuard<'_, CurrentState>,
         entries: &[CommittedEntry],
         commands: Vec<Result<Option<Envelope>, DecodeError>>,
     ) -> Result<Vec<Vec<u8>>, StorageError> {
+        let mut writer = self.writer();
         self.check_running()?;
-        let applied = self.apply_to(&mut current, &mut batch, entries, commands);
-        let applied = self.stop_on_error(applied)?;
-        drop(current);
-        drop(batch);
+        let applied = self.stop_on_error(self.apply_to(&mut writer, entries, commands))?;
+        drop(writer);
         self.fail_points().hit("state.apply.after")?;
         Ok(applied)
     }
 
     fn apply_to(
         &self,
-        current: &mut CurrentState,
-        batch: &mut Batch,
+        writer: &mut Writer,
         entries: &[CommittedEntry],
         commands: Vec<Result<Option<Envelope>, DecodeError>>,
     ) -> Result<Vec<Vec<u8>>, StorageError> {
+        let (current, Writer { state, batch }) = (self.current(), writer);
         let Some(last) = entries.last() else { return Ok(Vec::new()) };
         let mut expected = current.mark.as_ref().map(|mark| mark.index + 1);
         let mut membership = None;
@@ -258,11 +282,9 @@ impl StateStore {
             expected = Some(entry.index + 1);
             replies.push(match &entry.kind {
                 EntryKind::Command(_) => match command {
-                    Ok(Some(envelope)) => {
-                        apply_command(&mut current.state, batch, entry.index, &envelope)?
-                    }
+                    Ok(Some(envelope)) => apply_command(state, batch, entry.index, &envelope)?,
                     Ok(None) => Vec::new(),
-                    Err(error) => reject_unreadable_command(&current.state, entry.index, &error)?,
+                    Err(error) => reject_unreadable_command(state, entry.index, &error)?,
                 },
                 EntryKind::Membership(bytes) => {
                     membership = Some(bytes.clone());
@@ -283,32 +305,30 @@ impl StateStore {
         } else {
             batch.put(&[Table::Mark as u8], &mark.encode());
         }
+        let _long = self.long_step();
         match engine.write(batch, Durability::Buffered) {
             Err(_) if self.fail_points().has_bug(SeededBug::WriteErrorSwallowed) => {}
             written => written?,
         }
-        self.record_backlog(&**engine);
-        current.mark = Some(mark);
-        self.0.applied.store(last.index, Ordering::Release);
+        self.publish(state.snapshot_after(&current.state), mark, Arc::clone(&current.generation));
         Ok(replies)
     }
 
-    /// Reads a consistent view. Nothing is applied while `read` runs, so keep it short.
-    pub fn read<R>(&self, read: impl FnOnce(&View<'_>) -> R) -> R {
-        read(&self.current().view())
+    fn publish(&self, state: State, mark: AppliedMark, generation: Arc<Generation>) {
+        let index = mark.index;
+        self.0.published.store(Arc::new(StateVersion::new(state, Some(mark), generation)));
+        // Stored last: a reader that sees the index must also see its version.
+        self.0.applied.store(index, Ordering::Release);
     }
 
-    /// As [`StateStore::read`], but does not wait for the lock.
-    ///
-    /// # Errors
-    /// Returns `read` uncalled if it would have to wait.
-    pub fn try_read<R, F: FnOnce(&View<'_>) -> R>(&self, read: F) -> Result<R, F> {
-        let current = match self.0.current.try_read() {
-            Ok(guard) => guard,
-            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) => return Err(read),
-        };
-        Ok(read(&current.view()))
+    /// The newest version. Never waits.
+    pub fn current(&self) -> Arc<StateVersion> {
+        self.0.published.load_full()
+    }
+
+    /// Reads the newest version. Entries are applied meanwhile, but `read` does not see them.
+    pub fn read<R>(&self, read: impl FnOnce(&View<'_>) -> R) -> R {
+        read(&self.0.published.load().view())
     }
 
     /// Builds a snapshot of the state and keeps it as the newest. Blocks on the disk, while entries
@@ -373,7 +393,8 @@ impl StateStore {
         let datadir = &self.0.datadir;
         let (disk, points) = (datadir.disk(), self.fail_points());
         points.hit("snapshot.install.before")?;
-        let _turn = self.apply_lock();
+        let _long = self.long_step();
+        let mut writer = self.writer();
         self.check_running()?;
         let applied = self.applied_index();
         let index = snapshot.mark().index;
@@ -408,14 +429,9 @@ impl StateStore {
         }
         write_current_generation(datadir, number)?;
         points.hit("snapshot.install.pointed")?;
-        let old = {
-            let mut current = self.current_mut();
-            let new = CurrentState { state, mark, generation: Arc::new(generation) };
-            self.0.applied.store(index, Ordering::Release);
-            std::mem::replace(&mut *current, new)
-        };
-        old.generation.retire();
-        drop(old);
+        self.current().generation.retire();
+        writer.state = state.clone();
+        self.publish(state, snapshot.mark().clone(), Arc::new(generation));
         self.set_newest_snapshot(snapshot);
         points.hit("snapshot.install.after")
     }
@@ -426,19 +442,19 @@ impl StateStore {
     /// # Errors
     /// [`StorageError::InvalidOperation`] if the position is not later; disk errors.
     pub fn advance_applied_mark(&self, mark: AppliedMark) -> Result<(), StorageError> {
-        let mut batch = self.apply_lock();
+        let batch = &mut self.writer().batch;
         self.check_running()?;
-        let mut current = self.current_mut();
+        let current = self.current();
         if current.mark.as_ref().is_none_or(|before| mark.index <= before.index) {
             let text = format!("cannot move the applied mark to {}: it is not later", mark.index);
             return Err(StorageError::InvalidOperation(text));
         }
         batch.clear();
         batch.put(&[Table::Mark as u8], &mark.encode());
-        let written = current.generation.engine().write(&batch, Durability::Buffered);
+        let written = current.generation.engine().write(batch, Durability::Buffered);
         self.stop_on_error(written)?;
-        self.0.applied.store(mark.index, Ordering::Release);
-        current.mark = Some(mark);
+        let state = current.state.snapshot_after(&current.state);
+        self.publish(state, mark, Arc::clone(&current.generation));
         Ok(())
     }
 
@@ -504,7 +520,7 @@ impl StateStore {
     }
 
     /// Records of the audit chain from number `from` on: at most `limit` records and about `bytes` of
-    /// text, but at least one record if there is any. Must not be called inside [`StateStore::read`].
+    /// text, but at least one record if there is any.
     ///
     /// # Errors
     /// [`StorageError::Corrupt`], [`StorageError::TooNew`], [`StorageError::Database`].
@@ -552,16 +568,19 @@ impl StateStore {
         self.engine().sync()
     }
 
-    /// See [`Engine::is_backlogged`]. Does not wait: while entries are being applied, it is the last answer.
-    pub fn is_backlogged(&self) -> bool {
-        if let Ok(current) = self.0.current.try_read() {
-            self.record_backlog(&**current.generation.engine());
-        }
-        self.0.is_backlogged.load(Ordering::Relaxed)
+    /// Whether the store is applying a large command, installing a snapshot, or waiting for the database.
+    pub fn is_busy(&self) -> bool {
+        self.0.long_steps.load(Ordering::Relaxed) > 0
     }
 
-    fn record_backlog(&self, engine: &dyn Engine) {
-        self.0.is_backlogged.store(engine.is_backlogged(), Ordering::Relaxed);
+    fn long_step(&self) -> LongStep<'_> {
+        self.0.long_steps.fetch_add(1, Ordering::Relaxed);
+        LongStep(&self.0.long_steps)
+    }
+
+    /// See [`Engine::is_backlogged`].
+    pub fn is_backlogged(&self) -> bool {
+        self.0.published.load().generation.engine().is_backlogged()
     }
 
     /// Batches and bytes written to the active generation since it was opened.
@@ -573,16 +592,8 @@ impl StateStore {
         Arc::clone(self.current().generation.engine())
     }
 
-    fn apply_lock(&self) -> MutexGuard<'_, Batch> {
-        self.0.apply_lock.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn current(&self) -> RwLockReadGuard<'_, CurrentState> {
-        self.0.current.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn current_mut(&self) -> RwLockWriteGuard<'_, CurrentState> {
-        self.0.current.write().unwrap_or_else(PoisonError::into_inner)
+    fn writer(&self) -> MutexGuard<'_, Writer> {
+        self.0.writer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn newest_snapshot(&self) -> MutexGuard<'_, Option<Arc<SnapshotFiles>>> {
@@ -603,7 +614,8 @@ impl StateStore {
         }
     }
 
-    fn fail_points(&self) -> &FailPoints {
+    /// The fail points of its data directory.
+    pub fn fail_points(&self) -> &FailPoints {
         self.0.datadir.fail_points()
     }
 

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use conclave_domain::id::AccountName;
 use conclave_domain::time::Timestamp;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
@@ -10,6 +11,12 @@ use crate::wire::time;
 
 /// Longest text in a record that would otherwise be too large for the chain: more than any id has.
 const TEXT_BYTES_MAX: usize = 6000;
+/// Longest name and longest message in the record of a failure. Anyone can cause such records, and
+/// they are kept.
+const FAILURE_NAME_BYTES_MAX: usize = 512;
+const FAILURE_MESSAGE_BYTES_MAX: usize = 1024;
+/// Most subjects in the record of a failure.
+const FAILURE_SUBJECTS_MAX: usize = 12;
 
 /// The outcome of a decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,6 +101,29 @@ impl Record {
             message: cut(&self.message),
             ..self.clone()
         }
+    }
+
+    /// Shortens everything that a client can make long. Control characters count as JSON escapes them.
+    fn shorten_failure(&mut self) {
+        let shorten = |text: &mut String, bytes_max: usize| {
+            let width =
+                |c: char| if c.is_control() { 6 } else { 1 + usize::from(c == '"' || c == '\\') };
+            if let Cow::Owned(short) = truncate_middle(text, bytes_max, width) {
+                *text = short;
+            }
+        };
+        // The last one may be the account, which decides who sees the record.
+        let surplus = self.subject.len().saturating_sub(FAILURE_SUBJECTS_MAX);
+        self.subject.drain(
+            self.subject.len().saturating_sub(surplus + 1)..self.subject.len().saturating_sub(1),
+        );
+        let names =
+            [&mut self.user, &mut self.authenticator, &mut self.service].into_iter().flatten();
+        let policy = self.policy.iter_mut().map(|(id, _)| id);
+        for text in names.chain(policy).chain(self.subject.iter_mut().map(|(_, value)| value)) {
+            shorten(text, FAILURE_NAME_BYTES_MAX);
+        }
+        shorten(&mut self.message, FAILURE_MESSAGE_BYTES_MAX);
     }
 
     /// The syslog priority: facility and severity.
@@ -182,6 +212,12 @@ pub(crate) struct AuditEvent {
 }
 
 impl AuditEvent {
+    /// Whether the account's audit trail would show the record.
+    pub(crate) fn concerns(&self, account: &AccountName) -> bool {
+        let subjects = self.subject.iter().map(|(name, value)| (&**name, &**value));
+        names_account(self.user.as_deref(), subjects, account)
+    }
+
     /// The record with the outcome: `failure_reason` is the reason for the failure, or `None` on success.
     pub(crate) fn into_record(
         self,
@@ -198,7 +234,7 @@ impl AuditEvent {
                 (Outcome::Failure, Severity::Warning, format!("{}: {reason}", self.failure_message))
             }
         };
-        Record {
+        let mut record = Record {
             at,
             request_id: request_id.to_owned(),
             message_id: self.message_id,
@@ -212,8 +248,24 @@ impl AuditEvent {
             client_ip: client_ip.to_owned(),
             policy: self.policy,
             message,
+        };
+        if outcome == Outcome::Failure {
+            record.shorten_failure();
         }
+        record
     }
+}
+
+/// Whether the user or a subject of a record belongs to the account.
+pub(super) fn names_account<'a>(
+    user: Option<&str>,
+    mut subjects: impl Iterator<Item = (&'a str, &'a str)>,
+    account: &AccountName,
+) -> bool {
+    let account = account.as_str();
+    let is_of = |id: &str| id.strip_prefix(account).is_some_and(|rest| rest.starts_with(':'));
+    user.is_some_and(is_of)
+        || subjects.any(|(name, value)| is_of(value) || name == "account" && value == account)
 }
 
 #[cfg(test)]

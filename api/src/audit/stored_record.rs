@@ -60,13 +60,8 @@ impl StoredRecord {
 
     /// Whether the caller or the subject belongs to the account.
     pub(crate) fn concerns(&self, account: &AccountName) -> bool {
-        let account = account.as_str();
-        let is_of = |id: &str| id.strip_prefix(account).is_some_and(|rest| rest.starts_with(':'));
-        self.user.as_deref().is_some_and(is_of)
-            || self
-                .subject
-                .iter()
-                .any(|(name, value)| is_of(value) || name == "account" && value == account)
+        let subjects = self.subject.iter().map(|(name, value)| (&**name, &**value));
+        super::record::names_account(self.user.as_deref(), subjects, account)
     }
 
     fn fields(&self) -> SyslogFields<'_> {

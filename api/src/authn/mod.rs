@@ -26,10 +26,12 @@ pub(crate) mod oidc;
 mod registry;
 mod spiffe;
 mod variables;
+mod verifier;
 
 pub(crate) use attempt::{Attempt, Denied, StatusError, UNKNOWN_ROLE};
 pub(crate) use authenticator::Authenticator;
-pub(crate) use basic_auth::{VerifiedCredentials, basic_credentials, verify_credentials};
+pub(crate) use basic_auth::basic_credentials;
 pub(crate) use dry_run::LoginDryRun;
 pub(crate) use jwt_verification::TOKEN_BYTES_MAX;
 pub(crate) use registry::Registry;
+pub(crate) use verifier::explain_directory_error;

@@ -1,34 +1,34 @@
 //! The built-in authenticators, and the checks that every login passes.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::id::{AccountName, ResourceId, RoleId};
 use conclave_domain::state::State;
 use zeroize::Zeroizing;
 
 use super::attempt::{Attempt, AuthnOutcome, Denied, authorize_login, role_from_login};
 use super::authenticator::Authenticator;
 use super::oidc::code_flow;
+use super::verifier::Verifier;
 use super::{api_key, azure, cert, gcp, iam, jwt, k8s, key_cache, ldap, oidc};
 use crate::authenticator_names::{self as names, DEFAULT, LDAP};
 use crate::outbound::OutboundClient;
 use crate::request::context::RequestContext;
+use crate::request::credential::Credential;
 use crate::settings::Clouds;
 
 /// The built-in authenticators.
 pub(crate) struct Registry {
     authenticators: Vec<Arc<dyn Authenticator>>,
     /// The authenticators that the settings enable.
-    enabled: ArcSwap<Vec<String>>,
+    enabled: Arc<ArcSwap<Vec<String>>>,
     /// The part of `authn-oidc` that lists providers.
     pub(crate) oidc_code_flow: Arc<code_flow::OidcCodeFlow>,
     /// The part of `authn-k8s` that writes certificates into pods.
     k8s: Arc<k8s::K8sAuthenticator>,
-    /// The part of `authn-ldap` that checks whether the directory still has a user.
-    ldap: Arc<ldap::LdapAuthenticator>,
+    pub(crate) verifier: Arc<Verifier>,
 }
 
 impl Registry {
@@ -39,8 +39,10 @@ impl Registry {
         let codes = Arc::new(code_flow::OidcCodeFlow::new(keys.clone(), outbound.clone()));
         let k8s = Arc::new(k8s::K8sAuthenticator::new(outbound.clone()));
         let ldap = Arc::new(ldap::LdapAuthenticator::new(outbound.clone()));
+        let names = Arc::<ArcSwap<Vec<String>>>::default();
+        let verifier = Arc::new(Verifier::new(ldap.clone(), names.clone()));
         let authenticators: Vec<Arc<dyn Authenticator>> = vec![
-            Arc::new(api_key::ApiKeyAuthenticator),
+            Arc::new(api_key::ApiKeyAuthenticator(verifier.clone())),
             Arc::new(cert::CertAuthenticator::new(keys.clone())),
             Arc::new(jwt::JwtAuthenticator::new(keys.clone(), outbound.clone())),
             Arc::new(oidc::OidcAuthenticator::new(keys.clone(), codes.clone())),
@@ -48,10 +50,10 @@ impl Registry {
             Arc::new(gcp::GcpAuthenticator::new(keys, clouds)),
             Arc::new(iam::IamAuthenticator::new(outbound.clone(), clouds)),
             k8s.clone(),
-            ldap.clone(),
+            ldap,
         ];
         let registry =
-            Self { authenticators, enabled: ArcSwap::default(), oidc_code_flow: codes, k8s, ldap };
+            Self { authenticators, enabled: names, oidc_code_flow: codes, k8s, verifier };
         registry.set_enabled(enabled);
         registry
     }
@@ -83,6 +85,20 @@ impl Registry {
         names::all_enabled(&self.enabled.load(), state)
     }
 
+    /// The webservices of one authenticator that exist in an account and are enabled.
+    pub(crate) fn enabled_services(
+        &self,
+        state: &State,
+        account: &AccountName,
+        authenticator: &str,
+    ) -> Vec<ResourceId> {
+        let mut services =
+            names::enabled_services(&self.enabled.load(), state, account, authenticator);
+        services.extend(names::webservice(account, authenticator, None));
+        services.retain(|one| state.resource(one).is_some() && self.is_enabled(state, one));
+        services
+    }
+
     /// Whether the authenticator of a webservice is enabled.
     pub(crate) fn is_enabled(&self, state: &State, webservice: &ResourceId) -> bool {
         names::is_enabled(&self.enabled.load(), state, webservice)
@@ -97,26 +113,15 @@ impl Registry {
     ) -> Result<RoleId, Denied> {
         let authenticator = self.authenticator_for(attempt)?;
         if authenticator.name() == DEFAULT {
-            let role = into_role(attempt, authenticator.authenticate(call, attempt).await)?;
-            self.ldap.recheck.check(call, &role, &self.enabled.load_full()).await?;
-            return Ok(role);
+            return into_role(attempt, authenticator.authenticate(call, attempt).await);
         }
-        let webservice = self.enabled_webservice(call, attempt).await?;
-        let from = call.client_ip;
-        authorize_named_role(call, attempt, &webservice, Some(from))?;
+        let webservice = self.enabled_webservice(call, attempt)?;
+        authorize_named_role(call, attempt, &webservice)?;
         let role = into_role(attempt, authenticator.authenticate(call, attempt).await)?;
-        call.with_unauthenticated_view(|view| {
-            Ok(authorize_login(view.state, &role, &webservice, Some(from)))
-        })??;
-        if authenticator.name() == LDAP {
-            // The password may have been an API key.
-            self.ldap.recheck.check(call, &role, &self.enabled.load_full()).await?;
-        }
-        Ok(role)
+        self.admit(call, attempt, &webservice, role).await
     }
 
-    /// As [`Registry::authenticate`], for a login with a password. The client's address is not
-    /// checked, as in Conjur.
+    /// As [`Registry::authenticate`], for a login with a password.
     pub(crate) async fn login(
         &self,
         call: &mut RequestContext,
@@ -124,25 +129,28 @@ impl Registry {
         password: Zeroizing<Vec<u8>>,
     ) -> Result<RoleId, Denied> {
         let authenticator = self.authenticator_for(attempt)?;
-        let webservice = self.enabled_webservice(call, attempt).await?;
-        authorize_named_role(call, attempt, &webservice, None)?;
+        let webservice = self.enabled_webservice(call, attempt)?;
+        authorize_named_role(call, attempt, &webservice)?;
         let role = into_role(attempt, authenticator.login(call, attempt, password).await)?;
-        call.with_unauthenticated_view(|view| {
-            Ok(authorize_login(view.state, &role, &webservice, None))
-        })??;
-        Ok(role)
+        self.admit(call, attempt, &webservice, role).await
     }
 
-    /// Checks that the directory of an `authn-ldap` service still has a user; returns the user's groups.
-    pub(crate) async fn confirm_directory_user(
+    /// Applies the rules for all credentials to a role that an authenticator has identified.
+    async fn admit(
         &self,
         call: &mut RequestContext,
-        service: &str,
-        role: &RoleId,
-    ) -> Result<Vec<RoleId>, Denied> {
-        let (service, account) = (Some(service.to_owned()), Some(role.account().clone()));
-        let attempt = Attempt { authenticator: LDAP.to_owned(), service, account, login: None };
-        self.ldap.confirm_user(call, &attempt, role).await
+        attempt: &Attempt,
+        webservice: &ResourceId,
+        role: RoleId,
+    ) -> Result<RoleId, Denied> {
+        call.with_unauthenticated_view(|view| {
+            Ok(authorize_login(view.state, &role, webservice, None))
+        })??;
+        let may_be_api_key = attempt.authenticator == LDAP;
+        self.verifier
+            .verify(call, &Credential::Proven { role: role.clone(), may_be_api_key })
+            .await?;
+        Ok(role)
     }
 
     /// Writes a certificate into the pod that requested it.
@@ -152,7 +160,7 @@ impl Registry {
         attempt: &Attempt,
         injection: &k8s::CertificateInjection,
     ) -> Result<(), Denied> {
-        let webservice = self.enabled_webservice(call, attempt).await?;
+        let webservice = self.enabled_webservice(call, attempt)?;
         self.k8s.inject_certificate(call, &webservice, injection).await
     }
 
@@ -162,14 +170,13 @@ impl Registry {
     }
 
     /// The webservice of an attempt's authenticator, which must be enabled.
-    async fn enabled_webservice(
+    fn enabled_webservice(
         &self,
         call: &mut RequestContext,
         attempt: &Attempt,
     ) -> Result<ResourceId, Denied> {
         let webservice = attempt.webservice()?;
         let name = attempt.full_name();
-        call.read_barrier().await?;
         call.with_unauthenticated_view(|view| {
             let state = view.state;
             let account = webservice.account();
@@ -206,13 +213,14 @@ fn authorize_named_role(
     call: &mut RequestContext,
     attempt: &Attempt,
     webservice: &ResourceId,
-    client_ip: Option<IpAddr>,
 ) -> Result<(), Denied> {
     let Some(login) = attempt.login.as_deref() else { return Ok(()) };
     // The authenticator itself refuses a login that is not a role's name.
     let Ok(role) = role_from_login(attempt.account()?, login) else { return Ok(()) };
-    let is_ldap = attempt.authenticator == LDAP;
+    let (is_ldap, client_ip) = (attempt.authenticator == LDAP, Some(call.client_ip));
     call.with_unauthenticated_view(|view| {
+        let in_branch = is_ldap.then(|| ldap::user_from_login(view.state, webservice, login));
+        let role = in_branch.flatten().unwrap_or(role);
         Ok(match (is_ldap, view.state.role(&role)) {
             (true, None) => Ok(()),
             (true, Some(_)) => authorize_login(view.state, &role, webservice, None),

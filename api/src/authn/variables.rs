@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 
 use conclave_domain::id::{Id, ResourceId, ResourceKind};
+use conclave_domain::text;
 use zeroize::Zeroizing;
 
 use super::attempt::Denied;
 use crate::request::context::RequestContext;
-use crate::request::secret_value::{open_value, sealed_value};
+use crate::request::secret_value::open_setting;
 
 /// The values of the requested variables.
 pub(crate) struct Variables {
@@ -26,34 +27,19 @@ impl Variables {
     ) -> Result<Self, Denied> {
         let account = webservice.account();
         let base = webservice.identifier();
-        let sealed = call.with_unauthenticated_view(|view| {
-            let mut found = Vec::new();
-            for name in names {
-                let id =
-                    Id::new(account.clone(), ResourceKind::Variable, &format!("{base}/{name}"));
-                let Ok(id) = id else { continue };
-                if view.state.resource(&id).is_none() {
-                    continue;
-                }
-                let value = sealed_value(view, &id, None)?;
-                found.push((*name, id, value));
-            }
-            Ok(found)
-        })?;
-        let vault = call.services.vault()?;
+        let (version, vault) = (call.version(), call.services.vault()?);
+        let view = version.view();
         let mut values = BTreeMap::new();
-        for (name, id, value) in sealed {
-            let value = match value {
-                None => None,
-                Some(sealed) => {
-                    let secret = open_value(&vault, &id, &sealed)?;
-                    let text = std::str::from_utf8(secret.expose_secret()).map_err(|_| {
+        for name in names {
+            let id = Id::new(account.clone(), ResourceKind::Variable, &format!("{base}/{name}"));
+            if let Some(id) = id.ok().filter(|id| view.state.resource(id).is_some()) {
+                let value = open_setting(&view, &vault, &id, None)?.map(|value| {
+                    text::setting(value.expose_secret()).ok_or_else(|| {
                         Denied::new(format!("CONJ00037E Variable '{id}' is not UTF-8 text"))
-                    })?;
-                    Some(Zeroizing::new(text.to_owned()))
-                }
-            };
-            values.insert(name, value);
+                    })
+                });
+                values.insert(*name, value.transpose()?);
+            }
         }
         Ok(Self { base: format!("{account}:variable:{base}"), values })
     }

@@ -19,9 +19,6 @@ const KEY: &str = "/tls.key";
 const CERTIFICATE: &str = "/tls.crt";
 
 /// What the audit trail says about declared certificates, as far as it was read.
-///
-/// Its lock is held while the state is read, so code that runs inside a view must never wait for it: that would
-/// deadlock as soon as `apply` waits for the state. Such code gets a [`Fetches`] snapshot, which has no lock.
 #[derive(Default)]
 pub(crate) struct FetchLog(Mutex<Progress>);
 
@@ -30,6 +27,8 @@ struct Progress {
     /// The last record that was read.
     position: u64,
     fetches: Arc<Fetches>,
+    /// The number of entries at which obsolete ones are removed next.
+    prune_at: usize,
 }
 
 /// A snapshot of a [`FetchLog`].
@@ -47,8 +46,14 @@ pub(crate) struct Consumer {
     pub(crate) fetched_at: Option<Timestamp>,
 }
 
+/// The variable with the private key of a declared certificate.
+pub(crate) fn key_variable(policy: &ResourceId) -> Option<ResourceId> {
+    let identifier = format!("{}{KEY}", policy.identifier());
+    ResourceId::new(policy.account().clone(), ResourceKind::Variable, &identifier).ok()
+}
+
 impl FetchLog {
-    /// Reads the new records of the audit trail and returns a snapshot. It must not be called inside a view.
+    /// Reads the new records of the audit trail and returns a snapshot.
     pub(crate) fn update(&self, state: &StateStore) -> Result<Arc<Fetches>, StorageError> {
         let head = state.read(|view| view.state.audit_head());
         let mut progress = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -65,6 +70,10 @@ impl FetchLog {
             }
         }
         progress.position = head.last.max(progress.position);
+        if progress.fetches.last.len() >= progress.prune_at {
+            state.read(|view| Arc::make_mut(&mut progress.fetches).prune(view.state));
+            progress.prune_at = 2 * progress.fetches.last.len() + PAGE;
+        }
         Ok(Arc::clone(&progress.fetches))
     }
 }
@@ -72,11 +81,7 @@ impl FetchLog {
 impl Fetches {
     /// Hosts and users that may read the key of a declared certificate because a policy permits it.
     pub(crate) fn consumers(&self, state: &State, policy: &ResourceId) -> Vec<Consumer> {
-        let variable = format!("{}{KEY}", policy.identifier());
-        let Ok(key) = ResourceId::new(policy.account().clone(), ResourceKind::Variable, &variable)
-        else {
-            return Vec::new();
-        };
+        let Some(key) = key_variable(policy) else { return Vec::new() };
         let permissions = state.permissions(&key).into_iter();
         let mut pending: Vec<RoleId> = permissions
             .filter(|(permission, _)| permission.privilege == "execute")
@@ -101,6 +106,14 @@ impl Fetches {
             Consumer { role, fetched_at }
         });
         found.collect()
+    }
+
+    /// Forgets roles that are deleted, and variables that are not of a declared certificate.
+    fn prune(&mut self, state: &State) {
+        self.last.retain(|(policy, role), _| {
+            policy.parse().is_ok_and(|policy| state.service_cas().declaration(&policy).is_some())
+                && role.parse().is_ok_and(|role| state.role(&role).is_some())
+        });
     }
 
     fn read(&mut self, text: &str) {

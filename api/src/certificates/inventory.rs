@@ -11,7 +11,7 @@ use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use serde_json::{Value, json};
 
-use super::fetches::{Consumer, Fetches};
+use super::fetches::{Consumer, Fetches, key_variable};
 use super::rules::has_privilege;
 use crate::wire::time::whole_seconds;
 
@@ -189,6 +189,7 @@ pub(crate) fn document(
     entry: &Entry<'_>,
     declared: Option<(&ResourceId, &Declaration)>,
     fetches: &Fetches,
+    viewer: Subject<'_>,
     now: Timestamp,
 ) -> Value {
     let (id, record) = (&entry.id, entry.record);
@@ -212,21 +213,25 @@ pub(crate) fn document(
         row["revoked_at"] = whole_seconds(revocation.at).into();
     }
     if let Some((policy, declaration)) = declared {
-        add_declaration(&mut row, state, policy, declaration, fetches, now);
+        add_declaration(&mut row, state, policy, declaration, fetches, viewer, now);
     }
     row
 }
 
-/// What a declaration adds: its policy, version and consumers, and why it cannot be renewed.
+/// What a declaration adds: its policy, version and consumers, and why it cannot be renewed. A viewer
+/// who may not see the private key gets only the number of consumers.
 pub(crate) fn add_declaration(
     row: &mut Value,
     state: &State,
     policy: &ResourceId,
     declaration: &Declaration,
     fetches: &Fetches,
+    viewer: Subject<'_>,
     now: Timestamp,
 ) {
-    row["policy"] = policy.identifier().into();
+    let sees_key = key_variable(policy).is_some_and(|key| is_visible(state, viewer, &key));
+    let sees_policy = sees_key || is_visible(state, viewer, policy);
+    row["policy"] = sees_policy.then(|| policy.identifier()).into();
     if let Some(current) = &declaration.current {
         row["version"] = current.version.into();
         row["renew_at"] = whole_seconds(current.renew_at).into();
@@ -236,14 +241,18 @@ pub(crate) fn add_declaration(
         row["state"] = "Failed".into();
         row["reason"] = failure.reason.clone().into();
     }
-    let consumers = fetches.consumers(state, policy).into_iter().map(|consumer| {
+    let consumers = fetches.consumers(state, policy);
+    let is_late = |consumer: &Consumer| is_behind(state, declaration, consumer, now);
+    row["consumer_count"] = consumers.len().into();
+    row["behind_count"] = consumers.iter().filter(|consumer| is_late(consumer)).count().into();
+    let named = consumers.iter().filter(|_| sees_key).map(|consumer| {
         json!({
             "role": consumer.role.to_string(),
             "fetched_at": consumer.fetched_at.map(whole_seconds),
-            "is_behind": is_behind(state, declaration, &consumer, now),
+            "is_behind": is_late(consumer),
         })
     });
-    row["consumers"] = consumers.collect();
+    row["consumers"] = named.collect();
 }
 
 /// Declarations without a certificate that a caller may see.

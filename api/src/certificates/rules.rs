@@ -9,11 +9,12 @@ use conclave_domain::service_ca::names::SubjectName;
 use conclave_domain::service_ca::profile::{
     COMMON_NAME_CHARS_MAX, CaSettings, OWN_NAMES, Profile, RESERVED_CAS,
 };
-use conclave_domain::service_ca::records::CaId;
+use conclave_domain::service_ca::records::{CaId, CertificateId};
 use conclave_domain::service_ca::reserved::is_reserved;
 use conclave_domain::state::State;
 
 use crate::connect::port::CaCaller;
+use crate::error::ApiError;
 
 /// Why no certificate is issued.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,6 +75,19 @@ pub(crate) fn has_privilege(
     let resources = [ca.resource(), ca.profile_resource(profile)];
     let mut resources = resources.into_iter().flatten();
     resources.any(|resource| is_allowed(state, subject, privilege, &resource))
+}
+
+/// Refuses to revoke a known certificate unless the caller has requested it or has the privilege.
+pub(crate) fn check_revocation(
+    state: &State,
+    subject: Subject<'_>,
+    id: &CertificateId,
+) -> Result<(), ApiError> {
+    let may = state.service_cas().certificate(id).is_none_or(|record| {
+        record.requested_by.as_ref() == Some(subject.role)
+            || has_privilege(state, subject, "revoke", &id.ca, &record.profile)
+    });
+    if may { Ok(()) } else { Err(ApiError::FORBIDDEN) }
 }
 
 /// Checks that a host has a privilege on a profile.

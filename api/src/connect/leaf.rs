@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use super::roots::{chain_after_leaf, serial_text};
 use super::spiffe::service_id;
-use crate::ports::{Vault, View};
+use crate::ports::{Secret, View};
 use crate::wire::pem;
 use crate::wire::time::whole_seconds;
 
@@ -99,11 +99,11 @@ impl CurrentLeaf {
         Timestamp(since.0.saturating_add(place)).min(self.leaf.renew_at)
     }
 
-    /// The document, with the opened key.
+    /// The document with the key of this certificate.
     pub(crate) fn document(
         &self,
         view: &View<'_>,
-        vault: &Vault,
+        key: &Secret,
         id: &LeafId,
         datacenter: &str,
         now: Timestamp,
@@ -112,8 +112,6 @@ impl CurrentLeaf {
         let der = view.certificate_der(&certificate_id).map_err(|error| error.to_string())?;
         let der = der.ok_or("the certificate of the service is missing on disk")?;
         let generation = self.generation.as_ref().ok_or("its root is no longer trusted")?;
-        let key = vault.open_labelled(&id.key_label(), &self.leaf.key);
-        let key = key.map_err(|error| error.to_string())?;
         let key = std::str::from_utf8(key.expose_secret()).map_err(|error| error.to_string())?;
         let ca = view.state.service_cas().ca(&id.ca).ok_or("the CA is missing")?;
         Ok(LeafDocument {

@@ -2,8 +2,7 @@
 //! have: so each node accepts it, followers also without a leader. Scripts cannot read it, and it gives
 //! no access to the API itself.
 
-use conclave_domain::id::{AccountName, ResourceId, RoleId};
-use conclave_domain::rbac::is_allowed;
+use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::records::Credential;
 use conclave_domain::service_ca::acme::records::SpentId;
 use conclave_domain::state::State;
@@ -14,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::credentials::access_token::VerifiedToken;
-use crate::credentials::address_rules::{is_address_allowed, is_disabled};
 use crate::credentials::random::fill_random;
 use crate::digest::hex;
 use crate::error::ApiError;
@@ -35,33 +33,6 @@ pub(super) const CHECK_SECONDS: i64 = 8 * 60;
 /// Seconds of use after which the cookie is written anew.
 const RENEWAL_SECONDS: i64 = 60;
 const PURPOSE: &str = "console session";
-
-/// The routes that a session may use, by the beginning of their names. None hands out a key or a token.
-const ROUTES: [&str; 18] = [
-    "access.",
-    "audit.",
-    "authenticators.list",
-    "authn.administer",
-    "authn.key_age",
-    "authn.status",
-    "ca.list",
-    "certificates.",
-    "changes.",
-    "cluster.",
-    "health.",
-    "ldap_sync.",
-    "policies.",
-    "resources.",
-    "roles.",
-    "secrets.",
-    "v2.branches.list",
-    "whoami.",
-];
-
-/// Whether a session may use the route with this name.
-pub(crate) fn may_use(route: &str) -> bool {
-    ROUTES.iter().any(|beginning| route.starts_with(beginning))
-}
 
 /// What the cookie says.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -191,40 +162,19 @@ impl Session {
         Some(SpentId { account: account.clone(), value: bytes.try_into().ok()? })
     }
 
-    /// The caller, if everything by which it logged in still holds.
-    pub(crate) fn caller(
-        &self,
-        vault: &Vault,
-        state: &State,
-        from: std::net::IpAddr,
-        is_enabled: impl Fn(&ResourceId) -> bool,
-    ) -> Option<VerifiedToken> {
-        let role: RoleId = self.role.parse().ok()?;
-        let credential = state.credential(&role)?;
-        let is_same = state.role(&role).is_some()
-            && !is_disabled(credential)
-            && is_address_allowed(credential, from)
-            && credentials_digest(vault, credential) == self.credentials;
-        let service = super::ways::webservice(role.account(), &self.way);
-        let is_spent = state.service_cas().acme().is_spent(&self.spent_id(role.account())?);
-        let is_admitted = |service: ResourceId| {
-            is_enabled(&service) && is_allowed(state, &role, "authenticate", &service)
-        };
-        if !is_same || is_spent || !service.is_none_or(is_admitted) {
-            return None;
-        }
-        let groups = self.groups.iter().filter_map(|group| group.parse().ok()).collect();
+    /// Whether the role had this API key and password when the session began.
+    pub(crate) fn is_based_on(&self, vault: &Vault, credential: &Credential) -> bool {
+        credentials_digest(vault, credential) == self.credentials
+    }
+
+    /// The caller that the session stands for.
+    pub(crate) fn caller(&self, state: &State, role: &RoleId) -> Option<VerifiedToken> {
         Some(VerifiedToken {
-            account: role.account().clone(),
-            role_text: self.role.clone(),
-            subject: role.to_login(),
-            key_id: state.account(role.account())?.signing_key.id.clone(),
             issued_at: self.began,
             expires_at: self.end().seconds(),
-            cidr: Vec::new(),
-            groups,
-            audience: None,
-            role,
+            groups: self.groups.iter().filter_map(|group| group.parse().ok()).collect(),
+            revocation_id: Some(self.spent_id(role.account())?),
+            ..VerifiedToken::of_role(state, role)?
         })
     }
 

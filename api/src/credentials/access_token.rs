@@ -20,6 +20,8 @@ use aws_lc_rs::rsa::KeyPair as RsaKeyPair;
 use aws_lc_rs::signature::RSA_PKCS1_SHA256;
 use conclave_domain::id::{AccountName, Id, ResourceKind, RoleId};
 use conclave_domain::rbac::Subject;
+use conclave_domain::records::Credential;
+use conclave_domain::service_ca::acme::records::SpentId;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
@@ -27,6 +29,7 @@ use ipnet::IpNet;
 use jsonwebtoken::{Algorithm, DecodingKey};
 use serde_json::Value;
 
+use crate::digest::{hex, sha256};
 use crate::error::ApiError;
 use crate::wire::base64;
 
@@ -65,7 +68,7 @@ impl From<TokenError> for ApiError {
     }
 }
 
-/// The content of a token whose signature is valid.
+/// A caller: the content of a token whose signature is valid, or the same for another credential.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct VerifiedToken {
     /// The account whose key signed it.
@@ -88,9 +91,46 @@ pub(crate) struct VerifiedToken {
     pub(crate) groups: Vec<RoleId>,
     /// The part of the API that it is for; without one, all of it.
     pub(crate) audience: Option<String>,
+    /// Its `jti`; see [`token_id`].
+    pub(crate) id: Option<String>,
+    /// The id under which the log records its revocation; `None` if it cannot be revoked by itself.
+    pub(crate) revocation_id: Option<SpentId>,
+}
+
+/// The id of a token that ends with its role's API key: a random part, and a digest of that and the key.
+pub(crate) fn token_id(random: &str, credential: &Credential) -> String {
+    let digest = sha256(&[random.as_bytes(), &credential.api_key_digest.0].concat());
+    format!("{random}.{}", hex(&digest[..16]))
 }
 
 impl VerifiedToken {
+    /// A caller that has no token; `None` if its account does not exist.
+    pub(crate) fn of_role(state: &State, role: &RoleId) -> Option<Self> {
+        Some(Self {
+            account: role.account().clone(),
+            role: role.clone(),
+            role_text: role.to_string(),
+            subject: role.to_login(),
+            key_id: state.account(role.account())?.signing_key.id.clone(),
+            issued_at: 0,
+            expires_at: i64::MAX,
+            cidr: Vec::new(),
+            groups: Vec::new(),
+            audience: None,
+            id: None,
+            revocation_id: None,
+        })
+    }
+
+    /// Whether the role had this API key when the token was issued.
+    pub(crate) fn is_based_on(&self, credential: &Credential) -> bool {
+        match self.id.as_deref().and_then(|id| Some((id, id.split_once('.')?.0))) {
+            Some((id, random)) => id == token_id(random, credential),
+            // Earlier releases issue ids without a digest.
+            None => self.issued_at >= credential.rotated_at.seconds(),
+        }
+    }
+
     /// The subject for permission checks.
     pub(crate) fn as_subject(&self) -> Subject<'_> {
         Subject { role: &self.role, groups: &self.groups }
@@ -170,16 +210,23 @@ impl TokenParts {
         Ok(id.to_owned())
     }
 
+    fn signed_text(&self) -> String {
+        format!("{}.{}", base64::encode_url(&self.protected), base64::encode_url(&self.payload))
+    }
+
+    /// The same for every form of a token, since it leaves out the signature.
+    pub(super) fn revocation_id(&self, account: AccountName) -> SpentId {
+        let mut value = [0; 16];
+        value.copy_from_slice(&sha256(self.signed_text().as_bytes())[..16]);
+        SpentId { account, value }
+    }
+
     /// Verifies the signature over both parts, encoded again.
     pub(super) fn is_signed_by(&self, key: &DecodingKey) -> bool {
         if self.signature.len() != SIGNATURE_BYTES {
             return false;
         }
-        let message = format!(
-            "{}.{}",
-            base64::encode_url(&self.protected),
-            base64::encode_url(&self.payload)
-        );
+        let message = self.signed_text();
         let signature = base64::encode_url(&self.signature);
         jsonwebtoken::crypto::verify(&signature, message.as_bytes(), key, Algorithm::RS256)
             .unwrap_or(false)
@@ -366,6 +413,8 @@ pub(super) fn parse_claims(
         cidr,
         groups,
         audience: claims.get("aud").and_then(Value::as_str).map(str::to_owned),
+        id: claims.get("jti").and_then(Value::as_str).map(str::to_owned),
+        revocation_id: None,
     })
 }
 

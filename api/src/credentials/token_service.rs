@@ -147,7 +147,9 @@ impl TokenService {
         if !parts.is_signed_by(&key) {
             return Err(TokenError::Invalid);
         }
-        let verified = Arc::new(parse_claims(&parts.payload, account, key_id)?);
+        let revocation_id = Some(parts.revocation_id(account.clone()));
+        let claims = parse_claims(&parts.payload, account, key_id)?;
+        let verified = Arc::new(VerifiedToken { revocation_id, ..claims });
         verified.check_expiry_and_address(now, from)?;
         let mut shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
         if shard.len() >= SHARD_ENTRIES_MAX {

@@ -178,8 +178,8 @@ impl FailureLimiter {
     }
 }
 
-/// The address whose failures are counted: of an IPv6 address only the /64.
-fn client_network(from: IpAddr) -> IpAddr {
+/// The address that limits apply to: of an IPv6 address only the /64.
+pub(crate) fn client_network(from: IpAddr) -> IpAddr {
     match from.to_canonical() {
         IpAddr::V4(address) => address.into(),
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),

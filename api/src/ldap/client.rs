@@ -17,6 +17,7 @@ pub(crate) use crate::ldap::connection::{
     DirectoryError, LdapConnection, LdapServer, TlsMode, servers_from_annotations,
 };
 use crate::ldap::connection::{connect, with_deadline};
+use crate::ldap::dn::common_name;
 use crate::ldap::pool::{BoundAs, ConnectionPool, PoolKey};
 use crate::ldap::ranged_attributes;
 use crate::outbound::OutboundClient;
@@ -44,22 +45,41 @@ pub(crate) fn is_valid_filter(text: &str) -> bool {
     depths.all(|depth| depth <= FILTER_DEPTH_MAX) && parse_filter(text).is_ok()
 }
 
+/// Removes the white space between the parts of a filter, which may be written on several lines.
+/// Values cannot contain a literal parenthesis, so they are not changed.
+pub(crate) fn compact_filter(text: &str) -> String {
+    let mut compact = String::with_capacity(text.len());
+    for c in text.trim().chars() {
+        if c == '(' {
+            compact.truncate(compact.trim_end().len());
+        }
+        if !(c.is_whitespace() && compact.ends_with(['(', ')'])) {
+            compact.push(c);
+        }
+    }
+    compact
+}
+
 /// The filter for one login, which is escaped, so that it can only be a value (RFC 4515).
 pub(crate) fn login_filter(template: &str, login: &str) -> String {
-    template.replacen(LOGIN_PLACEHOLDER, &ldap_escape(login), 1)
+    template.replace(LOGIN_PLACEHOLDER, &ldap_escape(login))
 }
 
 /// Why a filter template is not valid; `None` if it is.
-pub(crate) fn validate_template(template: &str) -> Option<&'static str> {
-    if template.matches(LOGIN_PLACEHOLDER).count() != 1 {
-        return Some("the filter does not have exactly one %s");
+pub(crate) fn validate_template(template: &str, has_login_attribute: bool) -> Option<&'static str> {
+    match template.matches(LOGIN_PLACEHOLDER).count() {
+        0 => Some("the filter has no %s; write it where the login belongs, as in (uid=%s)"),
+        // Otherwise one person's mail address could be another's user name.
+        2.. if !has_login_attribute => Some(
+            "the filter has more than one %s; set login_attribute to the attribute that holds the user's name",
+        ),
+        _ => (!is_valid_filter(&login_filter(template, "x"))).then_some("the filter is not valid"),
     }
-    parse_filter(login_filter(template, "x")).is_err().then_some("the filter is not valid")
 }
 
 /// The filter for an attribute value, among the entries that a template can find.
 fn attribute_filter(template: &str, attribute: &str, value: &str) -> String {
-    let anybody = template.replacen(LOGIN_PLACEHOLDER, "*", 1);
+    let anybody = template.replace(LOGIN_PLACEHOLDER, "*");
     format!("(&{anybody}({attribute}={}))", ldap_escape(value))
 }
 
@@ -121,7 +141,7 @@ pub(crate) struct LdapClient {
     pub(crate) base_dn: String,
     /// Name and password for searches; `None` for anonymous ones.
     pub(crate) search_user: Option<(String, Zeroizing<String>)>,
-    /// With one [`LOGIN_PLACEHOLDER`].
+    /// With at least one [`LOGIN_PLACEHOLDER`].
     pub(crate) filter_template: String,
     /// The attribute with the user's name in policy; `None` if that is the login.
     pub(crate) login_attribute: Option<String>,
@@ -515,15 +535,6 @@ impl LdapClient {
     }
 }
 
-/// The common name in a DN. Other common names of the entry are not unique.
-fn common_name(dn: &str) -> Option<String> {
-    let (kind, rest) = dn.split_once('=')?;
-    let value = rest.split([',', '+', ';']).next()?.trim();
-    // Group names with escapes are not supported.
-    (kind.trim().eq_ignore_ascii_case("cn") && !value.contains(['\\', '"']))
-        .then(|| value.to_owned())
-}
-
 /// The one value that an entry must have of an attribute.
 fn single_value(entry: &SearchEntry, attribute: &str) -> Result<String, String> {
     // Attribute names are case-insensitive.
@@ -582,7 +593,10 @@ mod tests {
     #[test]
     fn logins_are_escaped_and_invalid_filters_refused() {
         let template = "(&(objectClass=posixAccount)(uid=%s))";
-        assert_eq!(validate_template(template), None);
+        assert_eq!(validate_template(template, false), None);
+        let either = compact_filter(" (|\r\n  (uid=%s)\n  ( mail=%s a )\n)\n");
+        assert_eq!(validate_template(&either, true), None);
+        assert_eq!(login_filter(&either, "x"), "(|(uid=x)(mail=x a ))");
         for (login, escaped) in [
             ("alice", "alice"),
             ("*", "\\2a"),
@@ -608,7 +622,7 @@ mod tests {
             assert!(validate_login_attribute(mail, bad).is_some(), "{bad}");
         }
         for bad in ["", "(uid=x)", "(|(uid=%s)(cn=%s))", "uid=%s)", "(uid=%s", "%s(", "(%s"] {
-            assert!(validate_template(bad).is_some(), "{bad}");
+            assert!(validate_template(bad, false).is_some(), "{bad}");
         }
     }
 }

@@ -2,5 +2,6 @@
 
 pub(crate) mod client;
 pub(crate) mod connection;
+pub(crate) mod dn;
 pub(crate) mod pool;
 mod ranged_attributes;

@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use conclave_domain::id::ResourceKind;
 use serde::Serialize;
 
+use crate::ldap::dn;
 use crate::ldap_sync::profile::AttributeMapping;
-use crate::ldap_sync::{dn, ssh_keys};
+use crate::ldap_sync::ssh_keys;
 
 /// Attributes with the members of a group: the first two by DN, the last by `uid`.
 pub(super) const MEMBER_ATTRIBUTES: [&str; 2] = ["member", "uniquemember"];

@@ -14,7 +14,6 @@
 
 mod changes;
 mod directory_snapshot;
-mod dn;
 mod error;
 mod profile;
 mod runs;
@@ -24,6 +23,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_domain::budget::Budget;
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, ResourceId};
@@ -49,7 +49,6 @@ use crate::policy_load::audit_events;
 use crate::policy_load::complete::complete_plan;
 use crate::policy_load::plan::{PlanError, plan_load};
 use crate::ports::RaftRole;
-use crate::request::consistency::read_state;
 use crate::services::Services;
 use crate::wire::time::milliseconds;
 use error::LdapSyncError;
@@ -245,9 +244,11 @@ async fn plan_sync(
 ) -> Result<SyncPlan, LdapSyncError> {
     let (state, profile, snapshot) = (services.state.clone(), profile.clone(), snapshot.clone());
     let rules = services.settings().rules_for_policies();
+    let depth_max = services.settings().group_depth_max;
     let work = move || {
-        let proposal = state.read(|view| {
-            let state = view.state;
+        let version = state.current();
+        let proposal = {
+            let state = version.view().state;
             if state.resource(&profile.branch).is_none() && profile.branch.identifier() != "root" {
                 return Err(LdapSyncError::Invalid(format!(
                     "policy {} not found: declare it, and let {} update it",
@@ -261,8 +262,8 @@ async fn plan_sync(
                     profile.owner, profile.branch
                 )));
             }
-            Ok(changes::compute_changes(state, &profile, &snapshot))
-        })?;
+            changes::compute_changes(state, &profile, &snapshot)
+        };
         let plan = if proposal.changes.is_empty() {
             None
         } else {
@@ -273,8 +274,9 @@ async fn plan_sync(
                 actor: (&profile.owner).into(),
                 rules,
             };
-            let planned = plan_load(&state, &request, &mut None, |_| Ok(()), |_, _| ());
-            let (plan, ()) = planned.map_err(|error| match error {
+            let planned =
+                plan_load(version.view().state, &request, &mut None, depth_max, Budget::UNLIMITED);
+            let plan = planned.map_err(|error| match error {
                 PlanError::Policy(error) => LdapSyncError::Invalid(format!(
                     "the generated policy cannot be loaded: {error}"
                 )),
@@ -365,7 +367,7 @@ async fn apply_changes(
         };
         let based_on = plan.based_on;
         let (changes, _keys) = complete_plan(services, &vault, plan).await?;
-        let newest = read_state(&services.state, |view| {
+        let newest = services.state.read(|view| {
             let versions = view.state.policy_versions(&profile.branch)?;
             versions.last_key_value().map(|(version, _)| *version)
         });
@@ -453,7 +455,7 @@ impl Services {
     pub fn due_ldap_syncs(&self) -> Vec<DueLdapSync> {
         const UNREADABLE: Duration = Duration::from_hours(1);
         let now = self.clock.now();
-        read_state(&self.state, |view| {
+        self.state.read(|view| {
             let accounts = view.state.accounts().map(|(name, _)| name);
             let profiles = accounts.flat_map(|account| profile::all_profiles(view.state, account));
             let due = profiles.filter_map(|webservice| {
@@ -484,16 +486,15 @@ impl Services {
             at: self.clock.now(),
             deadline: Instant::now() + RUN_TIME_MAX,
         };
-        let checked =
-            read_state(&self.state, |view| match profile::schedule(view.state, webservice) {
-                Some(Err(failure)) => Err(failure),
-                _ if profile::runs_variable(view.state, webservice).is_none() => {
-                    Err(LdapSyncError::Invalid(format!(
-                        "a schedule needs a variable `runs` next to {webservice}, to save its runs"
-                    )))
-                }
-                _ => Ok(()),
-            });
+        let checked = self.state.read(|view| match profile::schedule(view.state, webservice) {
+            Some(Err(failure)) => Err(failure),
+            _ if profile::runs_variable(view.state, webservice).is_none() => {
+                Err(LdapSyncError::Invalid(format!(
+                    "a schedule needs a variable `runs` next to {webservice}, to save its runs"
+                )))
+            }
+            _ => Ok(()),
+        });
         let found = match checked {
             Ok(()) => fetch_directory(self, webservice, order.deadline).await,
             Err(failure) => Err(failure),

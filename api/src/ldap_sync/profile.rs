@@ -7,16 +7,14 @@ use std::time::Duration;
 
 use conclave_domain::duration;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
-use conclave_domain::records::Sealed;
 use conclave_domain::state::State;
 use zeroize::Zeroizing;
 
 use super::error::LdapSyncError;
-use crate::ldap::client::{LdapClient, is_valid_filter, servers_from_annotations};
+use crate::ldap::client::{LdapClient, compact_filter, is_valid_filter, servers_from_annotations};
 use crate::outbound::parse_ca_certs;
-use crate::ports::View;
-use crate::request::consistency::read_state;
-use crate::request::secret_value::sealed_value;
+use crate::ports::{Vault, View};
+use crate::request::secret_value::open_setting;
 use crate::services::Services;
 
 /// Where profiles are in policy.
@@ -143,7 +141,7 @@ impl SyncProfile {
     ) -> Result<Self, LdapSyncError> {
         let name = webservice.identifier().rsplit('/').next().unwrap_or_default().to_owned();
         let vault = services.vault().map_err(LdapSyncError::Refused)?;
-        let read = read_state(&services.state, |view| {
+        let read = services.state.read(|view| {
             let resource = view.state.resource(webservice).ok_or(LdapSyncError::ProfileNotFound)?;
             let annotations = view.state.annotations(webservice).filter_map(|(name, row)| {
                 let name = name.strip_prefix(ANNOTATION_PREFIX)?;
@@ -152,22 +150,11 @@ impl SyncProfile {
             Ok::<_, LdapSyncError>((
                 resource.owner.clone(),
                 annotations.filter(|(_, value)| !value.is_empty()).collect::<HashMap<_, _>>(),
-                find_sealed_variable(view, webservice, &name, "bind-password")?,
-                find_sealed_variable(view, webservice, &name, "tls-ca-cert")?,
+                read_variable(view, &vault, webservice, &name, "bind-password")?,
+                read_variable(view, &vault, webservice, &name, "tls-ca-cert")?,
             ))
         });
         let (owner, annotations, password, authorities) = read?;
-        let open = |sealed: Option<(ResourceId, Sealed)>| -> Result<_, LdapSyncError> {
-            let Some((id, sealed)) = sealed else { return Ok(None) };
-            let secret = vault
-                .open(&id, &sealed)
-                .map_err(|fault| LdapSyncError::Invalid(format!("the value of {id}: {fault}")))?;
-            let text = std::str::from_utf8(secret.expose_secret()).map_err(|_| {
-                LdapSyncError::Invalid(format!("the value of {id} is not UTF-8 text"))
-            })?;
-            Ok(Some(Zeroizing::new(text.to_owned())).filter(|text| !text.trim().is_empty()))
-        };
-        let (password, authorities) = (open(password)?, open(authorities)?);
         let plain_allowed = services.settings().ldap.plain_allowed;
         let parts = ProfileBuilder { webservice, name, owner, annotations: &annotations };
         parts.build(password, authorities.as_deref().cloned(), plain_allowed)
@@ -175,19 +162,23 @@ impl SyncProfile {
 }
 
 /// A variable of a profile: next to its webservice, or below the path of all profiles.
-fn find_sealed_variable(
+fn read_variable(
     view: &View<'_>,
+    vault: &Vault,
     webservice: &ResourceId,
     profile: &str,
     name: &str,
-) -> Result<Option<(ResourceId, Sealed)>, LdapSyncError> {
+) -> Result<Option<Zeroizing<String>>, LdapSyncError> {
     for text in
         [format!("{PROFILES_PATH}/{profile}/{name}"), format!("{PROFILES_PATH}/{name}/{profile}")]
     {
         let id = Id::new(webservice.account().clone(), ResourceKind::Variable, &text);
         let Ok(id) = id else { continue };
-        if let Some(sealed) = sealed_value(view, &id, None).map_err(LdapSyncError::Refused)? {
-            return Ok(Some((id, sealed)));
+        if let Some(value) = open_setting(view, vault, &id, None).map_err(LdapSyncError::Refused)? {
+            let value = conclave_domain::text::setting(value.expose_secret()).ok_or_else(|| {
+                LdapSyncError::Invalid(format!("the value of {id} is not UTF-8 text"))
+            })?;
+            return Ok(Some(value).filter(|value| !value.trim().is_empty()));
         }
     }
     Ok(None)
@@ -235,7 +226,7 @@ impl ProfileBuilder<'_> {
             }
         };
         let filter = |name: &str, usual: &str| {
-            let filter = self.annotation(name).unwrap_or_else(|| usual.to_owned());
+            let filter = compact_filter(self.annotation(name).as_deref().unwrap_or(usual));
             if is_valid_filter(&filter) {
                 Ok(filter)
             } else {

@@ -17,8 +17,7 @@ use crate::ldap_sync::error::LdapSyncError;
 use crate::ldap_sync::profile::runs_variable;
 use crate::metrics::SYNC_OUTCOMES;
 use crate::ports::Secret;
-use crate::request::consistency::read_state;
-use crate::request::secret_value::{open_value, seal_value};
+use crate::request::secret_value::{open_setting, seal_value};
 use crate::services::Services;
 
 /// The least time for the policy load, so that a slow read of the directory is not wasted.
@@ -117,7 +116,7 @@ async fn try_save_run(
     order: &SyncRequest,
     run: &SyncRun,
 ) -> Result<(), LdapSyncError> {
-    let found = read_state(&services.state, |view| {
+    let found = services.state.read(|view| {
         let owner = view.state.resource(&order.webservice).map(|one| one.owner.clone())?;
         Some((runs_variable(view.state, &order.webservice)?, owner))
     });
@@ -150,7 +149,8 @@ pub(crate) fn past_runs(
     services: &Services,
     webservice: &ResourceId,
 ) -> Result<Vec<SyncRun>, LdapSyncError> {
-    let sealed = read_state(&services.state, |view| {
+    let vault = services.vault()?;
+    services.state.read(|view| {
         if view.state.resource(webservice).is_none() {
             return Err(LdapSyncError::ProfileNotFound);
         }
@@ -160,20 +160,16 @@ pub(crate) fn past_runs(
             )));
         };
         let versions = view.state.secret(&runs).into_iter().flat_map(|one| one.versions.iter());
-        let mut sealed = Vec::new();
+        let mut all = Vec::new();
         for (version, _) in versions {
-            let value = view.secret_value(&runs, *version);
-            sealed.extend(value.map_err(|fault| ApiError::Internal(format!("{runs}: {fault}")))?);
+            let value = open_setting(view, &vault, &runs, Some(*version))?;
+            all.extend(
+                value.and_then(|value| {
+                    serde_json::from_slice::<SyncRun>(value.expose_secret()).ok()
+                }),
+            );
         }
-        sealed.reverse();
-        Ok((runs, sealed))
-    });
-    let (runs, sealed) = sealed?;
-    let vault = services.vault()?;
-    let mut all = Vec::with_capacity(sealed.len());
-    for value in &sealed {
-        let secret = open_value(&vault, &runs, value)?;
-        all.extend(serde_json::from_slice::<SyncRun>(secret.expose_secret()).ok());
-    }
-    Ok(all)
+        all.reverse();
+        Ok(all)
+    })
 }

@@ -39,9 +39,15 @@ impl RequestContext {
                 Query::from_pairs(pairs)
             }
             "" | "application/x-www-form-urlencoded" => Query::parse(&text()?),
-            other if other.contains('/') => Query::default(),
+            other if other.contains('/') => {
+                if !body.is_empty() {
+                    self.unread.add_body();
+                }
+                Query::default()
+            }
             _ => Query::parse(&text()?),
         };
+        sent.check_size().map_err(ApiError::BadRequest)?;
         Ok(sent.merged_over(&self.query))
     }
 }

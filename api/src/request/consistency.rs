@@ -1,49 +1,32 @@
 //! Consistency of reads: linearizable on voters; local on followers and for clients that send
 //! `X-Conclave-Consistency: local`.
 //!
-//! Token, permission and value come from one view, so nothing can change between check and use.
+//! A request reads one immutable version of the state, so nothing can change between check and use. If it
+//! moves on to a newer one, its caller is checked again.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::runtime::{Handle, RuntimeFlavor};
+use http::header::HeaderName;
 use tokio::time::Instant;
 
 use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
-use crate::ports::{RaftRole, ReadError, StateStore, View};
-use crate::request::context::{RequestContext, check_caller_is_active};
+use crate::ports::{RaftRole, ReadError, StateVersion, View};
+use crate::request::context::RequestContext;
+use crate::request::run_to_end::Cancellation;
 
+/// The newest log index that a response depends on. A client that sends it back gets a response
+/// that is at least as new.
+pub(crate) const INDEX_HEADER: HeaderName = HeaderName::from_static("x-conclave-index");
 /// Header that asks for the local view.
 const CONSISTENCY_HEADER: &str = "x-conclave-consistency";
 /// How long a read waits for a new leader before it fails.
 const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(2);
-/// How long a refusal waits for a leader that confirms it.
-const CONFIRMATION_TIME_MAX: Duration = Duration::from_secs(20);
+/// How long a read that can do without a leader waits for one that does not respond.
+const BEST_EFFORT_TIME_MAX: Duration = Duration::from_secs(10);
 /// Pause between attempts, unless a new leader is known earlier.
 const LEADERLESS_PAUSE: Duration = Duration::from_millis(50);
-
-/// How often a read retries without blocking: enough for short writes.
-const TRY_READS_MAX: usize = 16;
-
-/// Reads from the state. While a large command is being applied this has to block, so other tasks
-/// of this thread, Raft messages above all, move to another thread meanwhile.
-pub(crate) fn read_state<R>(state: &StateStore, read: impl FnOnce(&View<'_>) -> R) -> R {
-    let mut read = read;
-    for _ in 0..TRY_READS_MAX {
-        match state.try_read(read) {
-            Ok(result) => return result,
-            Err(unread) => read = unread,
-        }
-        std::thread::yield_now();
-    }
-    let many_threads = |handle: Handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread;
-    if Handle::try_current().is_ok_and(many_threads) {
-        tokio::task::block_in_place(|| state.read(read))
-    } else {
-        state.read(read)
-    }
-}
 
 impl RequestContext {
     /// Whether the client asked for the local view.
@@ -74,15 +57,45 @@ impl RequestContext {
         Ok(())
     }
 
+    /// As [`RequestContext::read_barrier`], but without a leader the view stays unconfirmed.
+    pub(crate) async fn best_effort_barrier(&mut self) {
+        let deadline = self.deadline;
+        self.deadline = deadline.min(Instant::now() + BEST_EFFORT_TIME_MAX);
+        let _unconfirmed = self.read_barrier().await;
+        self.deadline = deadline;
+    }
+
     /// As [`RequestContext::read_barrier`], even when the client asked for the local view.
     pub(crate) async fn linearizable_barrier(&mut self) -> Result<(), ApiError> {
-        let give_up = self.deadline.min(Instant::now() + LEADERLESS_TIME_MAX);
+        self.barrier_until(self.deadline.min(Instant::now() + LEADERLESS_TIME_MAX)).await
+    }
+
+    /// As [`RequestContext::linearizable_barrier`], but waits for a leader for as long as a write does.
+    pub(crate) async fn barrier_across_election(&mut self) -> Result<(), ApiError> {
+        self.barrier_until(self.deadline).await
+    }
+
+    /// The barrier before a write. If the client has left meanwhile, the write is dropped: it may have
+    /// sent a later one to another node.
+    pub(crate) async fn write_barrier(&mut self) -> Result<(), ApiError> {
+        self.barrier_across_election().await?;
+        if self.progress.cancellation.as_ref().is_some_and(Cancellation::is_cancelled) {
+            return Err(ApiError::unavailable(
+                "the client disconnected before the write was proposed",
+            ));
+        }
+        Ok(())
+    }
+
+    async fn barrier_until(&mut self, give_up: Instant) -> Result<(), ApiError> {
         loop {
             let leadership = self.services.proposer.leadership();
             let barrier = self.services.proposer.read_barrier();
             match tokio::time::timeout_at(self.deadline, barrier).await {
                 Ok(Ok(index)) => {
                     self.log_index = self.log_index.max(index);
+                    self.progress.is_confirmed = true;
+                    self.refresh_view();
                     return Ok(());
                 }
                 Ok(Err(ReadError::NoLeader)) if Instant::now() + LEADERLESS_PAUSE < give_up => {
@@ -99,101 +112,98 @@ impl RequestContext {
         }
     }
 
-    /// Runs `decide` on a view with the promised consistency, after checking that the caller still
-    /// exists in it.
-    pub(crate) async fn with_view<R>(
+    /// Makes the newest version of the state the one that this request reads.
+    pub(crate) fn fix_view(&mut self) {
+        self.progress.version = Some(self.services.state.current());
+        self.progress.is_caller_checked = false;
+    }
+
+    /// Moves on to the newest version, after this request or another has changed the state.
+    pub(crate) fn refresh_view(&mut self) {
+        if self.progress.version.is_some() {
+            self.fix_view();
+        }
+    }
+
+    /// Lets go of the version, whose memory could otherwise not be freed.
+    pub(crate) fn release_view(&mut self) {
+        self.progress.version = None;
+        self.progress.is_confirmed = false;
+        self.progress.is_caller_checked = false;
+    }
+
+    /// Whether a leader has confirmed the view since the request began, or since it last waited.
+    pub(crate) fn is_view_confirmed(&self) -> bool {
+        self.progress.is_confirmed
+    }
+
+    /// The version of the state that this request reads.
+    pub(crate) fn version(&mut self) -> Arc<StateVersion> {
+        let version = self.progress.version.clone();
+        let version = version.unwrap_or_else(|| self.services.state.current());
+        self.log_index = self.log_index.max(version.view().applied.0);
+        version
+    }
+
+    /// Runs `decide` on the request's view, with a caller whose credential is valid in that view.
+    pub(crate) fn with_view<R>(
         &mut self,
         decide: impl FnOnce(&View<'_>, &VerifiedToken) -> Result<R, ApiError>,
     ) -> Result<R, ApiError> {
-        self.caller()?;
-        self.read_barrier().await?;
-        self.with_local_view(decide)
+        let version = self.version();
+        let (view, caller) = (version.view(), self.caller()?);
+        if !self.progress.is_caller_checked {
+            let checked = self.progress.conditions.check(view.state, caller);
+            checked.map_err(|(response, reason)| ApiError::credential(response, reason))?;
+        }
+        decide(&view, caller)
     }
 
-    /// As [`RequestContext::with_view`], on the current local view.
-    pub(crate) fn with_local_view<R>(
-        &mut self,
-        decide: impl FnOnce(&View<'_>, &VerifiedToken) -> Result<R, ApiError>,
-    ) -> Result<R, ApiError> {
-        let caller = Arc::clone(self.caller()?);
-        self.with_unauthenticated_view(|view| {
-            check_caller_is_active(view.state, &caller)?;
-            decide(view, &caller)
-        })
-    }
-
-    /// Runs `decide` on the current local view, without a caller.
+    /// Runs `decide` on the request's view, without a caller.
     pub(crate) fn with_unauthenticated_view<R>(
         &mut self,
         decide: impl FnOnce(&View<'_>) -> Result<R, ApiError>,
     ) -> Result<R, ApiError> {
-        let (result, applied) =
-            read_state(&self.services.state, |view| (decide(view), view.applied));
-        self.log_index = self.log_index.max(applied.0);
-        result
+        decide(&self.version().view())
     }
 
-    /// Checks a write before it is proposed: on the local view first and, if that refuses it, again
-    /// on a linearizable one. The check is repeated when the log applies the command, so an
-    /// outdated "yes" does no harm.
+    /// Checks a write before it is proposed. A refusal on an unconfirmed view is checked again on a
+    /// confirmed one. The log repeats the check, so an outdated "yes" does no harm.
     pub(crate) async fn check_write<R>(
         &mut self,
         decide: impl Fn(&View<'_>, &VerifiedToken) -> Result<R, ApiError>,
     ) -> Result<R, ApiError> {
-        match self.with_local_view(&decide) {
-            Ok(allowed) => Ok(allowed),
-            Err(_perhaps_outdated) => {
-                self.linearizable_barrier().await?;
-                self.with_local_view(&decide)
-            }
+        let outcome = self.with_view(&decide);
+        if outcome.is_ok() || self.is_view_confirmed() {
+            return outcome;
+        }
+        self.linearizable_barrier().await?;
+        self.with_view(&decide)
+    }
+
+    /// Waits until this node has applied the index that the client says it has already seen.
+    pub(crate) async fn wait_for_requested_index(&mut self) -> Result<(), ApiError> {
+        match self.header(INDEX_HEADER.as_str()).and_then(|text| text.trim().parse().ok()) {
+            Some(index) => self.wait_for_index(index).await,
+            None => Ok(()),
         }
     }
 
-    /// As [`RequestContext::check_write`] for callers that the handler has identified. Waits for a leader
-    /// before it believes a refusal: some clients give up for an hour after one.
-    pub(crate) async fn confirm_refusal<R>(
-        &mut self,
-        decide: impl Fn(&View<'_>) -> Result<R, ApiError>,
-    ) -> Result<R, ApiError> {
-        if let Ok(allowed) = self.with_unauthenticated_view(&decide) {
-            return Ok(allowed);
+    /// Waits until this node has applied an index, and moves on to a view that has it.
+    pub(crate) async fn wait_for_index(&mut self, index: u64) -> Result<(), ApiError> {
+        if self.services.state.applied_index() < index {
+            let limit = self.services.settings().index_wait_max;
+            self.services.proposer.wait_applied(index, limit).await?;
         }
-        self.barrier_across_election().await?;
-        self.with_unauthenticated_view(&decide)
-    }
-
-    /// As [`RequestContext::linearizable_barrier`], but waits much longer for a leader.
-    pub(crate) async fn barrier_across_election(&mut self) -> Result<(), ApiError> {
-        let give_up = Instant::now() + CONFIRMATION_TIME_MAX;
-        self.deadline = self.deadline.max(give_up + LEADERLESS_TIME_MAX);
-        while let Err(error) = self.linearizable_barrier().await {
-            if Instant::now() >= give_up {
-                return Err(error);
-            }
-            tokio::time::sleep(LEADERLESS_PAUSE).await;
-        }
+        self.refresh_view();
         Ok(())
     }
 
-    /// Waits until this node has applied the index that the client has already seen.
-    pub(crate) async fn wait_for_index(&mut self, index: u64) -> Result<(), ApiError> {
-        if self.services.state.applied_index() >= index {
-            return Ok(());
-        }
-        let limit = self.services.settings().index_wait_max;
-        Ok(self.services.proposer.wait_applied(index, limit).await?)
-    }
-
-    /// Refuses to authenticate anybody when the view is too old to know about recent revocations.
+    /// Refuses to verify a credential when the view may be too old to know about its revocation.
     pub(crate) fn check_staleness(&self) -> Result<(), ApiError> {
         let services = &self.services;
-        // Voters confirm their view with the leader, unless the client asked for the local one.
-        // Without this check, a revoked key would still work on a voter that is cut off.
-        if services.proposer.role() != RaftRole::Follower && !self.wants_local_read() {
-            return Ok(());
-        }
-        let age = services.proposer.staleness().unwrap_or(Duration::MAX);
-        if age <= services.settings().staleness_max {
+        let is_recent = |age: Duration| age <= services.settings().staleness_max;
+        if self.is_view_confirmed() || services.proposer.staleness().is_some_and(is_recent) {
             Ok(())
         } else {
             Err(ApiError::unavailable(

@@ -7,24 +7,27 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
-use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use http::header::{AUTHORIZATION, HeaderValue};
-use http::{HeaderMap, Method, StatusCode};
+use http::{Extensions, HeaderMap, Method};
 use rustls::pki_types::CertificateDer;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use crate::audit::AuditEvent;
-use crate::console::session::Session;
+use crate::capacity::Share;
 use crate::credentials::access_token::{TokenError, VerifiedToken};
+use crate::digest::sha256;
 use crate::error::ApiError;
 use crate::http::limits;
+use crate::ports::StateVersion;
+use crate::request::credential::Conditions;
 use crate::request::route_info::RouteInfo;
 use crate::request::run_to_end::Cancellation;
 use crate::services::Services;
 use crate::wire::query::Query;
+use crate::wire::unread::UnreadFields;
 
 /// Path parameters, decoded.
 #[derive(Debug, Clone, Default)]
@@ -41,6 +44,8 @@ pub(crate) struct PathParams {
     pub(crate) issuer: Option<String>,
     /// A secret in the path.
     pub(crate) token: Option<Zeroizing<String>>,
+    /// For a request without a route: the methods that its path does have.
+    pub(crate) other_methods: Vec<&'static str>,
 }
 
 /// One request in progress.
@@ -62,8 +67,6 @@ pub(crate) struct RequestContext {
     pub(crate) now: Timestamp,
     pub(crate) deadline: Instant,
     pub(crate) principal: Option<Arc<VerifiedToken>>,
-    /// The session, if the request comes from the web console.
-    pub(crate) session: Option<Arc<Session>>,
     /// What to record. The handler adds this before it decides.
     pub(crate) audit_events: Vec<AuditEvent>,
     /// The reason for the audit record, where it differs from the error's own.
@@ -75,22 +78,58 @@ pub(crate) struct RequestContext {
     pub(crate) token_groups: Vec<RoleId>,
     /// The newest log index that the response depends on.
     pub(crate) log_index: u64,
+    /// The fields of query and body that the handler has not read.
+    pub(crate) unread: UnreadFields,
+    /// What a protocol has parsed on the way to its credential, for its handlers.
+    pub(crate) extensions: Extensions,
+    pub(crate) progress: Progress,
+}
+
+/// What the pipeline keeps about a request.
+#[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is set by a different step")]
+pub(crate) struct Progress {
     /// Its place among the requests in progress. A request that waits for a change gives it up.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
+    /// Its place among the requests that wait for a change.
+    pub(crate) waiting: Option<Share>,
+    pub(crate) has_waited: bool,
+    /// The memory reserved for a large body.
+    pub(crate) body_memory: Option<OwnedSemaphorePermit>,
+    /// The digest of the body, if the request has an idempotency key.
+    pub(crate) body_digest: Option<[u8; 32]>,
     /// Set for requests that continue after their client has disconnected.
     pub(crate) cancellation: Option<Cancellation>,
+    /// The version of the state that the request reads; without one, it reads the newest.
+    pub(crate) version: Option<Arc<StateVersion>>,
+    /// Whether a leader has confirmed that version.
+    pub(crate) is_confirmed: bool,
+    /// Whether the caller has been checked against that version.
+    pub(crate) is_caller_checked: bool,
+    /// What keeps the caller's credential valid.
+    pub(crate) conditions: Conditions,
+    /// The role that a credential names, where the request has no verified caller.
+    pub(crate) claimed_role: Option<RoleId>,
+    /// Whether the credential is a session of the web console.
+    pub(crate) is_from_console: bool,
 }
 
 impl RequestContext {
-    /// The caller, by its token.
+    /// The verified caller.
     pub(crate) fn caller(&self) -> Result<&Arc<VerifiedToken>, ApiError> {
         self.principal.as_ref().ok_or_else(|| TokenError::Missing.into())
     }
 
-    /// The caller's role id for audit records; empty without a token or a session.
+    /// The caller's role id for audit records; empty for an anonymous request.
     pub(crate) fn user(&self) -> String {
-        let role = self.principal.as_ref().map(|caller| &caller.role_text);
-        role.or(self.session.as_ref().map(|session| &session.role)).cloned().unwrap_or_default()
+        let verified = self.principal.as_ref().map(|caller| caller.role_text.clone());
+        let claimed = || self.progress.claimed_role.as_ref().map(ToString::to_string);
+        verified.or_else(claimed).unwrap_or_default()
+    }
+
+    /// Whether the request comes from the web console, which gets no keys or tokens.
+    pub(crate) fn is_from_console(&self) -> bool {
+        self.progress.is_from_console
     }
 
     /// The account in the path.
@@ -134,31 +173,31 @@ impl RequestContext {
         self.headers.get(AUTHORIZATION).map(HeaderValue::as_bytes)
     }
 
+    /// The token in `Authorization: Bearer`.
+    pub(crate) fn bearer_token(&self) -> Option<&str> {
+        let (scheme, token) = self.header(AUTHORIZATION.as_str())?.split_once(' ')?;
+        scheme.eq_ignore_ascii_case("bearer").then_some(token)
+    }
+
     /// Reads the whole body into memory that is zeroized on drop.
     pub(crate) async fn take_body(
         &mut self,
         bytes_max: usize,
     ) -> Result<Zeroizing<Vec<u8>>, ApiError> {
         let time_max = self.services.settings().body_time_max;
-        match self.body.take() {
-            Some(body) if http_body::Body::size_hint(&body).lower() > bytes_max as u64 => {
-                limits::discard_body(body, &self.headers).await;
-                Err(ApiError::BodyTooLarge { bytes_max })
-            }
-            Some(body) => limits::read_body(body, bytes_max, time_max).await,
-            None => Ok(Zeroizing::default()),
+        let Some(body) = self.body.take() else { return Ok(Zeroizing::default()) };
+        let size = http_body::Body::size_hint(&body);
+        if size.lower() > bytes_max as u64 {
+            limits::discard_body(body, &self.headers).await;
+            return Err(ApiError::BodyTooLarge { bytes_max });
         }
-    }
-
-    /// Before a request waits for a change: it gives up its place among the requests in progress.
-    pub(crate) fn begin_waiting(&mut self) -> Result<OwnedSemaphorePermit, ApiError> {
-        self.permit = None;
-        self.services.waiting.clone().try_acquire_owned().map_err(|_full| {
-            ApiError::Plain(
-                StatusCode::TOO_MANY_REQUESTS,
-                "too many requests wait for changes".to_owned(),
-            )
-        })
+        let expected = size.exact().and_then(|bytes| bytes.try_into().ok()).unwrap_or(bytes_max);
+        self.progress.body_memory = self.services.capacity.reserve_body(expected)?;
+        let bytes = limits::read_body(body, bytes_max, time_max).await?;
+        if self.has_idempotency_key() && !bytes.is_empty() {
+            self.progress.body_digest = Some(sha256(&bytes));
+        }
+        Ok(bytes)
     }
 
     /// Adds an audit event. Call this before deciding, so that errors are recorded too.
@@ -181,20 +220,4 @@ impl RequestContext {
             ..AuditEvent::default()
         });
     }
-}
-
-/// Checks that the caller still exists: its account's signing key and its role.
-pub(crate) fn check_caller_is_active(
-    state: &State,
-    caller: &VerifiedToken,
-) -> Result<(), ApiError> {
-    if !caller.is_signing_key_active(state) {
-        return Err(TokenError::Invalid.into());
-    }
-    check_role_exists(state, &caller.role)
-}
-
-/// A valid token of a deleted role has no rights.
-fn check_role_exists(state: &State, role: &RoleId) -> Result<(), ApiError> {
-    if state.role(role).is_some() { Ok(()) } else { Err(ApiError::FORBIDDEN) }
 }

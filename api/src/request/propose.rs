@@ -69,21 +69,28 @@ impl RequestContext {
             .map_err(|error| ApiError::Internal(format!("reply of the log: {error}")))
     }
 
-    /// Creates the command's id: random, or derived from the idempotency key, caller, route and
-    /// body, so that no other caller or request can get its reply.
+    /// Creates the command's id: random, or derived from the idempotency key, caller, route, query and
+    /// body, so that no other caller or request can get its reply. `body_digest` replaces the digest
+    /// of the body, unless it is all zeros.
     pub(crate) fn command_id(&self, body_digest: &[u8; 32]) -> Result<RequestId, ApiError> {
         let mut id = [0_u8; 16];
         match self.headers.get(IDEMPOTENCY_KEY_HEADER) {
             None => id = unique_id()?,
             Some(key) => {
+                let own_digest =
+                    self.progress.body_digest.as_ref().filter(|_| *body_digest == [0; 32]);
+                let query = (!self.query.is_empty()).then(|| self.query.canonical_text());
                 let mut text = Vec::with_capacity(256);
                 for part in [
                     self.user().as_bytes(),
                     self.method.as_str().as_bytes(),
                     self.path.as_bytes(),
                     key.as_bytes(),
-                    body_digest,
-                ] {
+                    own_digest.unwrap_or(body_digest),
+                ]
+                .into_iter()
+                .chain(query.as_ref().map(String::as_bytes))
+                {
                     // Length prefixes make the encoding unambiguous.
                     text.extend_from_slice(&(part.len() as u64).to_be_bytes());
                     text.extend_from_slice(part);
@@ -105,6 +112,7 @@ impl RequestContext {
         actor: Actor,
         body: Command,
     ) -> Result<Reply, ApiError> {
+        self.refuse_ignored_protections()?;
         let body = self.with_token_groups(&actor, body);
         let envelope = Envelope {
             request_id,
@@ -115,13 +123,14 @@ impl RequestContext {
         };
         let services = self.services.clone();
         let (index, reply) = services
-            .propose(&envelope, self.deadline, self.cancellation.as_ref())
+            .propose(&envelope, self.deadline, self.progress.cancellation.as_ref())
             .await
             .inspect_err(|refusal| {
                 let reason = refusal.reason();
                 tracing::warn!(%reason, request_id = %self.request_id, "write.propose gave up");
             })?;
         self.log_index = self.log_index.max(index);
+        self.refresh_view();
         Ok(reply)
     }
 }

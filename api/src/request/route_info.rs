@@ -10,15 +10,38 @@ use crate::settings::Settings;
 /// The media type of the v2 API.
 pub(crate) const V2_MEDIA_TYPE: &str = "application/x.secretsmgr.v2beta+json";
 
-/// Whether a route needs an access token.
+/// Which credential a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Auth {
-    /// No token needed.
+    /// None. One that is sent is ignored, and the request is not audited.
     Open,
-    /// The handler decides; a token that is sent must be valid.
+    /// The request exchanges a proof of identity, which its handler passes to the verifier.
+    Login,
+    /// The credential may be missing, but one that is sent must be valid.
     Optional,
-    /// Required.
+    /// A valid credential of the route's protocol.
     Token,
+}
+
+/// How recent the view of a request must be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Barrier {
+    /// A voter confirms its view with the leader, and fails without one.
+    Strict,
+    /// As [`Barrier::Strict`], but without a leader the local view is used.
+    BestEffort,
+    /// The local view, for public data and for routes that are needed most when there is no leader.
+    Local,
+}
+
+impl Barrier {
+    /// The barrier of a route that does not name one.
+    pub(crate) const fn default_for(auth: Auth) -> Self {
+        match auth {
+            Auth::Open => Self::Local,
+            Auth::Login | Auth::Optional | Auth::Token => Self::Strict,
+        }
+    }
 }
 
 /// Features that can be disabled; their routes then return 404.
@@ -32,6 +55,8 @@ pub enum Feature {
     Seeds,
     /// The web console.
     Console,
+    /// Prometheus metrics.
+    Metrics,
 }
 
 impl Feature {
@@ -42,6 +67,7 @@ impl Feature {
             Self::DynamicSecrets => settings.dynamic_secrets_enabled,
             Self::Seeds => !settings.seed_accounts.is_empty(),
             Self::Console => settings.console.enabled,
+            Self::Metrics => settings.metrics,
         }
     }
 }
@@ -51,6 +77,9 @@ impl Feature {
 pub enum Access {
     /// Reads only.
     Read,
+    /// As [`Access::Read`], with work that grows with the stored data. Only a few such requests run at a
+    /// time, outside the threads that serve other requests.
+    Scan,
     /// As [`Access::Read`], and may wait for minutes until something changes.
     Watch,
     /// Changes the state, so followers refuse or forward it.
@@ -70,8 +99,10 @@ pub struct RouteInfo {
     pub kinds: &'static [ResourceKind],
     /// The query parameter whose presence selects this row.
     pub selector: Option<&'static str>,
-    /// Whether it needs a token.
+    /// Which credential it needs.
     pub auth: Auth,
+    /// How recent its view must be.
+    pub barrier: Barrier,
     /// Whether it writes.
     pub access: Access,
     /// The feature it belongs to, if that can be disabled.
@@ -95,25 +126,5 @@ impl RouteInfo {
     /// Whether it only describes this node, such as a health check.
     pub(crate) fn is_status(&self) -> bool {
         self.auth == Auth::Open && self.message_id == "status"
-    }
-
-    /// Whether it belongs to Consul's API, whose errors are plain text.
-    pub(crate) fn is_connect(&self) -> bool {
-        self.pattern.starts_with("/v1/") && !self.is_vault()
-    }
-
-    /// Whether it belongs to Vault's API, whose errors are lists in JSON.
-    pub(crate) fn is_vault(&self) -> bool {
-        self.name.starts_with("vault.")
-    }
-
-    /// Whether it belongs to ACME, whose errors are problem documents.
-    pub(crate) fn is_acme(&self) -> bool {
-        self.name.starts_with("acme.")
-    }
-
-    /// Whether it belongs to the v2 API, which has its own error documents.
-    pub(crate) fn is_v2(&self) -> bool {
-        self.name.starts_with("v2.")
     }
 }

@@ -9,11 +9,15 @@ use serde_json::{Value, json};
 
 use crate::error::ApiError;
 use crate::request::authorize;
+use crate::request::budget::write_array;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
+use crate::wire::json;
 
 const LIMIT: u32 = 100;
 const LIMIT_MAX: u32 = 1000;
+/// Most steps of a chain that are shown.
+const CHAIN_MAX: usize = 128;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (resource, user) = (call.id()?, call.user());
@@ -27,18 +31,19 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     );
     let limit = call.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT) as usize;
     let offset = call.number("offset", 0..=u32::MAX)?.unwrap_or(0) as usize;
-    let document = call
-        .with_view(|view, caller| {
-            let (state, viewer) = (view.state, caller.as_subject());
-            authorize::require_visible(state, viewer, &resource)?;
-            let access = Access::of(state, &privilege, &resource);
-            let page = access.roles().skip(offset).take(limit);
-            let roles: Vec<Value> =
-                page.map(|role| document(state, viewer, &access, role)).collect();
-            Ok(json!({ "privilege": privilege, "count": access.roles().len(), "roles": roles }))
-        })
-        .await?;
-    Ok(ApiResponse::json(&document))
+    let body = call.with_budget(|view, caller, budget| {
+        let (state, viewer) = (view.state, caller.as_subject());
+        authorize::require_visible(state, viewer, &resource)?;
+        let access = Access::of(state, &privilege, &resource);
+        let mut body = format!("{{\"count\":{},\"privilege\":", access.roles().len()).into_bytes();
+        json::write(&mut body, &privilege);
+        body.extend_from_slice(b",\"roles\":");
+        let page = access.roles().skip(offset).take(limit);
+        write_array(&mut body, page.map(|role| document(state, viewer, &access, role)), budget)?;
+        body.push(b'}');
+        Ok(body)
+    })?;
+    Ok(ApiResponse::json_bytes(body))
 }
 
 /// A chain ends before a membership that `/roles` would not show to the viewer either, unless it is one of
@@ -50,7 +55,7 @@ fn document(state: &State, viewer: Subject<'_>, access: &Access, role: &RoleId) 
                 .into_iter()
                 .any(|id| rbac::is_visible(state, viewer, id))
     };
-    let chain = access.chain(role).take_while(is_shown).map(|grant| {
+    let chain = access.chain(role).take(CHAIN_MAX).take_while(is_shown).map(|grant| {
         json!({
             "grant": grant.kind.as_str(),
             "of": grant.target.to_string(),
@@ -58,11 +63,13 @@ fn document(state: &State, viewer: Subject<'_>, access: &Access, role: &RoleId) 
         })
     });
     let chain: Vec<Value> = chain.collect();
-    let is_whole = chain.len() == access.chain(role).count();
+    let is_whole = access.chain(role).nth(chain.len()).is_none();
+    let is_truncated = !is_whole && chain.len() == CHAIN_MAX;
     json!({
         "role": role.to_string(),
         "chain": chain,
-        "is_partly_hidden": !is_whole,
+        "is_partly_hidden": !is_whole && !is_truncated,
+        "is_truncated": is_truncated,
         "has_other_chains": is_whole && access.has_other_chains(role),
     })
 }

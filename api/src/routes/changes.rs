@@ -49,7 +49,7 @@ impl Cursor {
     fn now(call: &mut RequestContext) -> Result<Self, ApiError> {
         let cluster = call.services.cluster_reporter().map_or(0, |reporter| reporter.revision());
         let settings = call.services.settings();
-        call.with_local_view(|view, caller| {
+        call.with_view(|view, caller| {
             let (state, subject, account) = (view.state, caller.as_subject(), &caller.account);
             let reads_audit =
                 rbac::is_allowed(state, subject, "read", &rbac::audit_resource(account));
@@ -78,7 +78,6 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         return Ok(respond(Cursor::now(call)?, &[]));
     };
     let deadline = Instant::now() + Duration::from_secs(seconds.into());
-    let _place = call.begin_waiting()?;
     loop {
         let now = Cursor::now(call)?;
         let changed = [
@@ -89,10 +88,15 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         ];
         let topics: Vec<&str> =
             changed.iter().filter(|(_, is)| *is).map(|(topic, _)| *topic).collect();
-        if !topics.is_empty() || Instant::now() >= deadline || call.services.is_draining() {
+        if !topics.is_empty()
+            || Instant::now() >= deadline
+            || call.services.is_draining()
+            || !call.may_wait()
+        {
             return Ok(respond(now, &topics));
         }
         known = now;
+        call.begin_waiting()?;
         sleep(CHECK_INTERVAL).await;
     }
 }

@@ -34,7 +34,7 @@ fn authorize(call: &mut RequestContext, what: &str) -> Result<Arc<dyn ClusterRep
         format!("{user} failed to look at the {what} of the cluster"),
     );
     let accounts = call.services.settings().cluster_accounts.clone();
-    let _permit = call.with_local_view(|view, caller| {
+    let _permit = call.with_view(|view, caller| {
         require_cluster_read(view.state, caller.as_subject(), &accounts)
     })?;
     call.services.cluster_reporter()

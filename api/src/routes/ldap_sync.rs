@@ -10,7 +10,7 @@ use http::header::{ACCEPT, HeaderValue};
 use serde_json::json;
 
 use crate::error::ApiError;
-use crate::ldap::client::is_valid_filter;
+use crate::ldap::client::{compact_filter, is_valid_filter};
 use crate::ldap_sync::{self, SyncRequest, TrialFilters};
 use crate::request::authorize;
 use crate::request::context::RequestContext;
@@ -34,31 +34,27 @@ fn add_audit_event(call: &mut RequestContext, operation: &'static str, webservic
 
 /// A filter to try, which goes into the audit record.
 fn trial_filter(call: &mut RequestContext, name: &'static str) -> Result<Option<String>, ApiError> {
-    let Some(filter) = call.query.non_blank(name).map(str::trim) else { return Ok(None) };
+    let Some(filter) = call.query.non_blank(name).map(compact_filter) else { return Ok(None) };
     if let Some(event) = call.audit_events.first_mut() {
-        event.subject.push((name.into(), filter.to_owned()));
+        event.subject.push((name.into(), filter.clone()));
     }
-    if !is_valid_filter(filter) {
+    if !is_valid_filter(&filter) {
         return Err(ApiError::InvalidArgument(format!(
             "'{name}' is {filter:?}: write an LDAP filter such as (objectClass=posixAccount)"
         )));
     }
-    Ok(Some(filter.to_owned()))
+    Ok(Some(filter))
 }
 
 /// `GET /ldap-sync/{account}/{profile}[?user_filter=…&group_filter=…]`.
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let webservice = webservice_in_path(call)?;
     add_audit_event(call, "show", &webservice);
-    let is_owner = call
-        .with_view(|view, caller| {
-            let (state, subject) = (view.state, caller.as_subject());
-            let _permit = authorize::require_privilege(state, subject, "execute", &webservice)?;
-            Ok(state
-                .resource(&webservice)
-                .is_some_and(|one| rbac::holds(state, subject, &one.owner)))
-        })
-        .await?;
+    let is_owner = call.with_view(|view, caller| {
+        let (state, subject) = (view.state, caller.as_subject());
+        let _permit = authorize::require_privilege(state, subject, "execute", &webservice)?;
+        Ok(state.resource(&webservice).is_some_and(|one| rbac::holds(state, subject, &one.owner)))
+    })?;
     let trial = TrialFilters {
         users: trial_filter(call, "user_filter")?,
         groups: trial_filter(call, "group_filter")?,
@@ -112,11 +108,9 @@ pub(crate) async fn runs(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let did = format!("{user} listed the runs of {webservice}");
     let tried = format!("{user} tried to list the runs of {webservice}");
     call.add_audit_event("ldap-sync", "list", subject, did, tried);
-    let _permit = call
-        .with_view(|view, caller| {
-            authorize::require_privilege(view.state, caller.as_subject(), "read", &webservice)
-        })
-        .await?;
+    let _permit = call.with_view(|view, caller| {
+        authorize::require_privilege(view.state, caller.as_subject(), "read", &webservice)
+    })?;
     let runs = ldap_sync::past_runs(&call.services, &webservice);
     Ok(ApiResponse::json(&runs.map_err(|failure| failure.into_refusal(&webservice))?))
 }
@@ -135,14 +129,12 @@ pub(crate) async fn policy(call: &mut RequestContext) -> Result<ApiResponse, Api
     let unknown = || ApiError::Unprocessable(format!("configuration {name:?} not found"));
     let webservice = ldap_sync::webservice(&account, &name).ok_or_else(unknown)?;
     add_audit_event(call, "show", &webservice);
-    let _permit = call
-        .with_view(|view, caller| {
-            if !rbac::is_visible(view.state, caller.as_subject(), &webservice) {
-                return Err(unknown());
-            }
-            authorize::require_privilege(view.state, caller.as_subject(), "execute", &webservice)
-        })
-        .await?;
+    let _permit = call.with_view(|view, caller| {
+        if !rbac::is_visible(view.state, caller.as_subject(), &webservice) {
+            return Err(unknown());
+        }
+        authorize::require_privilege(view.state, caller.as_subject(), "execute", &webservice)
+    })?;
     let services = call.services.clone();
     let mut body = String::new();
     let mut event = |document: &serde_json::Value| {

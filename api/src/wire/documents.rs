@@ -1,6 +1,8 @@
 //! JSON documents of resources and roles. The key `policy` is missing, never null, if there is no
 //! policy; keys of one kind only appear only on documents of that kind.
 
+use std::sync::Arc;
+
 use conclave_domain::host_factory;
 use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::records::{
@@ -106,11 +108,19 @@ fn secret_text<S: Serializer>(secret: &Option<Secret>, serializer: S) -> Result<
     serializer.serialize_str(std::str::from_utf8(bytes).unwrap_or_default())
 }
 
+fn policy_text<S: Serializer>(
+    version: &Arc<PolicyVersion>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&version.policy_text)
+}
+
 #[derive(Serialize)]
 struct PolicyVersionDocument {
     version: u32,
     created_at: String,
-    policy_text: String,
+    #[serde(serialize_with = "policy_text")]
+    policy_text: Arc<PolicyVersion>,
     policy_sha256: String,
     finished_at: String,
     client_ip: String,
@@ -162,10 +172,10 @@ fn secrets(state: &State, id: &ResourceId) -> Vec<SecretDocument> {
 }
 
 fn policy_versions(state: &State, id: &ResourceId) -> Vec<PolicyVersionDocument> {
-    let document = |(version, record): (&u32, &PolicyVersion)| PolicyVersionDocument {
+    let document = |(version, record): (&u32, &Arc<PolicyVersion>)| PolicyVersionDocument {
         version: *version,
         created_at: time::with_offset(record.created_at),
-        policy_text: record.policy_text.clone(),
+        policy_text: Arc::clone(record),
         policy_sha256: record.policy_sha256.clone(),
         finished_at: time::with_offset(record.finished_at),
         client_ip: record.client_ip.clone(),

@@ -3,7 +3,9 @@
 
 use zeroize::Zeroizing;
 
-/// Most parameters read from one query; the rest are ignored.
+use super::unread::UnreadFields;
+
+/// Most parameters in a query or a body.
 pub(crate) const PARAMETERS_MAX: usize = 1000;
 
 /// The parameters of a request, in the order in which they came.
@@ -11,6 +13,8 @@ pub(crate) const PARAMETERS_MAX: usize = 1000;
 pub(crate) struct Query {
     pairs: Vec<(String, String)>,
     lists: Vec<MixedList>,
+    /// Each accessor marks its parameter as read.
+    unread: UnreadFields,
 }
 
 /// A list in which only some commas were escaped: escaped ones belong to an item.
@@ -23,7 +27,7 @@ struct MixedList {
 impl Query {
     /// Parses the text after the `?`.
     pub(crate) fn parse(text: &str) -> Self {
-        let pairs = text.split(['&', ';']).filter(|pair| !pair.is_empty()).take(PARAMETERS_MAX);
+        let pairs = text.split(['&', ';']).filter(|pair| !pair.is_empty()).take(PARAMETERS_MAX + 1);
         let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         let is_mixed =
             |value: &str| value.contains(',') && (value.contains("%2C") || value.contains("%2c"));
@@ -31,12 +35,34 @@ impl Query {
             MixedList { name: decode(name), items: value.split(',').map(decode).collect() }
         });
         let lists = lists.collect();
-        Self { pairs: pairs.map(|(name, value)| (decode(name), decode(value))).collect(), lists }
+        let pairs = pairs.map(|(name, value)| (decode(name), decode(value)));
+        Self { lists, ..Self::from_pairs(pairs.collect()) }
     }
 
     /// From pairs that come from elsewhere, such as a JSON body.
     pub(crate) fn from_pairs(pairs: Vec<(String, String)>) -> Self {
-        Self { pairs, lists: Vec::new() }
+        let unread = UnreadFields::default();
+        for (name, _) in &pairs {
+            unread.add(base_name(name));
+        }
+        Self { pairs, lists: Vec::new(), unread }
+    }
+
+    /// Refuses more parameters than were parsed.
+    pub(crate) fn check_size(&self) -> Result<(), String> {
+        if self.pairs.len() <= PARAMETERS_MAX {
+            return Ok(());
+        }
+        Err(format!("the request exceeds the limit of {PARAMETERS_MAX} parameters; send fewer"))
+    }
+
+    /// The parameters that no accessor has been asked for yet.
+    pub(crate) fn unread(&self) -> UnreadFields {
+        self.unread.clone()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.pairs.is_empty()
     }
 
     /// These parameters, plus those of `base` whose name is not used here. Lists and maps are
@@ -45,8 +71,11 @@ impl Query {
         let own: Vec<&str> = self.pairs.iter().map(|(name, _)| base_name(name)).collect();
         let inherited = base.pairs.iter().filter(|(name, _)| !own.contains(&base_name(name)));
         let mut all: Vec<_> = inherited.cloned().collect();
+        for name in own {
+            base.unread.add(name);
+        }
         all.extend(self.pairs);
-        Self { pairs: all, lists: self.lists }
+        Self { pairs: all, lists: self.lists, unread: base.unread() }
     }
 
     /// All parameters as one unambiguous text.
@@ -56,12 +85,14 @@ impl Query {
 
     /// Whether the parameter is present, with any value.
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.pairs.iter().any(|(key, _)| key == name)
+        self.value(name).is_some()
     }
 
     /// The value; the last one, if it was sent more than once.
     pub(crate) fn value(&self, name: &str) -> Option<&str> {
-        self.pairs.iter().rev().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+        let (_, value) = self.pairs.iter().rev().find(|(key, _)| key == name)?;
+        self.unread.mark_read(base_name(name));
+        Some(value)
     }
 
     /// The value, unless it is blank.
@@ -90,10 +121,20 @@ impl Query {
         self.pairs
             .iter()
             .filter(move |(key, _)| key.strip_suffix("[]").unwrap_or(key) == name)
+            .inspect(move |_| self.unread.mark_read(name))
             .map(|(_, value)| value.as_str())
     }
 
-    /// Every parameter, in order.
+    /// The keys and values of the parameters `name[key]`.
+    pub(crate) fn entries<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.iter().filter_map(move |(key, value)| {
+            let key = key.strip_prefix(name)?.strip_prefix('[')?.strip_suffix(']')?;
+            self.unread.mark_read(name);
+            Some((key, value))
+        })
+    }
+
+    /// Every parameter, in order. This does not count as reading them.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.pairs.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }

@@ -316,7 +316,7 @@ async fn start_server() -> TestServer {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_route_refuses_and_records_requests_without_a_token() {
     let server = start_server().await;
-    for route in ROUTES {
+    for route in ROUTES.iter() {
         let before = server.audit_records().len();
         let reply = server.send(&route.method, path_of(route.name), &[], "").await;
         let recorded = server.audit_records().len() - before;

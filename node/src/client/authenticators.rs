@@ -26,9 +26,12 @@ Example:
     Disable(AuthenticatorArgs),
     /// Check the configuration of an authenticator.
     Status(AuthenticatorArgs),
-    /// Test a login with a token: shows each checked claim, and which ones do not match.
+    /// Test an authenticator, also before it is enabled. With a token or a password, show each check
+    /// of a login and its result.
     #[command(after_help = "\
-Example:
+Examples:
+  conclave authenticator try authn-ldap/corp
+  conclave authenticator try authn-ldap/corp --login alice --password-file password
   conclave authenticator try authn-jwt/ci --token token.jwt")]
     Try(TryArgs),
 }
@@ -41,7 +44,7 @@ pub struct AuthenticatorArgs {
     id: String,
 }
 
-/// Names an authenticator and a token for it.
+/// Names an authenticator, and optionally a login to test.
 #[derive(Debug, Args)]
 pub struct TryArgs {
     /// Type and service, such as authn-jwt/ci; authn-gcp has no service.
@@ -49,8 +52,11 @@ pub struct TryArgs {
     id: String,
     /// File with the token; - is standard input.
     #[arg(long, value_name = "FILE")]
-    token: PathBuf,
-    /// The login, such as host/apps/web, if it is not in the token.
+    token: Option<PathBuf>,
+    /// File with the directory password of --login, for authn-ldap; - is standard input.
+    #[arg(long, value_name = "FILE", conflicts_with = "token", requires = "login")]
+    password_file: Option<PathBuf>,
+    /// The login, such as host/apps/web, if no token names it.
     #[arg(long)]
     login: Option<String>,
 }
@@ -99,32 +105,48 @@ pub async fn authenticator(
         }
         AuthenticatorCommand::Enable(args) => set_enabled(&args, true, output).await,
         AuthenticatorCommand::Disable(args) => set_enabled(&args, false, output).await,
-        AuthenticatorCommand::Try(args) => try_token(args, output).await,
-        AuthenticatorCommand::Status(args) => {
-            let answer = session::send(|api| {
-                Ok(ClientRequest::new(Method::GET, format!("{}/status", args.path(api))))
-            })
-            .await?;
-            let Ok(document) = serde_json::from_slice::<Value>(&answer.body) else {
-                return Err(answer.to_failure());
-            };
-            let is_ok = answer.status.is_success();
-            let failure = answer.to_failure();
-            let text = document["error"].as_str().unwrap_or("ok").to_owned();
-            output.show(&document, || text)?;
-            if is_ok { Ok(()) } else { Err(Failure::new(failure.exit, answer.status)) }
-        }
+        AuthenticatorCommand::Try(args) => try_login(args, output).await,
+        AuthenticatorCommand::Status(args) => show_status(&args, false, output).await,
     }
 }
 
-/// Shows the checks of a login with this token. Fails if the login would be refused.
-async fn try_token(args: TryArgs, output: OutputFormat) -> Result<(), Failure> {
-    let token = input::decode_secret_text(&args.token, &input::read_bytes(&args.token)?)?;
-    let service = AuthenticatorArgs { id: args.id };
+async fn show_status(
+    args: &AuthenticatorArgs,
+    allows_disabled: bool,
+    output: OutputFormat,
+) -> Result<(), Failure> {
     let answer = session::send(|api| {
-        let mut form = vec![("jwt", token.trim())];
+        let request = ClientRequest::new(Method::GET, format!("{}/status", args.path(api)));
+        Ok(if allows_disabled { request.query("allow_disabled", "true") } else { request })
+    })
+    .await?;
+    let Ok(document) = serde_json::from_slice::<Value>(&answer.body) else {
+        return Err(answer.to_failure());
+    };
+    let is_ok = answer.status.is_success();
+    let failure = answer.to_failure();
+    let text = document["error"].as_str().unwrap_or("ok").to_owned();
+    output.show(&document, || text)?;
+    if is_ok { Ok(()) } else { Err(Failure::new(failure.exit, answer.status)) }
+}
+
+/// Shows the checks of a login. Fails if the login would be refused.
+async fn try_login(args: TryArgs, output: OutputFormat) -> Result<(), Failure> {
+    let service = AuthenticatorArgs { id: args.id };
+    let (field, file) = match (args.token, args.password_file, &args.login) {
+        (Some(file), _, _) => ("jwt", file),
+        (None, Some(file), _) => ("password", file),
+        (None, None, None) => return show_status(&service, true, output).await,
+        (None, None, Some(_)) => {
+            return Err(Failure::new(Exit::Usage, "--login also needs --token or --password-file"));
+        }
+    };
+    let secret = input::decode_secret_text(&file, &input::read_bytes(&file)?)?;
+    let answer = session::send(|api| {
+        let mut form = vec![(field, secret.trim_end_matches(['\r', '\n']))];
         form.extend(args.login.as_deref().map(|login| ("login", login)));
-        Ok(ClientRequest::new(Method::POST, format!("{}/status", service.path(api))).form(&form))
+        let request = ClientRequest::new(Method::POST, format!("{}/status", service.path(api)));
+        Ok(request.query("allow_disabled", "true").form(&form))
     })
     .await?;
     let answer = answer.success()?;
@@ -145,7 +167,13 @@ async fn try_token(args: TryArgs, output: OutputFormat) -> Result<(), Failure> {
     if fits {
         Ok(())
     } else {
-        Err(Failure::new(Exit::Unauthenticated, "a login with this token would be refused"))
+        Err(Failure::new(
+            Exit::Unauthenticated,
+            format!(
+                "a login with this {} would be refused",
+                if field == "jwt" { "token" } else { field }
+            ),
+        ))
     }
 }
 

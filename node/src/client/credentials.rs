@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use reqwest::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::api::{Caller, ClientRequest, HttpsClient, escape_segment};
+use super::api::{Caller, ClientRequest, HttpsClient, escape_segment, parse_response};
 use super::ids::FullId;
 use super::settings::{PrivateFile, Settings};
 use super::{input, netrc, session};
@@ -92,7 +92,8 @@ async fn rotate(kind: &str, args: RotateArgs, output: OutputFormat) -> Result<()
     let from_environment = environment.login.is_some();
     let entry = session::credentials(environment, &settings)?;
     let api = session::api(&settings)?;
-    let me = id_of_login(api.account(), &entry.login);
+    let own_login = own_login(&settings, &api, &entry).await?;
+    let me = id_of_login(api.account(), &own_login);
     let target = match &args.id {
         Some(id) => FullId::parse(api.account(), Some(kind), id)?,
         None if me.kind == kind => me.clone(),
@@ -113,7 +114,7 @@ async fn rotate(kind: &str, args: RotateArgs, output: OutputFormat) -> Result<()
     let key_file = args.key_file.as_deref().map(PrivateFile::open).transpose()?;
     let key = if target == me {
         // To rotate its own key, a role must authenticate with the key; a token is not enough.
-        let caller = Caller::Basic(&entry.login, &entry.api_key);
+        let caller = Caller::Basic(&own_login, &entry.api_key);
         api.send(caller, ask).await?.success()?
     } else {
         let route = settings.authn.route(&entry.login);
@@ -141,6 +142,23 @@ async fn rotate(kind: &str, args: RotateArgs, output: OutputFormat) -> Result<()
         }),
         None => Ok(()),
     }
+}
+
+/// The login of the role itself. A name in a directory can differ from it.
+async fn own_login(
+    settings: &Settings,
+    api: &HttpsClient,
+    entry: &netrc::NetrcEntry,
+) -> Result<String, Failure> {
+    let route = settings.authn.route(&entry.login);
+    if route == "authn" {
+        return Ok(entry.login.clone());
+    }
+    let token = api.authenticate_at(&route, &entry.login, &entry.api_key).await?;
+    let answer =
+        api.send(Caller::Token(&token), ClientRequest::new(Method::GET, "/whoami")).await?;
+    let identity: Value = parse_response(&answer.success()?)?;
+    Ok(identity["username"].as_str().unwrap_or(&entry.login).to_owned())
 }
 
 /// Updates the saved login with the new key, so that the user stays logged in.
@@ -184,7 +202,8 @@ async fn change_password(args: &ChangePasswordArgs, output: OutputFormat) -> Res
     let path = format!("/authn/{}/password", escape_segment(api.account()));
     let ask =
         ClientRequest::new(Method::PUT, path).bytes(Zeroizing::new(password.as_bytes().to_vec()));
-    api.send(Caller::Basic(&entry.login, &entry.api_key), ask).await?.success()?;
+    let own_login = own_login(&settings, &api, &entry).await?;
+    api.send(Caller::Basic(&own_login, &entry.api_key), ask).await?.success()?;
     output.show(&json!({ "login": entry.login, "password_changed": true }), || {
         "Password changed".to_owned()
     })

@@ -6,7 +6,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use conclave_api::ProxyProtocol;
-use conclave_api::settings::{Clouds, HealthyRoles, Settings, SettingsError, UserPasswords};
+use conclave_api::settings::{
+    Clouds, HealthyRoles, Settings, SettingsError, TOKEN_SECONDS_MAX, UserPasswords,
+};
 use conclave_domain::id::AccountName;
 use conclave_storage::seal::Secret;
 use ipnet::IpNet;
@@ -21,6 +23,8 @@ use super::values::{parse_account, parse_address, parse_network};
 
 /// The system limits socket paths to 108 bytes; the socket first has a longer, temporary name.
 const SOCKET_BYTES_MAX: usize = 92;
+/// The highest value of a configurable limit.
+const LIMIT_MAX: usize = 100_000_000;
 
 /// The HTTPS listener.
 #[derive(Debug, Clone)]
@@ -58,6 +62,16 @@ pub struct ApiConfig {
     pub outbound_proxy: OutboundProxyConfig,
     /// Endpoints of cloud providers.
     pub clouds: CloudsConfig,
+    /// Lifetime of a user's access token, in seconds.
+    pub user_token_seconds: u32,
+    /// Lifetime of a host's access token, in seconds.
+    pub host_token_seconds: u32,
+    /// Most requests of one client that wait for a change.
+    pub waiting_per_client_max: usize,
+    /// Most certificates of one role in the inventory of one CA.
+    pub certificates_per_host_max: usize,
+    /// Longest chain of groups in groups that a change may create.
+    pub group_depth_max: usize,
     /// Whether `authn-ldap` may send passwords without TLS, if a service is configured so.
     pub ldap_plain_allowed: bool,
     /// Whether `authn-jwt` accepts tokens without an issuer claim.
@@ -143,7 +157,29 @@ pub(super) fn validate_api(
     let has_proxy = environment.proxy.is_some()
         || raw.outbound_proxy.as_deref().is_some_and(|url| !url.trim().is_empty());
     let is_proxy_ca_read = has_proxy && reads_files;
+    let defaults = Settings::default();
+    let mut token_ttl = |key, seconds: Option<u32>| {
+        seconds.and_then(|seconds| checker.check(parse_token_ttl(key, &seconds.to_string())))
+    };
+    let user_token_seconds = token_ttl("api.user_token_ttl_s", raw.user_token_ttl_s);
+    let host_token_seconds = token_ttl("api.host_token_ttl_s", raw.host_token_ttl_s);
     let mut api = ApiConfig {
+        user_token_seconds: user_token_seconds.unwrap_or(defaults.user_token_seconds),
+        host_token_seconds: host_token_seconds.unwrap_or(defaults.host_token_seconds),
+        waiting_per_client_max: limit(
+            checker,
+            "api.waiting_per_client_max",
+            raw.waiting_per_client_max,
+        )
+        .unwrap_or(defaults.waiting_per_client_max),
+        certificates_per_host_max: limit(
+            checker,
+            "api.certificates_per_host_max",
+            raw.certificates_per_host_max,
+        )
+        .unwrap_or(defaults.certificates_per_host_max),
+        group_depth_max: limit(checker, "api.group_depth_max", raw.group_depth_max)
+            .unwrap_or(defaults.group_depth_max),
         listen: listen.unwrap_or_else(|| SocketAddr::from(([0; 4], 0))),
         url: url.unwrap_or_default(),
         trusted_proxies,
@@ -223,6 +259,14 @@ fn apply_environment(
     if let Some(name) = environment.account {
         api.account = checker.check_variable(parse_account(environment::ACCOUNT, &name));
     }
+    let lifetimes = [
+        (environment::USER_TOKEN_TTL, environment.user_token_ttl, &mut api.user_token_seconds),
+        (environment::HOST_TOKEN_TTL, environment.host_token_ttl, &mut api.host_token_seconds),
+    ];
+    for (name, text, seconds) in lifetimes {
+        let parsed = text.and_then(|text| checker.check_variable(parse_token_ttl(name, &text)));
+        *seconds = parsed.unwrap_or(*seconds);
+    }
     if let Some(uri) = environment.sts_uri {
         api.clouds.sts_uri = checker.check_variable(validate_cloud_uri(environment::STS_URI, uri));
     }
@@ -275,6 +319,20 @@ fn apply_environment(
         let settings = Settings { user_passwords, ..Settings::default() };
         checker.check_variable(check_setting("CONJUR_PASSWORD_…", "…", &settings));
     }
+}
+
+fn parse_token_ttl(key: &'static str, text: &str) -> Result<u32, InvalidValue> {
+    let seconds =
+        text.trim().parse().ok().filter(|seconds| (1..=TOKEN_SECONDS_MAX).contains(seconds));
+    seconds.ok_or_else(|| {
+        invalid(key, text, format!("write a number of seconds from 1 to {TOKEN_SECONDS_MAX}"))
+    })
+}
+
+fn limit(checker: &mut Checker<'_>, key: &'static str, value: Option<usize>) -> Option<usize> {
+    let value = value?;
+    let fix = || invalid(key, value, format!("write a number from 1 to {LIMIT_MAX}"));
+    checker.check((1..=LIMIT_MAX).contains(&value).then_some(value).ok_or_else(fix))
 }
 
 /// A setting for which an empty string means that it is not set.

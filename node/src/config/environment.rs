@@ -139,6 +139,10 @@ pub const HOST_FACTORIES: &str = "CONJUR_HOST_FACTORIES_ENABLED";
 pub const DYNAMIC_SECRETS: &str = "CONJUR_FEATURE_DYNAMIC_SECRETS_ENABLED";
 /// Overrides `api.authn_jwt_ignore_missing_issuer_claim`.
 pub const JWT_ISSUER: &str = "CONJUR_AUTHN_JWT_IGNORE_MISSING_ISSUER_CLAIM";
+/// Overrides `api.user_token_ttl_s`.
+pub const USER_TOKEN_TTL: &str = "CONJUR_USER_AUTHORIZATION_TOKEN_TTL";
+/// Overrides `api.host_token_ttl_s`.
+pub const HOST_TOKEN_TTL: &str = "CONJUR_HOST_AUTHORIZATION_TOKEN_TTL";
 /// Overrides `api.sts_uri`.
 pub const STS_URI: &str = "CONCLAVE_STS_URI";
 /// Overrides `api.google_uri`.
@@ -160,6 +164,10 @@ pub struct ServerEnvironment {
     pub dynamic_secrets: Option<String>,
     /// [`JWT_ISSUER`].
     pub jwt_issuer: Option<String>,
+    /// [`USER_TOKEN_TTL`].
+    pub user_token_ttl: Option<String>,
+    /// [`HOST_TOKEN_TTL`].
+    pub host_token_ttl: Option<String>,
     /// [`STS_URI`].
     pub sts_uri: Option<String>,
     /// [`GOOGLE_URI`].
@@ -189,6 +197,8 @@ impl ServerEnvironment {
             host_factories: text_var(HOST_FACTORIES),
             dynamic_secrets: text_var(DYNAMIC_SECRETS),
             jwt_issuer: text_var(JWT_ISSUER),
+            user_token_ttl: text_var(USER_TOKEN_TTL),
+            host_token_ttl: text_var(HOST_TOKEN_TTL),
             sts_uri: text_var(STS_URI),
             google_uri: text_var(GOOGLE_URI),
             clouds_ca_file: path_var(CLOUDS_CA_FILE),

@@ -79,6 +79,11 @@ pub(super) struct RawApi {
     pub(super) sts_uri: Option<String>,
     pub(super) google_uri: Option<String>,
     pub(super) clouds_ca_file: Option<String>,
+    pub(super) user_token_ttl_s: Option<u32>,
+    pub(super) host_token_ttl_s: Option<u32>,
+    pub(super) waiting_per_client_max: Option<usize>,
+    pub(super) certificates_per_host_max: Option<usize>,
+    pub(super) group_depth_max: Option<usize>,
     pub(super) ldap_plain_allowed: Option<bool>,
     pub(super) authn_jwt_ignore_missing_issuer_claim: Option<bool>,
 }

@@ -62,6 +62,7 @@ impl Config {
                 outbound_networks: self.api.outbound_networks.clone(),
                 outbound_proxy: self.api.outbound_proxy.clone(),
                 clouds: self.api.clouds.clone(),
+                waiting_per_client_max: self.api.waiting_per_client_max,
                 ..new.api.clone()
             },
             tls: new.tls.clone(),
@@ -147,6 +148,11 @@ fn keys(config: &Config) -> Vec<ConfigKey> {
             "api.clouds_ca_file",
             optional(api.clouds.ca_file.as_ref().map(|path| path.display())),
         ),
+        live("api.user_token_ttl_s", api.user_token_seconds.to_string()),
+        live("api.host_token_ttl_s", api.host_token_seconds.to_string()),
+        fixed("api.waiting_per_client_max", api.waiting_per_client_max.to_string()),
+        live("api.certificates_per_host_max", api.certificates_per_host_max.to_string()),
+        live("api.group_depth_max", api.group_depth_max.to_string()),
         live("api.ldap_plain_allowed", api.ldap_plain_allowed.to_string()),
         live(
             "api.authn_jwt_ignore_missing_issuer_claim",

@@ -66,13 +66,11 @@ pub(crate) async fn service_ca(node: Arc<RunningNode>, service: Arc<CaService>) 
         loop {
             sleep(PUBLISH_EVERY).await;
             let Some(ca) = mesh_ca(&node) else { continue };
-            let index = node.core.state.try_read(|view| {
+            let index = node.core.state.read(|view| {
                 let found = view.state.service_cas().ca(&ca);
                 found.map_or(0, |ca| ca.modified.max(ca.generations_modified).0)
             });
-            if let Ok(index) = index {
-                node.app.publish_ca_index(index);
-            }
+            node.app.publish_ca_index(index);
         }
     };
     tokio::join!(leader, publisher);

@@ -118,6 +118,11 @@ impl Flusher {
         drop(synced.wait_for(|synced| synced.index >= index).await);
     }
 
+    /// Whether this node has synced its log up to `index`.
+    pub(crate) fn is_synced(&self, index: u64) -> bool {
+        self.synced.borrow().index >= index
+    }
+
     /// The last entry that the running sync covers; without one, the last sync.
     pub(crate) fn sync_target(&self) -> u64 {
         self.sync_target.load(Ordering::Relaxed)

@@ -1,24 +1,22 @@
-//! Finds who gains and who loses access by the events of a plan, without applying them.
-//!
-//! [`AccessScope::of`] copies the part of the role graph that the events can affect, so that the
-//! comparison needs no lock on the state.
+//! Predicts the state after the events of a plan, and which roles gain or lose access by them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
-use crate::effect::{Effect, Row, RowKey};
+use crate::budget::{Budget, Exhausted};
+use crate::effect::{Effect, RowKey};
 use crate::event::Event;
 use crate::evolve::evolve;
-use crate::id::{Id, ResourceId, ResourceKind, RoleId};
+use crate::id::{ResourceId, ResourceKind, RoleId};
 use crate::rbac::{self, Subject};
-use crate::state::State;
+use crate::state::{Handle, State};
 use crate::time::{LogIndex, Timestamp};
 
 /// Stands for all privileges, which an owner has.
 pub const ALL_PRIVILEGES: &str = "*";
 /// Most resources that are compared.
-const RESOURCES_MAX: usize = 10_000;
-/// Most pairs of role and resource that are compared.
-const PAIRS_MAX: usize = 1_000_000;
+const RESOURCES_MAX: usize = 100_000;
+/// Most memberships that a comparison follows or looks up.
+const STEPS_MAX: usize = 2_000_000;
 /// Most changes that are listed.
 const CHANGES_MAX: usize = 1000;
 
@@ -43,156 +41,199 @@ pub struct AccessChanges {
     pub changes: Vec<AccessChange>,
     /// Resources with changes that the viewer sees neither before nor afterwards.
     pub hidden_resources: usize,
+    /// Roles whose access to a visible resource changes, but which the viewer may not see.
+    pub hidden_roles: usize,
     /// Whether a limit was reached, so that there may be more changes.
     pub is_truncated: bool,
 }
 
-/// The resources whose access some events can change, with the rows that decide about it.
+/// A state before and after some events, which are applied to a clone only.
 #[derive(Debug)]
-pub struct AccessScope {
-    resources: BTreeSet<ResourceId>,
-    rows: Vec<Row>,
-    is_truncated: bool,
+pub struct Preview<'a> {
+    /// The state without the events.
+    pub before: &'a State,
+    /// The state with the events.
+    pub after: State,
+    /// Resources that are added or deleted, or whose owner or permissions change.
+    pub changed_resources: BTreeSet<ResourceId>,
+    /// Roles that gain or lose a member.
+    granted_roles: HashSet<RoleId>,
 }
 
-impl AccessScope {
-    /// Collects the scope of the events, for this viewer.
-    pub fn of(state: &State, events: &[Event], viewer: &RoleId) -> Self {
-        let mut resources = BTreeSet::new();
-        let mut granted_roles = BTreeSet::new();
-        let mut holders = vec![viewer.clone()];
-        for effect in events.iter().flat_map(|event| effects(state, event)) {
-            let key = match effect {
-                Effect::Put(row) => {
-                    if let Row::Resource(_, record) = &*row {
-                        holders.push(record.owner.clone());
-                    }
-                    row.key()
+impl<'a> Preview<'a> {
+    /// Applies the events to a clone of the state.
+    ///
+    /// # Errors
+    /// [`Exhausted`].
+    pub fn of(before: &'a State, events: &[Event], budget: Budget<'_>) -> Result<Self, Exhausted> {
+        let mut after = before.clone();
+        let (mut changed_resources, mut granted_roles) = (BTreeSet::new(), HashSet::new());
+        for event in events {
+            for effect in evolve(&after, LogIndex(u64::MAX), Timestamp(0), event) {
+                budget.check()?;
+                after.apply(&effect);
+                let key = match effect {
+                    Effect::Put(row) => row.key(),
+                    Effect::Delete(key) => key,
+                };
+                if let RowKey::Membership(key) = key {
+                    granted_roles.insert(key.role);
+                } else if let RowKey::Permission(key) = key {
+                    changed_resources.insert(key.resource);
+                } else if let RowKey::Resource(id) = key {
+                    changed_resources.insert(id);
                 }
-                Effect::Delete(key) => key,
-            };
-            if let RowKey::Membership(key) = key {
-                granted_roles.insert(key.role);
-                holders.push(key.member);
-            } else if let RowKey::Permission(key) = key {
-                resources.insert(key.resource);
-                holders.push(key.role);
-            } else if let RowKey::Resource(id) = key {
-                resources.insert(id);
             }
         }
-        let mut held = BTreeSet::new();
-        for role in &granted_roles {
-            if !held.contains(role) {
-                held.extend(rbac::held_roles(state, role));
-            }
-        }
-        for role in &held {
-            if resources.len() > RESOURCES_MAX {
-                break;
-            }
-            resources.extend(state.owned_resources(role));
-            resources
-                .extend(state.permissions_of_role(role).into_iter().map(|(key, _)| key.resource));
-        }
-        let is_truncated = resources.len() > RESOURCES_MAX;
-        let resources: BTreeSet<ResourceId> = resources.into_iter().take(RESOURCES_MAX).collect();
-        holders.extend(granted_roles);
-        Self { rows: deciding_rows(state, &resources, holders), resources, is_truncated }
+        Ok(Self { before, after, changed_resources, granted_roles })
     }
 
-    /// Compares access before and after the same events.
-    pub fn compare(self, events: &[Event], viewer: Subject<'_>) -> AccessChanges {
-        let mut after = State::from_rows(self.rows.clone());
-        let before = State::from_rows(self.rows);
-        for event in events {
-            for effect in effects(&after, event) {
-                after.apply(&effect);
-            }
-        }
-        let mut result =
-            AccessChanges { is_truncated: self.is_truncated, ..AccessChanges::default() };
-        let mut pairs = 0;
-        for resource in &self.resources {
-            let (old, new) = (privileges(&before, resource), privileges(&after, resource));
-            let stays = before.resource(resource).is_some() && after.resource(resource).is_some();
-            let roles: BTreeSet<&RoleId> = old.keys().chain(new.keys()).collect();
-            pairs += roles.len();
-            let mut changes = roles
-                .into_iter()
-                .filter(|role| {
-                    role.kind() != ResourceKind::Policy && old.get(role) != new.get(role)
-                })
-                .map(|role| AccessChange {
-                    role: role.clone(),
-                    resource: resource.clone(),
-                    before: old.get(role).cloned().unwrap_or_default(),
-                    after: new.get(role).cloned().unwrap_or_default(),
-                })
-                .filter(|one| {
-                    stays || one.before.union(&one.after).all(|name| name != ALL_PRIVILEGES)
-                });
-            if [&before, &after].iter().any(|state| rbac::is_visible(state, viewer, resource)) {
-                result.changes.extend(changes);
-            } else if changes.next().is_some() {
+    /// Compares access before and after the events, as far as the viewer may know it.
+    ///
+    /// # Errors
+    /// [`Exhausted`].
+    pub fn access_changes(
+        &self,
+        viewer: Subject<'_>,
+        budget: Budget<'_>,
+    ) -> Result<AccessChanges, Exhausted> {
+        let states = [self.before, &self.after];
+        let sees = |id: &ResourceId| states.iter().any(|state| rbac::is_visible(state, viewer, id));
+        let resources = self.affected_resources();
+        let mut result = AccessChanges {
+            is_truncated: resources.len() > RESOURCES_MAX,
+            ..AccessChanges::default()
+        };
+        let mut hidden_roles = HashSet::new();
+        let mut holders = Holders { states, by_role: HashMap::new(), steps: 0 };
+        for resource in resources.into_iter().take(RESOURCES_MAX) {
+            budget.check()?;
+            let changes = holders.changes_on(resource);
+            if sees(resource) {
+                for change in changes {
+                    if sees(&change.role) || rbac::holds(self.before, viewer, &change.role) {
+                        result.changes.push(change);
+                    } else {
+                        hidden_roles.insert(change.role);
+                    }
+                }
+            } else if !changes.is_empty() {
                 result.hidden_resources += 1;
             }
-            if result.changes.len() > CHANGES_MAX || pairs > PAIRS_MAX {
+            if result.changes.len() > CHANGES_MAX || holders.steps > STEPS_MAX {
                 result.changes.truncate(CHANGES_MAX);
                 result.is_truncated = true;
                 break;
             }
         }
-        result
+        result.hidden_roles = hidden_roles.len();
+        Ok(result)
     }
-}
 
-fn effects(state: &State, event: &Event) -> Vec<Effect> {
-    evolve(state, LogIndex(0), Timestamp(0), event)
-}
-
-/// The resources with their permissions, and all roles from which a chain leads to them or to a holder.
-fn deciding_rows(
-    state: &State,
-    resources: &BTreeSet<ResourceId>,
-    mut holders: Vec<RoleId>,
-) -> Vec<Row> {
-    let mut rows = Vec::new();
-    for resource in resources {
-        holders.extend(state.resource(resource).map(|record| record.owner.clone()));
-        for (key, row) in state.permissions(resource) {
-            holders.push(key.role.clone());
-            rows.push(Row::Permission(key, row));
-        }
-    }
-    let mut roles = BTreeSet::<Id>::new();
-    while let Some(role) = holders.pop() {
-        if roles.insert(role.clone()) {
-            for (key, row) in state.members(&role) {
-                holders.push(key.member.clone());
-                rows.push(Row::Membership(key, row));
+    /// The changed resources, and those that a role with changed members can reach.
+    fn affected_resources(&self) -> BTreeSet<&ResourceId> {
+        let state = self.before;
+        let mut resources: BTreeSet<&ResourceId> = self.changed_resources.iter().collect();
+        let mut pending: Vec<_> =
+            self.granted_roles.iter().filter_map(|role| state.find(role)).collect();
+        let mut seen: HashSet<_> = pending.iter().copied().collect();
+        let mut reached = HashSet::<&Handle>::new();
+        while let Some(role) = pending.pop() {
+            let slot = state.slot(role);
+            pending.extend(slot.memberships().filter(|held| seen.insert(*held)));
+            if let Some(data) = &slot.role_data {
+                reached.extend(data.owned_resources.iter().chain(data.permitted_resources.iter()));
             }
         }
+        resources.extend(reached.into_iter().map(|handle| &state.slot(*handle).id));
+        resources
     }
-    for id in roles.union(resources) {
-        rows.extend(state.role(id).map(|row| Row::Role(id.clone(), row.clone())));
-        rows.extend(state.resource(id).map(|row| Row::Resource(id.clone(), row.clone())));
-    }
-    rows
 }
 
-/// The privileges of every role on a resource.
-fn privileges(state: &State, resource: &ResourceId) -> BTreeMap<RoleId, BTreeSet<String>> {
-    let named: BTreeSet<String> =
-        state.permissions(resource).into_iter().map(|(key, _)| key.privilege).collect();
-    let mut found = BTreeMap::<RoleId, BTreeSet<String>>::new();
-    for privilege in named {
-        for role in rbac::permitted_roles(state, &privilege, resource) {
-            found.entry(role).or_default().insert(privilege.clone());
+/// The roles that hold one role, directly or not.
+struct Members<'a> {
+    /// Before and after the events.
+    sides: [HashSet<&'a RoleId>; 2],
+    /// Those that are on one side only.
+    moved: Vec<&'a RoleId>,
+}
+
+/// Finds the members of each role once, since many resources grant to the same roles.
+struct Holders<'a> {
+    states: [&'a State; 2],
+    by_role: HashMap<&'a RoleId, Members<'a>>,
+    steps: usize,
+}
+
+impl<'a> Holders<'a> {
+    /// The changes on one resource, by role. Incomplete once the steps exceed [`STEPS_MAX`].
+    fn changes_on(&mut self, resource: &ResourceId) -> Vec<AccessChange> {
+        let grants = self.states.map(|state| direct_grants(state, resource));
+        for (role, _) in grants.iter().flatten() {
+            if self.steps > STEPS_MAX {
+                return Vec::new();
+            }
+            self.find_members(role);
+        }
+        // Only a member that has moved, or a member of a role whose grant has changed, can differ.
+        let mut candidates = BTreeSet::<&RoleId>::new();
+        for grant in grants[0].union(&grants[1]) {
+            let members = &self.by_role[grant.0];
+            if self.steps > STEPS_MAX {
+                break;
+            } else if grants.iter().all(|side| side.contains(grant)) {
+                self.steps += 1 + members.moved.len();
+                candidates.extend(&members.moved);
+            } else {
+                self.steps += members.sides[0].len() + members.sides[1].len();
+                candidates.extend(members.sides.iter().flatten());
+            }
+        }
+        let stays = self.states.iter().all(|state| state.resource(resource).is_some());
+        let mut changes = Vec::new();
+        for role in candidates.into_iter().filter(|role| role.kind() != ResourceKind::Policy) {
+            self.steps += grants[0].len() + grants[1].len();
+            if self.steps > STEPS_MAX {
+                break;
+            }
+            let [before, after] = [0, 1].map(|side| self.privileges(role, &grants[side], side));
+            let is_owner = before.union(&after).any(|name| name == ALL_PRIVILEGES);
+            if before != after && (stays || !is_owner) {
+                let (role, resource) = (role.clone(), resource.clone());
+                changes.push(AccessChange { role, resource, before, after });
+            }
+        }
+        changes
+    }
+
+    fn find_members(&mut self, role: &'a RoleId) {
+        if !self.by_role.contains_key(role) {
+            let sides = self.states.map(|state| with_members(state, role));
+            let moved = sides[0].symmetric_difference(&sides[1]).copied().collect();
+            self.steps += sides[0].len() + sides[1].len();
+            self.by_role.insert(role, Members { sides, moved });
         }
     }
-    for owner in rbac::owning_roles(state, resource) {
-        found.insert(owner, BTreeSet::from([ALL_PRIVILEGES.to_owned()]));
+
+    fn privileges(&self, role: &RoleId, grants: &Grants<'a>, side: usize) -> BTreeSet<String> {
+        let held = grants.iter().filter(|(to, _)| self.by_role[to].sides[side].contains(role));
+        let names: Option<BTreeSet<String>> =
+            held.map(|(_, privilege)| privilege.map(str::to_owned)).collect();
+        names.unwrap_or_else(|| BTreeSet::from([ALL_PRIVILEGES.to_owned()]))
     }
-    found
+}
+
+/// Roles with a privilege each; `None` for the owner.
+type Grants<'a> = BTreeSet<(&'a RoleId, Option<&'a str>)>;
+
+fn direct_grants<'a>(state: &'a State, resource: &ResourceId) -> Grants<'a> {
+    let slot = state.find(resource).map(|handle| state.slot(handle));
+    let Some(slot) = slot.filter(|slot| slot.resource.is_some()) else { return Grants::new() };
+    let permits = slot.permissions.iter().map(|grant| (grant.role, Some(&*grant.privilege)));
+    let all = permits.chain(slot.owner.map(|owner| (owner, None)));
+    all.map(|(role, privilege)| (&state.slot(role).id, privilege)).collect()
+}
+
+fn with_members<'a>(state: &'a State, role: &RoleId) -> HashSet<&'a RoleId> {
+    rbac::members_of(state, state.find(role).into_iter().collect()).collect()
 }

@@ -15,6 +15,7 @@
 pub mod access;
 pub mod access_change;
 pub mod audit;
+pub mod budget;
 pub mod certificates;
 pub mod codec;
 pub mod command;
@@ -27,7 +28,9 @@ pub mod evolve;
 pub mod feature_level;
 pub mod host_factory;
 pub mod id;
+pub mod nesting;
 pub mod outcome;
+mod persistent;
 pub mod policy;
 pub mod rbac;
 pub mod records;

@@ -159,7 +159,7 @@ pub fn visible_resources<'a, 's>(
         return Box::new(visible.filter_map(|handle| state.resource_row(handle)));
     }
     let handles: HashSet<Handle> = sides()
-        .flat_map(|side| side.owned_resources.iter().chain(&side.permitted_resources))
+        .flat_map(|side| side.owned_resources.iter().chain(side.permitted_resources.iter()))
         .copied()
         .collect();
     let mut found: Vec<(&ResourceId, &Resource)> = handles
@@ -210,15 +210,20 @@ pub fn owning_roles(state: &State, resource: &ResourceId) -> Vec<RoleId> {
     with_members(state, owner.into_iter().collect())
 }
 
-fn with_members(state: &State, mut pending: Vec<Handle>) -> Vec<RoleId> {
+fn with_members(state: &State, roles: Vec<Handle>) -> Vec<RoleId> {
+    let mut roles: Vec<RoleId> = members_of(state, roles).cloned().collect();
+    roles.sort_unstable();
+    roles
+}
+
+/// The roles with their direct and indirect members, in arbitrary order.
+pub(crate) fn members_of(state: &State, mut pending: Vec<Handle>) -> impl Iterator<Item = &RoleId> {
     let mut seen: HashSet<Handle> = pending.iter().copied().collect();
     while let Some(next) = pending.pop() {
         pending.extend(state.slot(next).members().filter(|member| seen.insert(*member)));
     }
     let present = seen.into_iter().map(|role| state.slot(role)).filter(|slot| slot.role.is_some());
-    let mut roles: Vec<RoleId> = present.map(|slot| slot.id.clone()).collect();
-    roles.sort_unstable();
-    roles
+    present.map(|slot| &slot.id)
 }
 
 /// The policy on which a client needs privileges to change a role's members through the API: its

@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use zeroize::Zeroizing;
+
 use crate::policy::SourceLocation;
 
 /// How many characters before an invalid byte an error message shows.
@@ -59,6 +61,16 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
         [0, 1..=255, ..] => utf16(bytes, ByteOrder::Big),
         _ => utf8(bytes, 0),
     }
+}
+
+/// Decodes the value of a variable that holds a setting. Such values are often saved from a file, so a
+/// byte-order mark and one final line break are removed.
+pub fn setting(bytes: &[u8]) -> Option<Zeroizing<String>> {
+    let mut text = Zeroizing::new(decode(bytes).ok()?.into_owned());
+    let line = text.strip_suffix('\n').map(|line| line.strip_suffix('\r').unwrap_or(line));
+    let length = line.unwrap_or(&text).len();
+    text.truncate(length);
+    Some(text)
 }
 
 fn utf8(bytes: &[u8], skipped: usize) -> Result<Cow<'_, str>, EncodingError> {

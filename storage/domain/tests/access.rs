@@ -5,11 +5,13 @@
 use std::collections::BTreeSet;
 
 use conclave_domain::access::{Access, GrantKind};
-use conclave_domain::access_change::{ALL_PRIVILEGES, AccessChange, AccessScope};
+use conclave_domain::access_change::{ALL_PRIVILEGES, AccessChange, AccessChanges, Preview};
+use conclave_domain::budget::{Budget, Exhausted};
 use conclave_domain::command::LoadMode;
 use conclave_domain::event::Event;
 use conclave_domain::evolve::evolve;
 use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::nesting::deepest_new_membership;
 use conclave_domain::policy::{self, LoadRequest, PolicyRules};
 use conclave_domain::rbac;
 use conclave_domain::records::{Digest, MembershipKey, NewApiKey, Sealed, SigningKey};
@@ -82,6 +84,11 @@ fn policies() -> impl Strategy<Value = String> {
     })
 }
 
+fn predict(state: &State, events: &[Event], viewer: &Id) -> AccessChanges {
+    let preview = Preview::of(state, events, Budget::UNLIMITED).unwrap();
+    preview.access_changes(viewer.into(), Budget::UNLIMITED).unwrap()
+}
+
 /// The changes by asking for every role, resource and privilege in whole states.
 fn checked_changes(before: &State, after: &State) -> Vec<AccessChange> {
     let ids = before.resources(None, None).chain(after.resources(None, None));
@@ -145,7 +152,7 @@ proptest! {
         ];
         for (mode, text) in loads {
             let events = plan(&before, mode, text);
-            let predicted = AccessScope::of(&before, &events, &admin).compare(&events, (&admin).into());
+            let predicted = predict(&before, &events, &admin);
             let mut after = before.clone();
             apply(&mut after, &events);
             prop_assert_eq!(predicted.changes, checked_changes(&before, &after), "{:?}", mode);
@@ -159,6 +166,43 @@ fn more_than_a_thousand_changes_are_cut_and_marked() {
     let state =
         loaded(&format!("- !user u\n- !policy {{id: p, body: [{}]}}", variables.join(", ")));
     let events = plan(&state, LoadMode::Append, "- !grant {role: !policy p, member: !user u}");
-    let found = AccessScope::of(&state, &events, &admin()).compare(&events, (&admin()).into());
+    let found = predict(&state, &events, &admin());
     assert_eq!((found.changes.len(), found.is_truncated), (1000, true));
+}
+
+#[test]
+fn members_that_the_viewer_may_not_see_are_counted_but_not_named() {
+    let state = loaded(
+        "- !user owner\n- !user hidden\n- !group team\n- !variable {id: v, owner: !user owner}\n\
+         - !grant {role: !group team, members: [!user hidden, !user owner]}",
+    );
+    let permit = "- !permit {role: !group team, privilege: execute, resource: !variable v}";
+    let owner = Id::new(admin().account().clone(), ResourceKind::User, "owner").unwrap();
+    let found = predict(&state, &plan(&state, LoadMode::Append, permit), &owner);
+    let named: Vec<&str> = found.changes.iter().map(|change| change.role.identifier()).collect();
+    assert_eq!((named, found.hidden_roles), (vec!["team"], 1));
+}
+
+#[test]
+fn preview_stops_when_its_budget_is_exhausted() {
+    let state = loaded("- !user u");
+    let events = plan(&state, LoadMode::Append, "- !group g");
+    assert_eq!(Preview::of(&state, &events, Budget::until(&|| true)).err(), Some(Exhausted));
+}
+
+#[test]
+fn nesting_is_measured_only_through_new_memberships_of_groups() {
+    let grant = |role, member| format!("- !grant {{role: !group {role}, member: {member}}}\n");
+    let groups = "- !group a\n- !group b\n- !group c\n- !group d\n- !user u\n".to_owned();
+    let text = groups + &grant("a", "!group b") + &grant("c", "!group d");
+    let state = loaded(&text);
+    let depth = |text: &str| {
+        let events = plan(&state, LoadMode::Append, text);
+        deepest_new_membership(&state, &events).map(|(_, depth)| depth)
+    };
+    assert_eq!(depth(&text), None);
+    assert_eq!(depth(&grant("d", "!user u")), None);
+    assert_eq!(depth(&grant("b", "!group c")), Some(3));
+    assert_eq!(depth(&grant("a", "!group c")), Some(2));
+    assert!(depth(&grant("b", "!group a")).is_some(), "a cycle must terminate");
 }

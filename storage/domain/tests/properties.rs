@@ -328,24 +328,23 @@ proptest! {
     }
 
     #[test]
-    fn state_from_related_rows_agrees_with_the_full_state(
-        (steps, picks) in (steps(60), prop::collection::vec(any::<usize>(), 1..4))
-    ) {
-        let whole = CommandLog::from_steps(&steps).state;
-        let ids: BTreeSet<Id> = picks.iter().map(|at| id(IDS[at % IDS.len()])).collect();
-        let part = State::from_rows(whole.rows_related_to(&ids));
-        for one in &ids {
-            prop_assert_eq!(part.role(one), whole.role(one));
-            prop_assert_eq!(part.resource(one), whole.resource(one));
-            prop_assert_eq!(part.credential(one), whole.credential(one));
-            prop_assert!(part.annotations(one).eq(whole.annotations(one)));
-            prop_assert_eq!(part.permissions(one), whole.permissions(one));
-            prop_assert_eq!(part.permissions_of_role(one), whole.permissions_of_role(one));
-            prop_assert_eq!(part.members(one), whole.members(one));
-            prop_assert_eq!(part.memberships(one), whole.memberships(one));
-            for (other, _) in part.resources(None, None) {
-                let visible = rbac::is_visible(&whole, one, other);
-                prop_assert_eq!(rbac::is_visible(&part, one, other), visible, "{} {}", one, other);
+    fn snapshots_keep_their_rows_and_permissions_while_the_state_changes(steps in steps(60)) {
+        let mut history = CommandLog::new();
+        let mut snapshots = vec![(history.state.clone(), history.state.rows())];
+        for step in &steps {
+            let Some(command) = command_of(&history.state, step) else { continue };
+            history.execute(Actor::Node, command);
+            let snapshot = history.state.snapshot_after(&snapshots.last().unwrap().0);
+            for role in IDS.map(id) {
+                prop_assert_eq!(rbac::held_roles(&snapshot, &role), rbac::held_roles(&history.state, &role));
+            }
+            snapshots.push((snapshot, history.state.rows()));
+        }
+        for (snapshot, rows) in snapshots {
+            prop_assert_eq!(&snapshot.rows(), &rows);
+            let rebuilt = State::from_rows(rows);
+            for role in IDS.map(id) {
+                prop_assert_eq!(rbac::held_roles(&snapshot, &role), rbac::held_roles(&rebuilt, &role));
             }
         }
     }

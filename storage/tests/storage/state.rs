@@ -37,7 +37,6 @@ fn try_apply_refuses_what_could_take_long_and_changes_nothing_then() {
     let disk = SimDisk::new(1);
     let store = StateStore::open(&simulated_datadir(&disk).0).unwrap();
     create_account_and_variable(&store);
-    store.read(|_| assert!(store.try_apply(&[set_secret(4)]).is_none()));
     assert!(store.try_apply(&[set_secret(4), forget_history(5, 2)]).is_none());
     assert_eq!(store.applied_index(), 3);
     assert_eq!(store.try_apply(&[set_secret(4)]).unwrap().unwrap().len(), 1);
@@ -45,22 +44,36 @@ fn try_apply_refuses_what_could_take_long_and_changes_nothing_then() {
 }
 
 #[test]
-fn secret_value_lost_by_failed_write_is_an_error() {
+fn version_whose_write_failed_is_never_visible() {
     let disk = SimDisk::new(1);
     let store = StateStore::open(&simulated_datadir(&disk).0).unwrap();
     create_account_and_variable(&store);
     disk.fail_write(1);
     store.apply(&[set_secret(4)]).unwrap_err();
-    // Until the node has ended, memory may know of a version whose row was never written.
     store.read(|view| {
-        let known = view.state.secret(&variable()).unwrap().versions.keys().copied().max();
-        let newest = known.unwrap();
-        let value = view.secret_value(&variable(), newest);
-        assert!(
-            newest == Version(1) || matches!(value, Err(StorageError::Corrupt { .. })),
-            "{value:?}"
-        );
+        let newest = view.state.secret(&variable()).unwrap().versions.keys().copied().max();
+        assert_eq!(newest, Some(Version(1)));
+        assert!(view.secret_value(&variable(), Version(1)).unwrap().is_some());
     });
+}
+
+#[test]
+fn view_delays_no_write_and_keeps_values_that_are_evicted_meanwhile() {
+    let folder = tempfile::tempdir().unwrap();
+    for datadir in [simulated_datadir(&SimDisk::new(1)).0, real_datadir(folder.path())] {
+        let store = StateStore::open(&datadir).unwrap();
+        create_account_and_variable(&store);
+        store.read(|view| {
+            let first = view.secret_value(&variable(), Version(1)).unwrap().unwrap();
+            for index in 4..30 {
+                store.apply(&[set_secret(index)]).unwrap();
+            }
+            assert_eq!(store.read(|new| new.secret_value(&variable(), Version(1))).unwrap(), None);
+            assert_eq!(view.applied.0, 3);
+            assert_eq!(view.state.secret(&variable()).unwrap().versions.keys().count(), 1);
+            assert_eq!(view.secret_value(&variable(), Version(1)).unwrap(), Some(first));
+        });
+    }
 }
 
 #[test]

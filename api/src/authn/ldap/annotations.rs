@@ -59,6 +59,21 @@ pub(super) fn directory_login(
     Some(login.to_owned()).filter(|login| !login.is_empty())
 }
 
+/// The user that a typed login names: the name in the directory, or the full ID with the suffix of the
+/// service's branch.
+pub(crate) fn user_from_login(
+    state: &State,
+    webservice: &ResourceId,
+    login: &str,
+) -> Option<RoleId> {
+    let role = Id::from_login(webservice.account(), login).ok();
+    let role = role.filter(|role| role.kind() == ResourceKind::User)?;
+    if directory_login(state, webservice, &role).is_some() {
+        return Some(role);
+    }
+    user_from_directory(state, webservice, role.identifier())
+}
+
 /// The user that a value from the directory names, in the branch of a service; `None` if it is not
 /// a valid name.
 pub(super) fn user_from_directory(

@@ -12,8 +12,8 @@ use crate::authn::attempt::Denied;
 use crate::authn::variables::Variables;
 use crate::error::ApiError;
 use crate::ldap::client::{
-    DirectoryError, DirectoryQuery, LdapClient, QueryOutcome, servers_from_annotations,
-    validate_login_attribute, validate_template,
+    DirectoryError, DirectoryQuery, LdapClient, QueryOutcome, compact_filter,
+    servers_from_annotations, validate_login_attribute, validate_template,
 };
 use crate::ldap::pool::{ConnectionPool, REQUESTS_MAX};
 use crate::outbound::{OutboundClient, parse_ca_certs};
@@ -137,14 +137,15 @@ pub(super) fn read_client(
     };
     let template =
         setting("filter_template", &fallback.filter).unwrap_or_else(|| DEFAULT_FILTER.to_owned());
-    if let Some(reason) = validate_template(&template) {
+    let template = compact_filter(&template);
+    let called_by = setting("login_attribute", &None);
+    if let Some(reason) = validate_template(&template, called_by.is_some()) {
         return Err(invalid(reason));
     }
     let authorities = variables.optional("tls-ca-cert")?.map(str::to_owned);
     if let Some(pem) = &authorities {
         parse_ca_certs(pem).map_err(|error| invalid(&error.to_string()))?;
     }
-    let called_by = setting("login_attribute", &None);
     if let Some(reason) =
         called_by.as_ref().and_then(|name| validate_login_attribute(&template, name))
     {

@@ -17,13 +17,14 @@ mod recheck;
 
 use std::sync::Arc;
 
-use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::id::{ResourceId, RoleId};
 use conclave_domain::rbac;
 use conclave_domain::records::Digest;
 use conclave_domain::state::State;
 use futures::future::BoxFuture;
 use zeroize::Zeroizing;
 
+pub(super) use self::annotations::user_from_login;
 use self::annotations::{
     GROUP_BASE_DN_ANNOTATION, LOGIN_ATTRIBUTE_ANNOTATION, directory_login, group_base_dn, is_blank,
     is_valid_login, user_from_directory, validate_annotations,
@@ -32,6 +33,7 @@ use self::directories::{Directories, INVALID_CONFIG, directory_unavailable, read
 use self::recheck::UserRecheck;
 use super::attempt::{Attempt, AuthnOutcome, Denied, StatusError};
 use super::authenticator::Authenticator;
+use super::dry_run::LoginDryRun;
 use super::groups;
 use crate::authenticator_names::LDAP;
 use crate::credentials::address_rules::{ORIGIN_NOT_ALLOWED, is_address_allowed, is_disabled};
@@ -101,7 +103,7 @@ impl Authenticator for LdapAuthenticator {
                 }
                 Err(refusal) => return AuthnOutcome::Denied(refusal.into()),
             };
-            let role = match self.verify_password(call, attempt, &password, true).await {
+            let role = match self.verify_password(call, attempt, &password).await {
                 Ok(role) => role,
                 Err(denied) => return AuthnOutcome::Denied(denied),
             };
@@ -109,7 +111,7 @@ impl Authenticator for LdapAuthenticator {
                 return AuthnOutcome::Authenticated(role);
             };
             // An API key also works without the directory, but then without groups.
-            match LdapUser::read(call, role, false) {
+            match LdapUser::read(call, role) {
                 Ok(person) if person.is_api_key(&password) => {
                     tracing::warn!(role = ?person.role, why = ?denied.reason, "authn.groups");
                     AuthnOutcome::Authenticated(person.role)
@@ -126,9 +128,29 @@ impl Authenticator for LdapAuthenticator {
         attempt: &'a Attempt,
         password: Zeroizing<Vec<u8>>,
     ) -> BoxFuture<'a, AuthnOutcome> {
-        // The client's address is not checked at login, as in Conjur.
+        Box::pin(
+            async move { AuthnOutcome::from(self.verify_password(call, attempt, &password).await) },
+        )
+    }
+
+    /// The token is the user's password.
+    fn dry_run<'a>(
+        &'a self,
+        call: &'a mut RequestContext,
+        attempt: &'a Attempt,
+        password: &'a str,
+        report: &'a mut LoginDryRun,
+    ) -> BoxFuture<'a, Option<()>> {
         Box::pin(async move {
-            AuthnOutcome::from(self.verify_password(call, attempt, &password, false).await)
+            let webservice = report.record("service", attempt.webservice())?;
+            let status = self.check_status(call, &webservice).await;
+            report.record("directory", status.map_err(|error| Denied::new(error.message)))?;
+            let role = report.record(
+                "password",
+                self.verify_password(call, attempt, password.as_bytes()).await,
+            )?;
+            report.record("groups", self.load_groups(call, attempt, &role).await);
+            report.check_role(call, &webservice, Ok(role)).map(drop)
         })
     }
 
@@ -186,23 +208,17 @@ impl LdapAuthenticator {
         call: &mut RequestContext,
         attempt: &Attempt,
         password: &[u8],
-        checks_address: bool,
     ) -> Result<RoleId, Denied> {
         let webservice = attempt.webservice()?;
-        let account = attempt.account()?;
         let login = attempt.login.as_deref().unwrap_or_default();
         let is_called = |state: &State| {
             let attribute = state.annotation(&webservice, LOGIN_ATTRIBUTE_ANNOTATION);
             attribute.is_some_and(|attribute| !attribute.value.trim().is_empty())
         };
         if call.with_unauthenticated_view(|view| Ok(is_called(view.state)))? {
-            return self
-                .verify_by_login_attribute(call, &webservice, login, password, checks_address)
-                .await;
+            return self.verify_by_login_attribute(call, &webservice, login, password).await;
         }
-        let role = Id::from_login(account, login).ok();
-        let role = role
-            .filter(|role| role.kind() == ResourceKind::User)
+        let role = user_from_login(call.version().view().state, &webservice, login)
             .ok_or(Denied::new("CONJ00007E The login does not name a user"))?;
         refuse_admin(&role)?;
         let name = call.with_unauthenticated_view(|view| {
@@ -212,7 +228,7 @@ impl LdapAuthenticator {
             Denied::new("CONJ00007E The user is not in the directory's policy branch")
         })?;
         let text = validate_credentials(&name, password).map_err(|no| no.for_role(&role))?;
-        let person = LdapUser::read(call, role, checks_address)?;
+        let person = LdapUser::read(call, role)?;
         if person.denied_reason.is_none() && person.is_api_key(password) {
             return Ok(person.role);
         }
@@ -223,7 +239,7 @@ impl LdapAuthenticator {
         };
         let answer = self.directories.query(&webservice, &directory, &question).await?;
         if let Some(role) = find_canonical_user(call, &webservice, &name, &answer)? {
-            let person = LdapUser::read(call, role, checks_address)?;
+            let person = LdapUser::read(call, role)?;
             return self.verify_canonical_login(call, &webservice, person, password, answer).await;
         }
         let role = person.into_role()?;
@@ -292,19 +308,14 @@ impl LdapAuthenticator {
         webservice: &ResourceId,
         login: &str,
         password: &[u8],
-        checks_address: bool,
     ) -> Result<RoleId, Denied> {
         let text = validate_credentials(login, password)?;
         // With an API key, users may use their own name.
-        if let Ok(role) = Id::from_login(webservice.account(), login)
-            && role.kind() == ResourceKind::User
+        if let Some(role) = user_from_login(call.version().view().state, webservice, login)
             && role != rbac::admin_role(webservice.account())
         {
-            let person = LdapUser::read(call, role, checks_address)?;
-            let is_of_it = call.with_unauthenticated_view(|view| {
-                Ok(directory_login(view.state, webservice, &person.role).is_some())
-            })?;
-            if is_of_it && person.denied_reason.is_none() && person.is_api_key(password) {
+            let person = LdapUser::read(call, role)?;
+            if person.denied_reason.is_none() && person.is_api_key(password) {
                 return Ok(person.role);
             }
         }
@@ -329,7 +340,7 @@ impl LdapAuthenticator {
             Denied::new("CONJ00007E The directory's entry does not have a valid user name")
         })?;
         refuse_admin(&role)?;
-        let person = LdapUser::read(call, role, checks_address)?;
+        let person = LdapUser::read(call, role)?;
         if person.denied_reason.is_none() && person.is_api_key(password) {
             return Ok(person.role);
         }
@@ -377,13 +388,13 @@ struct LdapUser {
 }
 
 impl LdapUser {
-    fn read(call: &mut RequestContext, role: RoleId, checks_address: bool) -> Result<Self, Denied> {
+    fn read(call: &mut RequestContext, role: RoleId) -> Result<Self, Denied> {
         let from = call.client_ip;
         let credential =
             call.with_unauthenticated_view(|view| Ok(view.state.credential(&role).cloned()))?;
         let refused = match &credential {
             None => Some(format!("CONJ00007E '{role}' not found")),
-            Some(one) if is_disabled(one) || checks_address && !is_address_allowed(one, from) => {
+            Some(one) if is_disabled(one) || !is_address_allowed(one, from) => {
                 Some(ORIGIN_NOT_ALLOWED.to_owned())
             }
             Some(_) => None,

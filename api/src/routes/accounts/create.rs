@@ -64,7 +64,7 @@ fn initial_api_key(
     vault: &Vault,
     admin: &RoleId,
 ) -> Result<Option<Zeroizing<String>>, ApiError> {
-    let sealed_key = call.with_local_view(|view, caller| {
+    let sealed_key = call.with_view(|view, caller| {
         // The account may have been deleted and created again by somebody else.
         let resource = view.state.resource(admin);
         if resource.is_none_or(|resource| resource.owner != caller.role) {

@@ -8,12 +8,10 @@ use crate::request::response::ApiResponse;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     super::add_audit_event(call, "list", None);
-    let names: Vec<String> = call
-        .with_view(|view, caller| {
-            super::require_privilege(view.state, caller.as_subject(), "read")?;
-            let names = view.state.accounts().map(|(name, _)| name);
-            Ok(names.filter(|name| !name.is_internal()).map(AccountName::to_string).collect())
-        })
-        .await?;
+    let names: Vec<String> = call.with_view(|view, caller| {
+        super::require_privilege(view.state, caller.as_subject(), "read")?;
+        let names = view.state.accounts().map(|(name, _)| name);
+        Ok(names.filter(|name| !name.is_internal()).map(AccountName::to_string).collect())
+    })?;
     Ok(ApiResponse::json(&names))
 }

@@ -1,21 +1,25 @@
 //! `new-account`, `account/{id}` and `key-change`.
 
+use conclave_domain::id::RoleId;
 use conclave_domain::service_ca::acme::command::AcmeCommand;
 use conclave_domain::service_ca::acme::records::{AcmeAccount, AcmeId};
 use http::StatusCode;
 use http::header::LOCATION;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::documents::{document, with_header};
 use super::signed::{
-    SignedRequest, Signer, add_event, check_address, propose, random_id, take, take_from_account,
+    SignedRequest, Signer, add_event, propose, random_id, take, take_from_account,
 };
 use crate::acme::jws::{Jws, PublicKey};
 use crate::acme::problem::{malformed, problem, unauthorized};
 use crate::acme::urls::Directory;
+use crate::authn::Registry;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
+use crate::request::credential::Credential;
 use crate::request::response::ApiResponse;
 
 /// Most contacts, and the longest.
@@ -28,6 +32,9 @@ struct NewAccount {
     contact: Vec<String>,
     only_return_existing: bool,
     external_account_binding: Option<Value>,
+    /// This server has no terms, so there is nothing to agree to.
+    #[serde(rename = "termsOfServiceAgreed")]
+    _terms_of_service_agreed: Option<IgnoredAny>,
 }
 
 fn account_response(
@@ -55,27 +62,30 @@ fn check_contacts(contacts: &[String]) -> Result<(), ApiError> {
     }
 }
 
-pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (request, signer) = take(call).await?;
+pub(crate) async fn create(
+    call: &mut RequestContext,
+    logins: &Registry,
+) -> Result<ApiResponse, ApiError> {
+    let (request, signer) = take(call)?;
     let Signer::Key(key) = signer else {
         return Err(malformed("a new account signs with its key: the JWS needs a jwk"));
     };
-    let wanted: NewAccount = request.document()?;
+    let wanted: NewAccount = request.document(call)?;
     let directory = &request.directory;
-    let find = |call: &mut RequestContext| {
-        call.with_unauthenticated_view(|view| {
-            let acme = view.state.service_cas().acme();
-            let found = acme.account_by_thumbprint(directory.account(), &key.stored.thumbprint);
-            Ok(found.map(|(id, account)| (id.clone(), account.clone())))
-        })
-    };
-    let mut known = find(call)?;
-    if known.is_none() && wanted.external_account_binding.is_none() {
-        // This node may be behind.
-        call.linearizable_barrier().await?;
-        known = find(call)?;
-    }
+    let known = call.with_unauthenticated_view(|view| {
+        let acme = view.state.service_cas().acme();
+        let found = acme.account_by_thumbprint(directory.account(), &key.stored.thumbprint);
+        Ok(found.map(|(id, account)| (id.clone(), account.clone())))
+    })?;
     if let Some((id, account)) = known {
+        add_event(
+            call,
+            &account.host,
+            "show",
+            &directory.ca.to_string(),
+            "looked up an ACME account with",
+        );
+        verify_host(call, logins, &account.host).await?;
         if account.is_deactivated {
             return Err(unauthorized("the account is deactivated"));
         }
@@ -92,7 +102,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             "the account needs an externalAccountBinding: `conclave cert acme-binding` makes one",
         )
     })?;
-    let (binding_id, host) = check_binding(call, &request, &binding, &key).await?;
+    let (binding_id, host) = check_binding(call, &request, &binding, &key)?;
     add_event(
         call,
         &host,
@@ -100,7 +110,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         &directory.ca.to_string(),
         "registered an ACME account with",
     );
-    check_address(call, &host)?;
+    verify_host(call, logins, &host).await?;
     let id = AcmeId { account: directory.account().clone(), id: random_id()? };
     let account = AcmeAccount {
         host: host.clone(),
@@ -121,13 +131,27 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     Ok(account_response(directory, &id.id, &account, StatusCode::CREATED))
 }
 
+/// An account acts for its host, so the rules for the host's logins apply.
+async fn verify_host(
+    call: &mut RequestContext,
+    logins: &Registry,
+    host: &RoleId,
+) -> Result<(), ApiError> {
+    let credential = Credential::Proven { role: host.clone(), may_be_api_key: false };
+    let verdict = logins.verifier.verify(call, &credential).await;
+    verdict.map(drop).map_err(|denied| match denied.refusal.status() {
+        StatusCode::UNAUTHORIZED => ApiError::credential(denied.refusal, denied.reason),
+        _ => denied.refusal,
+    })
+}
+
 /// The binding that a new account comes with, and its host.
-async fn check_binding(
+fn check_binding(
     call: &mut RequestContext,
     request: &SignedRequest,
     binding: &Value,
     key: &PublicKey,
-) -> Result<(String, conclave_domain::id::RoleId), ApiError> {
+) -> Result<(String, RoleId), ApiError> {
     let jws = Jws::from_value(binding)?;
     let kid = jws
         .header
@@ -146,15 +170,14 @@ async fn check_binding(
     }
     let id = AcmeId { account: request.directory.account().clone(), id: kid };
     let now = call.now;
-    let found = call
-        .confirm_refusal(|view| {
-            let found = view.state.service_cas().acme().binding(&id);
-            let usable = found.filter(|found| found.uses_left > 0 && found.expires_at > now);
-            usable.cloned().ok_or_else(|| {
-                unauthorized("the binding is unknown, used up or has ended: make a new one")
-            })
+    let found = call.with_unauthenticated_view(|view| {
+        let found = view.state.service_cas().acme().binding(&id);
+        let usable = found.filter(|found| found.uses_left > 0 && found.expires_at > now);
+        usable.cloned().ok_or_else(|| {
+            unauthorized("the binding is unknown, used up or has ended: make a new one")
         })
-        .await?;
+    })?;
+    #[expect(clippy::disallowed_methods, reason = "the key only verifies the request")]
     let opened = call.services.vault()?.open_labelled(&id.binding_label(), &found.key);
     let opened =
         opened.map_err(|fault| ApiError::Internal(format!("the key of a binding: {fault}")))?;
@@ -170,14 +193,14 @@ struct ChangedAccount {
 }
 
 pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (request, id, mut account) = take_from_account(call).await?;
+    let (request, id, mut account) = take_from_account(call)?;
     if call.params.login.as_deref() != Some(id.id.as_str()) {
         return Err(unauthorized("this is another account"));
     }
     if request.payload.is_empty() {
         return Ok(account_response(&request.directory, &id.id, &account, StatusCode::OK));
     }
-    let change: ChangedAccount = request.document()?;
+    let change: ChangedAccount = request.document(call)?;
     let deactivate = match change.status.as_deref() {
         None | Some("valid") => false,
         Some("deactivated") => true,
@@ -210,8 +233,8 @@ struct KeyChange {
 }
 
 pub(crate) async fn change_key(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (request, id, account) = take_from_account(call).await?;
-    let inner = Jws::from_value(&request.document()?)?;
+    let (request, id, account) = take_from_account(call)?;
+    let inner = Jws::from_value(&request.document(call)?)?;
     let jwk = inner.header.jwk.as_ref();
     let new = PublicKey::from_jwk(jwk.ok_or_else(|| malformed("the inner JWS needs a jwk"))?)?;
     inner.verify(&new)?;

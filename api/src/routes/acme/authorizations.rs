@@ -70,11 +70,11 @@ async fn set(
 }
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (request, owner, account) = take_from_account(call).await?;
+    let (request, owner, account) = take_from_account(call)?;
     let (id, mut order) = find_order(call, &owner).await?;
     let place = place(call, &order)?;
     if !request.payload.is_empty() {
-        let change: Change = request.document()?;
+        let change: Change = request.document(call)?;
         if change.status.as_deref() != Some("deactivated") {
             return Err(malformed("an authorization can only become deactivated"));
         }
@@ -94,7 +94,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 }
 
 pub(crate) async fn answer_challenge(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (request, owner, account) = take_from_account(call).await?;
+    let (request, owner, account) = take_from_account(call)?;
     let (id, mut order) = find_order(call, &owner).await?;
     let place = place(call, &order)?;
     let kind = call.params.service.as_deref();

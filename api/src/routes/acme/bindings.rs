@@ -60,6 +60,9 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     if host.kind() != ResourceKind::Host {
         return Err(ApiError::Unprocessable(format!("{host} is no host: name one in 'host'")));
     }
+    if host.account() != call.account()? {
+        return Err(ApiError::not_found(&host));
+    }
     let count = params.non_blank("uses").map_or(Ok(1), str::parse::<u32>);
     let count = count
         .ok()

@@ -23,21 +23,19 @@ const CHAIN_TYPE: &str = "application/pem-certificate-chain";
 const SHORT: &str = "short";
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (request, owner, _) = take_from_account(call).await?;
+    let (request, owner, _) = take_from_account(call)?;
     let (id, order) = find_order(call, &owner).await?;
     let serial = order.certificate.ok_or(ApiError::NOT_FOUND)?;
     let certificate = CertificateId { ca: order.ca.clone(), serial };
-    let found = call
-        .confirm_refusal(|view| {
-            let cas = view.state.service_cas();
-            let record = cas.certificate(&certificate).ok_or(ApiError::NOT_FOUND)?;
-            let generation = GenerationId { ca: order.ca.clone(), number: record.generation };
-            let material = cas.generation(&generation).ok_or(ApiError::NOT_FOUND)?.material.clone();
-            let der = view.certificate_der(&certificate);
-            let der = der.map_err(|fault| ApiError::Internal(format!("a certificate: {fault}")))?;
-            Ok((material, der.ok_or(ApiError::NOT_FOUND)?))
-        })
-        .await?;
+    let found = call.with_view(|view, _| {
+        let cas = view.state.service_cas();
+        let record = cas.certificate(&certificate).ok_or(ApiError::NOT_FOUND)?;
+        let generation = GenerationId { ca: order.ca.clone(), number: record.generation };
+        let material = cas.generation(&generation).ok_or(ApiError::NOT_FOUND)?.material.clone();
+        let der = view.certificate_der(&certificate);
+        let der = der.map_err(|fault| ApiError::Internal(format!("a certificate: {fault}")))?;
+        Ok((material, der.ok_or(ApiError::NOT_FOUND)?))
+    })?;
     let (material, der) = found;
     let chain = Chain::new(&material, call.now);
     let is_short = call.params.r#type.as_deref() == Some(SHORT);
@@ -59,8 +57,8 @@ struct Revocation {
 }
 
 pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (request, signer) = take(call).await?;
-    let sent: Revocation = request.document()?;
+    let (request, signer) = take(call)?;
+    let sent: Revocation = request.document(call)?;
     let der = base64::decode_url(&sent.certificate);
     let der = der.ok_or_else(|| malformed("the certificate is not base64url"))?;
     let (_, certificate) =
@@ -90,7 +88,7 @@ pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, Api
         return Err(problem(400, "badRevocationReason", text));
     }
     let caller = host.map(|host| caller_of(call, &host));
-    let issuer = call.services.certificate_issuer()?;
+    let issuer = call.certificate_issuer()?;
     issuer.revoke(caller, id, Some(der.clone()), sent.reason).await.map_err(
         |error| match error {
             CaError::BadRequest(text) | CaError::Rejected(Rejection::Invalid(text)) => {

@@ -47,7 +47,7 @@ pub(crate) async fn nonce(call: &mut RequestContext) -> Result<ApiResponse, ApiE
 pub(crate) fn add_headers(call: &RequestContext, response: &mut Response<Body>) {
     let is_directory = call.route.name == "acme.directory";
     let headers = response.headers_mut();
-    if is_directory || !call.route.is_acme() {
+    if is_directory {
         return;
     }
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));

@@ -35,7 +35,7 @@ fn bad_csr(detail: impl Into<String>) -> ApiError {
 }
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (request, owner, account) = take_from_account(call).await?;
+    let (request, owner, account) = take_from_account(call)?;
     let directory = request.directory.clone();
     add_event(call, &account.host, "sign", &directory.ca.to_string(), "got a certificate of");
     let (id, mut order) = find_order(call, &owner).await?;
@@ -58,7 +58,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             ));
         }
     }
-    let sent: Finalization = request.document()?;
+    let sent: Finalization = request.document(call)?;
     let der = base64::decode_url(&sent.csr).ok_or_else(|| bad_csr("the CSR is not base64url"))?;
     if der.len() > csr::REQUEST_BYTES_MAX {
         return Err(bad_csr(format!("the CSR is longer than {} bytes", csr::REQUEST_BYTES_MAX)));
@@ -80,7 +80,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         return Err(bad_csr("the CSR has other names than the order"));
     }
     let names: Vec<SubjectName> = ordered.into_iter().collect();
-    let grant = check(call, &directory, &account.host, &names).await?;
+    let grant = check(call, &directory, &account.host, &names)?;
     if !grant.profile.allows_key(asked.key_type) {
         return Err(bad_csr(format!(
             "the profile does not allow keys of the type {}",
@@ -91,7 +91,8 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         Duration::from_millis(u64::try_from(end.0 - call.now.0).unwrap_or(1000).max(1000))
     });
     let caller = caller_of(call, &account.host);
-    let signer = call.services.certificate_issuer()?;
+    call.check_certificate_quota(&directory.ca)?;
+    let signer = call.certificate_issuer()?;
     let issued = signer.issue(
         caller,
         IssueOrder {
@@ -112,6 +113,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         && what == COMPLETED
     {
         // An earlier attempt of the client went through meanwhile.
+        call.barrier_across_election().await?;
         let (_, order) = find_order(call, &owner).await?;
         let replaces = replaces_text(call, &order)?;
         let document = order_document(&directory, &id.id, &order, replaces, call.now);
@@ -127,6 +129,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         }
     })?;
     call.log_index = call.log_index.max(issued.index);
+    call.refresh_view();
     order.certificate = Some(issued.serial);
     let replaces = replaces_text(call, &order)?;
     let document = order_document(&directory, &id.id, &order, replaces, call.now);

@@ -24,24 +24,20 @@ fn refused(refusal: Refusal) -> ApiError {
 }
 
 /// Checks the rights of a host, and its names.
-pub(super) async fn check(
+pub(super) fn check(
     call: &mut RequestContext,
     directory: &Directory,
     host: &conclave_domain::id::RoleId,
     names: &[SubjectName],
 ) -> Result<Grant, ApiError> {
     let caller = caller_of(call, host);
-    call.confirm_refusal(|view| {
-        if view.state.role(host).is_none() {
-            return Err(unauthorized("the host of this account is gone"));
-        }
+    call.with_view(|view, _| {
         let (ca, profile) = (&directory.ca, &directory.profile);
         let grant =
             rules::check_profile(view.state, &caller, ca, profile, "sign").map_err(refused)?;
         rules::check_names(view.state, &grant, host, names).map_err(refused)?;
         Ok(grant)
     })
-    .await
 }
 
 /// The challenges by which a name can be proven.

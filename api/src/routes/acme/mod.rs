@@ -11,4 +11,4 @@ pub(crate) mod finalize;
 mod grants;
 pub(crate) mod orders;
 pub(crate) mod renewal;
-mod signed;
+pub(crate) mod signed;

@@ -135,10 +135,10 @@ fn find_replaced(
 }
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (request, id, account) = take_from_account(call).await?;
+    let (request, id, account) = take_from_account(call)?;
     let directory = &request.directory;
     add_event(call, &account.host, "order", &directory.ca.to_string(), "ordered a certificate of");
-    let wanted: NewOrder = request.document()?;
+    let wanted: NewOrder = request.document(call)?;
     if wanted.not_before.is_some() {
         return Err(malformed("notBefore is not supported: certificates are valid from now on"));
     }
@@ -148,7 +148,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     });
     let not_after = not_after.transpose()?;
     let (identifiers, names) = read_names(wanted.identifiers)?;
-    let grant = check(call, directory, &account.host, &names).await?;
+    let grant = check(call, directory, &account.host, &names)?;
     let replaced = wanted.replaces.as_deref();
     let replaced = replaced.map(|text| find_replaced(call, directory, &account.host, text));
     let replaced = replaced.transpose()?.flatten();
@@ -215,7 +215,7 @@ pub(super) async fn find_order(
             .order(&id)
             .is_some_and(|order| order.certificate.is_some()))
     })?;
-    if !is_final {
+    if !is_final && !call.is_view_confirmed() {
         call.barrier_across_election().await?;
     }
     let order = call.with_unauthenticated_view(|view| {
@@ -239,7 +239,7 @@ pub(super) fn replaces_text(
 }
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (request, owner, _) = take_from_account(call).await?;
+    let (request, owner, _) = take_from_account(call)?;
     let (id, order) = find_order(call, &owner).await?;
     let replaces = replaces_text(call, &order)?;
     let document = order_document(&request.directory, &id.id, &order, replaces, call.now);

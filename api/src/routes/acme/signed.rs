@@ -1,5 +1,7 @@
 //! Reads a signed request, and finds the account that has sent it.
 
+use std::sync::Arc;
+
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::id::RoleId;
 use conclave_domain::outcome::Rejection;
@@ -16,16 +18,18 @@ use crate::acme::nonce;
 use crate::acme::problem::{bad_nonce, malformed, problem, unauthorized};
 use crate::acme::urls::{Directory, host};
 use crate::connect::port::CaCaller;
-use crate::credentials::address_rules::is_address_allowed;
 use crate::credentials::random::fill_random;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
+use crate::request::credential::Credential;
+use crate::request::route_info::Auth;
 use crate::wire::base64;
 
 const BODY_BYTES_MAX: usize = 128 << 10;
 const MEDIA_TYPE: &str = "application/jose+json";
 
 /// A request whose signature is right.
+#[derive(Clone)]
 pub(super) struct SignedRequest {
     pub(super) directory: Directory,
     pub(super) payload: Vec<u8>,
@@ -38,19 +42,33 @@ pub(super) enum Signer {
     /// An account.
     Account(AcmeId, Box<AcmeAccount>),
     /// A key, which may be that of an account or of a certificate.
-    Key(Box<PublicKey>),
+    Key(Arc<PublicKey>),
 }
 
 impl SignedRequest {
-    /// The payload as a document. An empty one reads.
-    pub(super) fn document<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
-        let parsed = serde_json::from_slice(&self.payload);
+    /// The payload as a document.
+    pub(super) fn document<T: DeserializeOwned>(
+        &self,
+        call: &RequestContext,
+    ) -> Result<T, ApiError> {
+        let parsed = call.parse_json(&self.payload);
         parsed.map_err(|error| malformed(format!("the payload cannot be read: {error}")))
     }
 }
 
-/// Reads and verifies a request.
-pub(super) async fn take(call: &mut RequestContext) -> Result<(SignedRequest, Signer), ApiError> {
+/// A request as [`read`] leaves it for its handler.
+#[derive(Clone)]
+struct Envelope(SignedRequest, NamedSigner);
+
+#[derive(Clone)]
+enum NamedSigner {
+    Account(AcmeId),
+    Key(Arc<PublicKey>),
+}
+
+/// Reads the body. The account that claims to have signed it is the request's credential; a request
+/// that is signed with a bare key has none.
+pub(crate) async fn read(call: &mut RequestContext) -> Result<Option<Credential>, ApiError> {
     let directory = Directory::of(call)?;
     let media_type = call.header(CONTENT_TYPE.as_str()).unwrap_or_default();
     if media_type.split(';').next().unwrap_or_default().trim() != MEDIA_TYPE {
@@ -68,44 +86,34 @@ pub(super) async fn take(call: &mut RequestContext) -> Result<(SignedRequest, Si
     let vault = call.services.vault()?;
     let nonce = jws.header.nonce.as_deref().and_then(|text| nonce::check(&vault, text, call.now));
     let nonce = nonce.ok_or_else(bad_nonce)?;
-    let signer = match (&jws.header.jwk, &jws.header.kid) {
-        (Some(jwk), _) => {
-            let key = PublicKey::from_jwk(jwk)?;
-            jws.verify(&key)?;
-            Signer::Key(Box::new(key))
+    let account = directory.account().clone();
+    let request = SignedRequest { directory, payload: jws.payload.clone(), nonce, url: asked };
+    if let Some(jwk) = &jws.header.jwk {
+        if call.route.auth == Auth::Token {
+            return Err(malformed("the JWS needs a kid: the URL of the account"));
         }
-        (None, kid) => {
-            let id = kid.as_deref().and_then(|kid| kid.rsplit_once("/account/"));
-            let id = id.map(|(_, id)| id.to_owned()).unwrap_or_default();
-            let id = AcmeId { account: directory.account().clone(), id };
-            let account = call
-                .confirm_refusal(|view| {
-                    let found = view.state.service_cas().acme().account(&id).cloned();
-                    found.ok_or_else(|| {
-                        problem(400, "accountDoesNotExist", "there is no such account")
-                    })
-                })
-                .await?;
-            jws.verify(&PublicKey::from_stored(&account.jwk)?)?;
-            if account.is_deactivated {
-                return Err(unauthorized("the account is deactivated"));
-            }
-            check_address(call, &account.host)?;
-            Signer::Account(id, Box::new(account))
-        }
-    };
-    Ok((SignedRequest { directory, payload: jws.payload, nonce, url: asked }, signer))
+        let key = PublicKey::from_jwk(jwk)?;
+        jws.verify(&key)?;
+        call.extensions.insert(Envelope(request, NamedSigner::Key(Arc::new(key))));
+        return Ok(None);
+    }
+    let id = jws.header.kid.as_deref().and_then(|kid| kid.rsplit_once("/account/"));
+    let id = AcmeId { account, id: id.map(|(_, id)| id.to_owned()).unwrap_or_default() };
+    call.extensions.insert(Envelope(request, NamedSigner::Account(id.clone())));
+    Ok(Some(Credential::AcmeAccount { id, request: Arc::new(jws) }))
 }
 
-/// An account acts for its host, and so only from where that may log in.
-pub(super) fn check_address(call: &mut RequestContext, host: &RoleId) -> Result<(), ApiError> {
-    let from = call.client_ip;
-    call.with_unauthenticated_view(|view| match view.state.credential(host) {
-        Some(credential) if !is_address_allowed(credential, from) => {
-            Err(unauthorized(format!("{host} is restricted to other addresses than {from}")))
-        }
-        Some(_) | None => Ok(()),
-    })
+/// The request that the pipeline has verified, and its signer.
+pub(super) fn take(call: &mut RequestContext) -> Result<(SignedRequest, Signer), ApiError> {
+    let Envelope(request, signer) = call.extensions.remove().ok_or(ApiError::UNAUTHENTICATED)?;
+    let signer = match signer {
+        NamedSigner::Key(key) => Signer::Key(key),
+        NamedSigner::Account(id) => call.with_view(|view, _| {
+            let account = view.state.service_cas().acme().account(&id).cloned();
+            Ok(Signer::Account(id, Box::new(account.ok_or(ApiError::UNAUTHENTICATED)?)))
+        })?,
+    };
+    Ok((request, signer))
 }
 
 fn is_same_url(one: &str, other: &str) -> bool {
@@ -118,10 +126,10 @@ fn is_same_url(one: &str, other: &str) -> bool {
 }
 
 /// As [`take`], for requests that only accounts may send.
-pub(super) async fn take_from_account(
+pub(super) fn take_from_account(
     call: &mut RequestContext,
 ) -> Result<(SignedRequest, AcmeId, AcmeAccount), ApiError> {
-    match take(call).await? {
+    match take(call)? {
         (request, Signer::Account(id, account)) => Ok((request, id, *account)),
         (_, Signer::Key(_)) => Err(malformed("the JWS needs a kid: the URL of the account")),
     }

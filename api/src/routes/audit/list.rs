@@ -45,14 +45,12 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     );
     let account = call.caller()?.account.clone();
     let search = Search::from_query(account.clone(), call.route.name, about, &call.query)?;
-    let (permit, head) = call
-        .with_view(|view, caller| {
-            let webservice = audit_resource(&account);
-            let permit =
-                authorize::require_privilege(view.state, caller.as_subject(), "read", &webservice)?;
-            Ok((permit, view.state.audit_head()))
-        })
-        .await?;
+    let (permit, head) = call.with_view(|view, caller| {
+        let webservice = audit_resource(&account);
+        let permit =
+            authorize::require_privilege(view.state, caller.as_subject(), "read", &webservice)?;
+        Ok((permit, view.state.audit_head()))
+    })?;
     let state = call.services.state.clone();
     let found = tokio::task::spawn_blocking(move || search.run(&state, head, &permit)).await;
     let Found { records, from, from_time } = match found {

@@ -11,10 +11,11 @@ use zeroize::Zeroizing;
 use super::password::INSUFFICIENT_CREDENTIALS;
 use super::{attempted_role, verify_basic_auth};
 use crate::audit::AuditEvent;
-use crate::authn::{UNKNOWN_ROLE, basic_credentials};
+use crate::authn::{Registry, UNKNOWN_ROLE, basic_credentials};
 use crate::credentials::api_keys::{new_api_key, seal_api_key};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
+use crate::request::credential::Credential;
 use crate::request::response::{ApiResponse, into_wiped_bytes};
 use crate::wire::time;
 
@@ -25,9 +26,21 @@ struct KeyAccess {
     proof: Proof,
 }
 
-pub(crate) async fn rotate(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+pub(crate) async fn rotate(
+    call: &mut RequestContext,
+    logins: &Registry,
+) -> Result<ApiResponse, ApiError> {
     push_audit_event(call, "rotate", "rotated", "rotate");
-    let entitled = authorize(call).await?;
+    if let Some(caller) = call.principal.clone() {
+        // An access token must not yield a lasting credential where its role could not log in.
+        call.linearizable_barrier().await?;
+        let credential = Credential::Proven { role: caller.role.clone(), may_be_api_key: false };
+        logins.verifier.verify(call, &credential).await.map_err(|denied| {
+            call.audit_reason = Some(denied.reason);
+            denied.refusal
+        })?;
+    }
+    let entitled = authorize(call, logins).await?;
     update_audit_event(call, &entitled, "rotated", "rotate");
     let services = call.services.clone();
     let vault = services.vault()?;
@@ -41,9 +54,12 @@ pub(crate) async fn rotate(call: &mut RequestContext) -> Result<ApiResponse, Api
     Ok(ApiResponse::text(into_wiped_bytes(Zeroizing::new(key.as_bytes().to_vec()))))
 }
 
-pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+pub(crate) async fn show(
+    call: &mut RequestContext,
+    logins: &Registry,
+) -> Result<ApiResponse, ApiError> {
     push_audit_event(call, "show", "fetched the age of", "fetch the age of");
-    let entitled = authorize(call).await?;
+    let entitled = authorize(call, logins).await?;
     update_audit_event(call, &entitled, "fetched the age of", "fetch the age of");
     let rotated_at = call.with_unauthenticated_view(|view| {
         Ok(view.state.credential(&entitled.target).map(|credential| credential.rotated_at))
@@ -90,12 +106,12 @@ fn update_audit_event(call: &mut RequestContext, entitled: &KeyAccess, did: &str
 }
 
 /// Checks access by the table in the contract's section on API keys.
-async fn authorize(call: &mut RequestContext) -> Result<KeyAccess, ApiError> {
+async fn authorize(call: &mut RequestContext, logins: &Registry) -> Result<KeyAccess, ApiError> {
     let account = call.account()?.clone();
     let (caller, proven) = if let Some(caller) = &call.principal {
         (caller.role.clone(), None)
     } else {
-        let proven = verify_basic_auth(call, &account).await?;
+        let proven = verify_basic_auth(call, logins, &account).await?;
         (proven.role, Some(proven.api_key_digest))
     };
     let named = call.query.non_blank("role").map(str::to_owned);
@@ -107,13 +123,12 @@ async fn authorize(call: &mut RequestContext) -> Result<KeyAccess, ApiError> {
             Err(_names_nothing) => return Err(ApiError::credential_missing(text, &caller)),
         },
     };
-    call.read_barrier().await?;
     if proven.is_some() {
         call.with_unauthenticated_view(|view| {
             check_access(view.state, (&caller).into(), &target, proven.as_ref())
         })?;
     } else {
-        call.with_local_view(|view, caller| {
+        call.with_view(|view, caller| {
             check_access(view.state, caller.as_subject(), &target, None)
         })?;
     }

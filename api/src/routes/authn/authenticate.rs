@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use conclave_domain::id::{Id, ResourceKind, RoleId};
-use conclave_domain::records::SigningKey;
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue};
 use http::{Method, StatusCode};
 
@@ -14,7 +13,7 @@ use super::{
 };
 use crate::audit::AuditEvent;
 use crate::authn::{Attempt, Denied, Registry, UNKNOWN_ROLE};
-use crate::credentials::access_token::{IssuedToken, TokenRestrictions};
+use crate::credentials::access_token::{IssuedToken, TokenRestrictions, token_id};
 use crate::credentials::random::fill_random;
 use crate::digest::hex;
 use crate::error::ApiError;
@@ -136,10 +135,10 @@ pub(crate) async fn issue_token(
     role: &RoleId,
     audience: Option<&str>,
 ) -> Result<Arc<IssuedToken>, ApiError> {
-    let key: Option<SigningKey> = call.with_unauthenticated_view(|view| {
-        Ok(view.state.account(role.account()).map(|account| account.signing_key.clone()))
-    })?;
-    let key = key.ok_or(ApiError::UNAUTHENTICATED)?;
+    call.refuse_ignored_protections()?;
+    let version = call.version();
+    let state = version.view().state;
+    let key = &state.account(role.account()).ok_or(ApiError::UNAUTHENTICATED)?.signing_key;
     let vault = call.services.vault()?;
     let usual = if role.kind() == ResourceKind::User {
         call.services.settings().user_token_seconds
@@ -151,17 +150,18 @@ pub(crate) async fn issue_token(
         // A cached token of this second may have another lifetime or no groups.
         let now = call.now.seconds();
         let life = (now, now + i64::from(life));
-        let id = random_id()?;
+        let credential = state.credential(role).ok_or(ApiError::UNAUTHENTICATED)?;
+        let id = token_id(&random_id()?, credential);
         let audience = audience.map(|audience| (audience, id.as_str()));
         let bounds = TokenRestrictions { cidr: &[], groups: &call.token_groups, audience };
         return call
             .services
             .tokens
-            .mint_restricted(&vault, role, &key, life, &bounds)
+            .mint_restricted(&vault, role, key, life, &bounds)
             .await
             .map(Arc::new);
     }
-    call.services.tokens.mint(&vault, role, &key, call.now, life).await
+    call.services.tokens.mint(&vault, role, key, call.now, life).await
 }
 
 fn random_id() -> Result<String, ApiError> {

@@ -47,7 +47,6 @@ async fn read_injection(
     call: &mut RequestContext,
     attempt: &mut Attempt,
 ) -> Result<CertificateInjection, Denied> {
-    call.read_barrier().await?;
     let service = attempt.service.clone().unwrap_or_default();
     attempt.account = Some(k8s::find_account(call, &service)?);
     CertificateInjection::read(call, attempt).await

@@ -2,7 +2,7 @@
 //! itself.
 
 use conclave_domain::id::RoleId;
-use conclave_domain::records::Sealed;
+use zeroize::Zeroizing;
 
 use super::authenticate::record_refusal;
 use super::{
@@ -11,28 +11,29 @@ use super::{
 };
 use crate::authenticator_names::DEFAULT;
 use crate::authn::{Attempt, Registry, basic_credentials};
+use crate::credentials::api_keys::open_api_key;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
-use crate::request::response::{ApiResponse, secret_into_bytes};
+use crate::request::response::{ApiResponse, into_wiped_bytes};
 
 pub(crate) async fn show(
     call: &mut RequestContext,
     logins: &Registry,
 ) -> Result<ApiResponse, ApiError> {
-    let (role, api_key) = log_in(call, logins).await?;
-    let key = call
-        .services
-        .vault()?
-        .open(&role, &api_key)
-        .map_err(|fault| ApiError::Internal(format!("API key of {role}: {fault}")))?;
-    Ok(ApiResponse::text(secret_into_bytes(key)))
+    let role = log_in(call, logins).await?;
+    let sealed = call.with_unauthenticated_view(|view| {
+        let credential = view.state.credential(&role).ok_or(ApiError::UNAUTHENTICATED)?;
+        Ok(credential.api_key.clone())
+    })?;
+    let key = open_api_key(&*call.services.vault()?, &role, &sealed)?;
+    Ok(ApiResponse::text(into_wiped_bytes(Zeroizing::new(key.as_bytes().to_vec()))))
 }
 
-/// Checks login and password in the request's header. Returns the role and its API key, encrypted.
+/// Checks login and password in the request's header.
 pub(crate) async fn log_in(
     call: &mut RequestContext,
     logins: &Registry,
-) -> Result<(RoleId, Sealed), ApiError> {
+) -> Result<RoleId, ApiError> {
     let account = call.account()?.clone();
     let authenticator = call.params.authenticator.clone().unwrap_or_default();
     let service = call.params.service.clone();
@@ -47,25 +48,24 @@ pub(crate) async fn log_in(
     ));
     set_audit_user_if_known(call, &who);
     call.check_staleness()?;
-    let (role, api_key) = if authenticator == DEFAULT && service.is_none() {
-        let proven = verify_basic_auth(call, &account).await?;
-        (proven.role, proven.api_key)
+    let role = if authenticator == DEFAULT && service.is_none() {
+        verify_basic_auth(call, logins, &account).await?.role
     } else {
         log_in_at_service(call, logins, authenticator, service).await?
     };
     if let Some(event) = call.audit_events.first_mut() {
         event.user = Some(role.to_string());
     }
-    Ok((role, api_key))
+    Ok(role)
 }
 
-/// Logs in at an authenticator service. Returns the role and its API key.
+/// Logs in at an authenticator service.
 async fn log_in_at_service(
     call: &mut RequestContext,
     logins: &Registry,
     authenticator: String,
     service: Option<String>,
-) -> Result<(RoleId, Sealed), ApiError> {
+) -> Result<RoleId, ApiError> {
     let Some((login, password)) = basic_credentials(call) else {
         call.audit_reason = Some("CONJ00002E Invalid credentials".into());
         return Err(ApiError::UNAUTHENTICATED);
@@ -75,16 +75,6 @@ async fn log_in_at_service(
         normalize_failure_key(&authenticator, attempted_role(account.as_ref(), &login));
     let attempt = Attempt { authenticator, service, account, login: Some(login) };
     check_failure_limit(call, &failure_key)?;
-    let role = match logins.login(call, &attempt, password).await {
-        Ok(role) => role,
-        Err(denied) => return Err(record_refusal(call, &attempt, &failure_key, denied)),
-    };
-    let key = call.with_unauthenticated_view(|view| {
-        Ok(view.state.credential(&role).map(|credential| credential.api_key.clone()))
-    })?;
-    let key = key.ok_or_else(|| {
-        call.audit_reason = Some("the role has no API key".into());
-        ApiError::UNAUTHENTICATED
-    })?;
-    Ok((role, key))
+    let outcome = logins.login(call, &attempt, password).await;
+    outcome.map_err(|denied| record_refusal(call, &attempt, &failure_key, denied))
 }

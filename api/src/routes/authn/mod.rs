@@ -3,6 +3,7 @@
 pub(crate) mod api_key;
 pub(crate) mod authenticate;
 pub(crate) mod inject_client_cert;
+pub(crate) mod ldap_users;
 pub(crate) mod login;
 pub(crate) mod password;
 pub(crate) mod providers;
@@ -12,17 +13,26 @@ pub(crate) mod toggle;
 use std::borrow::Cow;
 
 use conclave_domain::id::{AccountName, RoleId};
+use conclave_domain::records::Digest;
 
 use crate::audit::AuditEvent;
 use crate::authenticator_names::LDAP;
-use crate::authn::{UNKNOWN_ROLE, VerifiedCredentials, basic_credentials, verify_credentials};
+use crate::authn::{Registry, UNKNOWN_ROLE, basic_credentials};
 use crate::error::ApiError;
-use crate::request::consistency::read_state;
 use crate::request::context::RequestContext;
+use crate::request::credential::{Basis, Credential};
+
+/// The role of verified Basic credentials.
+pub(super) struct VerifiedCredentials {
+    pub(super) role: RoleId,
+    /// The digest of the role's API key at the time of the check.
+    pub(super) api_key_digest: Digest,
+}
 
 /// Checks HTTP Basic credentials and counts failures. The caller has added the audit event.
 pub(super) async fn verify_basic_auth(
     call: &mut RequestContext,
+    logins: &Registry,
     account: &AccountName,
 ) -> Result<VerifiedCredentials, ApiError> {
     let Some((login, password)) = basic_credentials(call) else {
@@ -31,14 +41,22 @@ pub(super) async fn verify_basic_auth(
     };
     let failure_key = format!("{account}:{login}");
     check_failure_limit(call, &failure_key)?;
-    match verify_credentials(call, account, &login, password).await? {
-        Ok(proven) => Ok(proven),
-        Err(reason) => {
+    let credential = Credential::Password { account: account.clone(), login, password };
+    let verdict = logins.verifier.verify(call, &credential).await;
+    let (caller, conditions) = verdict.map_err(|denied| {
+        if denied.refusal == ApiError::UNAUTHENTICATED {
             call.services.login_failures.record_failure(call.client_ip, &failure_key, call.now);
-            call.audit_reason = Some(reason);
-            Err(ApiError::UNAUTHENTICATED)
         }
-    }
+        call.audit_reason = Some(denied.reason);
+        denied.refusal
+    })?;
+    let (Basis::ApiKey(api_key_digest) | Basis::KeyAndPassword(api_key_digest, _)) =
+        conditions.basis
+    else {
+        return Err(ApiError::UNAUTHENTICATED);
+    };
+    call.progress.claimed_role = Some(caller.role.clone());
+    Ok(VerifiedCredentials { role: caller.role.clone(), api_key_digest })
 }
 
 /// The key by which failures are counted: directories ignore case in logins.
@@ -60,7 +78,7 @@ pub(super) fn check_failure_limit(
 /// Sets the attempted role as the user of the audit event, if the role exists.
 pub(super) fn set_audit_user_if_known(call: &mut RequestContext, attempted: &str) {
     let Ok(role) = attempted.parse::<RoleId>() else { return };
-    let known = read_state(&call.services.state, |view| view.state.role(&role).is_some());
+    let known = call.version().view().state.role(&role).is_some();
     if let Some(event) = call.audit_events.first_mut().filter(|_| known) {
         event.user = Some(attempted.to_owned());
     }

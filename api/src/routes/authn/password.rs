@@ -6,7 +6,7 @@ use http::StatusCode;
 
 use super::{attempted_role, verify_basic_auth};
 use crate::audit::AuditEvent;
-use crate::authn::{UNKNOWN_ROLE, basic_credentials};
+use crate::authn::{Registry, UNKNOWN_ROLE, basic_credentials};
 use crate::credentials::passwords::is_strong_password;
 use crate::digest::sha256;
 use crate::error::ApiError;
@@ -22,7 +22,10 @@ const WEAK_PASSWORD: &str = "CONJ00046E The password you have chosen does not me
 /// The error for a token where credentials are required.
 pub(super) const INSUFFICIENT_CREDENTIALS: &str = "Credential strength is insufficient";
 
-pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+pub(crate) async fn update(
+    call: &mut RequestContext,
+    logins: &Registry,
+) -> Result<ApiResponse, ApiError> {
     let account = call.account()?.clone();
     let who = match (basic_credentials(call), &call.principal) {
         (Some((login, _)), _) => attempted_role(Some(&account), &login),
@@ -44,7 +47,7 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
         let weak = ApiError::Unauthorized(INSUFFICIENT_CREDENTIALS);
         return Err(if is_own { weak } else { ApiError::UNAUTHENTICATED });
     }
-    let proven = verify_basic_auth(call, &account).await?;
+    let proven = verify_basic_auth(call, logins, &account).await?;
     if let Some(named) = call.query.non_blank("role") {
         let named = Id::parse(named, Some(&account));
         if named.as_ref() != Ok(&proven.role) {

@@ -18,7 +18,6 @@ pub(crate) async fn list(
     logins: &Registry,
 ) -> Result<ApiResponse, ApiError> {
     let account = call.account()?.clone();
-    call.read_barrier().await?;
     let shared_services = call.services.clone();
     let found: Vec<ResourceId> = call.with_unauthenticated_view(|view| {
         let all =

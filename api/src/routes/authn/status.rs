@@ -1,5 +1,6 @@
 //! `GET /{authn}[/{service}]/{account}/status`: checks whether an authenticator is ready for use,
 //! and reports the first problem. `POST` tests a token, and reports every check that a login makes.
+//! With `allow_disabled=true`, both also work before the authenticator is enabled.
 
 use std::sync::Arc;
 
@@ -9,11 +10,12 @@ use http::StatusCode;
 use serde_json::json;
 
 use super::authn_event;
-use crate::authenticator_names::{DEFAULT, full_name, is_known_type, webservice};
+use crate::authenticator_names::{DEFAULT, LDAP, full_name, is_known_type, webservice};
 use crate::authn::{
     Attempt, Authenticator, LoginDryRun, Registry, StatusError, TOKEN_BYTES_MAX, UNKNOWN_ROLE,
 };
 use crate::error::ApiError;
+use crate::request::authorize::require_privilege;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
 use crate::wire::query::secret_form_value;
@@ -22,7 +24,7 @@ pub(crate) async fn show(
     call: &mut RequestContext,
     logins: &Registry,
 ) -> Result<ApiResponse, ApiError> {
-    let (authenticator, webservice) = find_authenticator(call, logins).await?;
+    let (authenticator, webservice) = find_authenticator(call, logins)?;
     authenticator.status(call, &webservice).await.map_err(status_refusal)?;
     Ok(ApiResponse::json(&json!({"status": "ok"})))
 }
@@ -31,10 +33,18 @@ pub(crate) async fn try_token(
     call: &mut RequestContext,
     logins: &Registry,
 ) -> Result<ApiResponse, ApiError> {
-    let (authenticator, _webservice) = find_authenticator(call, logins).await?;
+    let (authenticator, webservice) = find_authenticator(call, logins)?;
+    let mut names = ["jwt", "id_token"].as_slice();
+    if authenticator.name() == LDAP {
+        // This tries a password without the limit on failed logins.
+        let _permit = call.with_view(|view, caller| {
+            require_privilege(view.state, caller.as_subject(), "update", &webservice)
+        })?;
+        names = &["password"];
+    }
     let body = call.take_body(TOKEN_BYTES_MAX).await?;
-    let token = ["jwt", "id_token"].iter().find_map(|name| secret_form_value(&body, name));
-    let token = token.ok_or_else(|| ApiError::InvalidArgument("jwt".to_owned()))?;
+    let token = names.iter().find_map(|name| secret_form_value(&body, name));
+    let token = token.ok_or_else(|| ApiError::InvalidArgument(names[0].to_owned()))?;
     let attempt = Attempt {
         authenticator: call.params.authenticator.clone().unwrap_or_default(),
         service: call.params.service.clone(),
@@ -55,7 +65,7 @@ fn status_refusal(error: StatusError) -> ApiError {
 }
 
 /// The authenticator that a request names, if the caller may see its status.
-async fn find_authenticator(
+fn find_authenticator(
     call: &mut RequestContext,
     logins: &Registry,
 ) -> Result<(Arc<dyn Authenticator>, ResourceId), ApiError> {
@@ -75,12 +85,10 @@ async fn find_authenticator(
         call.audit_reason = Some("no access token".into());
         return Err(ApiError::UNAUTHENTICATED);
     }
-    check_authenticator(call, logins, &authenticator, service.as_deref())
-        .await?
-        .map_err(status_refusal)
+    check_authenticator(call, logins, &authenticator, service.as_deref())?.map_err(status_refusal)
 }
 
-async fn check_authenticator(
+fn check_authenticator(
     call: &mut RequestContext,
     logins: &Registry,
     authenticator: &str,
@@ -107,36 +115,37 @@ async fn check_authenticator(
         return Ok(Err(not_found));
     };
     let is_default = authenticator == DEFAULT && service.is_none();
-    let found = call
-        .with_view(|view, caller| {
-            let state = view.state;
-            if !rbac::is_allowed(state, caller.as_subject(), "read", &status) {
-                return Ok(Err(StatusError {
-                    status: StatusCode::FORBIDDEN,
-                    class: "Authentication::Security::RoleNotAuthorizedOnResource",
-                    message: format!(
-                        "CONJ00006E '{}' does not have 'read' privilege on {status}",
-                        caller.role
-                    ),
-                }));
-            }
-            // The default authenticator is enabled without a webservice.
-            if is_default {
-                return Ok(Ok(()));
-            }
-            if state.resource(&webservice).is_none() {
-                return Ok(Err(not_found));
-            }
-            if !logins.is_enabled(state, &webservice) {
-                return Ok(Err(StatusError {
-                    status: StatusCode::INTERNAL_SERVER_ERROR,
-                    class: "Authentication::Security::AuthenticatorNotWhitelisted",
-                    message: format!("CONJ00004E '{name}' is not enabled"),
-                }));
-            }
-            Ok(Ok(()))
-        })
-        .await?;
+    let allows_disabled = call.query.is_true("allow_disabled");
+    let found = call.with_view(|view, caller| {
+        let state = view.state;
+        let may = |privilege, id| rbac::is_allowed(state, caller.as_subject(), privilege, id);
+        // A role that may enable an authenticator may also test it first.
+        if !(may("read", &status) || allows_disabled && may("update", &webservice)) {
+            return Ok(Err(StatusError {
+                status: StatusCode::FORBIDDEN,
+                class: "Authentication::Security::RoleNotAuthorizedOnResource",
+                message: format!(
+                    "CONJ00006E '{}' does not have 'read' privilege on {status}",
+                    caller.role
+                ),
+            }));
+        }
+        // The default authenticator is enabled without a webservice.
+        if is_default {
+            return Ok(Ok(()));
+        }
+        if state.resource(&webservice).is_none() {
+            return Ok(Err(not_found));
+        }
+        if !allows_disabled && !logins.is_enabled(state, &webservice) {
+            return Ok(Err(StatusError {
+                status: StatusCode::INTERNAL_SERVER_ERROR,
+                class: "Authentication::Security::AuthenticatorNotWhitelisted",
+                message: format!("CONJ00004E '{name}' is not enabled"),
+            }));
+        }
+        Ok(Ok(()))
+    })?;
     if let Err(error) = found {
         return Ok(Err(error));
     }

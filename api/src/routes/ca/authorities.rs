@@ -36,8 +36,7 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
                 json!({ "name": id.name, "failure": failure, "generations": generations(state, id, now) })
             });
             Ok(documents.collect())
-        })
-        .await?;
+        })?;
     Ok(ApiResponse::json(&json!({ "cas": cas })))
 }
 

@@ -11,7 +11,6 @@ use crate::error::ApiError;
 use crate::request::authorize::require_privilege;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
-use crate::request::token_caller::checked_caller;
 
 const CHAIN_BYTES_MAX: usize = 64 << 10;
 
@@ -33,18 +32,18 @@ async fn require_update(
         require_privilege(view.state, caller.as_subject(), "update", &webservice).map(drop)
     })
     .await?;
-    Ok((ca, checked_caller(call)?))
+    Ok((ca, call.ca_caller()?))
 }
 
 pub(crate) async fn rotate(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (ca, caller) = require_update(call, "rotate", "gave a new key to").await?;
-    call.services.certificate_issuer()?.rotate(caller, ca).await?;
+    call.certificate_issuer()?.rotate(caller, ca).await?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 
 pub(crate) async fn request(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (ca, caller) = require_update(call, "request", "made a signing request for").await?;
-    let pem = call.services.certificate_issuer()?.signing_request(caller, ca).await?;
+    let pem = call.certificate_issuer()?.signing_request(caller, ca).await?;
     Ok(with_type(pem.into_bytes(), "application/x-pem-file"))
 }
 
@@ -54,6 +53,6 @@ pub(crate) async fn import(call: &mut RequestContext) -> Result<ApiResponse, Api
     let text = conclave_domain::text::decode(&body).map_err(|_not_text| {
         ApiError::Unprocessable("the chain is no text: send PEM".to_owned())
     })?;
-    call.services.certificate_issuer()?.import_chain(caller, ca, text.to_string()).await?;
+    call.certificate_issuer()?.import_chain(caller, ca, text.to_string()).await?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }

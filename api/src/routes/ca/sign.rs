@@ -19,7 +19,6 @@ use crate::certificates::rules::{self, Refusal};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
-use crate::request::token_caller::checked_caller;
 
 /// The media type of a certificate as PEM.
 const PEM: &str = "application/x-pem-file";
@@ -88,8 +87,9 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         replaces: None,
         order: None,
     };
-    let caller = checked_caller(call)?;
-    let issued = call.services.certificate_issuer()?.issue(caller, order).await?;
+    call.check_certificate_quota(&order.ca)?;
+    let caller = call.ca_caller()?;
+    let issued = call.certificate_issuer()?.issue(caller, order).await?;
     call.log_index = call.log_index.max(issued.index);
     let certificate = certificate_pem(&issued.der);
     let wants_pem = call.headers.get_all(ACCEPT).iter().any(|value| {

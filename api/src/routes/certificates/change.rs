@@ -2,15 +2,16 @@
 //! `POST …/{serial}/revoke` revokes any.
 
 use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::rbac::is_visible;
 use http::StatusCode;
 
 use super::show::find;
-use crate::certificates::rules::has_privilege;
+use crate::certificates::inventory::Sight;
+use crate::certificates::rules::{check_revocation, has_privilege};
 use crate::connect::port::CaError;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
-use crate::request::token_caller::checked_caller;
 
 fn add_event(call: &mut RequestContext, operation: &'static str, did: &str, subject: &str) {
     let user = call.user();
@@ -34,13 +35,15 @@ pub(crate) async fn renew(call: &mut RequestContext) -> Result<ApiResponse, ApiE
         let profile = cas.certificate(id).map_or("", |found| &found.profile);
         if has_privilege(view.state, caller.as_subject(), "update", &id.ca, profile) {
             Ok(())
-        } else {
+        } else if is_visible(view.state, caller.as_subject(), &policy) {
             Err(ApiError::FORBIDDEN)
+        } else {
+            Err(ApiError::not_found(&policy))
         }
     })
     .await?;
-    let caller = checked_caller(call)?;
-    call.services.certificate_issuer()?.renew(caller, policy).await?;
+    let caller = call.ca_caller()?;
+    call.certificate_issuer()?.renew(caller, policy).await?;
     Ok(ApiResponse::empty(StatusCode::ACCEPTED))
 }
 
@@ -54,12 +57,22 @@ pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, Api
     })?;
     let account = call.account()?.clone();
     let issuer = params.non_blank("issuer").map(str::to_owned);
-    let found = call.with_unauthenticated_view(|view| {
-        Ok(find(view.state, &account, &serial, issuer.as_deref()))
-    })?;
-    let id = found.ok_or(ApiError::NOT_FOUND)?;
-    let caller = checked_caller(call)?;
-    let revoked = call.services.certificate_issuer()?.revoke(Some(caller), id, None, reason).await;
+    let id = call
+        .check_write(|view, caller| {
+            let (state, subject) = (view.state, caller.as_subject());
+            let id =
+                find(state, &account, &serial, issuer.as_deref()).ok_or(ApiError::NOT_FOUND)?;
+            check_revocation(state, subject, &id).map_err(|forbidden| {
+                let record = state.service_cas().certificate(&id);
+                let sees =
+                    record.is_some_and(|record| Sight::new(state, subject).sees(&id.ca, record));
+                if sees { forbidden } else { ApiError::NOT_FOUND }
+            })?;
+            Ok(id)
+        })
+        .await?;
+    let caller = call.ca_caller()?;
+    let revoked = call.certificate_issuer()?.revoke(Some(caller), id, None, reason).await;
     revoked.map_err(|error| match error {
         CaError::BadRequest(text) => ApiError::Unprocessable(text),
         other @ (CaError::Rejected(_)

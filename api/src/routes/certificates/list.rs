@@ -66,49 +66,47 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let filter = Filter::from_query(&call.query, now)?;
     let wants_details = call.query.is_true("details");
     let fetches = update_fetches(call.services.clone()).await?;
-    let document = call
-        .with_view(|view, caller| {
-            let (state, fetches) = (view.state, &*fetches);
-            let subject = caller.as_subject();
-            let mut sight = Sight::new(state, subject);
-            let mut found = filter.run(state, &account, &mut sight, now);
-            let has_more = found.len() > filter.limit;
-            found.truncate(filter.limit);
-            let next = found.last().filter(|_| has_more).map(|last| {
-                let digits = |serial: Serial| serial.to_string().replace(':', "");
-                format!("{}-{}", last.record.not_after.0, digits(last.id.serial))
-            });
-            let declared = declared_by(state, &account);
-            let mut rows: Vec<Value> = Vec::new();
-            // Those that wait for their first certificate come first: somebody has to do something.
-            let is_plain = filter.after.is_none()
-                && filter.ca.is_none()
-                && filter.name.is_none()
-                && filter.host.is_none();
-            if is_plain {
-                for (policy, declaration) in waiting(state, &account, subject) {
-                    let mut row = json!({ "state": "Issuing", "serial_number": null });
-                    let known = declaration.cloned().unwrap_or_default();
-                    add_declaration(&mut row, state, policy, &known, fetches, now);
-                    if row["state"].as_str().is_some_and(|state| filter.has_state(state)) {
-                        rows.push(row);
-                    }
+    let document = call.with_view(|view, caller| {
+        let (state, fetches) = (view.state, &*fetches);
+        let subject = caller.as_subject();
+        let mut sight = Sight::new(state, subject);
+        let mut found = filter.run(state, &account, &mut sight, now);
+        let has_more = found.len() > filter.limit;
+        found.truncate(filter.limit);
+        let next = found.last().filter(|_| has_more).map(|last| {
+            let digits = |serial: Serial| serial.to_string().replace(':', "");
+            format!("{}-{}", last.record.not_after.0, digits(last.id.serial))
+        });
+        let declared = declared_by(state, &account);
+        let mut rows: Vec<Value> = Vec::new();
+        // Those that wait for their first certificate come first: somebody has to do something.
+        let is_plain = filter.after.is_none()
+            && filter.ca.is_none()
+            && filter.name.is_none()
+            && filter.host.is_none();
+        if is_plain {
+            for (policy, declaration) in waiting(state, &account, subject) {
+                let mut row = json!({ "state": "Issuing", "serial_number": null });
+                let known = declaration.cloned().unwrap_or_default();
+                add_declaration(&mut row, state, policy, &known, fetches, subject, now);
+                if row["state"].as_str().is_some_and(|state| filter.has_state(state)) {
+                    rows.push(row);
                 }
             }
-            for entry in &found {
-                let mut row =
-                    document(state, entry, declared.get(&entry.id).copied(), fetches, now);
-                if wants_details {
-                    let der = view.certificate_der(&entry.id);
-                    let der =
-                        der.map_err(|fault| ApiError::Internal(format!("a certificate: {fault}")))?;
-                    row["usage"] = der.and_then(|der| usage(&der)).into();
-                }
-                rows.push(row);
+        }
+        for entry in &found {
+            let mut row =
+                document(state, entry, declared.get(&entry.id).copied(), fetches, subject, now);
+            if wants_details {
+                let der = view.certificate_der(&entry.id);
+                let der =
+                    der.map_err(|fault| ApiError::Internal(format!("a certificate: {fault}")))?;
+                row["usage"] = der.and_then(|der| usage(&der)).into();
             }
-            Ok(json!({ "certificates": rows, "next": next }))
-        })
-        .await?;
+            rows.push(row);
+        }
+        Ok(json!({ "certificates": rows, "next": next }))
+    })?;
     Ok(ApiResponse::json(&document))
 }
 

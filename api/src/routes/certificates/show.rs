@@ -45,28 +45,25 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let issuer = call.query.non_blank("issuer").map(str::to_owned);
     let fetches = update_fetches(call.services.clone()).await?;
     let services = call.services.clone();
-    let (mut row, written, followers) = call
-        .with_view(|view, caller| {
-            let state = view.state;
-            let id =
-                find(state, &account, &serial, issuer.as_deref()).ok_or(ApiError::NOT_FOUND)?;
-            let record = state.service_cas().certificate(&id).ok_or(ApiError::NOT_FOUND)?;
-            if !Sight::new(state, caller.as_subject()).sees(&id.ca, record) {
-                return Err(ApiError::NOT_FOUND);
-            }
-            let der = view.certificate_der(&id);
-            let der = der.map_err(|fault| ApiError::Internal(format!("a certificate: {fault}")))?;
-            let entry = Entry { id: id.clone(), record };
-            let declared = declared_by(state, &account).get(&id).copied();
-            let mut row = document(state, &entry, declared, &fetches, now);
-            row["certificate"] = der.map(|der| certificate_pem(&der)).into();
-            let written = declared.and_then(|(_, one)| Some(one.current.as_ref()?.written.0));
-            let members = state.cluster_members().values();
-            let followers = members.filter(|member| member.role == MemberRole::Follower);
-            let followers: Vec<String> = followers.map(|member| member.name.clone()).collect();
-            Ok((row, written, followers))
-        })
-        .await?;
+    let (mut row, written, followers) = call.with_view(|view, caller| {
+        let state = view.state;
+        let id = find(state, &account, &serial, issuer.as_deref()).ok_or(ApiError::NOT_FOUND)?;
+        let record = state.service_cas().certificate(&id).ok_or(ApiError::NOT_FOUND)?;
+        if !Sight::new(state, caller.as_subject()).sees(&id.ca, record) {
+            return Err(ApiError::NOT_FOUND);
+        }
+        let der = view.certificate_der(&id);
+        let der = der.map_err(|fault| ApiError::Internal(format!("a certificate: {fault}")))?;
+        let entry = Entry { id: id.clone(), record };
+        let declared = declared_by(state, &account).get(&id).copied();
+        let mut row = document(state, &entry, declared, &fetches, caller.as_subject(), now);
+        row["certificate"] = der.map(|der| certificate_pem(&der)).into();
+        let written = declared.and_then(|(_, one)| Some(one.current.as_ref()?.written.0));
+        let members = state.cluster_members().values();
+        let followers = members.filter(|member| member.role == MemberRole::Follower);
+        let followers: Vec<String> = followers.map(|member| member.name.clone()).collect();
+        Ok((row, written, followers))
+    })?;
     if let Some(written) = written {
         let asked = followers.iter().map(|name| has_applied(&services, name, written));
         let asked = futures::future::join_all(asked).await;

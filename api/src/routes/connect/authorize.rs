@@ -4,7 +4,7 @@ use conclave_domain::service_ca::records::CertificateId;
 use serde::{Deserialize, Serialize};
 
 use super::blocking::document;
-use super::caller::{SERVICE_WRITE, add_event, bad_request, connect, identify, require};
+use super::caller::{SERVICE_WRITE, add_event, bad_request, connect, require};
 use super::revoke::parse_serial;
 use crate::connect::intentions;
 use crate::connect::spiffe::{self, NotAService};
@@ -33,7 +33,8 @@ struct Decision {
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (settings, ca) = connect(call)?;
     let body = call.take_body(BODY_BYTES_MAX).await?;
-    let sent: AuthorizeRequest = serde_json::from_slice(&body)
+    let sent: AuthorizeRequest = call
+        .parse_json(&body)
         .map_err(|error| bad_request(format!("Request decode failed: {error}")))?;
     if sent.target.is_empty() {
         return Err(bad_request("Target service must be specified"));
@@ -44,9 +45,8 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             NotAService::Other => "ClientCertURI not a valid Service identifier",
         })
     })?;
-    let caller = identify(call, &settings.account).await?;
-    add_event(call, caller.as_ref(), "authorize", &sent.target, "asked who may call");
-    require(call, caller, "issue", SERVICE_WRITE, &ca, Some(&sent.target))?;
+    add_event(call, "authorize", &sent.target, "asked who may call");
+    require(call, "issue", SERVICE_WRITE, &ca, Some(&sent.target))?;
     let serial = parse_serial(&sent.client_cert_serial);
     let certificate = serial.map(|serial| CertificateId { ca: ca.clone(), serial });
     let is_revoked = call.with_unauthenticated_view(|view| {

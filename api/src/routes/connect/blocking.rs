@@ -39,7 +39,8 @@ impl Wait {
         wait_default: Option<Duration>,
         has_jitter: bool,
     ) -> Result<Self, ApiError> {
-        if call.query.has("stale") && call.query.has("consistent") {
+        let (is_stale, is_consistent) = (call.query.has("stale"), call.query.has("consistent"));
+        if is_stale && is_consistent {
             let text = "Cannot specify ?stale with ?consistent, conflicting semantics.";
             return Err(bad_request(text));
         }

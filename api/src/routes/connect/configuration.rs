@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::blocking::{Wait, document, with_index};
-use super::caller::{add_event, bad_request, connect, failed, identify, require};
+use super::caller::{add_event, bad_request, connect, failed, require};
 use crate::connect::port::ConfigurationOrder;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
@@ -30,18 +30,13 @@ struct ConfigurationDocument {
 }
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (settings, ca) = connect(call)?;
-    let caller = identify(call, &settings.account).await?;
-    add_event(call, caller.as_ref(), "read-configuration", "connect", "read the configuration of");
-    require(call, caller, "update", OPERATOR_WRITE, &ca, None)?;
+    let (_, ca) = connect(call)?;
+    add_event(call, "read-configuration", "connect", "read the configuration of");
+    require(call, "update", OPERATOR_WRITE, &ca, None)?;
     let wait = Wait::from_query(call, None, true)?;
-    if wait.index == 0 {
-        let _confirmed = call.read_barrier().await;
-    }
     let mut changes = call.services.ca_changes.subscribe();
-    let mut place = None;
     loop {
-        let found = call.with_unauthenticated_view(|view| {
+        let found = call.with_view(|view, _| {
             let Some(ca) = view.state.service_cas().ca(&ca) else {
                 return Err(failed("CA has not finished initializing"));
             };
@@ -55,11 +50,11 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
                 modify_index: ca.modified.0,
             })
         })?;
-        if found.modify_index > wait.index || call.services.is_draining() {
+        if found.modify_index > wait.index || call.services.is_draining() || !call.may_wait() {
             return Ok(with_index(document(call, &found), found.modify_index));
         }
-        if place.is_none() {
-            place = Some(call.begin_waiting()?);
+        if call.begin_waiting()? {
+            continue;
         }
         let woken = tokio::time::timeout_at(wait.until, changes.changed()).await;
         if !matches!(woken, Ok(Ok(()))) {
@@ -69,10 +64,9 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 }
 
 pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (settings, ca) = connect(call)?;
-    let caller = identify(call, &settings.account).await?;
-    add_event(call, caller.as_ref(), "configure", "connect", "changed the configuration of");
-    let caller = require(call, caller, "update", OPERATOR_WRITE, &ca, None)?;
+    let (_, ca) = connect(call)?;
+    add_event(call, "configure", "connect", "changed the configuration of");
+    let caller = require(call, "update", OPERATOR_WRITE, &ca, None)?;
     let body = call.take_body(BODY_BYTES_MAX).await?;
     let decode_error = |reason: String| bad_request(format!("Request decode failed: {reason}"));
     if body.iter().all(u8::is_ascii_whitespace) {
@@ -115,17 +109,16 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
             _ => return Err(decode_error(format!("json: unknown field {name:?}"))),
         }
     }
-    let signer = call.services.ca_signer()?;
+    let signer = call.ca_signer()?;
     signer.configure(caller, order).await?;
     Ok(ApiResponse::empty(StatusCode::OK))
 }
 
 /// `PUT /v1/connect/ca/rotate`: a new root in the place of one that the cluster has generated.
 pub(crate) async fn rotate(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (settings, ca) = connect(call)?;
-    let caller = identify(call, &settings.account).await?;
-    add_event(call, caller.as_ref(), "rotate", "connect", "replaced the root of");
-    let caller = require(call, caller, "update", OPERATOR_WRITE, &ca, None)?;
-    call.services.ca_signer()?.rotate(caller, ca).await?;
+    let (_, ca) = connect(call)?;
+    add_event(call, "rotate", "connect", "replaced the root of");
+    let caller = require(call, "update", OPERATOR_WRITE, &ca, None)?;
+    call.ca_signer()?.rotate(caller, ca).await?;
     Ok(ApiResponse::empty(StatusCode::OK))
 }

@@ -8,13 +8,15 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::blocking::{document, with_index};
-use super::caller::{add_event, bad_request, connect, identify, plain, require};
+use super::caller::{add_event, bad_request, connect, plain, require};
 use crate::connect::intentions::{self, ANY, IntentionDocument};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
 
 const BODY_BYTES_MAX: usize = 16 << 10;
+/// Longest name of a service.
+const NAME_BYTES_MAX: usize = 255;
 /// The names of the rights in errors.
 const READ: &str = "intention:read";
 const WRITE: &str = "intention:write";
@@ -38,26 +40,24 @@ fn service(call: &RequestContext, name: &str) -> Result<String, ApiError> {
     Ok(value.strip_prefix("default/").map_or(value.clone(), str::to_owned))
 }
 
-async fn authorize(
+fn authorize(
     call: &mut RequestContext,
     privilege: &str,
     name: &str,
 ) -> Result<(crate::settings::ConnectSettings, crate::connect::port::CaCaller), ApiError> {
     let (settings, ca) = connect(call)?;
-    let caller = identify(call, &settings.account).await?;
     let is_write = privilege == "update";
     let operation = if is_write { "change-intention" } else { "read-intentions" };
     let did = if is_write { "changed the intention" } else { "read intentions of" };
-    add_event(call, caller.as_ref(), operation, name, did);
+    add_event(call, operation, name, did);
     let consul_name = if is_write { WRITE } else { READ };
-    let caller = require(call, caller, privilege, consul_name, &ca, None)?;
-    let _confirmed = call.read_barrier().await;
+    let caller = require(call, privilege, consul_name, &ca, None)?;
     Ok((settings, caller))
 }
 
 /// All intentions.
 pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (settings, _) = authorize(call, "read", "all services").await?;
+    let (settings, _) = authorize(call, "read", "all services")?;
     let (all, index) = call.with_unauthenticated_view(|view| {
         let all = intentions::list(view.state, &settings.account);
         let all: Vec<_> = all.iter().map(|(id, one)| IntentionDocument::new(id, one)).collect();
@@ -71,8 +71,7 @@ pub(crate) async fn exact(call: &mut RequestContext) -> Result<ApiResponse, ApiE
     let (source, destination) = (service(call, "source")?, service(call, "destination")?);
     let is_read = call.method != Method::PUT && call.method != Method::DELETE;
     let name = format!("{source} => {destination}");
-    let (settings, caller) =
-        authorize(call, if is_read { "read" } else { "update" }, &name).await?;
+    let (settings, caller) = authorize(call, if is_read { "read" } else { "update" }, &name)?;
     let id = IntentionId { account: settings.account, destination, source };
     if is_read {
         let found = call.with_unauthenticated_view(|view| {
@@ -83,13 +82,16 @@ pub(crate) async fn exact(call: &mut RequestContext) -> Result<ApiResponse, ApiE
             .ok_or_else(|| plain(StatusCode::NOT_FOUND, format!("Intention not found: {name}")))?;
         return Ok(with_index(document(call, &found), index));
     }
+    if let Some(name) =
+        [&id.source, &id.destination].into_iter().find(|name| name.len() > NAME_BYTES_MAX)
+    {
+        return Err(bad_request(format!(
+            "the service name is {} bytes long; shorten it to at most {NAME_BYTES_MAX} bytes",
+            name.len()
+        )));
+    }
     let change = if call.method == Method::DELETE { None } else { Some(read_change(call).await?) };
     let command = Command::ServiceCa(CaCommand::ChangeIntention { id, change });
-    let command = if caller.groups.is_empty() {
-        command
-    } else {
-        Command::AsMember { groups: caller.groups, command: Box::new(command) }
-    };
     let request_id = call.command_id(&[0; 32])?;
     call.propose(request_id, Actor::Role(caller.role), command).await??;
     Ok(document(call, &true))
@@ -97,7 +99,8 @@ pub(crate) async fn exact(call: &mut RequestContext) -> Result<ApiResponse, ApiE
 
 async fn read_change(call: &mut RequestContext) -> Result<IntentionChange, ApiError> {
     let body = call.take_body(BODY_BYTES_MAX).await?;
-    let sent: IntentionRequest = serde_json::from_slice(&body)
+    let sent: IntentionRequest = call
+        .parse_json(&body)
         .map_err(|error| bad_request(format!("Request decode failed: {error}")))?;
     let allowed = match sent.action.as_str() {
         "allow" => true,
@@ -118,7 +121,7 @@ pub(crate) async fn matching(call: &mut RequestContext) -> Result<ApiResponse, A
         return Err(bad_request("'by' parameter must be one of 'source' or 'destination'"));
     }
     let name = service(call, "name")?;
-    let (settings, _) = authorize(call, "read", &name).await?;
+    let (settings, _) = authorize(call, "read", &name)?;
     let found = call.with_unauthenticated_view(|view| {
         let all = intentions::list(view.state, &settings.account);
         let applies = |id: &IntentionId| {
@@ -134,7 +137,7 @@ pub(crate) async fn matching(call: &mut RequestContext) -> Result<ApiResponse, A
 /// Whether one service may call another.
 pub(crate) async fn check(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (source, destination) = (service(call, "source")?, service(call, "destination")?);
-    let (settings, _) = authorize(call, "read", &destination).await?;
+    let (settings, _) = authorize(call, "read", &destination)?;
     let allowed = call.with_unauthenticated_view(|view| {
         let found = intentions::find(view.state, &settings.account, &source, &destination);
         Ok(found.map(|(_, found)| found.allowed))

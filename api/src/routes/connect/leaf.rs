@@ -6,17 +6,19 @@ use std::time::Duration;
 use conclave_domain::outcome::Rejection;
 use conclave_domain::service_ca::records::{LeafId, Serial};
 use conclave_domain::time::Timestamp;
+use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use tokio::time::{Instant, timeout_at};
 
 use super::blocking::{Wait, document, random_byte, with_index};
-use super::caller::{SERVICE_WRITE, add_event, connect, failed, identify, require};
+use super::caller::{SERVICE_WRITE, add_event, authorize, connect, failed, require};
 use crate::connect::leaf::{CurrentLeaf, LeafDocument};
 use crate::connect::port::{CaCaller, CaError, CertificateOrder};
 use crate::connect::spiffe::service_id;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
+use crate::request::secret_value::open_leaf_key;
 
 /// Others who wait for the same certificate may have renewed it.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -32,21 +34,19 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     if service.is_empty() || service.contains('/') {
         return Err(failed("URI must be either service, agent, server, or kind"));
     }
-    let caller = identify(call, &settings.account).await?;
-    add_event(call, caller.as_ref(), "leaf", &service, "got the certificate and key of");
-    let caller = require(call, caller, "issue", SERVICE_WRITE, &ca, Some(&service))?;
+    add_event(call, "leaf", &service, "got the certificate and key of");
+    let caller = require(call, "issue", SERVICE_WRITE, &ca, Some(&service))?;
     let wait = Wait::from_query(call, Some(WAIT_DEFAULT), false)?;
     let request = LeafRequest {
         id: LeafId { ca, profile: service },
         caller,
         datacenter: settings.datacenter,
     };
-    let (found, is_new) = if wait.index == 0 {
-        let _confirmed = call.read_barrier().await;
-        request.fetch(call).await?
-    } else {
-        (request.wait_for_change(call, wait).await?, false)
-    };
+    if wait.index > 0 && call.may_wait() && request.wait_for_change(call, wait).await? {
+        // The pipeline calls this handler again, so no key is opened for this response.
+        return Ok(ApiResponse::empty(StatusCode::NO_CONTENT));
+    }
+    let (found, is_new) = request.fetch(call, wait.index > 0).await?;
     let index = found.index;
     let response = with_index(document(call, &found.document), index);
     let cache = HeaderValue::from_static(if is_new { "MISS" } else { "HIT" });
@@ -66,30 +66,32 @@ struct FoundLeaf {
 
 impl LeafRequest {
     fn current(&self, call: &mut RequestContext) -> Result<Option<CurrentLeaf>, ApiError> {
-        call.with_unauthenticated_view(|view| Ok(CurrentLeaf::find(view, &self.id)))
+        call.with_view(|view, _| Ok(CurrentLeaf::find(view, &self.id)))
     }
 
-    fn require(&self, call: &mut RequestContext) -> Result<(), ApiError> {
-        let (caller, service) = (Some(self.caller.clone()), Some(self.id.profile.as_str()));
-        require(call, caller, "issue", SERVICE_WRITE, &self.id.ca, service).map(drop)
-    }
-
-    /// The certificate at once: the present one, unless a new one is due.
-    async fn fetch(&self, call: &mut RequestContext) -> Result<(FoundLeaf, bool), ApiError> {
+    /// The certificate at once: the present one, unless a new one is due. Clients that wait renew it
+    /// while they do, each at its own time.
+    async fn fetch(
+        &self,
+        call: &mut RequestContext,
+        is_watching: bool,
+    ) -> Result<(FoundLeaf, bool), ApiError> {
         let mut is_new = false;
         for _ in 0..ATTEMPTS_MAX {
             let now = call.services.clock.now();
             let current = self.current(call)?.filter(|current| current.is_valid(now));
             if let Some(current) = &current
-                && now < current.due_at_fetch()
+                && (is_watching || now < current.due_at_fetch())
             {
                 return Ok((self.open(call, current, now)?, is_new));
             }
             match self.issue(call).await {
                 Ok(()) => is_new = true,
                 // Somebody else has renewed it, or the root has changed.
-                Err(CaError::Rejected(Rejection::Stale { .. })) => {}
+                Err(CaError::Rejected(Rejection::Stale { .. })) => call.refresh_view(),
                 Err(error) => {
+                    // The view may have moved on, and certificate and key must come from the same one.
+                    let current = self.current(call)?.filter(|current| current.is_valid(now));
                     let Some(current) = current else { return Err(error.into()) };
                     tracing::warn!(%error, service = self.id.profile, "connect.renewal failed");
                     return Ok((self.open(call, &current, now)?, false));
@@ -100,27 +102,24 @@ impl LeafRequest {
     }
 
     /// Waits until the certificate is a newer one than the client has, and renews it when it is due.
+    /// Returns whether it had to wait.
     async fn wait_for_change(
         &self,
         call: &mut RequestContext,
         wait: Wait,
-    ) -> Result<FoundLeaf, ApiError> {
-        let mut place = None;
+    ) -> Result<bool, ApiError> {
         let mut changes = call.services.ca_changes.subscribe();
-        let mut next_try = Instant::now();
+        let (mut next_try, mut has_waited) = (Instant::now(), false);
         loop {
             let now = call.services.clock.now();
-            let Some(current) = self.current(call)?.filter(|current| current.is_valid(now)) else {
-                return Ok(self.fetch(call).await?.0);
-            };
             let is_over = Instant::now() >= wait.until || call.services.is_draining();
-            if current.leaf.modified.0 > wait.index || is_over {
-                // The right may have been taken away meanwhile.
-                self.require(call)?;
-                return self.open(call, &current, now);
-            }
-            if place.is_none() {
-                place = Some(call.begin_waiting()?);
+            let current = self.current(call)?.filter(|current| {
+                current.is_valid(now) && current.leaf.modified.0 <= wait.index && !is_over
+            });
+            let Some(current) = current else { return Ok(has_waited) };
+            if call.begin_waiting()? {
+                has_waited = true;
+                continue;
             }
             let due = current.due_while_waiting(&self.id.profile);
             if now >= due && Instant::now() >= next_try {
@@ -163,7 +162,7 @@ impl LeafRequest {
             request: None,
             replaces,
         };
-        let signer = call.services.ca_signer().map_err(unavailable)?;
+        let signer = call.ca_signer().map_err(unavailable)?;
         let issued = signer.issue(self.caller.clone(), order).await?;
         call.log_index = call.log_index.max(issued.index);
         call.wait_for_index(issued.index).await.map_err(unavailable)
@@ -176,9 +175,12 @@ impl LeafRequest {
         now: Timestamp,
     ) -> Result<FoundLeaf, ApiError> {
         let vault = call.services.vault()?;
-        let document = call.with_unauthenticated_view(|view| {
+        let document = call.with_view(|view, caller| {
+            let (ca, service) = (&self.id.ca, Some(self.id.profile.as_str()));
+            let permit = authorize(view.state, caller, ("issue", SERVICE_WRITE), ca, service)?;
+            let key = open_leaf_key(view, &vault, &permit, &self.id)?;
             current
-                .document(view, &vault, &self.id, &self.datacenter, now)
+                .document(view, &key, &self.id, &self.datacenter, now)
                 .map_err(ApiError::Internal)
         })?;
         Ok(FoundLeaf { document, index: current.leaf.modified.0 })

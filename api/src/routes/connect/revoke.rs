@@ -1,11 +1,12 @@
 //! `PUT /v1/connect/ca/revoke` revokes a certificate, `GET /v1/connect/ca/crl` is the list of revoked ones.
 
-use conclave_domain::service_ca::records::{CaId, GenerationId, Serial};
+use conclave_domain::service_ca::records::{CaId, CertificateId, GenerationId, Serial};
 use http::StatusCode;
 use http::header::HeaderValue;
 use serde::Deserialize;
 
-use super::caller::{add_event, bad_request, connect, identify, plain};
+use super::caller::{add_event, bad_request, connect, plain};
+use crate::certificates::rules;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
@@ -21,20 +22,22 @@ struct RevokeRequest {
 }
 
 pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (settings, ca) = connect(call)?;
+    let (_, ca) = connect(call)?;
     let body = call.take_body(BODY_BYTES_MAX).await?;
-    let caller = identify(call, &settings.account).await?;
-    let sent: Result<RevokeRequest, _> = serde_json::from_slice(&body);
+    let sent: Result<RevokeRequest, _> = call.parse_json(&body);
     let text = sent.as_ref().map(|sent| sent.serial_number.clone()).unwrap_or_default();
-    add_event(call, caller.as_ref(), "revoke", &text, "revoked the certificate");
+    add_event(call, "revoke", &text, "revoked the certificate");
     let sent = sent.map_err(|error| bad_request(format!("Request decode failed: {error}")))?;
     let serial = parse_serial(&text).ok_or_else(|| {
         bad_request(format!("SerialNumber is {text:?}; write it as in 01:2c, as it was issued"))
     })?;
-    let Some(caller) = caller else {
+    if call.principal.is_none() {
         return Err(plain(StatusCode::FORBIDDEN, "Permission denied: anonymous token"));
-    };
-    call.services.ca_signer()?.revoke(caller, ca, serial, sent.reason).await?;
+    }
+    let id = CertificateId { ca: ca.clone(), serial };
+    call.with_view(|view, caller| rules::check_revocation(view.state, caller.as_subject(), &id))?;
+    let caller = call.ca_caller()?;
+    call.ca_signer()?.revoke(caller, ca, serial, sent.reason).await?;
     Ok(ApiResponse::empty(StatusCode::OK))
 }
 

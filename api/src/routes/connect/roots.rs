@@ -48,21 +48,16 @@ pub(crate) async fn show_of_agent(call: &mut RequestContext) -> Result<ApiRespon
 async fn wait_for_roots(call: &mut RequestContext) -> Result<RootsDocument, ApiError> {
     let (_, ca) = connect(call)?;
     let wait = Wait::from_query(call, None, true)?;
-    if wait.index == 0 {
-        // Without a leader the local view still has what services need.
-        let _confirmed = call.read_barrier().await;
-        return read(call, &ca);
-    }
     let mut changes = call.services.ca_changes.subscribe();
-    let found = read(call, &ca)?;
-    if found.index > wait.index {
-        return Ok(found);
-    }
-    let _place = call.begin_waiting()?;
     loop {
-        let woken = timeout_at(wait.until, changes.changed()).await;
         let found = read(call, &ca)?;
-        if found.index > wait.index || !matches!(woken, Ok(Ok(()))) || call.services.is_draining() {
+        let is_over = wait.index == 0 || !call.may_wait() || call.services.is_draining();
+        if found.index > wait.index || is_over {
+            return Ok(found);
+        }
+        if !call.begin_waiting()?
+            && !matches!(timeout_at(wait.until, changes.changed()).await, Ok(Ok(())))
+        {
             return Ok(found);
         }
     }

@@ -5,9 +5,7 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 
 use super::blocking::{document, with_index};
-use super::caller::{
-    SERVICE_WRITE, add_event, bad_request, connect, failed, identify, plain, require,
-};
+use super::caller::{SERVICE_WRITE, add_event, bad_request, connect, failed, plain, require};
 use crate::connect::csr;
 use crate::connect::port::CertificateOrder;
 use crate::connect::roots::serial_text;
@@ -43,21 +41,21 @@ struct SignedDocument {
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (settings, ca) = connect(call)?;
     let body = call.take_body(BODY_BYTES_MAX).await?;
-    let caller = identify(call, &settings.account).await?;
-    let requested = serde_json::from_slice::<SignRequest>(&body)
+    let requested = call
+        .parse_json::<SignRequest>(&body)
         .map_err(|error| format!("Request decode failed: {error}"))
         .and_then(|body| csr::check(&body.csr));
     let service = requested.as_ref().ok().and_then(|one| spiffe::parse(&one.uri).ok());
     let name = service.as_ref().map_or("", |service| service.service.as_str()).to_owned();
-    add_event(call, caller.as_ref(), "sign", &name, "got a certificate for a key of");
+    add_event(call, "sign", &name, "got a certificate for a key of");
     let requested = requested.map_err(bad_request)?;
     let Some(service) = service else {
         return Err(bad_request("ClientCertURI not a valid Service identifier"));
     };
-    let caller = require(call, caller, "sign", SERVICE_WRITE, &ca, Some(&name))?;
+    let caller = require(call, "sign", SERVICE_WRITE, &ca, Some(&name))?;
     if !requested.dns_names.is_empty() || !requested.addresses.is_empty() {
         // They could be those of another service.
-        require(call, Some(caller.clone()), "sign", SERVICE_WRITE, &ca, None).map_err(|_| {
+        require(call, "sign", SERVICE_WRITE, &ca, None).map_err(|_| {
             let text = "the CSR asks for DNS names or IP addresses; they need the privilege sign on \
                         the webservice conjur/connect/ca, not only on that of the service";
             plain(StatusCode::FORBIDDEN, text)
@@ -92,7 +90,8 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         request: Some(requested.request),
         replaces: None,
     };
-    let issued = call.services.ca_signer()?.issue(caller, order).await?;
+    call.check_certificate_quota(&order.ca)?;
+    let issued = call.ca_signer()?.issue(caller, order).await?;
     call.log_index = call.log_index.max(issued.index);
     let signed = SignedDocument {
         serial_number: serial_text(&issued.serial),

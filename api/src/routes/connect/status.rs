@@ -6,7 +6,7 @@ use conclave_domain::time::Timestamp;
 use serde::Serialize;
 
 use super::blocking::document;
-use super::caller::{add_event, connect, failed, identify, require};
+use super::caller::{add_event, connect, failed, require};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
@@ -53,10 +53,9 @@ struct ServiceDocument {
 }
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (settings, ca) = connect(call)?;
-    let caller = identify(call, &settings.account).await?;
-    add_event(call, caller.as_ref(), "read-status", "connect", "read the status of");
-    require(call, caller, "read", "operator:read", &ca, None)?;
+    let (_, ca) = connect(call)?;
+    add_event(call, "read-status", "connect", "read the status of");
+    require(call, "read", "operator:read", &ca, None)?;
     let found = call.with_unauthenticated_view(|view| {
         let cas = view.state.service_cas();
         let Some(record) = cas.ca(&ca) else {

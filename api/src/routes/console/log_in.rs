@@ -8,10 +8,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::session::{account, document, explain_directory_error, require_page, ways};
+use super::session::{account, document, require_page, ways};
 use crate::authenticator_names::{DEFAULT, LDAP};
 use crate::authn::oidc::code_flow::OidcCodeConfig;
-use crate::authn::{Attempt, Registry};
+use crate::authn::{Attempt, Registry, explain_directory_error};
 use crate::console::session::{Session, read_cookie, set_cookie, signed};
 use crate::console::ways::{OIDC, PASSWORD, webservice};
 use crate::credentials::api_keys::matches_digest;
@@ -84,7 +84,7 @@ pub(crate) async fn create(
         call.params.authenticator = Some(authenticator.to_owned());
         call.params.service = body.service;
         set_credentials(&mut call.headers, &body.login, &password)?;
-        let (role, _key) = log_in(call, logins).await.map_err(explain_directory_error)?;
+        let role = log_in(call, logins).await.map_err(explain_directory_error)?;
         if authenticator == LDAP {
             refuse_api_key(call, &role, &password)?;
         }

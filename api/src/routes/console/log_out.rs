@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::session::require_page;
 use crate::audit::AuditEvent;
 use crate::console::session::{Session, set_cookie};
+use crate::digest::sha256;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
@@ -50,10 +51,10 @@ async fn revoke(call: &mut RequestContext, session: &Session) -> Result<(), ApiE
         return Ok(());
     }
     call.services.check_takes_writes()?;
+    let request_id = call.command_id(&sha256(&id.value))?;
     let command = AcmeCommand::SpendToken { id, expires_at: session.end() };
     let command = Command::ServiceCa(CaCommand::Acme(Box::new(command)));
     call.deadline = call.deadline.min(Instant::now() + WAIT_MAX);
-    let id = call.command_id(&[0; 32])?;
-    call.propose(id, Actor::Role(role), command).await??;
+    call.propose(request_id, Actor::Role(role), command).await??;
     Ok(())
 }

@@ -3,10 +3,8 @@
 use conclave_domain::id::{AccountName, ResourceId, ResourceKind};
 use conclave_domain::rbac;
 use conclave_domain::state::State;
-use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::authenticator_names::LDAP;
 use crate::authn::Registry;
 use crate::authn::oidc::code_flow::OidcCodeConfig;
 use crate::console::session::{Session, is_from_page};
@@ -15,6 +13,7 @@ use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
 use crate::request::authorize::require_cluster_read;
 use crate::request::context::RequestContext;
+use crate::request::credential::Credential;
 use crate::request::response::ApiResponse;
 
 /// Refuses requests of other sites.
@@ -67,55 +66,17 @@ fn way_documents(call: &mut RequestContext, account: &AccountName, ways: &[Strin
     documents
 }
 
-/// The caller of a session, if role, credentials, service and directory still say yes.
-pub(crate) async fn confirm(
-    call: &mut RequestContext,
-    logins: &Registry,
-    session: &Session,
-) -> Result<VerifiedToken, ApiError> {
-    let (vault, from) = (call.services.vault()?, call.client_ip);
-    let mut caller = call.with_unauthenticated_view(|view| {
-        let is_enabled = |id: &ResourceId| logins.is_enabled(view.state, id);
-        session.caller(&vault, view.state, from, is_enabled).ok_or(ApiError::UNAUTHENTICATED)
-    })?;
-    // Until then, who has enabled a directory that does not work can take that back.
-    if !session.is_new(call.now) {
-        call.check_staleness()?;
-        if !ways(call, logins, &caller.account)?.contains(&session.way) {
-            return Err(ApiError::UNAUTHENTICATED);
-        }
-    }
-    let Some((LDAP, service)) = session.way.split_once('/') else { return Ok(caller) };
-    if let Some(groups) = call.services.directory_checks.groups(&session.id, call.now) {
-        caller.groups = groups;
-        return Ok(caller);
-    }
-    let confirmed = logins.confirm_directory_user(call, service, &caller.role).await;
-    caller.groups = confirmed.map_err(|denied| {
-        call.audit_reason = Some(denied.reason);
-        explain_directory_error(denied.refusal)
-    })?;
-    call.services.directory_checks.record(&session.id, caller.groups.clone(), call.now);
-    Ok(caller)
-}
-
-/// Conjur's clients get an empty answer when a directory is down; people get a sentence.
-pub(super) fn explain_directory_error(error: ApiError) -> ApiError {
-    if matches!(error, ApiError::Empty(StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT)) {
-        return ApiError::unavailable(
-            "the directory does not answer; with an API key, conclave login still works",
-        );
-    }
-    error
-}
-
 /// What a page needs to know about a session.
 pub(super) async fn document(
     call: &mut RequestContext,
     logins: &Registry,
     session: &Session,
 ) -> Result<Value, ApiError> {
-    let caller = confirm(call, logins, session).await?;
+    let verdict = logins.verifier.verify(call, &Credential::Session(session.clone())).await;
+    let (caller, _) = verdict.map_err(|denied| {
+        call.audit_reason = Some(denied.reason);
+        denied.refusal
+    })?;
     let ways = ways(call, logins, &caller.account)?;
     let cluster_accounts = call.services.settings().cluster_accounts.clone();
     let sees =

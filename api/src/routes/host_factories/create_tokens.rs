@@ -10,13 +10,14 @@ use conclave_domain::time::Timestamp;
 use ipnet::IpNet;
 use zeroize::Zeroizing;
 
-use super::{open_token, seal_token};
+use super::seal_token;
 use crate::credentials::api_keys::{api_key_digest, new_api_key};
 use crate::digest::sha256;
 use crate::error::ApiError;
 use crate::request::authorize;
 use crate::request::context::RequestContext;
 use crate::request::response::{ApiResponse, into_wiped_bytes};
+use crate::request::secret_value::open_host_factory_token;
 use crate::wire::query::Query;
 use crate::wire::{json, time};
 
@@ -72,8 +73,9 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     // The log had already applied this request: return the tokens of the first attempt.
     call.wait_for_index(call.log_index).await?;
     let stored_tokens = call.with_unauthenticated_view(|view| {
-        let stored_tokens =
-            digests.iter().filter_map(|digest| open_token(&vault, view.state, digest));
+        let stored_tokens = digests
+            .iter()
+            .filter_map(|digest| open_host_factory_token(view, &vault, &permit, digest));
         Ok(stored_tokens.collect::<Vec<_>>())
     })?;
     Ok(response(

@@ -42,7 +42,6 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         call.audit_reason = Some("no host factory token".into());
         return Err(ApiError::UNAUTHENTICATED);
     };
-    call.linearizable_barrier().await?;
     let (now, from) = (call.now, call.client_ip);
     let known = call.with_unauthenticated_view(|view| {
         let known = view.state.host_factory_token(&token);
@@ -117,10 +116,8 @@ fn host_id(
 /// `annotations[k]=v`, the last of each name.
 fn annotations(params: &Query) -> Vec<(String, String)> {
     let mut found = std::collections::BTreeMap::new();
-    for (name, value) in params.iter() {
-        let name = name.strip_prefix("annotations[").and_then(|rest| rest.strip_suffix(']'));
-        if let Some(name) = name.filter(|name| !name.is_empty() && !name.contains(['[', ']', '\0']))
-        {
+    for (name, value) in params.entries("annotations") {
+        if !name.is_empty() && !name.contains(['[', ']', '\0']) {
             found.insert(name.to_owned(), value.to_owned());
         }
     }

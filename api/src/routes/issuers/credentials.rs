@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use crate::error::ApiError;
 use crate::ports::Vault;
 use crate::request::context::RequestContext;
-use crate::request::secret_value::{open_value, sealed_value};
+use crate::request::secret_value::open_value;
 use crate::wire::json::SecretJson;
 
 /// Shortest secret access key.
@@ -112,15 +112,13 @@ impl Credentials {
             };
             let id = Id::new(call.account()?.clone(), ResourceKind::Variable, identifier);
             let id = id.map_err(|_no_id| none())?;
-            let sealed = call
-                .with_view(|view, caller| {
-                    if !rbac::is_allowed(view.state, caller.as_subject(), "execute", &id) {
-                        return Err(none());
-                    }
-                    sealed_value(view, &id, None)?.ok_or_else(none)
+            let value = call
+                .check_write(|view, caller| {
+                    let permit = rbac::authorize(view.state, caller.as_subject(), "execute", &id);
+                    open_value(view, vault, &permit.map_err(|_denied| none())?, None)?
+                        .ok_or_else(none)
                 })
                 .await?;
-            let value = open_value(vault, &id, &sealed)?;
             field.check(std::str::from_utf8(value.expose_secret()).unwrap_or_default())?;
         }
         Ok(())

@@ -16,16 +16,14 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let sort = call.query.non_blank("sort").map(str::to_owned);
     let base = issuer_policy(&account, None)?;
     let vault = call.services.vault()?;
-    let mut found = call
-        .with_view(|view, caller| {
-            if !rbac::is_allowed(view.state, caller.as_subject(), "update", &base) {
-                return Err(FORBIDDEN);
-            }
-            let keys = view.state.issuers(&account).map(|(key, _)| key);
-            let found = keys.filter_map(|key| Some((key, find_issuer(view.state, key)?)));
-            found.map(|(key, one)| document(&vault, key, one)).collect::<Result<Vec<_>, _>>()
-        })
-        .await?;
+    let mut found = call.with_view(|view, caller| {
+        if !rbac::is_allowed(view.state, caller.as_subject(), "update", &base) {
+            return Err(FORBIDDEN);
+        }
+        let keys = view.state.issuers(&account).map(|(key, _)| key);
+        let found = keys.filter_map(|key| Some((key, find_issuer(view.state, key)?)));
+        found.map(|(key, one)| document(&vault, key, one)).collect::<Result<Vec<_>, _>>()
+    })?;
     match sort.as_deref() {
         None | Some("id") => {}
         Some(field @ ("account" | "type" | "max_ttl" | "created_at" | "modified_at")) => {

@@ -45,6 +45,7 @@ fn seal_credentials(
 
 /// An issuer's document, with its secret masked.
 fn document(vault: &Vault, key: &IssuerKey, issuer: &Issuer) -> Result<Value, ApiError> {
+    #[expect(clippy::disallowed_methods, reason = "the secret is masked below")]
     let opened = vault
         .open_labelled(&issuer_label(key), &issuer.data)
         .map_err(|fault| ApiError::Internal(format!("the {}: {fault}", issuer_label(key))))?;

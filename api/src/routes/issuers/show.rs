@@ -23,18 +23,16 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     add_audit_event(call, operation, &key, "fetched", "fetch");
     let own = issuer_policy(&key.account, Some(&key.issuer))?;
     let vault = call.services.vault()?;
-    let found = call
-        .with_view(|view, caller| {
-            // Same response for an issuer that is missing and one that the caller may not read.
-            let may = rbac::is_allowed(view.state, caller.as_subject(), "read", &own);
-            let issuer =
-                find_issuer(view.state, &key).filter(|_| may).ok_or_else(|| not_found(&key))?;
-            if minimal {
-                Ok(json!({"max_ttl": issuer.max_ttl}))
-            } else {
-                document(&vault, &key, issuer)
-            }
-        })
-        .await?;
+    let found = call.with_view(|view, caller| {
+        // Same response for an issuer that is missing and one that the caller may not read.
+        let may = rbac::is_allowed(view.state, caller.as_subject(), "read", &own);
+        let issuer =
+            find_issuer(view.state, &key).filter(|_| may).ok_or_else(|| not_found(&key))?;
+        if minimal {
+            Ok(json!({"max_ttl": issuer.max_ttl}))
+        } else {
+            document(&vault, &key, issuer)
+        }
+    })?;
     Ok(ApiResponse::json(&found))
 }

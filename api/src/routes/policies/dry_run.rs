@@ -1,75 +1,74 @@
 //! `?dryRun=true`: shows what a policy load would change, without doing it.
 //!
-//! The plan is applied to a copy of the affected part of the state, and both are compared. What the
+//! The plan is applied to a clone of the state, and both are compared. What the
 //! caller may not see stays hidden: "before" and "deleted" by the current permissions, "created"
 //! and "after" by those after the load.
 
 use std::collections::BTreeSet;
 
-use conclave_domain::access_change::{AccessChanges, AccessScope};
-use conclave_domain::effect::Row;
+use conclave_domain::access_change::{AccessChanges, Preview};
+use conclave_domain::budget::Budget;
 use conclave_domain::event::Event;
-use conclave_domain::evolve::evolve;
 use conclave_domain::id::{Id, ResourceId};
 use conclave_domain::policy::{Plan, PolicyError};
-use conclave_domain::rbac::{self, Subject};
+use conclave_domain::rbac;
 use conclave_domain::records::{Digest, NewApiKey, Sealed};
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
 use serde_json::{Value, json};
 
 use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
-use crate::request::response::ApiResponse;
-use crate::wire::documents::{DryRunItem, dry_run_item as item};
+use crate::request::budget::write_array;
+use crate::wire::documents::dry_run_item;
+use crate::wire::json;
 
-/// The response to a dry run; `before` is the state of everything that the plan affects.
+/// The body of the response to a dry run.
 pub(super) fn response(
+    before: &State,
     plan: Plan,
-    before: Vec<Row>,
-    scope: Option<AccessScope>,
+    wants_access: bool,
     actor: &VerifiedToken,
-    at: Timestamp,
-) -> ApiResponse {
-    let mut after = State::from_rows(before.clone());
-    let before = State::from_rows(before);
-    // Placeholder keys, since the copy is thrown away.
+    budget: Budget<'_>,
+) -> Result<Vec<u8>, ApiError> {
+    // Placeholder keys, since the clone is thrown away.
     let changes = plan
         .into_changes(|_role| NewApiKey { sealed: Sealed(Vec::new()), digest: Digest([0; 32]) });
+    let preview = Preview::of(before, &changes, budget)?;
+    let after = &preview.after;
     let mut touched = BTreeSet::new();
     for change in &changes {
-        add_affected(&before, change, &mut touched);
-        for effect in evolve(&after, LogIndex(u64::MAX), at, change) {
-            after.apply(&effect);
-        }
+        budget.check()?;
+        add_affected(before, change, &mut touched);
     }
-    // Deletes cascade: find everything that is gone.
-    let existing = before.resources(None, None).map(|(id, _)| id);
-    let deleted: Vec<ResourceId> =
-        existing.filter(|id| after.resource(id).is_none()).cloned().collect();
-    touched.extend(deleted);
-    let items = |state: &State, is_included: &dyn Fn(&ResourceId) -> bool| {
+    // Deletes cascade, so more may be gone than the plan names.
+    let gone = preview.changed_resources.iter().filter(|id| after.resource(id).is_none());
+    touched.extend(gone.cloned());
+    let mut ids: Vec<&ResourceId> = touched.iter().collect();
+    ids.sort_by_key(|id| !id.kind().is_role());
+
+    let mut body = vec![b'{'];
+    if wants_access {
+        body.extend_from_slice(b"\"access\":");
+        json::write(
+            &mut body,
+            &access_document(&preview.access_changes(actor.as_subject(), budget)?),
+        );
+        body.push(b',');
+    }
+    let mut section = |start: &str, state: &State, exists: (bool, bool)| {
         let sees = |id: &ResourceId| rbac::is_visible(state, actor.as_subject(), id);
-        let mut ids: Vec<&ResourceId> = touched.iter().filter(|id| is_included(id)).collect();
-        ids.sort_by_key(|id| (!id.kind().is_role(), *id));
-        let items = ids.into_iter().filter_map(|id| item(state, id, &sees));
-        json!({"items": items.collect::<Vec<DryRunItem>>()})
+        let listed = ids
+            .iter()
+            .filter(|id| (before.resource(id).is_some(), after.resource(id).is_some()) == exists);
+        body.extend_from_slice(start.as_bytes());
+        write_array(&mut body, listed.filter_map(|id| dry_run_item(state, id, &sees)), budget)
     };
-    let was = |id: &ResourceId| before.resource(id).is_some();
-    let will_be = |id: &ResourceId| after.resource(id).is_some();
-    let mut document = json!({
-        "status": "Valid YAML",
-        "created": items(&after, &|id| !was(id) && will_be(id)),
-        "updated": {
-            "before": items(&before, &|id| was(id) && will_be(id)),
-            "after": items(&after, &|id| was(id) && will_be(id)),
-        },
-        "deleted": items(&before, &|id| was(id) && !will_be(id)),
-    });
-    if let Some(scope) = scope {
-        document["access"] = access_document(&scope.compare(&changes, actor.as_subject()));
-    }
-    ApiResponse::json(&document)
+    section(r#""created":{"items":"#, after, (false, true))?;
+    section(r#"},"deleted":{"items":"#, before, (true, false))?;
+    section(r#"},"status":"Valid YAML","updated":{"after":{"items":"#, after, (true, true))?;
+    section(r#"},"before":{"items":"#, before, (true, true))?;
+    body.extend_from_slice(b"}}}");
+    Ok(body)
 }
 
 fn access_document(found: &AccessChanges) -> Value {
@@ -84,6 +83,7 @@ fn access_document(found: &AccessChanges) -> Value {
     json!({
         "changes": changes.collect::<Value>(),
         "hidden_resources": found.hidden_resources,
+        "hidden_roles": found.hidden_roles,
         "is_truncated": found.is_truncated,
     })
 }
@@ -104,20 +104,6 @@ pub(super) fn invalid_policy(error: &PolicyError, target: &Id) -> ApiError {
         }],
     });
     ApiError::DryRunFailed { document, message: error.to_string() }
-}
-
-/// The ids that a dry run needs: those that the changes affect, for any caller, and what a removed
-/// role owns elsewhere.
-pub(super) fn affected_ids(state: &State, changes: &[Event], actor: Subject<'_>) -> BTreeSet<Id> {
-    let mut ids = BTreeSet::from([actor.role.clone()]);
-    ids.extend(actor.groups.iter().cloned());
-    for change in changes {
-        add_affected(state, change, &mut ids);
-        if let Event::RoleRemoved { role } = change {
-            ids.extend(state.owned_resources(role));
-        }
-    }
-    ids
 }
 
 /// Adds the records that a change affects, compared with `before`.

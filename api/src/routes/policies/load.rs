@@ -4,13 +4,11 @@
 
 use std::sync::Arc;
 
-use conclave_domain::access_change::AccessScope;
+use conclave_domain::budget::Budget;
 use conclave_domain::command::{Actor, Command, LoadMode};
 use conclave_domain::id::ResourceId;
 use conclave_domain::outcome::{Outcome, Rejection};
-use conclave_domain::policy::{
-    IgnoredChange, LoadRequest, Plan, PolicyError, PolicyErrorCode, PreparedPolicy,
-};
+use conclave_domain::policy::{IgnoredChange, LoadRequest, PolicyError, PolicyErrorCode};
 use conclave_domain::rbac;
 use conclave_domain::state::State;
 use conclave_domain::text;
@@ -29,16 +27,14 @@ use crate::error::ApiError;
 use crate::policy_load::audit_events;
 use crate::policy_load::complete::{FreshKey, complete_plan};
 use crate::policy_load::plan::{PlanError, plan_load};
-use crate::ports::Vault;
+use crate::ports::{Vault, View};
 use crate::request::authorize;
-use crate::request::context::{RequestContext, check_caller_is_active};
+use crate::request::context::RequestContext;
 use crate::request::response::{ApiResponse, into_wiped_bytes};
 use crate::wire::json;
 
 /// Most attempts to plan a load before the client gets 409.
 const PLANS_MAX: usize = 8;
-/// Larger texts are planned on the blocking pool.
-const LARGE_TEXT_BYTES: usize = 16 << 10;
 /// The header that lists the changes that an append ignored.
 const IGNORED_CHANGES_HEADER: HeaderName = HeaderName::from_static("x-conclave-ignored-changes");
 /// Longest value of that header, without the note that there are more.
@@ -60,8 +56,19 @@ pub(crate) async fn replace(call: &mut RequestContext) -> Result<ApiResponse, Ap
 
 async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, ApiError> {
     let target = call.id()?;
-    let dry =
-        call.query.value("dryRun").is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+    let dry = match call
+        .query
+        .value("dryRun")
+        .map(|value| value.trim().to_ascii_lowercase())
+        .as_deref()
+    {
+        Some("true") => true,
+        Some("false") | None => false,
+        Some(other) => {
+            let text = format!("'dryRun' must be true or false, got {other:?}");
+            return Err(ApiError::InvalidArgument(text));
+        }
+    };
     let operation = match (dry, mode) {
         (true, _) => "validate",
         (false, LoadMode::Append) => "create",
@@ -87,23 +94,31 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
         let error = PolicyError::Syntax { message: odd.message(&bytes), location: odd.location };
         if dry { dry_run::invalid_policy(&error, &target) } else { policy_error(&error) }
     })?;
+    let (rules, depth_max) = {
+        let settings = call.services.settings();
+        (settings.rules_for_policies(), settings.group_depth_max)
+    };
+    let mut prepared = None;
+    let mut plan = |state: &State, caller: &VerifiedToken, budget: Budget<'_>| {
+        check_load_permission(state, caller, &target, mode)?;
+        let request =
+            LoadRequest { policy: &target, mode, text: &text, actor: caller.as_subject(), rules };
+        plan_load(state, &request, &mut prepared, depth_max, budget).map_err(|error| match error {
+            PlanError::Policy(error) if dry => dry_run::invalid_policy(&error, &target),
+            PlanError::Policy(error) => policy_error(&error),
+            PlanError::Refused(refusal) => refusal,
+        })
+    };
     if dry {
         call.read_barrier().await?;
+        call.refresh_view();
         let wants_access = call.query.is_true("access");
-        let rows = move |state: &State, plan: &Plan, caller: &VerifiedToken| {
-            let ids = dry_run::affected_ids(state, &plan.changes, caller.as_subject());
-            let scope = wants_access.then(|| AccessScope::of(state, &plan.changes, &caller.role));
-            (state.rows_related_to(&ids), scope)
-        };
-        let planned = plan(call, &target, mode, &text, &mut None, true, rows).await;
-        let (plan, (before, scope)) = planned.map_err(|error| match error {
-            PlanError::Policy(error) => dry_run::invalid_policy(&error, &target),
-            PlanError::Refused(refusal) => refusal,
-        })?;
-        let (caller, now) = (Arc::clone(call.caller()?), call.now);
-        let compare = move || dry_run::response(plan, before, scope, &caller, now);
-        let response = tokio::task::spawn_blocking(compare).await;
-        return response.map_err(|error| ApiError::Internal(format!("a dry run: {error}")));
+        let body = call.scan(|view, caller, budget| {
+            let plan = plan(view.state, caller, budget)?;
+            dry_run::response(view.state, plan, wants_access, caller, budget)
+        });
+        let body = body.await?.into();
+        return Ok(ApiResponse::json_bytes(call.services.capacity.hold_response(body)?));
     }
     let expected_version = call.number("expected_version", 0..=u32::MAX)?;
     let command_id = call.command_id(&sha256(text.as_bytes()))?;
@@ -112,12 +127,11 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
     let actor = Actor::Role(call.caller()?.role.clone());
     // One load per account at a time on this node: concurrent loads would only make each other plan
     // again.
-    let turns = call.services.policy_load_queue.clone();
+    let turn = call.services.capacity.policy_loads.acquire(target.account().clone());
     let wait_max = call.services.settings().policy_wait_max;
-    let Some(_turn) = turns.acquire(target.account(), wait_max).await else {
+    let Ok(Some(_turn)) = tokio::time::timeout(wait_max, turn).await else {
         return Err(conflict_error()?);
     };
-    let mut prepared = None;
     for _ in 0..PLANS_MAX {
         call.linearizable_barrier().await?;
         // Only success is final: a retry after an error is planned again, since the cause may be
@@ -130,17 +144,12 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
             let active_keys = active_keys_of_load(call, &vault, &target, version)?;
             return Ok(response(call, &active_keys, version, &[]));
         }
-        let is_large = text.len() > LARGE_TEXT_BYTES;
-        let policy = target.clone();
-        let newest = move |state: &State, _: &Plan, _: &VerifiedToken| {
-            let versions = state.policy_versions(&policy);
-            versions.and_then(|all| all.keys().next_back().copied()).unwrap_or(0)
+        let planning = |view: &View<'_>, caller: &VerifiedToken, budget: Budget<'_>| {
+            let versions = view.state.policy_versions(&target);
+            let newest = versions.and_then(|all| all.keys().next_back().copied()).unwrap_or(0);
+            Ok((plan(view.state, caller, budget)?, newest))
         };
-        let planned = plan(call, &target, mode, &text, &mut prepared, is_large, newest).await;
-        let (plan, newest) = planned.map_err(|error| match error {
-            PlanError::Policy(error) => policy_error(&error),
-            PlanError::Refused(refusal) => refusal,
-        })?;
+        let (plan, newest) = call.scan(planning).await?;
         if let Some(expected) = expected_version.filter(|expected| *expected != newest) {
             let text = format!(
                 "{target} has version {newest}, not {expected}: look at what was loaded meanwhile"
@@ -219,7 +228,7 @@ fn active_keys_of_load(
     target: &ResourceId,
     version: u32,
 ) -> Result<Vec<FreshKey>, ApiError> {
-    let sealed_keys = call.with_local_view(|view, caller| {
+    let sealed_keys = call.with_view(|view, caller| {
         let versions = view.state.policy_versions(target);
         let Some(load) = versions.and_then(|versions| versions.get(&version)) else {
             return Ok(Vec::new());
@@ -297,44 +306,6 @@ fn check_load_permission(
     Ok(())
 }
 
-/// Plans on the current local view; large texts, and dry runs, on the blocking pool. `prepared` keeps
-/// the parsed text between attempts.
-async fn plan<T: Send + 'static>(
-    call: &mut RequestContext,
-    target: &ResourceId,
-    mode: LoadMode,
-    text: &Arc<str>,
-    prepared: &mut Option<PreparedPolicy>,
-    is_large: bool,
-    observe: impl Fn(&State, &Plan, &VerifiedToken) -> T + Send + 'static,
-) -> Result<(Plan, T), PlanError> {
-    let caller = Arc::clone(call.caller()?);
-    let (target, text) = (target.clone(), text.clone());
-    let state = call.services.state.clone();
-    let rules = call.services.settings().rules_for_policies();
-    let mut known = prepared.take();
-    let work = move || {
-        let request =
-            LoadRequest { policy: &target, mode, text: &text, actor: caller.as_subject(), rules };
-        let check = |state: &State| {
-            check_caller_is_active(state, &caller)?;
-            check_load_permission(state, &caller, &target, mode)
-        };
-        let observe = |state: &State, plan: &Plan| observe(state, plan, &caller);
-        let planned = plan_load(&state, &request, &mut known, check, observe);
-        (planned, known)
-    };
-    let (planned, known) = if is_large {
-        tokio::task::spawn_blocking(work)
-            .await
-            .map_err(|error| ApiError::Internal(format!("planning a policy: {error}")))?
-    } else {
-        work()
-    };
-    *prepared = known;
-    planned
-}
-
 /// `{"created_roles":{…},"version":N[,"warnings":[…]]}`, zeroized after sending. A browser
 /// gets no API keys.
 fn response(
@@ -355,7 +326,7 @@ fn response(
         json::write(&mut body, &id);
         body.extend_from_slice(b":{\"id\":");
         json::write(&mut body, &id);
-        if call.session.is_none() {
+        if !call.is_from_console() {
             body.extend_from_slice(b",\"api_key\":");
             json::write(&mut body, &key.as_str());
         }

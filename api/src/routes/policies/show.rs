@@ -42,19 +42,17 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let wants_json = call.header(CONTENT_TYPE.as_str()) == Some("application/json");
     let query = call.query.clone();
     let most = call.services.settings().effective_policy_max;
-    let nodes = call
-        .with_view(|view, caller| {
-            let state = view.state;
-            authorize::require_visible(state, caller.as_subject(), &target)?;
-            let owner = state.resource(&target).map(|resource| &resource.owner);
-            if !owner.is_some_and(|owner| rbac::holds(state, caller.as_subject(), owner)) {
-                return Err(ApiError::FORBIDDEN);
-            }
-            let bounds = bounds(&query, most)?;
-            render_policy(state, &target, bounds)
-                .map_err(|exceeded| ApiError::Unprocessable(exceeded.to_string()))
-        })
-        .await?;
+    let nodes = call.with_view(|view, caller| {
+        let state = view.state;
+        authorize::require_visible(state, caller.as_subject(), &target)?;
+        let owner = state.resource(&target).map(|resource| &resource.owner);
+        if !owner.is_some_and(|owner| rbac::holds(state, caller.as_subject(), owner)) {
+            return Err(ApiError::FORBIDDEN);
+        }
+        let bounds = bounds(&query, most)?;
+        render_policy(state, &target, bounds)
+            .map_err(|exceeded| ApiError::Unprocessable(exceeded.to_string()))
+    })?;
     Ok(if wants_json {
         ApiResponse::json(&nodes.iter().map(PolicyJson).collect::<Vec<_>>())
     } else {

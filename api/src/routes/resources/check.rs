@@ -31,17 +31,12 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     if privilege.is_empty() {
         return Err(ApiError::InvalidArgument("privilege".to_owned()));
     }
-    let allowed = call
-        .with_view(|view, caller| {
-            let role = authorize::effective_role(
-                view.state,
-                caller.as_subject(),
-                requested_role.as_deref(),
-            )?;
-            authorize::require_visible(view.state, caller.as_subject(), &resource)?;
-            Ok(rbac::is_allowed(view.state, role.subject(), &privilege, &resource))
-        })
-        .await?;
+    let allowed = call.with_view(|view, caller| {
+        let role =
+            authorize::effective_role(view.state, caller.as_subject(), requested_role.as_deref())?;
+        authorize::require_visible(view.state, caller.as_subject(), &resource)?;
+        Ok(rbac::is_allowed(view.state, role.subject(), &privilege, &resource))
+    })?;
     if allowed {
         Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
     } else {

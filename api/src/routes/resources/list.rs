@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use conclave_domain::budget::Budget;
 use conclave_domain::id::{Id, IdError, ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac;
 use conclave_domain::state::State;
@@ -11,9 +12,10 @@ use conclave_domain::time::Timestamp;
 use serde_json::json;
 
 use super::stem::stem;
-use super::words::Words;
+use super::words::{Words, distinct_words};
 use crate::error::ApiError;
 use crate::request::authorize;
+use crate::request::budget::write_array;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
 use crate::wire::query::Query;
@@ -48,42 +50,46 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         (None, None) => None,
     };
     let query = call.query.clone();
-    let body = call
-        .with_view(|view, caller| {
-            let state = view.state;
-            let requested_role = query.non_blank("role").or_else(|| query.non_blank("acting_as"));
-            let role = authorize::effective_role(state, caller.as_subject(), requested_role)?;
-            let owners = match query.non_blank("owner") {
-                Some(owner) => {
-                    Some(owner_roles(state, owner, account.as_ref().unwrap_or(&caller.account))?)
-                }
-                None => None,
-            };
-            // An unknown kind has no resources.
-            let kind = match kind {
-                Some(Err(_unknown)) => return Ok(page.empty()),
-                Some(Ok(kind)) => Some(kind),
-                None => None,
-            };
-            let terms = query.non_blank("search").map(search_terms);
-            let words = Words::parse(query.value("words").unwrap_or_default());
-            let branch = query.non_blank("under").map(|name| name.trim_end_matches('/'));
-            let prefix = branch.map_or_else(String::new, |branch| format!("{branch}/"));
-            let found = rbac::visible_resources(state, role.subject(), account.as_ref(), kind)
-                .filter(|(id, _)| id.identifier().starts_with(&prefix) && words.matches(state, id))
-                .filter(|(_, record)| {
-                    owners.as_ref().is_none_or(|owners| owners.contains(&record.owner))
-                })
-                .filter(|(id, _)| {
-                    terms.as_ref().is_none_or(|terms| matches_search(state, id, terms))
-                })
-                .map(|(id, _)| id);
-            if page.count && query.is_true("branches") {
-                return Ok(count_by_branch(found, &prefix));
+    let body = call.with_budget(|view, caller, budget| {
+        let state = view.state;
+        let requested_role = query.non_blank("role").or_else(|| query.non_blank("acting_as"));
+        let role = authorize::effective_role(state, caller.as_subject(), requested_role)?;
+        let owners = match query.non_blank("owner") {
+            Some(owner) => {
+                Some(owner_roles(state, owner, account.as_ref().unwrap_or(&caller.account))?)
             }
-            Ok(page.write(state, found))
-        })
-        .await?;
+            None => None,
+        };
+        // An unknown kind has no resources.
+        let kind = match kind {
+            Some(Err(_unknown)) => return Ok(page.empty()),
+            Some(Ok(kind)) => Some(kind),
+            None => None,
+        };
+        let terms = query
+            .non_blank("search")
+            .map(|text| distinct_words("search", search_terms(text)))
+            .transpose()?;
+        let words = Words::parse(query.value("words").unwrap_or_default())?;
+        let branch = query.non_blank("under").map(|name| name.trim_end_matches('/'));
+        let prefix = branch.map_or_else(String::new, |branch| format!("{branch}/"));
+        let found = rbac::visible_resources(state, role.subject(), account.as_ref(), kind)
+            .take_while(|_| budget.check().is_ok())
+            .filter(|(id, _)| id.identifier().starts_with(&prefix) && words.matches(state, id))
+            .filter(|(_, record)| {
+                owners.as_ref().is_none_or(|owners| owners.contains(&record.owner))
+            })
+            .filter(|(id, _)| terms.as_ref().is_none_or(|terms| matches_search(state, id, terms)))
+            .map(|(id, _)| id);
+        let body = if page.count && query.is_true("branches") {
+            count_by_branch(found, &prefix)
+        } else {
+            page.write(state, found, budget)?
+        };
+        // An exhausted budget has ended the search early.
+        budget.check()?;
+        Ok(body)
+    })?;
     Ok(ApiResponse::json_bytes(body))
 }
 
@@ -141,22 +147,23 @@ impl Page {
         if self.count { json::to_vec(&json!({"count": 0})) } else { b"[]".to_vec() }
     }
 
-    fn write<'a>(&self, state: &State, found: impl Iterator<Item = &'a ResourceId>) -> Vec<u8> {
+    fn write<'a>(
+        &self,
+        state: &State,
+        found: impl Iterator<Item = &'a ResourceId>,
+        budget: Budget<'_>,
+    ) -> Result<Vec<u8>, ApiError> {
         let found = found.skip(self.offset).take(self.limit.unwrap_or(usize::MAX));
         if self.count {
-            return json::to_vec(&json!({"count": found.count()}));
+            return Ok(json::to_vec(&json!({"count": found.count()})));
         }
-        let mut body = vec![b'['];
-        for (at, document) in
-            found.filter_map(|id| documents::resource(state, id, self.at)).enumerate()
-        {
-            if at > 0 {
-                body.push(b',');
-            }
-            json::write(&mut body, &document);
-        }
-        body.push(b']');
-        body
+        let mut body = Vec::new();
+        write_array(
+            &mut body,
+            found.filter_map(|id| documents::resource(state, id, self.at)),
+            budget,
+        )?;
+        Ok(body)
     }
 }
 

@@ -25,11 +25,9 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     if privilege.is_empty() {
         return Err(ApiError::InvalidArgument("privilege".to_owned()));
     }
-    let roles = call
-        .with_view(|view, caller| {
-            authorize::require_visible(view.state, caller.as_subject(), &resource)?;
-            Ok(rbac::permitted_roles(view.state, &privilege, &resource))
-        })
-        .await?;
+    let roles = call.with_view(|view, caller| {
+        authorize::require_visible(view.state, caller.as_subject(), &resource)?;
+        Ok(rbac::permitted_roles(view.state, &privilege, &resource))
+    })?;
     Ok(ApiResponse::json(&documents::ids(&roles)))
 }

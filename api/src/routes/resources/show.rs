@@ -1,6 +1,5 @@
 //! `GET /resources/{account}/{kind}/{id}`: shows one resource.
 
-use conclave_domain::id::ResourceKind;
 use conclave_domain::rbac;
 use zeroize::Zeroizing;
 
@@ -8,7 +7,7 @@ use crate::error::ApiError;
 use crate::request::authorize;
 use crate::request::context::RequestContext;
 use crate::request::response::{ApiResponse, into_wiped_bytes};
-use crate::routes::host_factories;
+use crate::request::secret_value::open_host_factory_token;
 use crate::wire::{documents, json};
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
@@ -22,30 +21,28 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         format!("{user} failed to fetch resource details"),
     );
     // A browser gets no tokens.
-    let vault = call.services.vault().ok().filter(|_| call.session.is_none());
+    let vault = call.services.vault().ok().filter(|_| !call.is_from_console());
     let (now, wants_details) = (call.now, call.query.is_true("details"));
-    let body = call
-        .with_view(|view, caller| {
-            let state = view.state;
-            authorize::require_visible(state, caller.as_subject(), &resource)?;
-            let mut document = documents::resource(state, &resource, now)
-                .ok_or_else(|| ApiError::not_found(&resource))?;
-            // A valid token lets anybody enrol hosts, so seeing the factory is not enough to see
-            // its tokens.
-            let is_entitled =
-                |privilege| rbac::is_allowed(state, caller.as_subject(), privilege, &resource);
-            if resource.kind() == ResourceKind::HostFactory
-                && let Some(vault) =
-                    vault.filter(|_| is_entitled("update") || is_entitled("execute"))
-            {
-                document.show_tokens(|digest| host_factories::open_token(&vault, state, digest));
-            }
-            if wants_details {
-                let privileges = ["read", "execute", "update", "create"].into_iter();
-                document.add_details(state, privileges.filter(|name| is_entitled(*name)).collect());
-            }
-            Ok(Zeroizing::new(json::to_vec(&document)))
-        })
-        .await?;
+    let body = call.with_view(|view, caller| {
+        let state = view.state;
+        authorize::require_visible(state, caller.as_subject(), &resource)?;
+        let mut document = documents::resource(state, &resource, now)
+            .ok_or_else(|| ApiError::not_found(&resource))?;
+        // A valid token lets anybody enrol hosts, so seeing the factory is not enough to see
+        // its tokens.
+        let is_entitled =
+            |privilege| rbac::is_allowed(state, caller.as_subject(), privilege, &resource);
+        let permit = ["update", "execute"].into_iter().find_map(|privilege| {
+            rbac::authorize(state, caller.as_subject(), privilege, &resource).ok()
+        });
+        if let Some((vault, permit)) = vault.zip(permit) {
+            document.show_tokens(|digest| open_host_factory_token(view, &vault, &permit, digest));
+        }
+        if wants_details {
+            let privileges = ["read", "execute", "update", "create"].into_iter();
+            document.add_details(state, privileges.filter(|name| is_entitled(*name)).collect());
+        }
+        Ok(Zeroizing::new(json::to_vec(&document)))
+    })?;
     Ok(ApiResponse::json_bytes(into_wiped_bytes(body)))
 }

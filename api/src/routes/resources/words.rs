@@ -3,28 +3,49 @@
 use conclave_domain::id::ResourceId;
 use conclave_domain::state::State;
 
+use crate::error::ApiError;
+
+/// Most different words in a search.
+const WORDS_MAX: usize = 64;
+
 /// The beginnings to look for, in lower case.
 pub(super) struct Words(Vec<String>);
 
 impl Words {
-    pub(super) fn parse(text: &str) -> Self {
+    pub(super) fn parse(text: &str) -> Result<Self, ApiError> {
         let words = text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
-        let mut words: Vec<String> = words.map(str::to_lowercase).collect();
-        words.sort_unstable();
-        words.dedup();
-        Self(words)
+        distinct_words("words", words.map(str::to_lowercase).collect()).map(Self)
     }
 
     /// Whether each begins a word of the identifier or of an annotation's value.
     pub(super) fn matches(&self, state: &State, id: &ResourceId) -> bool {
-        self.0.iter().all(|word| {
-            begins_a_word(word, id.identifier())
-                || state.annotations(id).any(|(_, one)| begins_a_word(word, &one.value))
-        })
+        let mut missing: Vec<&str> = self.0.iter().map(String::as_str).collect();
+        let annotations = state.annotations(id).map(|(_, one)| one.value.as_str());
+        missing.is_empty()
+            || std::iter::once(id.identifier()).chain(annotations).any(|text| {
+                let text = text.to_lowercase();
+                missing.retain(|word| !begins_a_word(word, &text));
+                missing.is_empty()
+            })
     }
 }
 
+/// The words of a search parameter without duplicates, if they are within the limit.
+pub(super) fn distinct_words(
+    parameter: &str,
+    mut words: Vec<String>,
+) -> Result<Vec<String>, ApiError> {
+    words.sort_unstable();
+    words.dedup();
+    if words.len() > WORDS_MAX {
+        return Err(ApiError::InvalidArgument(format!(
+            "'{parameter}' has {} different words, and the limit is {WORDS_MAX}; search for fewer",
+            words.len()
+        )));
+    }
+    Ok(words)
+}
+
 fn begins_a_word(beginning: &str, text: &str) -> bool {
-    let text = text.to_lowercase();
     text.match_indices(beginning).any(|(at, _)| !text[..at].ends_with(char::is_alphanumeric))
 }

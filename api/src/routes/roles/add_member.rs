@@ -1,12 +1,14 @@
 //! `POST /roles/{account}/{kind}/{id}?members&member=F`: grants a role outside of policies.
 
 use conclave_domain::command::{Actor, Command};
+use conclave_domain::event::Event;
 use conclave_domain::rbac;
 use conclave_domain::records::MembershipKey;
 use http::StatusCode;
 
 use super::{add_change_event, parse_member};
 use crate::error::ApiError;
+use crate::policy_load::plan::check_group_depth;
 use crate::request::authorize;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
@@ -15,6 +17,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let role = call.id()?;
     add_change_event(call, &role, "add");
     let member = parse_member(call, &role)?;
+    let depth_max = call.services.settings().group_depth_max;
     let (caller, present) = call
         .check_write(|view, caller| {
             authorize::require_visible(view.state, caller.as_subject(), &role)?;
@@ -28,6 +31,9 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             }
             let key =
                 MembershipKey { role: role.clone(), member: member.clone(), ownership: false };
+            let added =
+                Event::MembershipAdded { key: key.clone(), admin_option: false, policy: None };
+            check_group_depth(view.state, &[added], depth_max)?;
             Ok((caller.role.clone(), view.state.membership(&key).is_some()))
         })
         .await?;

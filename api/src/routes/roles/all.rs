@@ -13,12 +13,10 @@ use crate::wire::documents;
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let role = add_audit_event(call, "memberships", "list")?;
     let filter = role_filter(call, &role);
-    let mut roles = call
-        .with_view(|view, caller| {
-            authorize::require_visible(view.state, caller.as_subject(), &role)?;
-            Ok(rbac::held_roles(view.state, &role))
-        })
-        .await?;
+    let mut roles = call.with_view(|view, caller| {
+        authorize::require_visible(view.state, caller.as_subject(), &role)?;
+        Ok(rbac::held_roles(view.state, &role))
+    })?;
     if let Some(filter) = filter {
         roles.retain(|role| filter.contains(role));
     }

@@ -6,29 +6,30 @@ use std::collections::{BTreeSet, HashSet};
 use conclave_domain::id::RoleId;
 use conclave_domain::rbac;
 use conclave_domain::state::State;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::add_audit_event;
 use crate::error::ApiError;
 use crate::request::authorize;
+use crate::request::budget::write_array;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let role = add_audit_event(call, "role", "graph")?;
-    let edges = call
-        .with_view(|view, caller| {
-            authorize::require_visible(view.state, caller.as_subject(), &role)?;
-            let mut edges = edges(view.state, &role);
-            edges.retain(|(parent, _)| rbac::is_visible(view.state, caller.as_subject(), parent));
-            Ok(edges)
-        })
-        .await?;
-    let edges: Vec<Value> = edges
-        .into_iter()
-        .map(|(parent, child)| json!({"parent": parent.to_string(), "child": child.to_string()}))
-        .collect();
-    Ok(ApiResponse::json(&edges))
+    let body = call.with_budget(|view, caller, budget| {
+        authorize::require_visible(view.state, caller.as_subject(), &role)?;
+        let edges = edges(view.state, &role).into_iter();
+        let shown = edges
+            .filter(|(parent, _)| rbac::is_visible(view.state, caller.as_subject(), parent))
+            .map(
+                |(parent, child)| json!({"parent": parent.to_string(), "child": child.to_string()}),
+            );
+        let mut body = Vec::new();
+        write_array(&mut body, shown, budget)?;
+        Ok(body)
+    })?;
+    Ok(ApiResponse::json_bytes(body))
 }
 
 /// One grant: parent, child, and the one of them to continue from.

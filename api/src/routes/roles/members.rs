@@ -26,12 +26,10 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let limit = limit.or(offset.map(|_| LIMIT_WITH_OFFSET)).unwrap_or(usize::MAX);
     let kinds: Vec<String> = call.query.values("kind").map(str::to_owned).collect();
     let search = call.query.non_blank("search").map(str::to_lowercase);
-    let mut rows = call
-        .with_view(|view, caller| {
-            authorize::require_visible(view.state, caller.as_subject(), &role)?;
-            Ok(documents::members(view.state, &role))
-        })
-        .await?;
+    let mut rows = call.with_view(|view, caller| {
+        authorize::require_visible(view.state, caller.as_subject(), &role)?;
+        Ok(documents::members(view.state, &role))
+    })?;
     rows.retain(|(key, _): &(MembershipKey, Membership)| {
         let of_kind = |kind: &String| kind.parse::<ResourceKind>() == Ok(key.member.kind());
         let found = |search: &String| key.member.identifier().to_lowercase().contains(search);

@@ -14,12 +14,10 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let role = add_audit_event(call, "memberships", "list")?;
     // As in Conjur, the filter applies to the member, which is always the role itself.
     let is_asked_for = role_filter(call, &role).is_none_or(|filter| filter.contains(&role));
-    let mut rows = call
-        .with_view(|view, caller| {
-            authorize::require_visible(view.state, caller.as_subject(), &role)?;
-            Ok(view.state.memberships(&role))
-        })
-        .await?;
+    let mut rows = call.with_view(|view, caller| {
+        authorize::require_visible(view.state, caller.as_subject(), &role)?;
+        Ok(view.state.memberships(&role))
+    })?;
     if !is_asked_for {
         rows.clear();
     }

@@ -11,17 +11,23 @@ use std::collections::HashSet;
 use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::rbac;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue};
+use serde::{Serialize, Serializer};
 use zeroize::Zeroizing;
 
 use super::{NO_ENGINE, is_dynamic};
+use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
+use crate::ports::{Secret, Vault, View};
 use crate::request::context::RequestContext;
 use crate::request::response::{ApiResponse, into_wiped_bytes};
-use crate::request::secret_value::{open_value, sealed_value};
+use crate::request::secret_value::open_value;
 use crate::wire::{base64, json};
 
 /// Most ids in one request.
 const IDS_MAX: usize = 1000;
+/// Most bytes of all values in one request, and most of them that are read without a scan.
+const VALUE_BYTES_MAX: usize = 32 << 20;
+const SMALL_BYTES_MAX: usize = 1 << 20;
 /// Most dynamic secrets in one request, since each would be issued for it.
 const DYNAMIC_MAX: usize = 10;
 
@@ -48,65 +54,91 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             "A request cannot contain more than {DYNAMIC_MAX} dynamic secrets"
         )));
     }
-    let sealed = call
-        .with_view(|view, caller| {
-            let known = |id: &ResourceId| view.state.resource(id).is_some();
-            for id in ids.iter().flatten().filter(|id| known(id)) {
-                if !rbac::is_allowed(view.state, caller.as_subject(), "execute", id) {
-                    return Err(ApiError::FORBIDDEN);
-                }
-            }
-            let missing = |text: &String| ApiError::SecretMissing { id: text.clone() };
-            let mut there = Vec::with_capacity(ids.len());
-            for (text, id) in requested.iter().zip(&ids) {
-                let id = id.as_ref().filter(|id| known(id)).ok_or_else(|| missing(text))?;
-                there.push((text, id));
-            }
-            if dynamic > 0 {
-                return Err(ApiError::Unprocessable(NO_ENGINE.to_owned()));
-            }
-            let mut sealed = Vec::with_capacity(ids.len());
-            for (text, id) in there {
-                let value = sealed_value(view, id, None)?.ok_or_else(|| missing(text))?;
-                sealed.push((text, id, value));
-            }
-            Ok(sealed)
-        })
-        .await?;
+    let batch = Batch { requested: &requested, ids: &ids, has_dynamic: dynamic > 0, as_base64 };
     let vault = call.services.vault()?;
-    let mut values = Vec::with_capacity(sealed.len());
-    let mut size = 2;
-    for (text, id, sealed) in sealed {
-        let value = open_value(&vault, id, &sealed)?;
-        size += text.len() * 2 + value.expose_secret().len() * 2 + 16;
-        values.push((text, value));
+    // Sizes are unknown until the values are read, so a large batch is read again as a scan.
+    let mut body =
+        call.with_view(|view, caller| batch.read(view, caller, &vault, SMALL_BYTES_MAX))?;
+    if body.is_none() {
+        body =
+            call.scan(|view, caller, _| batch.read(view, caller, &vault, VALUE_BYTES_MAX)).await?;
     }
-    // Allocated in full size, since growing would leave copies of values behind.
-    let mut body = Zeroizing::new(Vec::with_capacity(size));
-    body.push(b'{');
-    for (at, (text, value)) in values.iter().enumerate() {
-        if at > 0 {
-            body.push(b',');
-        }
-        json::write(&mut body, text);
-        body.push(b':');
-        if as_base64 {
-            let mut encoded =
-                Zeroizing::new(String::with_capacity(value.expose_secret().len() * 2));
-            base64::encode_mime(value.expose_secret(), &mut encoded);
-            json::write(&mut body, &*encoded);
-        } else {
-            let plain = std::str::from_utf8(value.expose_secret());
-            json::write(&mut body, &plain.map_err(|_not_text| ApiError::NotUtf8)?);
-        }
-    }
-    body.push(b'}');
+    let body = body.ok_or_else(|| {
+        ApiError::InvalidArgument(format!(
+            "the values of variable_ids exceed the limit of {} MiB; split them over several requests",
+            VALUE_BYTES_MAX >> 20
+        ))
+    })?;
     let answer = ApiResponse::json_bytes(into_wiped_bytes(body));
     Ok(if as_base64 {
         answer.header(CONTENT_ENCODING, HeaderValue::from_static("base64"))
     } else {
         answer
     })
+}
+
+struct Batch<'a> {
+    requested: &'a [String],
+    /// For each requested text, the variable that it names.
+    ids: &'a [Option<ResourceId>],
+    has_dynamic: bool,
+    as_base64: bool,
+}
+
+impl Batch<'_> {
+    /// The response body; `None` if the values have more than `bytes_max` bytes together.
+    fn read(
+        &self,
+        view: &View<'_>,
+        caller: &VerifiedToken,
+        vault: &Vault,
+        bytes_max: usize,
+    ) -> Result<Option<Zeroizing<Vec<u8>>>, ApiError> {
+        let permits = self.ids.iter().map(|id| {
+            let id = id.as_ref().filter(|id| view.state.resource(id).is_some());
+            id.map(|id| rbac::authorize(view.state, caller.as_subject(), "execute", id)).transpose()
+        });
+        let permits: Vec<_> = permits.collect::<Result<_, _>>().map_err(|_| ApiError::FORBIDDEN)?;
+        let missing = |text: &String| ApiError::SecretMissing { id: text.clone() };
+        let named = self.requested.iter().zip(permits);
+        let named = named.map(|(text, permit)| Ok((text, permit.ok_or_else(|| missing(text))?)));
+        let named: Vec<_> = named.collect::<Result<_, ApiError>>()?;
+        if self.has_dynamic {
+            return Err(ApiError::Unprocessable(NO_ENGINE.to_owned()));
+        }
+        let (mut values, mut bytes) = (Vec::with_capacity(named.len()), 0);
+        for (text, permit) in named {
+            let value = open_value(view, vault, &permit, None)?.ok_or_else(|| missing(text))?;
+            bytes += value.expose_secret().len();
+            if bytes > bytes_max {
+                return Ok(None);
+            }
+            values.push((text, value));
+        }
+        let texts = values.iter().map(|(id, value)| Ok((*id, self.text_of(value)?)));
+        let texts: Vec<_> = texts.collect::<Result<_, ApiError>>()?;
+        Ok(Some(json::to_zeroizing_vec(&Document(texts))))
+    }
+
+    fn text_of(&self, value: &Secret) -> Result<Zeroizing<String>, ApiError> {
+        let bytes = value.expose_secret();
+        if !self.as_base64 {
+            let text = std::str::from_utf8(bytes).map_err(|_not_text| ApiError::NotUtf8)?;
+            return Ok(Zeroizing::new(text.to_owned()));
+        }
+        let mut encoded = Zeroizing::new(String::with_capacity(bytes.len() * 2 + 8));
+        base64::encode_mime(bytes, &mut encoded);
+        Ok(encoded)
+    }
+}
+
+/// The values by id, in the order of the request.
+struct Document<'a>(Vec<(&'a String, Zeroizing<String>)>);
+
+impl Serialize for Document<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(id, text)| (id, text.as_str())))
+    }
 }
 
 /// The requested ids, without duplicates.

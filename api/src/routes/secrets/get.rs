@@ -9,7 +9,7 @@ use super::{NO_ENGINE, is_dynamic, require_execute};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::{ApiResponse, secret_into_bytes};
-use crate::request::secret_value::{open_value, sealed_value};
+use crate::request::secret_value::open_value;
 
 /// The annotation with a value's media type.
 const MIME_TYPE: &str = "conjur/mime_type";
@@ -21,29 +21,27 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let version = version.as_deref().map(parse_version).transpose()?;
     let mut unseen = false;
     let is_dynamic = is_dynamic(&call.services.settings(), &resource);
-    let found = call
-        .with_view(|view, caller| {
-            require_execute(view, caller.as_subject(), &resource).inspect_err(|_| {
-                unseen = !rbac::is_visible(view.state, caller.as_subject(), &resource);
-            })?;
-            if is_dynamic {
-                return Err(ApiError::Unprocessable(NO_ENGINE.to_owned()));
-            }
-            let sealed = sealed_value(view, &resource, version)?
-                .ok_or_else(|| ApiError::secret_missing(&resource))?;
-            let mime_type = view
-                .state
-                .annotations(&resource)
-                .find(|(name, _)| *name == MIME_TYPE)
-                .map(|(_, annotation)| annotation.value.clone());
-            Ok((sealed, mime_type))
-        })
-        .await;
+    let services = call.services.clone();
+    let found = call.with_view(|view, caller| {
+        let permit = require_execute(view, caller.as_subject(), &resource).inspect_err(|_| {
+            unseen = !rbac::is_visible(view.state, caller.as_subject(), &resource);
+        })?;
+        if is_dynamic {
+            return Err(ApiError::Unprocessable(NO_ENGINE.to_owned()));
+        }
+        let value = open_value(view, &*services.vault()?, &permit, version)?
+            .ok_or_else(|| ApiError::secret_missing(&resource))?;
+        let mime_type = view
+            .state
+            .annotations(&resource)
+            .find(|(name, _)| *name == MIME_TYPE)
+            .map(|(_, annotation)| annotation.value.clone());
+        Ok((value, mime_type))
+    });
     if unseen && matches!(found, Err(ApiError::SecretMissing { .. })) {
         call.audit_reason = Some("Forbidden".into());
     }
-    let (sealed, mime_type) = found?;
-    let value = open_value(&*call.services.vault()?, &resource, &sealed)?;
+    let (value, mime_type) = found?;
     let mut answer = ApiResponse::text(secret_into_bytes(value))
         .header(CONTENT_DISPOSITION, HeaderValue::from_static("attachment"));
     answer.content_type = mime_type

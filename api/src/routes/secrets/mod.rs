@@ -8,7 +8,7 @@ pub(crate) mod set;
 
 use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::policy::dynamic;
-use conclave_domain::rbac::{self, Denial, Subject};
+use conclave_domain::rbac::{self, Denial, Permit, Subject};
 
 use crate::error::ApiError;
 use crate::ports::View;
@@ -30,9 +30,9 @@ pub(super) fn require_execute(
     view: &View<'_>,
     subject: Subject<'_>,
     resource: &ResourceId,
-) -> Result<(), ApiError> {
+) -> Result<Permit, ApiError> {
     match rbac::authorize(view.state, subject, "execute", resource) {
-        Ok(_permit) => Ok(()),
+        Ok(permit) => Ok(permit),
         Err(Denial::NotFound) => Err(ApiError::secret_missing(resource)),
         Err(Denial::Forbidden) => Err(ApiError::FORBIDDEN),
     }

@@ -63,6 +63,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         cidr: parse_cidr(&params)?,
         lifetime: Duration::from_secs(u64::from(parse_minutes(&params)?) * 60),
     };
+    call.refuse_ignored_protections()?;
     let seeds =
         call.services.seed_issuer().ok_or(ApiError::unavailable("this node is still starting"))?;
     match seeds.issue(order).await {

@@ -15,9 +15,9 @@ use crate::certificates::rules::{self, Refusal};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
-use crate::request::token_caller::checked_caller;
 use crate::wire::time::whole_seconds;
 
+const AUDIENCE_BYTES_MAX: usize = 4096;
 const LIFE: Duration = Duration::from_mins(5);
 const LIFE_MAX: Duration = Duration::from_hours(1);
 
@@ -38,14 +38,19 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     if audience.is_empty() {
         return Err(ApiError::ParameterMissing { name: "audience" });
     }
+    let bytes: usize = audience.iter().map(String::len).sum();
+    if bytes > AUDIENCE_BYTES_MAX {
+        return Err(ApiError::InvalidArgument(format!(
+            "'audience' has {bytes} bytes, and the limit is {AUDIENCE_BYTES_MAX}; send fewer or shorter values"
+        )));
+    }
     let life = params.non_blank("ttl").map_or(Some(LIFE), duration::parse);
     let life = life.filter(|life| !life.is_zero()).ok_or_else(|| {
         ApiError::InvalidArgument("'ttl' must be a duration such as PT5M".to_owned())
     })?;
-    let caller = checked_caller(call)?;
+    let caller = call.ca_caller()?;
     let webservice = ca.profile_resource(&profile).map_err(|_too_long| ApiError::NOT_FOUND)?;
-    call.read_barrier().await?;
-    let id = call.with_local_view(|view, _| {
+    let id = call.with_view(|view, _| {
         let grant = rules::check_profile(view.state, &caller, &ca, &profile, "sign");
         let grant = grant.map_err(|refusal| match refusal {
             Refusal::UnknownCa | Refusal::UnknownProfile => ApiError::not_found(&webservice),
@@ -58,7 +63,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let (issued, life) = (call.now.seconds(), life.min(LIFE_MAX).as_secs());
     let expires = issued + i64::try_from(life).unwrap_or(i64::MAX);
     let claims = json!({ "sub": id, "aud": audience, "iat": issued, "exp": expires });
-    let token = call.services.certificate_issuer()?.sign_token(TokenOrder { ca, claims }).await?;
+    let token = call.certificate_issuer()?.sign_token(TokenOrder { ca, claims }).await?;
     let document = json!({
         "spiffe_id": id,
         "svid": token,

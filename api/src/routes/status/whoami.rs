@@ -19,7 +19,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         format!("{user} checked its identity using whoami"),
         format!("{user} failed to check its identity using whoami"),
     );
-    let caller = call.with_view(|_, caller| Ok(caller.clone())).await?;
+    let caller = call.with_view(|_, caller| Ok(caller.clone()))?;
     let mut answer = json!({
         "client_ip": call.client_ip.to_string(),
         "user_agent": call.header(USER_AGENT.as_str()),

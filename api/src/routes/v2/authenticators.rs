@@ -27,7 +27,7 @@ use crate::error::ApiError;
 use crate::ports::{Secret, Vault, View};
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
-use crate::request::secret_value::{open_value, seal_value, sealed_value};
+use crate::request::secret_value::{open_value, seal_value};
 use crate::wire::collation::collation_key;
 use crate::wire::json::{SecretJson, zeroize_strings};
 
@@ -100,25 +100,21 @@ pub(crate) async fn list(
     };
     let account = call.account()?.clone();
     let vault = call.services.vault()?;
-    let (documents, count) = call
-        .with_view(|view, caller| {
-            let webservices = view.state.resources(Some(&account), Some(ResourceKind::Webservice));
-            let mut found: Vec<Authenticator<'_>> = webservices
-                .filter_map(|(id, _)| Authenticator::of(id))
-                .filter(|one| kind.is_none_or(|kind| kind.name == one.kind.name))
-                .filter(|one| rbac::is_visible(view.state, caller.as_subject(), one.webservice))
-                .collect();
-            found.sort_by_cached_key(|one| collation_key(one.webservice.identifier()));
-            let page = found.iter().skip(offset).take(limit);
-            let is_enabled = |id: &ResourceId| authenticators.is_enabled(view.state, id);
-            let documents: Result<Vec<_>, ApiError> = page
-                .map(|one| {
-                    document(view, &vault, caller.as_subject(), one, is_enabled(one.webservice))
-                })
-                .collect();
-            Ok((documents?, found.len()))
-        })
-        .await?;
+    let (documents, count) = call.with_view(|view, caller| {
+        let webservices = view.state.resources(Some(&account), Some(ResourceKind::Webservice));
+        let mut found: Vec<Authenticator<'_>> = webservices
+            .filter_map(|(id, _)| Authenticator::of(id))
+            .filter(|one| kind.is_none_or(|kind| kind.name == one.kind.name))
+            .filter(|one| rbac::is_visible(view.state, caller.as_subject(), one.webservice))
+            .collect();
+        found.sort_by_cached_key(|one| collation_key(one.webservice.identifier()));
+        let page = found.iter().skip(offset).take(limit);
+        let is_enabled = |id: &ResourceId| authenticators.is_enabled(view.state, id);
+        let documents: Result<Vec<_>, ApiError> = page
+            .map(|one| document(view, &vault, caller.as_subject(), one, is_enabled(one.webservice)))
+            .collect();
+        Ok((documents?, found.len()))
+    })?;
     Ok(secret_response(
         call,
         StatusCode::OK,
@@ -300,7 +296,6 @@ async fn visible_document(
         let enabled = authenticators.is_enabled(view.state, one.webservice);
         document(view, &vault, caller.as_subject(), &one, enabled)
     })
-    .await
 }
 
 fn document(
@@ -330,8 +325,8 @@ fn document(
             else {
                 continue;
             };
-            if rbac::is_allowed(state, caller, "execute", &variable) {
-                variables.insert(name, value(view, vault, &variable)?);
+            if let Ok(permit) = rbac::authorize(state, caller, "execute", &variable) {
+                variables.insert(name, value(view, vault, &permit)?);
             }
         }
         document.insert("data".to_owned(), one.kind.data_of(&variables));
@@ -348,12 +343,11 @@ fn document(
 fn value(
     view: &View<'_>,
     vault: &Vault,
-    variable: &ResourceId,
+    permit: &rbac::Permit,
 ) -> Result<Zeroizing<String>, ApiError> {
-    let Some(sealed) = sealed_value(view, variable, None)? else {
+    let Some(opened) = open_value(view, vault, permit, None)? else {
         return Ok(Zeroizing::default());
     };
-    let opened = open_value(vault, variable, &sealed)?;
     Ok(Zeroizing::new(String::from_utf8_lossy(opened.expose_secret()).into_owned()))
 }
 

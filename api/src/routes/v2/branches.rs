@@ -105,7 +105,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         Ok(PlannedChange::new("create", &parent, changes))
     })
     .await?;
-    let created = call.with_local_view(|view, _| {
+    let created = call.with_view(|view, _| {
         document(view.state, &policy).ok_or_else(|| branch_not_found(&policy))
     })?;
     Ok(response(call, StatusCode::CREATED, &created))
@@ -117,33 +117,29 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     reject_unknown_names(query.iter().map(|(name, _)| name), &["offset", "limit"], unexpected)?;
     let (offset, limit) = parse_page(call)?;
     let account = call.account()?.clone();
-    let (branches, count) = call
-        .with_view(|view, caller| {
-            let state = view.state;
-            let policies = state.resources(Some(&account), Some(ResourceKind::Policy));
-            let mut ids: Vec<&ResourceId> = policies
-                .map(|(id, _)| id)
-                .filter(|id| !is_root(id) && rbac::is_visible(state, caller.as_subject(), id))
-                .collect();
-            ids.sort_by_cached_key(|id| collation_key(id.identifier()));
-            let found = ids.iter().skip(offset).take(limit);
-            let branches: Vec<_> = found.filter_map(|id| document(state, id)).collect();
-            Ok((branches, ids.len()))
-        })
-        .await?;
+    let (branches, count) = call.with_view(|view, caller| {
+        let state = view.state;
+        let policies = state.resources(Some(&account), Some(ResourceKind::Policy));
+        let mut ids: Vec<&ResourceId> = policies
+            .map(|(id, _)| id)
+            .filter(|id| !is_root(id) && rbac::is_visible(state, caller.as_subject(), id))
+            .collect();
+        ids.sort_by_cached_key(|id| collation_key(id.identifier()));
+        let found = ids.iter().skip(offset).take(limit);
+        let branches: Vec<_> = found.filter_map(|id| document(state, id)).collect();
+        Ok((branches, ids.len()))
+    })?;
     Ok(response(call, StatusCode::OK, &json!({"branches": branches, "count": count})))
 }
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     start_audited(call, "branch", "get", "retrieved", "branch")?;
     let policy = branch_in_path(call)?;
-    let found = call
-        .with_view(|view, caller| {
-            let visible = rbac::is_visible(view.state, caller.as_subject(), &policy);
-            let found = document(view.state, &policy).filter(|_| visible);
-            found.ok_or_else(|| branch_not_found(&policy))
-        })
-        .await?;
+    let found = call.with_view(|view, caller| {
+        let visible = rbac::is_visible(view.state, caller.as_subject(), &policy);
+        let found = document(view.state, &policy).filter(|_| visible);
+        found.ok_or_else(|| branch_not_found(&policy))
+    })?;
     Ok(response(call, StatusCode::OK, &found))
 }
 
@@ -175,7 +171,7 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
         Ok(PlannedChange::new("update", &policy, changes))
     })
     .await?;
-    let updated = call.with_local_view(|view, _| {
+    let updated = call.with_view(|view, _| {
         document(view.state, &policy).ok_or_else(|| branch_not_found(&policy))
     })?;
     Ok(response(call, StatusCode::OK, &updated))

@@ -21,6 +21,7 @@ use crate::audit::AuditEvent;
 use crate::credentials::access_token::VerifiedToken;
 use crate::digest::sha256;
 use crate::error::{ApiError, record_missing};
+use crate::policy_load::plan::check_group_depth;
 use crate::ports::View;
 use crate::request::context::RequestContext;
 use crate::request::response::{ApiResponse, into_wiped_bytes};
@@ -135,6 +136,9 @@ pub(super) async fn read_json_object(
     }
 }
 
+/// Most characters of unknown names that an error repeats.
+const UNKNOWN_NAMES_CHARS_MAX: usize = 256;
+
 /// Refuses unknown parameters.
 pub(super) fn reject_unknown_names<'a>(
     names: impl Iterator<Item = &'a str>,
@@ -143,7 +147,8 @@ pub(super) fn reject_unknown_names<'a>(
 ) -> Result<(), ApiError> {
     let mut foreign: Vec<&str> = names.filter(|name| !known.contains(name)).collect();
     foreign.dedup();
-    if foreign.is_empty() { Ok(()) } else { Err(unprocessable(refused(&foreign.join(", ")))) }
+    let shown: String = foreign.join(", ").chars().take(UNKNOWN_NAMES_CHARS_MAX).collect();
+    if foreign.is_empty() { Ok(()) } else { Err(unprocessable(refused(&shown))) }
 }
 
 /// The text for [`reject_unknown_names`] that most routes have.
@@ -263,10 +268,12 @@ pub(crate) async fn plan_and_commit(
 ) -> Result<(), ApiError> {
     let command_id = call.command_id(body_digest)?;
     let actor = Actor::Role(call.caller()?.role.clone());
+    let depth_max = call.services.settings().group_depth_max;
     for _ in 0..PLANS_MAX {
         call.linearizable_barrier().await?;
-        let (planned, based_on) = call.with_local_view(|view, caller| {
+        let (planned, based_on) = call.with_view(|view, caller| {
             let planned = plan(view, caller)?;
+            check_group_depth(view.state, &planned.changes, depth_max)?;
             let record = view.state.account(account).ok_or(ApiError::FORBIDDEN)?;
             Ok((planned, record.revision))
         })?;

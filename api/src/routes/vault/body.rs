@@ -10,43 +10,59 @@ use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::{ApiResponse, into_wiped_bytes};
 use crate::wire::json;
+use crate::wire::unread::UnreadFields;
 
 const BODY_BYTES_MAX: usize = 64 << 10;
+/// Asks for response wrapping, which is not supported.
+const WRAP_HEADER: &str = "X-Vault-Wrap-TTL";
 
 /// The fields of a request.
-pub(super) struct Fields(Map<String, Value>);
+pub(super) struct Fields {
+    values: Map<String, Value>,
+    unread: UnreadFields,
+}
 
 impl Fields {
     /// Reads the body; an empty one has no fields.
     pub(super) async fn take(call: &mut RequestContext) -> Result<Self, ApiError> {
         let body = call.take_body(BODY_BYTES_MAX).await?;
-        if body.iter().all(u8::is_ascii_whitespace) {
-            return Ok(Self(Map::new()));
+        let values: Map<String, Value> = if body.iter().all(u8::is_ascii_whitespace) {
+            Map::new()
+        } else {
+            let text = conclave_domain::text::decode(&body).ok();
+            let parsed = text.and_then(|text| serde_json::from_str(&text).ok());
+            parsed.ok_or_else(|| refused("failed to parse JSON input: send an object"))?
+        };
+        let unread = call.unread.clone();
+        for (name, value) in &values {
+            unread.add_json(name, value);
         }
-        let parsed = conclave_domain::text::decode(&body)
-            .ok()
-            .and_then(|text| serde_json::from_str(&text).ok());
-        parsed.map(Self).ok_or_else(|| refused("failed to parse JSON input: send an object"))
+        if call.header(WRAP_HEADER).is_some_and(|ttl| !ttl.is_empty()) {
+            unread.add(WRAP_HEADER);
+        }
+        Ok(Self { values, unread })
     }
 
     /// A text; numbers and booleans count as theirs.
     pub(super) fn text(&self, name: &str) -> Option<Zeroizing<String>> {
-        let text = match self.0.get(name)? {
+        let text = match self.values.get(name)? {
             Value::String(text) => text.trim().to_owned(),
             Value::Number(number) => number.to_string(),
             Value::Bool(flag) => flag.to_string(),
             Value::Null | Value::Array(_) | Value::Object(_) => return None,
         };
+        self.unread.mark_read(name);
         (!text.is_empty()).then(|| Zeroizing::new(text))
     }
 
     /// A list, or a text with commas.
     pub(super) fn list(&self, name: &str) -> Vec<String> {
-        let texts: Vec<&str> = match self.0.get(name) {
+        let texts: Vec<&str> = match self.values.get(name) {
             Some(Value::String(text)) => text.split(',').collect(),
             Some(Value::Array(items)) => items.iter().filter_map(Value::as_str).collect(),
-            _ => Vec::new(),
+            _ => return Vec::new(),
         };
+        self.unread.mark_read(name);
         let trimmed = texts.into_iter().map(str::trim).filter(|text| !text.is_empty());
         trimmed.map(str::to_owned).collect()
     }
@@ -88,6 +104,7 @@ pub(super) fn login_answer(call: &RequestContext, auth: &Value) -> ApiResponse {
 }
 
 fn framed(call: &RequestContext, data: &Value, auth: &Value, warnings: &[String]) -> ApiResponse {
+    let warnings = [warnings, &call.warnings()].concat();
     let document = json!({
         "request_id": call.request_id,
         "lease_id": "",

@@ -1,16 +1,17 @@
 //! `POST /v1/{ca}/sign/{profile}` for the client's key, `…/issue/{profile}` with a new one.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use conclave_domain::service_ca::issuance::Protocol;
-use conclave_domain::service_ca::names::SubjectName;
+use conclave_domain::service_ca::names::{NAMES_MAX, SubjectName};
 use conclave_domain::service_ca::profile::KeyType;
 use conclave_domain::service_ca::records::CaId;
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
 use super::body::{Fields, answer, refused};
-use super::caller::{add_event, ca_in_path, denied, identify};
+use super::caller::{add_event, ca_in_path, denied};
 use crate::certificates::chain::{Chain, certificate_pem};
 use crate::certificates::csr;
 use crate::certificates::key_format::private_key_text;
@@ -21,6 +22,7 @@ use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
 use crate::wire::base64;
+use crate::wire::time::parse_iso8601;
 
 /// How a request is refused. Only what cannot become right by waiting may be a 4xx: clients wait an hour
 /// after one.
@@ -40,7 +42,7 @@ fn refusal(refusal: Refusal, profile: &str) -> ApiError {
 }
 
 /// What the caller may have by the profile in the path.
-async fn grant(
+fn grant(
     call: &mut RequestContext,
     caller: &CaCaller,
     ca: &CaId,
@@ -48,20 +50,25 @@ async fn grant(
     privilege: &str,
     names: &[SubjectName],
 ) -> Result<Grant, ApiError> {
-    call.confirm_refusal(|view| {
+    if names.len() > NAMES_MAX {
+        return Err(refused(format!(
+            "the certificate would have {} names, and the limit is {NAMES_MAX}; request fewer",
+            names.len()
+        )));
+    }
+    call.with_view(|view, _| {
         let grant = rules::check_profile(view.state, caller, ca, profile, privilege)
             .map_err(|error| refusal(error, profile))?;
         rules::check_names(view.state, &grant, &caller.role, names)
             .map_err(|error| refusal(error, profile))?;
         Ok(grant)
     })
-    .await
 }
 
 pub(crate) async fn sign(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (ca, profile) = (ca_in_path(call)?, call.params.name.clone().unwrap_or_default());
-    let caller = identify(call).await?;
-    add_event(call, &caller, "sign", &ca, "got a certificate of");
+    let caller = call.ca_caller()?;
+    add_event(call, "sign", &ca, "got a certificate of");
     let fields = Fields::take(call).await?;
     let text = fields.text("csr").ok_or_else(|| refused("\"csr\" is empty"))?;
     let request = csr::read_pem(&text).map_err(|error| refused(error.to_string()))?;
@@ -78,7 +85,7 @@ pub(crate) async fn sign(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     if names.is_empty() {
         return Err(refused("the CSR has no names"));
     }
-    let grant = grant(call, &caller, &ca, &profile, "sign", &names).await?;
+    let grant = grant(call, &caller, &ca, &profile, "sign", &names)?;
     if !grant.profile.allows_key(request.key_type) {
         let key = request.key_type;
         return Err(refused(format!("role does not allow keys of the type {key}")));
@@ -90,8 +97,8 @@ pub(crate) async fn sign(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (ca, profile) = (ca_in_path(call)?, call.params.name.clone().unwrap_or_default());
-    let caller = identify(call).await?;
-    add_event(call, &caller, "issue", &ca, "got a certificate with its key of");
+    let caller = call.ca_caller()?;
+    add_event(call, "issue", &ca, "got a certificate with its key of");
     let fields = Fields::take(call).await?;
     let wanted = fields.text("common_name").map(|name| name.to_string());
     let mut names = Vec::new();
@@ -117,7 +124,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             "the common_name field is required, or alt_names, ip_sans or uri_sans",
         ));
     }
-    let grant = grant(call, &caller, &ca, &profile, "issue", &names).await?;
+    let grant = grant(call, &caller, &ca, &profile, "issue", &names)?;
     let common_name = rules::common_name(wanted.as_deref(), &names);
     let key = grant.profile.keys.first().copied().unwrap_or(KeyType::EcP256);
     issue(call, caller, ca, profile, &grant, &fields, (names, common_name, KeySource::New(key)))
@@ -134,7 +141,8 @@ async fn issue(
     (names, common_name, key): (Vec<SubjectName>, Option<String>, KeySource),
 ) -> Result<ApiResponse, ApiError> {
     read_format(fields)?;
-    let wanted = fields.duration("ttl")?;
+    let wanted = lifetime(call, fields)?;
+    call.check_certificate_quota(&ca)?;
     let (life, is_cut) = grant.life(wanted);
     let order = IssueOrder {
         ca,
@@ -148,7 +156,7 @@ async fn issue(
         replaces: None,
         order: None,
     };
-    let issued = call.services.certificate_issuer()?.issue(caller, order).await;
+    let issued = call.certificate_issuer()?.issue(caller, order).await;
     let issued = issued.map_err(|error| match error {
         CaError::Rejected(conclave_domain::outcome::Rejection::Invalid(text)) => refused(text),
         CaError::Rejected(_) => denied("permission denied"),
@@ -167,6 +175,22 @@ async fn issue(
     }
     let data = document(call, &issued, fields)?;
     Ok(answer(call, &data, &warnings))
+}
+
+/// The lifetime that the request asks for, as `ttl` or as `not_after`.
+fn lifetime(call: &RequestContext, fields: &Fields) -> Result<Option<Duration>, ApiError> {
+    let ttl = fields.duration("ttl")?;
+    let Some(text) = fields.text("not_after") else { return Ok(ttl) };
+    if ttl.is_some() {
+        return Err(refused("both ttl and not_after are set; send only one of them"));
+    }
+    let left = parse_iso8601(&text).and_then(|end| u64::try_from(end.0 - call.now.0).ok());
+    left.filter(|left| *left > 0).map(|left| Some(Duration::from_millis(left))).ok_or_else(|| {
+        refused(format!(
+            "not_after must be a future time such as 2030-01-01T00:00:00Z, got {:?}",
+            &**text
+        ))
+    })
 }
 
 /// The form of the answer: `pem`, `pem_bundle` or `der`.

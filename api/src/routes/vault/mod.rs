@@ -2,7 +2,7 @@
 //! server. A profile is a role, a CA a mount, an account a namespace.
 
 mod body;
-mod caller;
+pub(crate) mod caller;
 pub(crate) mod certificates;
 pub(crate) mod login;
 pub(crate) mod read;

@@ -5,7 +5,7 @@ use conclave_domain::service_ca::records::{CaId, CertificateId};
 use serde_json::json;
 
 use super::body::answer;
-use super::caller::{add_event, ca_in_path, identify};
+use super::caller::{add_event, ca_in_path};
 use super::revoke::parse_serial;
 use crate::certificates::chain::{Chain, certificate_pem};
 use crate::error::ApiError;
@@ -89,8 +89,8 @@ pub(crate) async fn certificate(call: &mut RequestContext) -> Result<ApiResponse
 /// The serial numbers of the certificates that the caller may see: its own or, with `read`, all.
 pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let ca: CaId = ca_in_path(call)?;
-    let caller = identify(call).await?;
-    add_event(call, &caller, "list", &ca, "listed the certificates of");
+    let caller = call.ca_caller()?;
+    add_event(call, "list", &ca, "listed the certificates of");
     let webservice = ca.resource().map_err(|_too_long| ApiError::NOT_FOUND)?;
     let keys: Vec<String> = call.with_unauthenticated_view(|view| {
         let subject = Subject { role: &caller.role, groups: &caller.groups };

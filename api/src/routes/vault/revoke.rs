@@ -7,7 +7,8 @@ use serde_json::json;
 use x509_parser::pem::Pem;
 
 use super::body::{Fields, answer, refused};
-use super::caller::{add_event, ca_in_path, denied, identify};
+use super::caller::{add_event, ca_in_path, denied};
+use crate::certificates::rules::check_revocation;
 use crate::connect::port::CaError;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
@@ -16,8 +17,8 @@ use crate::wire::time::whole_seconds;
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let ca = ca_in_path(call)?;
-    let caller = identify(call).await?;
-    add_event(call, &caller, "revoke", &ca, "revoked a certificate of");
+    let caller = call.ca_caller()?;
+    add_event(call, "revoke", &ca, "revoked a certificate of");
     let fields = Fields::take(call).await?;
     let shown = fields.text("certificate").map(|text| {
         let block = Pem::iter_from_buffer(text.as_bytes()).next().and_then(Result::ok);
@@ -31,6 +32,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     };
     let serial = serial.ok_or_else(|| refused("serial_number: write it as in 01:2c"))?;
     let id = CertificateId { ca, serial };
+    call.with_view(|view, caller| check_revocation(view.state, caller.as_subject(), &id))?;
     let revoked_at = |call: &mut RequestContext| {
         call.with_unauthenticated_view(|view| {
             let found = view.state.service_cas().certificate(&id);
@@ -40,7 +42,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let at = if let Some(at) = revoked_at(call)? {
         at
     } else {
-        let issuer = call.services.certificate_issuer()?;
+        let issuer = call.certificate_issuer()?;
         issuer.revoke(Some(caller), id.clone(), shown, 0).await.map_err(|error| match error {
             CaError::BadRequest(text) | CaError::Rejected(Rejection::Invalid(text)) => {
                 refused(text)
@@ -50,6 +52,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
                 other.into()
             }
         })?;
+        call.refresh_view();
         revoked_at(call)?.unwrap_or(call.now)
     };
     let data = json!({

@@ -5,7 +5,6 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::body::answer;
-use super::caller::identify;
 use crate::error::ApiError;
 use crate::ports::RaftRole;
 use crate::request::context::RequestContext;
@@ -105,7 +104,6 @@ pub(crate) async fn seal_status(call: &mut RequestContext) -> Result<ApiResponse
 
 /// Which engine is behind a path, as consul-template asks before it writes.
 pub(crate) async fn mount(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    identify(call).await?;
     let path = call.params.identifier.clone().unwrap_or_default();
     let above = ["/issue/", "/sign/", "/cert/", "/revoke", "/certs", "/ca", "/crl"];
     let end = above.iter().filter_map(|part| path.find(part)).min().unwrap_or(path.len());

@@ -7,37 +7,30 @@ use conclave_domain::time::Timestamp;
 use http::StatusCode;
 use serde_json::json;
 
-use super::body::{answer, login_answer};
-use super::caller::{account, identify, spent_id, token};
+use super::body::{Fields, answer, login_answer};
+use super::caller::token;
 use super::login::TOKEN_SECONDS;
+use crate::credentials::access_token::VerifiedToken;
+use crate::digest::sha256;
 use crate::error::ApiError;
-use crate::request::consistency::read_state;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
 
-/// When the token ends, in seconds; `None` for one with an API key, which does not end.
-fn expires_at(call: &RequestContext, token: &str) -> Option<i64> {
-    let keys = |key_id: &str| {
-        read_state(&call.services.state, |view| {
-            let (name, account) = view.state.account_by_key_id(key_id)?;
-            Some((name.clone(), account.signing_key.public.clone()))
-        })
-    };
-    let header = format!("Bearer {token}");
-    let checked = call.services.tokens.check(header.as_bytes(), call.now, call.client_ip, keys);
-    checked.ok().map(|verified| verified.expires_at)
+/// When the token expires, in seconds; `None` for one with an API key, which does not.
+fn expires_at(caller: &VerifiedToken) -> Option<i64> {
+    caller.revocation_id.is_some().then_some(caller.expires_at)
 }
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let caller = identify(call).await?;
+    let caller = call.caller()?.clone();
     let token = token(call).unwrap_or_default();
-    let ends = expires_at(call, &token);
+    let ends = expires_at(&caller);
     let left = ends.map_or(0, |ends| (ends - call.now.seconds()).max(0));
     let login = caller.role.to_login();
     let data = json!({
         "accessor": "",
-        "creation_time": ends.map_or(0, |ends| ends - i64::from(TOKEN_SECONDS)),
-        "creation_ttl": if ends.is_some() { TOKEN_SECONDS } else { 0 },
+        "creation_time": caller.issued_at,
+        "creation_ttl": ends.map_or(0, |ends| ends - caller.issued_at),
         "display_name": login,
         "entity_id": caller.role.to_string(),
         "expire_time": ends.map(|ends| crate::wire::time::whole_seconds(Timestamp(ends * 1000))),
@@ -57,10 +50,12 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 
 /// Answers what is left of the token's life.
 pub(crate) async fn renew(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let caller = identify(call).await?;
+    // No field is read, so `increment` is reported as ignored.
+    Fields::take(call).await?;
+    let caller = call.caller()?.clone();
     let token = token(call).unwrap_or_default();
     // Agents look again after the time that they are told, also at a token that does not end.
-    let ends = expires_at(call, &token);
+    let ends = expires_at(&caller);
     let left = ends.map_or(i64::from(TOKEN_SECONDS), |ends| (ends - call.now.seconds()).max(0));
     let login = caller.role.to_login();
     let auth = json!({
@@ -80,16 +75,13 @@ pub(crate) async fn renew(call: &mut RequestContext) -> Result<ApiResponse, ApiE
 
 /// Makes the token invalid on all nodes. Tokens with an API key stay valid: others use that key, too.
 pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let caller = identify(call).await?;
-    let (account, token) = (account(call)?, token(call).unwrap_or_default());
-    if let Some(ends) = expires_at(call, &token) {
-        let command = AcmeCommand::SpendToken {
-            id: spent_id(&account, &token),
-            expires_at: Timestamp(ends * 1000),
-        };
+    let caller = call.caller()?.clone();
+    if let Some(id) = caller.revocation_id.clone() {
+        let request_id = call.command_id(&sha256(&id.value))?;
+        let command =
+            AcmeCommand::SpendToken { id, expires_at: Timestamp(caller.expires_at * 1000) };
         let command = Command::ServiceCa(CaCommand::Acme(Box::new(command)));
-        let id = call.command_id(&[0; 32])?;
-        call.propose(id, Actor::Role(caller.role), command).await??;
+        call.propose(request_id, Actor::Role(caller.role.clone()), command).await??;
     }
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }

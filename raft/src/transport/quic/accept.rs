@@ -29,10 +29,14 @@ pub(super) struct Rejection {
     is_reported: bool,
 }
 
+/// How quinn describes an Initial packet that it cannot decrypt.
+const UNDECRYPTABLE: &str = "authentication failed";
+
 impl Rejection {
     /// For errors before the peer's hello.
     fn from_connection_error(error: &ConnectionError, speaks: Versions) -> Self {
-        let is_reported = matches!(error, ConnectionError::TransportError(_));
+        // A first packet that cannot be decrypted was damaged or late, and says nothing about its sender.
+        let is_reported = matches!(error, ConnectionError::TransportError(error) if error.reason != UNDECRYPTABLE);
         Self {
             reason: describe_error(error, speaks),
             member: None,

@@ -4,8 +4,8 @@
 //!
 //! Planning is pure and done by the HTTP API: a [`Plan`] contains the revision it was made from,
 //! and `decide` rejects it if the account has changed since. Most of the work does not need the
-//! state ([`prepare`]). The rest ([`Comparison`]) is done in small steps, so that the state is
-//! never locked for long.
+//! state ([`prepare`]). The rest ([`Comparison`]) is done in small steps, so that a request that
+//! times out can stop it.
 
 mod cidr;
 pub mod dynamic;

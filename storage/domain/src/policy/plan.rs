@@ -69,11 +69,11 @@ const KNOWN_ATTRIBUTES: [&str; 25] = [
 /// [`PolicyError`] if the text cannot be loaded.
 pub fn plan(state: &State, request: &LoadRequest<'_>) -> Result<Plan, PolicyError> {
     let prepared = prepare(request, &owner_of_target(state, request.policy)?)?;
-    let mut comparison = Comparison::new(&prepared);
+    let mut comparison = Comparison::new(state, &prepared);
     loop {
-        match comparison.advance(state, usize::MAX)? {
+        match comparison.advance(usize::MAX)? {
             ComparisonStep::Done(plan) => return Ok(*plan),
-            ComparisonStep::Incomplete | ComparisonStep::Restarted => {}
+            ComparisonStep::Incomplete => {}
         }
     }
 }
@@ -129,8 +129,6 @@ pub fn prepare(request: &LoadRequest<'_>, owner: &RoleId) -> Result<PreparedPoli
 pub enum ComparisonStep {
     /// There is more to compare.
     Incomplete,
-    /// The account has changed since the first step, so the next step starts again.
-    Restarted,
     /// The comparison is complete.
     Done(Box<Plan>),
 }
@@ -163,26 +161,25 @@ impl ComparisonStage {
     }
 }
 
-/// Compares a prepared text with the state in steps. The state may be unlocked between two steps:
-/// if the account changes in the meantime, the comparison starts again.
+/// Compares a prepared text with a state in steps, so that the caller can stop between two of them.
 #[derive(Debug)]
 pub struct Comparison<'p> {
+    state: &'p State,
     prepared: &'p PreparedPolicy,
     progress: ComparisonProgress,
     stage: ComparisonStage,
     at: usize,
-    based_on: Option<Revision>,
 }
 
 impl<'p> Comparison<'p> {
     /// Starts a comparison.
-    pub fn new(prepared: &'p PreparedPolicy) -> Self {
+    pub fn new(state: &'p State, prepared: &'p PreparedPolicy) -> Self {
         Self {
+            state,
             prepared,
             progress: ComparisonProgress::default(),
             stage: ComparisonStage::Undeclared,
             at: 0,
-            based_on: None,
         }
     }
 
@@ -191,14 +188,10 @@ impl<'p> Comparison<'p> {
     ///
     /// # Errors
     /// [`PolicyError`] if the text cannot be loaded.
-    pub fn advance(&mut self, state: &State, rows: usize) -> Result<ComparisonStep, PolicyError> {
-        let prepared = self.prepared;
+    pub fn advance(&mut self, rows: usize) -> Result<ComparisonStep, PolicyError> {
+        let (state, prepared) = (self.state, self.prepared);
         let account = state.account(prepared.target.account());
         let revision = account.map_or(Revision(0), |account| account.revision);
-        if *self.based_on.get_or_insert(revision) != revision {
-            *self = Self::new(prepared);
-            return Ok(ComparisonStep::Restarted);
-        }
         let mut planner = Planner::new(state, prepared, std::mem::take(&mut self.progress));
         let mut left = rows.max(1);
         loop {

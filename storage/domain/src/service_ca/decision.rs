@@ -12,8 +12,6 @@ use crate::records::Revision;
 use crate::state::State;
 use crate::time::Timestamp;
 
-/// Most names in one certificate.
-const NAMES_MAX: usize = 100;
 /// Longest certificate, and longest chain of a root.
 pub(super) const CERTIFICATE_BYTES_MAX: usize = 64 << 10;
 
@@ -84,7 +82,7 @@ impl CaDecision<'_> {
             return Err(Rejection::Exists { what, id: id.serial.to_string() });
         }
         let is_valid = not_before < not_after && *not_after <= generation.material.not_after;
-        if !is_valid || der.len() > CERTIFICATE_BYTES_MAX || names.len() > NAMES_MAX {
+        if !is_valid || der.len() > CERTIFICATE_BYTES_MAX || names.len() > super::names::NAMES_MAX {
             let text = "the certificate is valid for longer than its root, or too large";
             return Err(Rejection::Invalid(text.to_owned()));
         }

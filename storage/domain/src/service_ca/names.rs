@@ -4,6 +4,9 @@
 use std::fmt;
 use std::net::IpAddr;
 
+/// Most names in one certificate.
+pub const NAMES_MAX: usize = 100;
+
 /// Longest DNS name.
 const DNS_BYTES_MAX: usize = 253;
 /// Longest SPIFFE id.

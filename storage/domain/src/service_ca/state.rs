@@ -1,7 +1,5 @@
 //! The rows of service CAs in memory, and queries on them.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::acme::state::AcmeState;
 use super::issuance::{Declaration, Issuance, JwtKey, JwtKeyId, KeyDigest, SigningRequest};
 use super::records::{
@@ -9,35 +7,38 @@ use super::records::{
     IssuedCertificate, Leaf, LeafId, RevocationList, Serial, ServiceCa,
 };
 use super::rows::{CaRow, CaRowKey, CaSecret};
-use crate::id::{AccountName, ResourceId};
+use crate::id::{AccountName, ResourceId, RoleId};
+use crate::persistent::{InlineMap, Map, Set};
 use crate::records::Sealed;
 use crate::time::Timestamp;
 
 /// All service CAs and intentions.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub struct CaState {
-    cas: BTreeMap<CaId, CaEntry>,
-    intentions: BTreeMap<IntentionId, Intention>,
-    declarations: BTreeMap<ResourceId, Declaration>,
+    cas: Map<CaId, CaEntry>,
+    intentions: Map<IntentionId, Intention>,
+    declarations: Map<ResourceId, Declaration>,
     acme: AcmeState,
 }
 
 /// Everything of one CA. Rows arrive in any order, so each part may exist before the others.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 struct CaEntry {
     ca: Option<ServiceCa>,
-    generations: BTreeMap<u32, CaGeneration>,
-    certificates: BTreeMap<Serial, IssuedCertificate>,
+    generations: Map<u32, CaGeneration>,
+    certificates: Map<Serial, IssuedCertificate>,
     /// The certificates by generation and end.
-    by_end: BTreeSet<(u32, Timestamp, Serial)>,
-    revoked: BTreeSet<Serial>,
-    leaves: BTreeMap<String, Leaf>,
-    lists: BTreeMap<u32, RevocationList>,
-    issuances: BTreeMap<Serial, Issuance>,
-    by_key: BTreeSet<(KeyDigest, Serial)>,
+    by_end: Set<(u32, Timestamp, Serial)>,
+    revoked: Set<Serial>,
+    /// How many of the certificates each role has requested.
+    counts: InlineMap<RoleId, usize>,
+    leaves: Map<String, Leaf>,
+    lists: Map<u32, RevocationList>,
+    issuances: Map<Serial, Issuance>,
+    by_key: Set<(KeyDigest, Serial)>,
     /// Which certificate was replaced by which.
-    replaced: BTreeMap<Serial, Serial>,
-    jwt_keys: BTreeMap<u32, JwtKey>,
+    replaced: InlineMap<Serial, Serial>,
+    jwt_keys: Map<u32, JwtKey>,
     signing_request: Option<SigningRequest>,
 }
 
@@ -75,6 +76,13 @@ impl CaEntry {
         if let Some(before) = self.certificates.remove(serial) {
             self.by_end.remove(&(before.generation, before.not_after, *serial));
             self.revoked.remove(serial);
+            if let Some(role) = &before.requested_by {
+                let count = self.counts.get_or_default(role.clone());
+                *count -= 1;
+                if *count == 0 {
+                    self.counts.remove(role);
+                }
+            }
         }
     }
 }
@@ -84,6 +92,11 @@ impl CaState {
     /// How many certificates of a CA the inventory has, and how many of them are revoked.
     pub fn certificate_counts(&self, ca: &CaId) -> (usize, usize) {
         self.cas.get(ca).map_or((0, 0), |entry| (entry.certificates.len(), entry.revoked.len()))
+    }
+
+    /// How many certificates in the inventory of a CA a role has requested.
+    pub fn certificate_count_of(&self, ca: &CaId, role: &RoleId) -> usize {
+        self.cas.get(ca).and_then(|entry| entry.counts.get(role)).copied().unwrap_or(0)
     }
 
     /// A CA.
@@ -303,7 +316,7 @@ impl CaState {
         }
         let requests = self.cas.iter().filter(|(_, entry)| entry.signing_request.is_some());
         secrets.extend(requests.map(|(ca, _)| CaSecret::RequestKey(ca.clone())));
-        secrets.extend(self.acme.bindings.keys().cloned().map(CaSecret::BindingKey));
+        secrets.extend(self.acme.bindings.iter().map(|(id, _)| CaSecret::BindingKey(id.clone())));
         secrets
     }
 
@@ -332,25 +345,25 @@ impl CaState {
             let generation = |number: &u32| GenerationId { ca: ca.clone(), number: *number };
             let mut rows: Vec<CaRow> =
                 entry.ca.iter().map(|one| CaRow::Ca(ca.clone(), one.clone())).collect();
-            for (number, one) in &entry.generations {
+            for (number, one) in entry.generations.iter() {
                 rows.push(CaRow::Generation(generation(number), one.clone()));
             }
-            for (serial, one) in &entry.certificates {
+            for (serial, one) in entry.certificates.iter() {
                 let id = CertificateId { ca: ca.clone(), serial: *serial };
                 rows.push(CaRow::Certificate(id, one.clone()));
             }
-            for (profile, one) in &entry.leaves {
+            for (profile, one) in entry.leaves.iter() {
                 let id = LeafId { ca: ca.clone(), profile: profile.clone() };
                 rows.push(CaRow::Leaf(id, one.clone()));
             }
-            for (number, one) in &entry.lists {
+            for (number, one) in entry.lists.iter() {
                 rows.push(CaRow::RevocationList(generation(number), one.clone()));
             }
-            for (serial, one) in &entry.issuances {
+            for (serial, one) in entry.issuances.iter() {
                 let id = CertificateId { ca: ca.clone(), serial: *serial };
                 rows.push(CaRow::Issuance(id, *one));
             }
-            for (number, one) in &entry.jwt_keys {
+            for (number, one) in entry.jwt_keys.iter() {
                 let id = JwtKeyId { ca: ca.clone(), number: *number };
                 rows.push(CaRow::JwtKey(id, one.clone()));
             }
@@ -450,6 +463,9 @@ impl CaState {
                 if certificate.revocation.is_some() {
                     entry.revoked.insert(id.serial);
                 }
+                if let Some(role) = &certificate.requested_by {
+                    *entry.counts.get_or_default(role.clone()) += 1;
+                }
                 entry.certificates.insert(id.serial, certificate.clone());
             }
             CaRow::CertificateDer(..) => {}
@@ -526,7 +542,7 @@ impl CaState {
     }
 
     fn entry(&mut self, id: &CaId) -> &mut CaEntry {
-        self.cas.entry(id.clone()).or_default()
+        self.cas.get_or_default(id.clone())
     }
 
     fn change(&mut self, id: &CaId, change: impl FnOnce(&mut CaEntry)) {

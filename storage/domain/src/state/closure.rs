@@ -66,21 +66,35 @@ struct CacheEntries {
 /// The cached closures and the recent membership changes.
 #[derive(Debug, Default)]
 pub(crate) struct ClosureCache {
-    entries: RwLock<CacheEntries>,
+    entries: Arc<RwLock<CacheEntries>>,
     /// How many membership rows have ever been added or removed.
     change_count: u64,
     /// The members of the most recently changed rows, newest last.
-    recent_changes: VecDeque<Handle>,
+    recent_changes: Arc<VecDeque<Handle>>,
+}
+
+/// A clone may change in other ways than the original, so it starts with an empty cache.
+impl Clone for ClosureCache {
+    fn clone(&self) -> Self {
+        let recent_changes = Arc::clone(&self.recent_changes);
+        Self { entries: Arc::default(), change_count: self.change_count, recent_changes }
+    }
 }
 
 impl ClosureCache {
+    /// Uses the cached closures of an earlier version of the same state.
+    pub(crate) fn share_with(&mut self, earlier: &Self) {
+        self.entries = Arc::clone(&earlier.entries);
+    }
+
     /// Records that a membership row of this member was added or removed.
     pub(crate) fn record_change(&mut self, member: Handle) {
         self.change_count += 1;
-        if self.recent_changes.len() == GRAPH_CHANGES_KEPT {
-            self.recent_changes.pop_front();
+        let recent_changes = Arc::make_mut(&mut self.recent_changes);
+        if recent_changes.len() == GRAPH_CHANGES_KEPT {
+            recent_changes.pop_front();
         }
-        self.recent_changes.push_back(member);
+        recent_changes.push_back(member);
     }
 
     /// The closure of a role.
@@ -91,6 +105,10 @@ impl ClosureCache {
         };
         let closure = match remembered {
             Some((as_of, closure)) if as_of == self.change_count => return closure,
+            // A newer snapshot has stored it.
+            Some((as_of, _)) if as_of > self.change_count => {
+                return RoleClosure::compute(slots, role);
+            }
             Some((as_of, closure)) if self.is_unchanged_since(as_of, &closure) => closure,
             _ => RoleClosure::compute(slots, role),
         };

@@ -10,10 +10,9 @@
 
 mod closure;
 mod slots;
-mod subset;
 mod write;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -26,6 +25,7 @@ use crate::audit::AuditHead;
 use crate::certificates::{CertificateKey, CertificateRecord};
 use crate::effect::Row;
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
+use crate::persistent::{InlineMap, Map, Set};
 use crate::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, HostFactoryToken,
     Issuer, IssuerKey, JoinToken, Membership, MembershipKey, Permission, PermissionKey,
@@ -40,39 +40,41 @@ pub const ROTATOR_ANNOTATION: &str = "rotation/rotator";
 pub const CERTIFICATE_ANNOTATION: &str = "certificate/profile";
 
 /// All rows except secret values and audit records.
-#[derive(Debug, Default)]
+///
+/// A clone is cheap and shares its memory with the original until either changes.
+#[derive(Debug, Default, Clone)]
 pub struct State {
-    accounts: BTreeMap<AccountName, Account>,
-    accounts_by_key_id: HashMap<String, AccountName>,
+    accounts: Map<AccountName, Account>,
+    accounts_by_key_id: InlineMap<Arc<str>, AccountName>,
     slots: Slots,
     /// Resources, sorted by id.
-    resources: BTreeMap<AccountName, [BTreeMap<Arc<str>, Handle>; ResourceKind::ALL.len()]>,
+    resources: Map<AccountName, [InlineMap<Arc<str>, Handle>; ResourceKind::ALL.len()]>,
     /// The record that was put last. Resources of one policy load have equal records, and share one.
     last_resource: Option<Arc<Resource>>,
-    /// Interned privilege names, shared by all permissions.
-    privileges: BTreeSet<Privilege>,
+    /// Interned privilege names, with the number of permissions that use each.
+    privileges: InlineMap<Privilege, usize>,
     closure_cache: ClosureCache,
     /// Resources with a [`ROTATOR_ANNOTATION`].
-    with_rotator: BTreeSet<ResourceId>,
+    with_rotator: Set<ResourceId>,
     /// Policies with a [`CERTIFICATE_ANNOTATION`].
-    with_certificate: BTreeSet<ResourceId>,
-    keyring: Option<WrappedKeyring>,
-    join_tokens: BTreeMap<Digest, JoinToken>,
-    cluster_members: BTreeMap<u64, ClusterMember>,
-    stored_replies: HashMap<RequestId, StoredReply>,
+    with_certificate: Set<ResourceId>,
+    keyring: Option<Arc<WrappedKeyring>>,
+    join_tokens: Map<Digest, JoinToken>,
+    cluster_members: Arc<BTreeMap<u64, ClusterMember>>,
+    stored_replies: Map<RequestId, StoredReply>,
     /// The keys of `stored_replies`, oldest first.
-    stored_reply_order: BTreeSet<(LogIndex, RequestId)>,
-    host_factory_tokens: BTreeMap<Digest, HostFactoryToken>,
+    stored_reply_order: Set<(LogIndex, RequestId)>,
+    host_factory_tokens: Map<Digest, HostFactoryToken>,
     /// The keys of `host_factory_tokens`, by factory.
-    tokens_by_factory: BTreeMap<ResourceId, BTreeSet<Digest>>,
+    tokens_by_factory: InlineMap<ResourceId, Set<Digest>>,
     /// The keys of `host_factory_tokens`, first to expire first.
-    tokens_by_expiry: BTreeSet<(Timestamp, Digest)>,
-    authenticator_configs: BTreeMap<ResourceId, AuthenticatorConfig>,
-    issuers: BTreeMap<IssuerKey, Issuer>,
+    tokens_by_expiry: Set<(Timestamp, Digest)>,
+    authenticator_configs: InlineMap<ResourceId, AuthenticatorConfig>,
+    issuers: Map<IssuerKey, Issuer>,
     audit_head: Option<AuditHead>,
     /// Last sequence in the audit chain, by node.
-    last_audit_sequences: BTreeMap<u64, u64>,
-    certificates: BTreeMap<CertificateKey, CertificateRecord>,
+    last_audit_sequences: Arc<BTreeMap<u64, u64>>,
+    certificates: Map<CertificateKey, CertificateRecord>,
     feature_level: Option<u32>,
     service_cas: CaState,
 }
@@ -97,6 +99,24 @@ impl State {
     /// An empty state.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Builds a state from rows.
+    pub fn from_rows(rows: Vec<Row>) -> Self {
+        let mut state = Self::new();
+        for row in rows {
+            state.put(&row);
+        }
+        state
+    }
+
+    /// A clone for readers that keeps the role closures which they have cached in `previous`.
+    /// `previous` must be an unchanged snapshot of an earlier version of this state.
+    #[must_use]
+    pub fn snapshot_after(&self, previous: &Self) -> Self {
+        let mut snapshot = self.clone();
+        snapshot.closure_cache.share_with(&previous.closure_cache);
+        snapshot
     }
 
     /// An account.
@@ -168,7 +188,7 @@ impl State {
     pub fn permissions_of_role(&self, role: &RoleId) -> Vec<(PermissionKey, Permission)> {
         let Some(handle) = self.slots.find(role) else { return Vec::new() };
         let resources =
-            self.slots[handle].role_data.iter().flat_map(|side| &side.permitted_resources);
+            self.slots[handle].role_data.iter().flat_map(|side| side.permitted_resources.iter());
         sorted(resources.flat_map(|resource| {
             let slot = &self.slots[*resource];
             let own = slot.permissions.iter().filter(move |grant| grant.role == handle);
@@ -200,7 +220,7 @@ impl State {
     /// Membership rows whose member is this one, by role.
     pub fn memberships(&self, member: &RoleId) -> Vec<(MembershipKey, Membership)> {
         let Some(handle) = self.slots.find(member) else { return Vec::new() };
-        let rows = self.slots[handle].role_data.iter().flat_map(|side| &side.memberships);
+        let rows = self.slots[handle].role_data.iter().flat_map(|side| side.memberships.iter());
         sorted(rows.filter_map(|(role, ownership)| {
             let slot = &self.slots[*role];
             let link = slot.role_data.as_ref()?.members.get(&(handle, *ownership))?;
@@ -223,7 +243,7 @@ impl State {
     /// Resources that a role owns directly, sorted.
     pub fn owned_resources(&self, role: &RoleId) -> Vec<ResourceId> {
         let side = self.slots.slot(role).and_then(|slot| slot.role_data.as_ref());
-        self.ids(side.iter().flat_map(|side| &side.owned_resources))
+        self.ids(side.iter().flat_map(|side| side.owned_resources.iter()))
     }
 
     /// Existing rows that a policy declared.
@@ -234,8 +254,8 @@ impl State {
         };
         let id = |handle: Handle| self.slots[handle].id.clone();
         let mut declared = DeclaredRows {
-            roles: self.ids(&side.roles),
-            resources: self.ids(&side.resources),
+            roles: self.ids(side.roles.iter()),
+            resources: self.ids(side.resources.iter()),
             memberships: (side.memberships.iter())
                 .map(|&(role, member, ownership)| MembershipKey {
                     role: id(role),
@@ -261,14 +281,17 @@ impl State {
     }
 
     /// The stored versions of a policy's text.
-    pub fn policy_versions(&self, policy: &ResourceId) -> Option<&BTreeMap<u32, PolicyVersion>> {
+    pub fn policy_versions(
+        &self,
+        policy: &ResourceId,
+    ) -> Option<&BTreeMap<u32, Arc<PolicyVersion>>> {
         self.slots.slot(policy)?.policy_data.as_ref().map(|side| &side.versions)
     }
 
     /// The policy versions that a role loaded, by policy and number.
     pub fn policy_versions_loaded_by(&self, role: &RoleId) -> Vec<(ResourceId, u32)> {
         let side = self.slots.slot(role).and_then(|slot| slot.role_data.as_ref());
-        let loaded = side.iter().flat_map(|side| &side.loaded_versions);
+        let loaded = side.iter().flat_map(|side| side.loaded_versions.iter());
         let mut keys: Vec<_> =
             loaded.map(|(policy, version)| (self.slots[*policy].id.clone(), *version)).collect();
         keys.sort_unstable();
@@ -290,17 +313,17 @@ impl State {
         kind: Option<ResourceKind>,
     ) -> impl Iterator<Item = Handle> {
         let range = match account {
-            Some(name) => (Bound::Included(name), Bound::Included(name)),
+            Some(name) => (Bound::Included(name.clone()), Bound::Included(name.clone())),
             None => (Bound::Unbounded, Bound::Unbounded),
         };
         self.resources
-            .range::<AccountName, _>(range)
+            .range(range)
             .flat_map(move |(_, kinds)| {
                 let matches_kind = move |one: &ResourceKind| kind.is_none_or(|kind| kind == *one);
                 ResourceKind::ALL
                     .into_iter()
                     .filter(matches_kind)
-                    .flat_map(|kind| kinds[kind as usize].values())
+                    .flat_map(|kind| kinds[kind as usize].iter().map(|(_, handle)| handle))
             })
             .copied()
     }
@@ -310,9 +333,10 @@ impl State {
         &'a self,
         after: Option<&'a ResourceId>,
     ) -> impl Iterator<Item = (&'a ResourceId, &'a Resource)> {
-        let first = after.map_or(Bound::Unbounded, |after| Bound::Included(after.account()));
+        let first =
+            after.map_or(Bound::Unbounded, |after| Bound::Included(after.account().clone()));
         self.resources
-            .range::<AccountName, _>((first, Bound::Unbounded))
+            .range((first, Bound::Unbounded))
             .flat_map(move |(account, kinds)| {
                 let after = after.filter(|after| after.account() == account);
                 let ahead =
@@ -321,7 +345,7 @@ impl State {
                     let after = after.filter(|after| after.kind() == kind);
                     let first =
                         after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.identifier()));
-                    kinds[kind as usize].range::<str, _>((first, Bound::Unbounded))
+                    kinds[kind as usize].range::<str>((first, Bound::Unbounded))
                 })
             })
             .filter_map(|(_, handle)| self.resource_row(*handle))
@@ -337,7 +361,7 @@ impl State {
         kinds
             .flat_map(move |by_identifier| {
                 by_identifier
-                    .range::<str, _>((Bound::Included(prefix), Bound::Unbounded))
+                    .range::<str>((Bound::Included(prefix), Bound::Unbounded))
                     .take_while(move |(identifier, _)| identifier.starts_with(prefix))
             })
             .filter_map(|(_, handle)| self.resource_row(*handle))
@@ -345,7 +369,7 @@ impl State {
 
     /// The current keyring.
     pub fn keyring(&self) -> Option<&WrappedKeyring> {
-        self.keyring.as_ref()
+        self.keyring.as_deref()
     }
 
     /// The current members of the cluster, by node id.
@@ -388,7 +412,7 @@ impl State {
         &'a self,
         factory: &ResourceId,
     ) -> impl Iterator<Item = (&'a Digest, &'a HostFactoryToken)> {
-        let digests = self.tokens_by_factory.get(factory).into_iter().flatten();
+        let digests = self.tokens_by_factory.get(factory).into_iter().flat_map(Set::iter);
         digests.filter_map(|digest| self.host_factory_tokens.get_key_value(digest))
     }
 
@@ -481,7 +505,7 @@ impl State {
         for slot in self.slots.iter() {
             self.rows_of(slot, &mut rows);
         }
-        rows.extend(self.keyring.clone().map(Row::Keyring));
+        rows.extend(self.keyring().cloned().map(Row::Keyring));
         rows.extend(self.join_tokens.iter().map(|(key, one)| Row::JoinToken(*key, one.clone())));
         rows.extend(self.cluster_members.iter().map(|(key, one)| Row::Member(*key, one.clone())));
         rows.extend(
@@ -522,7 +546,7 @@ impl State {
         let credential = slot.role_data.iter().filter_map(|side| side.credential.clone());
         rows.extend(credential.map(|one| Row::Credential(id.clone(), one)));
         for (version, record) in slot.policy_data.iter().flat_map(|side| &side.versions) {
-            rows.push(Row::PolicyVersion(id.clone(), *version, record.clone()));
+            rows.push(Row::PolicyVersion(id.clone(), *version, (**record).clone()));
         }
     }
 
@@ -581,17 +605,6 @@ impl State {
     /// The role and all the roles it holds.
     pub(crate) fn closure_of(&self, role: Handle) -> RoleClosure {
         self.closure_cache.closure_of(&self.slots, role)
-    }
-}
-
-/// Copies all rows, but not the cached role closures.
-impl Clone for State {
-    fn clone(&self) -> Self {
-        let mut copy = Self::new();
-        for row in self.rows() {
-            copy.put(&row);
-        }
-        copy
     }
 }
 

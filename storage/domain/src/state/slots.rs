@@ -4,7 +4,7 @@
 //! Handles depend on the order in which rows arrived, so results must never be sorted by them.
 
 use std::borrow::Borrow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::num::NonZeroU32;
 use std::ops::{Deref, Index, IndexMut};
@@ -13,11 +13,13 @@ use std::sync::Arc;
 use hashbrown::HashTable;
 
 use crate::id::{AccountName, Id, ResourceKind};
+use crate::persistent::{InlineMap, Set, Vector};
 use crate::records::{Annotation, Credential, PolicyVersion, Resource, Role, Secret};
 
-/// Slots in one block of memory. Growing a single vector would copy all of them while readers wait, and
-/// need twice their memory.
-const BLOCK_SLOTS: usize = 4096;
+/// Slots in one allocation. Changing a slot that a snapshot shares copies its whole page.
+const PAGE_SLOTS: usize = 8;
+/// The hash table of ids has this many groups of this many shards, so that a change copies one shard.
+const SHARDS: usize = 32;
 
 /// Index of a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -36,7 +38,7 @@ impl Handle {
 }
 
 /// All data about one id. The boxes keep slots of simple variables small.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Slot {
     /// The id. Records that contain it share its strings.
     pub(crate) id: Id,
@@ -71,10 +73,6 @@ impl Privilege {
     pub(crate) fn new(name: &str) -> Self {
         Self(Arc::new(name.to_owned()))
     }
-
-    pub(crate) fn reference_count(&self) -> usize {
-        Arc::strong_count(&self.0)
-    }
 }
 
 impl Deref for Privilege {
@@ -98,18 +96,18 @@ pub(crate) struct MembershipEntry {
 }
 
 /// Data about an id as a role.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct RoleData {
     /// Membership rows whose role this is, by member and ownership.
-    pub(crate) members: BTreeMap<(Handle, bool), MembershipEntry>,
+    pub(crate) members: InlineMap<(Handle, bool), MembershipEntry>,
     /// Membership rows whose member this is, by role and ownership.
-    pub(crate) memberships: BTreeSet<(Handle, bool)>,
+    pub(crate) memberships: Set<(Handle, bool)>,
     /// Resources that it owns.
-    pub(crate) owned_resources: BTreeSet<Handle>,
+    pub(crate) owned_resources: Set<Handle>,
     /// Resources that it has a permission row on.
-    pub(crate) permitted_resources: BTreeSet<Handle>,
+    pub(crate) permitted_resources: Set<Handle>,
     /// Policy versions loaded by this role.
-    pub(crate) loaded_versions: BTreeSet<(Handle, u32)>,
+    pub(crate) loaded_versions: Set<(Handle, u32)>,
     pub(crate) credential: Option<Credential>,
 }
 
@@ -125,17 +123,17 @@ impl RoleData {
 }
 
 /// Data about an id as a policy: its versions, and the rows that it declared.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct PolicyData {
-    pub(crate) versions: BTreeMap<u32, PolicyVersion>,
-    pub(crate) roles: BTreeSet<Handle>,
-    pub(crate) resources: BTreeSet<Handle>,
+    pub(crate) versions: BTreeMap<u32, Arc<PolicyVersion>>,
+    pub(crate) roles: Set<Handle>,
+    pub(crate) resources: Set<Handle>,
     /// Role, member, ownership.
-    pub(crate) memberships: BTreeSet<(Handle, Handle, bool)>,
+    pub(crate) memberships: Set<(Handle, Handle, bool)>,
     /// Resources on which it declared a permission.
-    pub(crate) permitted_resources: BTreeSet<Handle>,
+    pub(crate) permitted_resources: Set<Handle>,
     /// Resource, name.
-    pub(crate) annotations: BTreeSet<(Handle, Box<str>)>,
+    pub(crate) annotations: Set<(Handle, Box<str>)>,
 }
 
 impl PolicyData {
@@ -172,7 +170,7 @@ impl Slot {
 
     /// Roles that hold this one directly.
     pub(crate) fn members(&self) -> impl Iterator<Item = Handle> {
-        self.role_data.iter().flat_map(|side| side.members.keys().map(|(member, _)| *member))
+        self.role_data.iter().flat_map(|side| side.members.iter().map(|((member, _), _)| *member))
     }
 
     /// Its data as a role, created if missing.
@@ -203,20 +201,53 @@ impl IdHash {
     }
 }
 
+type Shard = HashTable<(IdHash, Handle)>;
+
+/// A hash table in shards that are copied on write.
+#[derive(Debug, Clone)]
+struct IdTable(Arc<[Arc<[Arc<Shard>; SHARDS]>; SHARDS]>);
+
+impl Default for IdTable {
+    fn default() -> Self {
+        let shard = Arc::<Shard>::default();
+        let group = Arc::new(std::array::from_fn(|_| Arc::clone(&shard)));
+        Self(Arc::new(std::array::from_fn(|_| Arc::clone(&group))))
+    }
+}
+
+impl IdTable {
+    /// Uses the middle bits, which the shards themselves ignore.
+    fn position(hash: IdHash) -> (usize, usize) {
+        let middle = (hash.0 >> 15) as usize;
+        (middle / SHARDS % SHARDS, middle % SHARDS)
+    }
+
+    fn shard(&self, hash: IdHash) -> &Shard {
+        let (group, shard) = Self::position(hash);
+        &self.0[group][shard]
+    }
+
+    fn shard_mut(&mut self, hash: IdHash) -> &mut Shard {
+        let (group, shard) = Self::position(hash);
+        Arc::make_mut(&mut Arc::make_mut(&mut Arc::make_mut(&mut self.0)[group])[shard])
+    }
+}
+
 /// All slots, with a hash table from id to handle.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct Slots {
-    /// All but the last are full.
-    blocks: Vec<Vec<Slot>>,
-    free: Vec<Handle>,
+    pages: Vector<Arc<[Slot; PAGE_SLOTS]>>,
+    /// How many slots have ever been allocated; the rest of the last page is unused.
+    allocated: usize,
+    free: Set<Handle>,
     /// Keyed by the hash of the slot's id. It does not store the ids, because a smaller table stays
     /// in the CPU cache, and the slot is read next anyway.
-    by_id: HashTable<(IdHash, Handle)>,
+    by_id: IdTable,
     hasher: RandomState,
     /// The slot of each kind that was acquired last.
     recent: [Option<Handle>; ResourceKind::ALL.len()],
     /// Interned account names, with the number of ids that use each.
-    ids_per_account: BTreeMap<AccountName, usize>,
+    ids_per_account: InlineMap<AccountName, usize>,
 }
 
 impl Slots {
@@ -231,16 +262,15 @@ impl Slots {
 
     fn find_hashed(&self, id: &Id, hash: IdHash) -> Option<Handle> {
         let is_it = |(other, handle): &(IdHash, Handle)| *other == hash && self[*handle].id == *id;
-        self.by_id.find(hash.widened(), is_it).map(|(_, handle)| *handle)
+        self.by_id.shard(hash).find(hash.widened(), is_it).map(|(_, handle)| *handle)
     }
 
     /// Looks at the slot of this kind that was acquired last, and at the next one. That finds most
     /// ids while the state is loaded, since all tables name them in the same order.
     fn find_near_recent(&self, id: &Id) -> Option<Handle> {
         let recent = self.recent[id.kind() as usize]?.index();
-        let mut near = self.blocks[recent / BLOCK_SLOTS][recent % BLOCK_SLOTS..].iter().take(2);
-        let offset = near.position(|slot| slot.reference_count > 0 && slot.id == *id)?;
-        Some(Handle::from_index(recent + offset))
+        let mut near = (recent..self.allocated).take(2).map(Handle::from_index);
+        near.find(|handle| self[*handle].reference_count > 0 && self[*handle].id == *id)
     }
 
     /// The slot of an id that some row refers to.
@@ -250,7 +280,7 @@ impl Slots {
 
     /// All slots in use, in arbitrary order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Slot> {
-        self.blocks.iter().flatten().filter(|slot| slot.reference_count > 0)
+        self.pages.iter().flat_map(|page| page.iter()).filter(|slot| slot.reference_count > 0)
     }
 
     /// Adds a reference to an id and allocates a slot if needed.
@@ -271,11 +301,12 @@ impl Slots {
         slot.reference_count -= 1;
         if slot.reference_count == 0 {
             let id = slot.id.clone();
-            let hash = self.hash(&id).widened();
-            if let Ok(entry) = self.by_id.find_entry(hash, |(_, other)| *other == handle) {
+            let hash = self.hash(&id);
+            let shard = self.by_id.shard_mut(hash);
+            if let Ok(entry) = shard.find_entry(hash.widened(), |(_, other)| *other == handle) {
                 entry.remove();
             }
-            self.free.push(handle);
+            self.free.insert(handle);
             if let Some(ids) = self.ids_per_account.get_mut(id.account()) {
                 *ids -= 1;
                 if *ids == 0 {
@@ -290,21 +321,22 @@ impl Slots {
             Some((shared, _)) => shared.clone(),
             None => id.account().clone(),
         };
-        *self.ids_per_account.entry(account.clone()).or_default() += 1;
+        *self.ids_per_account.get_or_default(account.clone()) += 1;
         let id = id.with_shared_account(account);
         let slot = Slot::new(id);
-        let handle = if let Some(handle) = self.free.pop() {
-            self[handle] = slot;
+        let handle = if let Some(handle) = self.free.first().copied() {
+            self.free.remove(&handle);
             handle
         } else {
-            if self.blocks.last().is_none_or(|block| block.len() == BLOCK_SLOTS) {
-                self.blocks.push(Vec::new());
+            if self.allocated.is_multiple_of(PAGE_SLOTS) {
+                self.pages.push(Arc::new(std::array::from_fn(|_| slot.clone())));
             }
-            let last = self.blocks.len() - 1;
-            self.blocks[last].push(slot);
-            Handle::from_index(last * BLOCK_SLOTS + self.blocks[last].len() - 1)
+            self.allocated += 1;
+            Handle::from_index(self.allocated - 1)
         };
-        self.by_id.insert_unique(hash.widened(), (hash, handle), |(hash, _)| hash.widened());
+        self[handle] = slot;
+        let shard = self.by_id.shard_mut(hash);
+        shard.insert_unique(hash.widened(), (hash, handle), |(hash, _)| hash.widened());
         handle
     }
 }
@@ -312,12 +344,13 @@ impl Slots {
 impl Index<Handle> for Slots {
     type Output = Slot;
     fn index(&self, handle: Handle) -> &Slot {
-        &self.blocks[handle.index() / BLOCK_SLOTS][handle.index() % BLOCK_SLOTS]
+        &self.pages[handle.index() / PAGE_SLOTS][handle.index() % PAGE_SLOTS]
     }
 }
 
 impl IndexMut<Handle> for Slots {
     fn index_mut(&mut self, handle: Handle) -> &mut Slot {
-        &mut self.blocks[handle.index() / BLOCK_SLOTS][handle.index() % BLOCK_SLOTS]
+        &mut Arc::make_mut(&mut self.pages[handle.index() / PAGE_SLOTS])
+            [handle.index() % PAGE_SLOTS]
     }
 }

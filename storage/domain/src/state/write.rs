@@ -1,12 +1,12 @@
 //! Puts and deletes rows of the state, and keeps its indexes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::slots::{Handle, MembershipEntry, PermissionEntry, Privilege};
 use super::{CERTIFICATE_ANNOTATION, ROTATOR_ANNOTATION, State, annotation_position};
 use crate::effect::{Effect, Row, RowKey};
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
+use crate::persistent::InlineMap;
 use crate::records::{
     Annotation, Digest, HostFactoryToken, Membership, MembershipKey, Permission, PermissionKey,
     PolicyVersion, Resource, Role, SecretVersion, Version,
@@ -26,7 +26,8 @@ impl State {
         match row {
             Row::Account(name, account) => {
                 self.delete_account(name);
-                self.accounts_by_key_id.insert(account.signing_key.id.clone(), name.clone());
+                self.accounts_by_key_id
+                    .insert(account.signing_key.id.as_str().into(), name.clone());
                 self.accounts.insert(name.clone(), account.clone());
             }
             Row::Role(id, role) => self.put_role(id, role),
@@ -46,12 +47,12 @@ impl State {
             Row::PolicyVersion(id, version, record) => {
                 self.put_policy_version(id, *version, record);
             }
-            Row::Keyring(keyring) => self.keyring = Some(keyring.clone()),
+            Row::Keyring(keyring) => self.keyring = Some(Arc::new(keyring.clone())),
             Row::JoinToken(digest, token) => {
                 self.join_tokens.insert(*digest, token.clone());
             }
             Row::Member(node, member) => {
-                self.cluster_members.insert(*node, member.clone());
+                Arc::make_mut(&mut self.cluster_members).insert(*node, member.clone());
             }
             Row::StoredReply(request, answered) => {
                 if let Some(before) = self.stored_replies.insert(*request, answered.clone()) {
@@ -68,7 +69,7 @@ impl State {
             }
             Row::AuditHead(head) => self.audit_head = Some(*head),
             Row::AuditSource(node, last) => {
-                self.last_audit_sequences.insert(*node, *last);
+                Arc::make_mut(&mut self.last_audit_sequences).insert(*node, *last);
             }
             Row::Certificate(key, record) => {
                 self.certificates.insert(key.clone(), record.clone());
@@ -95,7 +96,7 @@ impl State {
                 self.join_tokens.remove(digest);
             }
             RowKey::Member(node) => {
-                self.cluster_members.remove(node);
+                Arc::make_mut(&mut self.cluster_members).remove(node);
             }
             RowKey::StoredReply(request, index) => {
                 if self.stored_reply_order.remove(&(*index, *request)) {
@@ -111,7 +112,7 @@ impl State {
             }
             RowKey::AuditHead => self.audit_head = None,
             RowKey::AuditSource(node) => {
-                self.last_audit_sequences.remove(node);
+                Arc::make_mut(&mut self.last_audit_sequences).remove(node);
             }
             RowKey::Certificate(key) => {
                 self.certificates.remove(key);
@@ -126,7 +127,7 @@ impl State {
         // Share the id between all tokens of a factory, to save memory.
         let known = self.tokens_by_factory.get_key_value(&token.factory);
         let factory = known.map_or(&token.factory, |(known, _)| known).clone();
-        self.tokens_by_factory.entry(factory.clone()).or_default().insert(digest);
+        self.tokens_by_factory.get_or_default(factory.clone()).insert(digest);
         self.tokens_by_expiry.insert((token.expires_at, digest));
         self.host_factory_tokens.insert(digest, HostFactoryToken { factory, ..token.clone() });
     }
@@ -144,7 +145,7 @@ impl State {
 
     fn delete_account(&mut self, name: &AccountName) {
         if let Some(before) = self.accounts.remove(name) {
-            self.accounts_by_key_id.remove(&before.signing_key.id);
+            self.accounts_by_key_id.remove(&before.signing_key.id.as_str().into());
         }
     }
 
@@ -187,7 +188,7 @@ impl State {
         slot.owner = Some(owner);
         slot.resource = Some(record);
         let (account, identifier) = (slot.id.account().clone(), slot.id.shared_identifier());
-        self.resources.entry(account).or_default()[id.kind() as usize].insert(identifier, handle);
+        self.resources.get_or_default(account)[id.kind() as usize].insert(identifier, handle);
         if let Some(policy) = policy {
             self.slots[policy].policy_data_mut().resources.insert(handle);
         }
@@ -197,8 +198,8 @@ impl State {
         let Some(handle) = self.slots.find(id) else { return };
         let Some(record) = self.slots[handle].resource.take() else { return };
         if let Some(kinds) = self.resources.get_mut(id.account()) {
-            kinds[id.kind() as usize].remove(id.identifier());
-            if kinds.iter().all(BTreeMap::is_empty) {
+            kinds[id.kind() as usize].remove(&id.shared_identifier());
+            if kinds.iter().all(InlineMap::is_empty) {
                 self.resources.remove(id.account());
             }
         }
@@ -286,8 +287,9 @@ impl State {
             }
             self.slots.release(policy);
         }
-        // Only the set and this variable still refer to it.
-        if privilege.reference_count() == 2 {
+        let uses = self.privileges.get_or_default(privilege.clone());
+        *uses -= 1;
+        if *uses == 0 {
             self.privileges.remove(&privilege);
         }
         self.slots.release(resource);
@@ -369,7 +371,7 @@ impl State {
         let (policy, role) = (self.slots.acquire(id), self.slots.acquire(&record.role));
         self.slots[role].role_data_mut().loaded_versions.insert((policy, version));
         let record = PolicyVersion { role: self.slots[role].id.clone(), ..record.clone() };
-        self.slots[policy].policy_data_mut().versions.insert(version, record);
+        self.slots[policy].policy_data_mut().versions.insert(version, Arc::new(record));
     }
 
     fn delete_policy_version(&mut self, id: &ResourceId, version: u32) {
@@ -387,11 +389,9 @@ impl State {
     }
 
     fn shared_privilege(&mut self, privilege: &str) -> Privilege {
-        if let Some(shared) = self.privileges.get(privilege) {
-            return shared.clone();
-        }
-        let shared = Privilege::new(privilege);
-        self.privileges.insert(shared.clone());
+        let known = self.privileges.get_key_value(privilege).map(|(shared, _)| shared.clone());
+        let shared = known.unwrap_or_else(|| Privilege::new(privilege));
+        *self.privileges.get_or_default(shared.clone()) += 1;
         shared
     }
 

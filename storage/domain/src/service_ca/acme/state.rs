@@ -1,9 +1,8 @@
 //! The rows of ACME in memory, and queries on them.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::records::{AcmeAccount, AcmeBinding, AcmeId, AcmeOrder, SpentId};
 use crate::id::{AccountName, RoleId};
+use crate::persistent::{InlineMap, Map, Set};
 use crate::service_ca::issuance::KeyDigest;
 use crate::service_ca::rows::CaRowKey;
 use crate::time::Timestamp;
@@ -12,19 +11,19 @@ use crate::time::Timestamp;
 const ORDERS_KEPT_MS: i64 = 24 * 3_600_000;
 
 /// Accounts, orders, bindings, and what counts no more.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub struct AcmeState {
-    pub(crate) bindings: BTreeMap<AcmeId, AcmeBinding>,
+    pub(crate) bindings: Map<AcmeId, AcmeBinding>,
     /// Bindings and accounts by their host.
-    of_host: BTreeSet<(RoleId, AcmeId)>,
-    pub(crate) accounts: BTreeMap<AcmeId, AcmeAccount>,
-    by_thumbprint: BTreeMap<(AccountName, [u8; 32]), AcmeId>,
-    keys: BTreeSet<(AccountName, KeyDigest)>,
-    pub(crate) orders: BTreeMap<AcmeId, AcmeOrder>,
-    by_host: BTreeSet<(RoleId, Timestamp, AcmeId)>,
-    orders_by_end: BTreeSet<(Timestamp, AcmeId)>,
-    pub(crate) spent: BTreeMap<SpentId, Timestamp>,
-    spent_by_end: BTreeSet<(Timestamp, SpentId)>,
+    of_host: Set<(RoleId, AcmeId)>,
+    pub(crate) accounts: Map<AcmeId, AcmeAccount>,
+    by_thumbprint: Map<(AccountName, [u8; 32]), AcmeId>,
+    keys: Set<(AccountName, KeyDigest)>,
+    pub(crate) orders: Map<AcmeId, AcmeOrder>,
+    by_host: Set<(RoleId, Timestamp, AcmeId)>,
+    orders_by_end: Set<(Timestamp, AcmeId)>,
+    pub(crate) spent: InlineMap<SpentId, Timestamp>,
+    spent_by_end: Set<(Timestamp, SpentId)>,
 }
 
 /// Queries.
@@ -94,7 +93,7 @@ impl AcmeState {
 
     /// Whether a nonce or token counts no more.
     pub fn is_spent(&self, id: &SpentId) -> bool {
-        self.spent.contains_key(id)
+        self.spent.get(id).is_some()
     }
 
     /// Orders, bindings, nonces and tokens of an account that have ended, some at a time.
@@ -129,7 +128,7 @@ impl AcmeState {
 
     pub(crate) fn delete_binding(&mut self, id: &AcmeId) {
         if let Some(before) = self.bindings.remove(id) {
-            self.of_host.remove(&(before.host, id.clone()));
+            self.of_host.remove(&(before.host.clone(), id.clone()));
         }
     }
 
@@ -146,7 +145,7 @@ impl AcmeState {
         if let Some(before) = self.accounts.remove(id) {
             self.by_thumbprint.remove(&(id.account.clone(), before.thumbprint));
             self.keys.remove(&(id.account.clone(), before.key));
-            self.of_host.remove(&(before.host, id.clone()));
+            self.of_host.remove(&(before.host.clone(), id.clone()));
         }
     }
 
@@ -159,7 +158,7 @@ impl AcmeState {
 
     pub(crate) fn delete_order(&mut self, id: &AcmeId) {
         if let Some(before) = self.orders.remove(id) {
-            self.by_host.remove(&(before.host, before.created_at, id.clone()));
+            self.by_host.remove(&(before.host.clone(), before.created_at, id.clone()));
             self.orders_by_end.remove(&(before.expires_at, id.clone()));
         }
     }

@@ -1,9 +1,7 @@
-//! Normalizes distinguished names (DNs), so that group members are found however a group spells
-//! their DN. Pure.
+//! Parses distinguished names (DNs, RFC 4514).
 
-/// Normalizes a DN (RFC 4514): types and values in lower case, escapes as hexadecimal, no redundant
-/// spaces. `None` if it is not valid.
-pub(super) fn normalize(text: &str) -> Option<String> {
+/// The types and unescaped values of each relative DN; `None` if the text is not a valid DN.
+fn parse(text: &str) -> Option<Vec<Vec<(String, String)>>> {
     let mut parts = Vec::new();
     let mut rdn = Vec::new();
     let mut rest = text.chars().peekable();
@@ -42,18 +40,36 @@ pub(super) fn normalize(text: &str) -> Option<String> {
                 c => bytes.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
             }
         }
-        let value = String::from_utf8(bytes).ok()?.to_lowercase();
-        let words: Vec<&str> = value.split(' ').filter(|word| !word.is_empty()).collect();
-        rdn.push(format!("{kind}={}", escape(&words.join(" "))));
+        rdn.push((kind, String::from_utf8(bytes).ok()?));
         if end != Some('+') {
-            rdn.sort_unstable();
-            parts.push(rdn.join("+"));
-            rdn.clear();
+            parts.push(std::mem::take(&mut rdn));
         }
         if end.is_none() {
-            return Some(parts.join(","));
+            return Some(parts);
         }
     }
+}
+
+/// Normalizes a DN, so that group members are found however a group spells them: types and values in
+/// lower case, escapes as hexadecimal, no redundant spaces.
+pub(crate) fn normalize(text: &str) -> Option<String> {
+    let parts = parse(text)?.into_iter().map(|rdn| {
+        let pairs = rdn.into_iter().map(|(kind, value)| {
+            let value = value.to_lowercase();
+            let words: Vec<&str> = value.split(' ').filter(|word| !word.is_empty()).collect();
+            format!("{kind}={}", escape(&words.join(" ")))
+        });
+        let mut pairs: Vec<String> = pairs.collect();
+        pairs.sort_unstable();
+        pairs.join("+")
+    });
+    Some(parts.collect::<Vec<_>>().join(","))
+}
+
+/// The common name by which a DN names its entry. Other common names of the entry are not unique.
+pub(crate) fn common_name(text: &str) -> Option<String> {
+    let own = parse(text)?.into_iter().next()?;
+    own.into_iter().find(|(kind, _)| kind == "cn").map(|(_, value)| value.trim().to_owned())
 }
 
 fn escape(value: &str) -> String {
@@ -70,6 +86,17 @@ fn escape(value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn common_name_is_unescaped() {
+        for dn in
+            [r"cn=Sales\, North,ou=g", r"CN=Sales\2C North,ou=g", r#"ou=x+cn="Sales, North",ou=g"#]
+        {
+            assert_eq!(common_name(dn).as_deref(), Some("Sales, North"), "{dn}");
+        }
+        assert_eq!(common_name(r"cn=B\C3\BCro,ou=g").as_deref(), Some("Büro"));
+        assert_eq!(common_name("ou=x,cn=above"), None);
+    }
 
     #[test]
     fn equivalent_names_normalize_to_one_text() {

@@ -1,0 +1,174 @@
+//! The steps that every request goes through, whatever its protocol.
+//!
+//! ```text
+//! limits → barrier → view → caller → handler (permission, then work) → audit → response
+//! ```
+//! A request that has waited for a change repeats the steps from the barrier on. No response is sent
+//! before its audit records are in the spool; when they cannot be written, the response is 503.
+
+mod audit;
+mod caller;
+mod entry;
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+use axum::body::Body;
+use futures::FutureExt as _;
+use http::header::{AUTHORIZATION, HOST, HeaderName};
+use http::{Response, StatusCode};
+use tokio::time::Instant;
+
+pub(crate) use self::entry::Entry;
+use crate::audit::SpoolError;
+use crate::authn::Registry;
+use crate::error::ApiError;
+use crate::health::REMOVED;
+use crate::http::limits::{URI_BYTES_MAX, discard_body};
+use crate::protocols::protocol::{Handler, Route};
+use crate::request::budget::off_runtime;
+use crate::request::context::RequestContext;
+use crate::request::response::ApiResponse;
+use crate::request::route_info::{Access, Auth};
+use crate::request::run_to_end::{Cancellation, RunToEnd};
+
+/// Handles a request. Also returns the newest log index that the response depends on.
+pub(crate) async fn run(
+    mut call: Box<RequestContext>,
+    entry: Entry,
+    logins: &Arc<Registry>,
+) -> (Response<Body>, u64) {
+    if let Err(error) = admit(&mut call, entry) {
+        return (entry.route.protocol.error_response(&call, error), 0);
+    }
+    if matches!(entry.route.access, Access::Read | Access::Scan | Access::Watch) {
+        return respond(&mut call, entry, logins).await;
+    }
+    // A change is finished and recorded even if the client disconnects.
+    let cancellation = call.progress.cancellation.insert(Cancellation::default()).clone();
+    let logins = Arc::clone(logins);
+    RunToEnd::new(cancellation, async move { respond(&mut call, entry, &logins).await }).await
+}
+
+/// Refuses what this node has no room for. These refusals are not audited, since that needs room too.
+fn admit(call: &mut RequestContext, entry: Entry) -> Result<(), ApiError> {
+    call.progress.permit = Some(call.services.capacity.start_request()?);
+    match call.services.spool.check() {
+        // A full disk must not hide the node's status.
+        Err(SpoolError::DiskFull) if call.method.is_safe() && !needs_credential(entry) => {}
+        Err(error) => return Err(ApiError::unavailable(error.to_string())),
+        Ok(()) => {}
+    }
+    if entry.uri_bytes > URI_BYTES_MAX {
+        return Err(ApiError::UriTooLong { bytes: entry.uri_bytes, bytes_max: URI_BYTES_MAX });
+    }
+    Ok(())
+}
+
+fn needs_credential(entry: Entry) -> bool {
+    matches!(entry.auth, Auth::Optional | Auth::Token)
+}
+
+async fn respond(
+    call: &mut RequestContext,
+    entry: Entry,
+    logins: &Registry,
+) -> (Response<Body>, u64) {
+    // A handler that panics has perhaps changed something, so this is recorded too.
+    let outcome = AssertUnwindSafe(serve(call, entry, logins))
+        .catch_unwind()
+        .await
+        .unwrap_or_else(|_panic| Err(ApiError::Internal("the request handler panicked".into())));
+    call.release_view();
+    if let Some(unread) = call.body.take() {
+        if http_body::Body::size_hint(&unread).lower() > 0 {
+            call.unread.add_body();
+        }
+        discard_body(unread, &call.headers).await;
+    }
+    let records = audit::records(call, entry, outcome.as_ref().err());
+    let outcome = match call.services.spool.append(&records).await {
+        Ok(()) => outcome,
+        // Without an audit record the client must not learn the outcome.
+        Err(error) => Err(ApiError::unavailable(error.to_string())),
+    };
+    let mut response = match outcome {
+        Ok(response) => call.with_warnings(response).into_response(),
+        Err(error) => {
+            if let ApiError::Internal(text) = &error {
+                tracing::error!(error = %text, request_id = %call.request_id, "http.fault");
+            }
+            entry.route.protocol.error_response(call, error)
+        }
+    };
+    entry.protocol.add_headers(call, &mut response);
+    (response, call.log_index)
+}
+
+async fn serve(
+    call: &mut RequestContext,
+    entry: Entry,
+    logins: &Registry,
+) -> Result<ApiResponse, ApiError> {
+    check_request(call)?;
+    let credential =
+        if needs_credential(entry) { caller::find_credential(call, entry).await? } else { None };
+    caller::establish(call, entry, credential.as_ref(), logins).await?;
+    let mut response = handle(call, entry.route, logins).await?;
+    if call.end_waiting() {
+        // What was true before the wait no longer counts, so the first response is discarded.
+        call.audit_events.clear();
+        call.now = call.services.clock.now();
+        call.deadline = Instant::now() + call.services.settings().request_time_max;
+        if credential.is_some() {
+            caller::establish(call, entry, credential.as_ref(), logins).await?;
+        }
+        response = handle(call, entry.route, logins).await?;
+    }
+    if entry.route.access == Access::Write {
+        // Its change is made, so it must not fail now.
+        return Ok(response);
+    }
+    call.services.capacity.hold_response(response.body).map(|body| ApiResponse { body, ..response })
+}
+
+fn check_request(call: &RequestContext) -> Result<(), ApiError> {
+    // With two values, a proxy in front might use the other one.
+    let is_sent_twice = |name: HeaderName| call.headers.get_all(name).iter().nth(1).is_some();
+    if is_sent_twice(AUTHORIZATION) || is_sent_twice(HOST) {
+        return Err(ApiError::Empty(StatusCode::BAD_REQUEST));
+    }
+    // Its data no longer changes, so it would keep honoring credentials that are revoked.
+    if call.services.proposer.is_removed() && !call.route.is_status() {
+        return Err(ApiError::unavailable(REMOVED));
+    }
+    call.query.check_size().map_err(ApiError::BadRequest)
+}
+
+/// Runs the handler within the limits of its route.
+async fn handle(
+    call: &mut RequestContext,
+    route: &Route,
+    logins: &Registry,
+) -> Result<ApiResponse, ApiError> {
+    if route.access == Access::Write {
+        call.services.check_takes_writes()?;
+    }
+    let _turn = if route.access == Access::Scan { Some(call.scan_turn().await?) } else { None };
+    let deadline = call.deadline;
+    let mut future = match route.handler {
+        Handler::Plain(handler) => handler(call),
+        Handler::WithAuthenticators(handler) => handler(call, logins),
+    };
+    let outcome = match route.access {
+        // A committed write must not be recorded as failed, so writes limit their own time.
+        Access::Write | Access::Watch => return future.await,
+        Access::Read | Access::ExternalEffect => tokio::time::timeout_at(deadline, future).await,
+        Access::Scan => {
+            let scan =
+                std::future::poll_fn(|context| off_runtime(|| future.as_mut().poll(context)));
+            tokio::time::timeout_at(deadline, scan).await
+        }
+    };
+    outcome.unwrap_or_else(|_elapsed| Err(ApiError::unavailable("the request took too long")))
+}

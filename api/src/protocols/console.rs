@@ -1,0 +1,117 @@
+//! The web console: its files, its sessions, and below `/ui/api` the routes that a session may use.
+
+use axum::body::Body;
+use futures::future::{BoxFuture, ready};
+use http::header::{AUTHORIZATION, COOKIE, SET_COOKIE};
+use http::{HeaderMap, Response, StatusCode};
+
+use super::conjur;
+use super::protocol::{Found, Protocol, Route, route};
+use crate::console::session::{Session, is_from_page};
+use crate::error::ApiError;
+use crate::request::context::RequestContext;
+use crate::request::credential::Credential;
+use crate::request::route_info::{Auth, RouteInfo};
+use crate::routes;
+
+pub(super) const PROTOCOL: &dyn Protocol = &Console;
+
+/// The routes that a session may use, by the beginning of their names. None hands out a key or a token.
+const MOUNTED: [&str; 19] = [
+    "access.",
+    "audit.",
+    "authenticators.list",
+    "authn.administer",
+    "authn.key_age",
+    "authn.status",
+    "authn.try",
+    "ca.list",
+    "certificates.",
+    "changes.",
+    "cluster.",
+    "health.",
+    "ldap_sync.",
+    "policies.",
+    "resources.",
+    "roles.",
+    "secrets.",
+    "v2.branches.list",
+    "whoami.",
+];
+
+struct Console;
+
+/// The cookie that prolongs the session of a request.
+#[derive(Clone)]
+struct RenewedCookie(http::HeaderValue);
+
+impl Protocol for Console {
+    fn name(&self) -> &'static str {
+        "console"
+    }
+
+    fn credential<'a>(&self, call: &'a mut RequestContext) -> BoxFuture<'a, Found> {
+        Box::pin(ready(take_session(call).map(Some)))
+    }
+
+    fn error_response(&self, _call: &RequestContext, error: ApiError) -> Response<Body> {
+        error.into_response()
+    }
+
+    fn add_headers(&self, call: &RequestContext, response: &mut Response<Body>) {
+        // A refused session is not prolonged.
+        if let Some(RenewedCookie(cookie)) = call.extensions.get()
+            && response.status() != StatusCode::UNAUTHORIZED
+        {
+            response.headers_mut().append(SET_COOKIE, cookie.clone());
+        }
+    }
+
+    fn fallback(&self, path: &str, _headers: &HeaderMap) -> Option<(&'static Route, Auth)> {
+        (path == "/ui" || path.starts_with("/ui/")).then_some((&conjur::UNKNOWN, Auth::Open))
+    }
+
+    fn mounted_path<'a>(&self, path: &'a str) -> Option<&'a str> {
+        path.strip_prefix("/ui/api").filter(|rest| rest.starts_with('/'))
+    }
+
+    fn mounts(&self, route: &RouteInfo) -> bool {
+        MOUNTED.iter().any(|start| route.name.starts_with(start))
+    }
+}
+
+fn take_session(call: &mut RequestContext) -> Result<Credential, ApiError> {
+    if !call.services.settings().console.enabled {
+        return Err(ApiError::NOT_FOUND);
+    }
+    if !is_from_page(&call.headers) {
+        return Err(ApiError::credential(
+            ApiError::FORBIDDEN,
+            "the request is not from the console",
+        ));
+    }
+    let vault = call.services.vault()?;
+    let session = Session::read(&vault, &call.headers, call.now).ok_or_else(|| {
+        let reason = "the session cookie is missing, invalid or expired";
+        ApiError::credential(ApiError::UNAUTHENTICATED, reason)
+    })?;
+    if let Some(cookie) = session.renewed(&vault, &call.headers, call.now) {
+        call.extensions.insert(RenewedCookie(cookie));
+    }
+    call.headers.remove(AUTHORIZATION);
+    call.headers.remove(COOKIE);
+    Ok(Credential::Session(session))
+}
+
+/// The routes.
+pub(super) static ROUTES: &[Route] = &[
+    route!(GET "/ui/session", Login Read Local, "authn" "show-session", "console.session"
+        => @logins routes::console::session::show, Console),
+    route!(POST "/ui/session", Login ExternalEffect, "authn" "login", "console.log_in"
+        => @logins routes::console::log_in::create, Console),
+    route!(DELETE "/ui/session", Login ExternalEffect Local, "authn" "logout", "console.log_out"
+        => routes::console::log_out::delete, Console),
+    route!(GET "/ui", Open Read, "status" "show", "console.page" => routes::console::files::page, Console),
+    route!(GET "/ui/:name/*id", Open Read, "status" "show", "console.file"
+        => routes::console::files::show, Console),
+];

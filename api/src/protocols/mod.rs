@@ -1,0 +1,27 @@
+//! The protocols that the API speaks, one file each.
+
+mod acme;
+mod conjur;
+mod conjur_v2;
+mod console;
+mod consul;
+pub(crate) mod protocol;
+mod vault;
+
+use self::protocol::{Protocol, Route};
+use crate::request::route_info::Auth;
+
+/// Every protocol with its routes. The first route that matches a request is used.
+pub(crate) static ALL: [(&dyn Protocol, &[Route]); 6] = [
+    (conjur::PROTOCOL, conjur::ROUTES),
+    (conjur_v2::PROTOCOL, conjur_v2::ROUTES),
+    (consul::PROTOCOL, consul::ROUTES),
+    (vault::PROTOCOL, vault::ROUTES),
+    (acme::PROTOCOL, acme::ROUTES),
+    (console::PROTOCOL, console::ROUTES),
+];
+
+/// The route for a path that no protocol claims, and the credential it needs.
+pub(crate) fn default_fallback(path: &str) -> (&'static Route, Auth) {
+    (&conjur::UNKNOWN, conjur::auth_of_unknown_path(path))
+}
