@@ -28,18 +28,19 @@ export function WhoMay({ address: { rest: name, query } }) {
 }
 
 /** @param {Access['roles'][0]} access @param {string} privilege */
-function why({ chain, is_partly_hidden: isHidden, has_other_chains: hasOthers }, privilege) {
+function why({ chain, is_partly_hidden: isHidden, is_truncated: isTruncated, has_other_chains: hasOthers }, privilege) {
   const steps = chain.map(({ grant, of, policy }, at) => {
-    const isLast = !isHidden && at === chain.length - 1;
+    const isLast = !isHidden && !isTruncated && at === chain.length - 1;
     const text = grant === 'permit' ? `permitted to ${privilege}` : isLast ? 'owns it' : html`${grant} of ${h(IdLink, { id: of })}`;
     return html`<li>${text}${policy && soft(` (policy ${split(policy)[1]})`)}</li>`;
   });
-  return html`<ol class="steps">${steps}${isHidden && html`<li>${soft('by roles that you may not see')}</li>`}</ol>
+  const rest = isHidden ? 'by roles that you may not see' : isTruncated && `the chain continues; only its first ${chain.length} grants are shown`;
+  return html`<ol class="steps">${steps}${rest && html`<li>${soft(rest)}</li>`}</ol>
     ${hasOthers && soft('and by other grants')}`;
 }
 
 /** @param {{access: AccessChanges}} props */
-export function GainsAndLosses({ access: { changes, hidden_resources: hidden, is_truncated: isTruncated } }) {
+export function GainsAndLosses({ access: { changes, hidden_resources: hidden, hidden_roles: hiddenRoles, is_truncated: isTruncated } }) {
   const { some, more } = useFirst(changes, 'changes', PAGE);
   /** @param {'warn' | 'bad'} tone @param {string} verb @param {string[]} these @param {string[]} others */
   const difference = (tone, verb, these, others) => {
@@ -54,7 +55,8 @@ export function GainsAndLosses({ access: { changes, hidden_resources: hidden, is
     after.includes('*') ? 'everything' : after.join(', ') || soft('nothing'),
   ];
   return html`${changes.length > 0 && table('Changes of access', ['Who', 'Change', 'On', 'May then'], some, cells)} ${more}
-    ${!changes.length && !hidden && !isTruncated && html`<p>Nobody gains or loses access, apart from owning what is created or deleted.</p>`}
+    ${!changes.length && !hidden && !hiddenRoles && !isTruncated && html`<p>Nobody gains or loses access, apart from owning what is created or deleted.</p>`}
     ${hidden > 0 && html`<p class="warn">Access also changes on ${counted(hidden, 'resource')} that you may not see.</p>`}
+    ${hiddenRoles > 0 && html`<p class="warn">Access also changes for ${counted(hiddenRoles, 'role')} that you are not permitted to view.</p>`}
     ${isTruncated && html`<p class="warn">This list is not complete: too much is affected.</p>`}`;
 }

@@ -29,6 +29,7 @@ export class Refusal extends Error {
  * @property {string} [accept]
  * @property {AbortSignal} [signal]
  * @property {number[]} [also] further statuses that are answers
+ * @property {boolean} [isReadOnly] the request changes nothing, although its method is not GET
  */
 
 /** @typedef {'audit' | 'certificates' | 'cluster' | 'policy'} Topic */
@@ -56,11 +57,11 @@ export const part = encodeURIComponent;
  * @param {string} path @param {Options} [options]
  */
 export async function send(path, options = {}) {
-  const { method = 'GET', query = {}, body, accept, signal, also = [] } = options;
+  const { method = 'GET', query = {}, body, accept, signal, also = [], isReadOnly } = options;
   const pairs = Object.entries(query).flatMap(([name, value]) => (value !== undefined && value !== '' ? [[name, String(value)]] : []));
   const url = `${ROOT}api${path}${pairs.length ? `?${new URLSearchParams(pairs)}` : ''}`;
   const isRefresh = signal !== undefined && refreshes.has(signal);
-  const isChange = method !== 'GET' && !query.dryRun;
+  const isChange = method !== 'GET' && !query.dryRun && !isReadOnly;
   /** @type {Record<string, string>} */
   const headers = { ...(isRefresh ? REFRESH : HEADERS) };
   if (writtenIndex) headers['X-Conclave-Index'] = writtenIndex;

@@ -1,6 +1,6 @@
 // Certificates as rows: their life, their state, and who uses them.
 
-import { IdLink, Tag, Time, local, relative, table } from './parts.js';
+import { IdLink, Tag, Time, counted, local, relative, table } from './parts.js';
 import { h, html } from './ui.js';
 
 /** @type {Record<string, 'good' | 'warn' | 'bad' | 'plain'>} */
@@ -11,13 +11,16 @@ export function State({ state, reason }) {
   return html`${h(Tag, { tone: TONES[state] ?? 'plain' }, state)}${reason && html`<div>${reason}</div>`}`;
 }
 
+/** The policy that declares a certificate, if there is one. @param {Certificate} certificate */
+const policyOf = ({ policy, consumer_count: count }) => policy ?? (count === undefined ? undefined : 'Declared in a policy that you are not permitted to view');
+
 /** @param {{label: string, certificates: Certificate[]}} props */
 export function CertificateTable({ label, certificates }) {
   /** @param {Certificate} one */
   const cells = (one) => [
     one.names?.length
-      ? html`${one.names.map((name) => html`<div>${name.replace(/^(dns|ip|uri):/i, '')}</div>`)}<div class="soft">${one.policy}</div>`
-      : (one.policy ?? `CA ${one.profile}`),
+      ? html`${one.names.map((name) => html`<div>${name.replace(/^(dns|ip|uri):/i, '')}</div>`)}<div class="soft">${policyOf(one)}</div>`
+      : (policyOf(one) ?? `CA ${one.profile}`),
     html`${one.issuer}<div class="soft">${one.profile}</div>`,
     one.issuer === 'root' ? 'authority' : one.usage === 'both' ? 'client and server' : one.usage,
     h(Life, { of: one }),
@@ -40,12 +43,15 @@ export function Life({ of: { not_before: from, not_after: to, renew_at: renewal 
 }
 
 /** @param {{of: Certificate}} props @returns {import('preact').VNode<any> | null} */
-function Consumers({ of: { consumers, host } }) {
-  if (!consumers?.length) return host ? h(IdLink, { id: host }) : null;
+function Consumers({ of: { consumers = [], consumer_count: count = consumers.length, behind_count: behindCount, host } }) {
+  if (!count) return host ? h(IdLink, { id: host }) : null;
+  // During an upgrade, an older node responds without the counts.
+  const behind = behindCount ?? consumers.filter((one) => one.is_behind).length;
+  const warning = behind > 0 && html` ${h(Tag, { tone: 'warn' }, `${behind} behind`)}`;
+  if (!consumers.length) return html`${counted(count, 'consumer')}${warning}<div class="soft">Listing them requires access to <code>tls.key</code>.</div>`;
   const fetched = consumers.filter((one) => one.fetched_at).length;
-  const behind = consumers.filter((one) => one.is_behind).length;
   return html`<details>
-    <summary>${fetched} of ${consumers.length} fetched it${behind ? html` ${h(Tag, { tone: 'warn' }, `${behind} behind`)}` : ''}</summary>
+    <summary>${fetched} of ${count} fetched it${warning}</summary>
     <ul>
       ${consumers.map(
         (one) => html`<li>${h(IdLink, { id: one.role })}: ${one.fetched_at ? h(Time, { at: one.fetched_at, isRelative: true }) : 'not yet'}${one.is_behind && ', behind'}</li>`,

@@ -35,9 +35,9 @@ export function Dialog({ label, close, isCover, children }) {
 
 /**
  * Asks for a name before something is done that cannot be undone.
- * @param {{title: string, name: string, confirm: () => void, close: () => void, children?: import('./ui.js').Children}} props
+ * @param {{title: string, name: string, text?: string, confirm: () => void, close: () => void, children?: import('./ui.js').Children}} props
  */
-export function Confirm({ title, name, confirm, close, children }) {
+export function Confirm({ title, name, text = 'Go on', confirm, close, children }) {
   const [typed, setTyped] = useState('');
   /** @param {SubmitEvent} event */
   function submit(event) {
@@ -54,7 +54,7 @@ export function Confirm({ title, name, confirm, close, children }) {
         <label>Type <code>${name}</code> to go on
           <input autocomplete="off" spellcheck=${false} onInput=${(/** @type {FieldEvent} */ event) => setTyped(event.target.value)} />
         </label>
-        <p class="buttons"><button class="main" disabled=${typed.trim() !== name}>Go on</button><button type="button" onClick=${close}>Cancel</button></p>
+        <p class="buttons"><button class="main" disabled=${typed.trim() !== name}>${text}</button><button type="button" onClick=${close}>Cancel</button></p>
       </form>`,
   );
 }

@@ -1,8 +1,8 @@
-// The ways to log in: each authenticator service with its status, and a switch.
+// Authenticator services: their status, a test login, and enabling or disabling them.
 
-import { get, part, send, useAction, useLoaded } from '../lib/api.js';
-import { Confirm } from '../lib/dialog.js';
-import { ChangeButton, Command, Result, Tag, annotation, shown, soft, split, table } from '../lib/parts.js';
+import { Refusal, get, part, send, useAction, useLoaded } from '../lib/api.js';
+import { Confirm, Dialog } from '../lib/dialog.js';
+import { ChangeButton, Command, IdLink, Result, Tag, annotation, quoted, shown, soft, split, table } from '../lib/parts.js';
 import { account, look, ways } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
 
@@ -23,6 +23,16 @@ async function services(signal) {
 
 /** @param {string} name */
 const pathOf = (name) => `/${name.split('/').map(part).join('/')}/${part(account.value)}`;
+/** Lets the status routes test a service before it is enabled. */
+const EVEN_IF_DISABLED = { allow_disabled: 'true' };
+/** The types whose logins can be tested with a token. */
+const TOKEN_TYPES = ['authn-azure', 'authn-gcp', 'authn-jwt', 'authn-oidc'];
+
+/** The status route wraps its reasons in the name of a Ruby class, as Conjur does. @param {Refusal} error */
+const reasonOf = (error) => error.message.replace(/^#<Errors::\S+: (.*)>$/s, '$1');
+
+/** @param {string} name */
+const isLdap = (name) => name.split('/')[0] === 'authn-ldap';
 
 export function Authenticators() {
   const found = useLoaded('', services, ['policy']);
@@ -31,6 +41,7 @@ export function Authenticators() {
     html`${service.name}<div class="soft">${service.description}</div>`,
     h(Tag, { tone: service.isEnabled ? 'good' : 'plain' }, service.isEnabled ? 'enabled' : 'disabled'),
     service.isEnabled && (service.hasStatus ? h(Status, service) : soft(html`needs <code>read</code> on the webservice <code>conjur/${service.name}/status</code>`)),
+    h(Test, service),
     h(Switch, { ...service, done: found.again }),
   ];
   const here = ways.value.map((way) => (way.type === 'password' ? 'password or API key' : `authn-${way.type}/${way.service}`));
@@ -41,39 +52,124 @@ export function Authenticators() {
         from: found,
         show: (all) =>
           all.length
-            ? table('Services', ['Service', 'State', 'Status', 'Switch'], all, cells, (one) => one.name)
+            ? table('Services', ['Service', 'State', 'Status', 'Test', 'Switch'], all, cells, (one) => one.name)
             : html`<p role="status">There are no services that you may see. Policy declares one as a webservice such as <code>conjur/authn-ldap/corp</code>; seeing it needs <code>read</code>.</p>`,
       })}
     </section>
     ${h(Command, { text: 'conclave authenticator list' })}`;
 }
 
-/** @param {Service} props */
+/** @param {{name: string}} props */
 function Status({ name }) {
-  const { data, error, again } = useLoaded(name, (signal) => get(`${pathOf(name)}/status`, { signal }), ['policy']);
+  const { data, error, again } = useLoaded(name, (signal) => get(`${pathOf(name)}/status`, { query: EVEN_IF_DISABLED, signal }), ['policy']);
   if (!error) return data ? h(Tag, { tone: 'good' }, 'works') : soft('checking');
-  // The route words its reasons as Conjur does.
-  const reason = error.message.replace(/^#<Errors::\S+: (.*)>$/s, '$1');
-  return html`<p>${h(Tag, { tone: 'bad' }, 'fails')} ${reason}</p><button type="button" onClick=${again}>Check again</button>`;
+  return html`<p>${h(Tag, { tone: 'bad' }, 'fails')} ${reasonOf(error)}</p><button type="button" onClick=${again}>Check again</button>`;
+}
+
+/** Tests the configuration and a login, whether or not the service is enabled. @param {Service} props */
+function Test({ name }) {
+  const [isOpen, setOpen] = useState(false);
+  const close = () => setOpen(false);
+  const canTestLogin = isLdap(name) || TOKEN_TYPES.includes(name.split('/')[0]);
+  return html`<button type="button" aria-label=${`Test ${name}`} onClick=${() => setOpen(true)}>Test</button>
+    ${isOpen &&
+    h(
+      Dialog,
+      { label: `Test ${name}`, close },
+      html`<h2>Test ${name}</h2>
+        <h3>Configuration</h3>
+        <div role="status">${h(Status, { name })}</div>
+        ${canTestLogin && h(TestLogin, { name })}
+        <p class="buttons"><button type="button" onClick=${close}>Close</button></p>`,
+    )}`;
+}
+
+/** @param {{name: string}} props */
+function TestLogin({ name }) {
+  const action = useAction();
+  const [report, setReport] = useState(/** @type {LoginTest | null} */ (null));
+  /** @param {SubmitEvent} event */
+  function submit(event) {
+    event.preventDefault();
+    const fields = [...new FormData(/** @type {HTMLFormElement} */ (event.currentTarget))].map(([key, value]) => [key, String(value)]);
+    const body = new URLSearchParams(fields.filter(([, value]) => value));
+    action.run(async () => {
+      setReport(null);
+      /** @type {LoginTest} */
+      const result = await get(`${pathOf(name)}/status`, { method: 'POST', query: EVEN_IF_DISABLED, body, isReadOnly: true });
+      setReport(result);
+      return result.fits ? 'This login would succeed.' : 'This login would be refused.';
+    });
+  }
+  const inputs = isLdap(name)
+    ? html`<label>Username <input name="login" required /></label>
+        <label>Directory password <input name="password" type="password" autocomplete="new-password" required /></label>`
+    : html`<label>Token <textarea name="jwt" rows="3" required></textarea></label>
+        <label>Login, if the token does not name the role <input name="login" /></label>`;
+  const needs = html`This test requires <code>update</code> on <code>conjur/${name}</code>${!isLdap(name) && html` or <code>read</code> on <code>conjur/${name}/status</code>`}.`;
+  return html`<h3>Login</h3>
+    <form autocomplete="off" spellcheck=${false} onSubmit=${submit}>
+      ${inputs}
+      <p class="buttons"><button class="main" aria-disabled=${action.isBusy ? 'true' : undefined}>Test login</button></p>
+    </form>
+    ${h(Result, { of: action, needs })} ${report && h(Checks, report)}
+    ${h(Command, { text: `conclave authenticator try ${quoted(name)} ${isLdap(name) ? '--login USER --password-file FILE' : '--token FILE'}` })}`;
+}
+
+/** @param {LoginTest} props */
+function Checks({ role, steps }) {
+  /** @param {LoginTest['steps'][0]} step */
+  const cells = ({ check, fits, found, why }) => [
+    check,
+    html`${h(Tag, { tone: fits ? 'good' : 'bad' }, fits ? 'OK' : 'Error')} ${why}${found !== undefined && html`<div class="soft">${JSON.stringify(found)}</div>`}`,
+  ];
+  return html`${role && html`<p>Role: ${h(IdLink, { id: role })}</p>`}${table('Checks', ['Check', 'Result'], steps, cells)}`;
+}
+
+/** The first problem in the configuration of a service, or an empty string. @param {string} name */
+async function findProblem(name) {
+  try {
+    await get(`${pathOf(name)}/status`, { query: EVEN_IF_DISABLED });
+    return '';
+  } catch (error) {
+    // Without a connection or the privilege, the service cannot be enabled either.
+    if (!(error instanceof Refusal) || error.status === 0 || error.status === 403) throw error;
+    return reasonOf(error);
+  }
 }
 
 /** @param {Service & {done: () => void}} props */
 function Switch({ name, isEnabled, done }) {
   const action = useAction();
-  const [isAsking, setAsking] = useState(false);
-  const text = isEnabled ? 'Disable' : 'Enable';
-  const toggle = () =>
+  const [question, setQuestion] = useState(/** @type {{enable: boolean, problem?: string} | null} */ (null));
+  /** @param {boolean} enable */
+  async function change(enable) {
+    await send(pathOf(name), { method: 'PATCH', body: new URLSearchParams({ enabled: String(enable) }) });
+    done();
+    await look();
+    const stays = !enable && (await get('/authenticators')).enabled.includes(name);
+    return stays ? 'It stays enabled, by the configuration of the node or by another account.' : '';
+  }
+  const checkAndEnable = () =>
     action.run(async () => {
-      await send(pathOf(name), { method: 'PATCH', body: new URLSearchParams({ enabled: String(!isEnabled) }) });
-      done();
-      await look();
-      const stays = isEnabled && (await get('/authenticators')).enabled.includes(name);
-      return stays ? 'It stays enabled, by the configuration of the node or by another account.' : '';
+      const problem = await findProblem(name);
+      return problem || isLdap(name) ? setQuestion({ enable: true, problem }) : change(true);
     });
-  const warning = isEnabled
-    ? 'Nobody can log in by it afterwards, and its sessions in the console end.'
-    : name.startsWith('authn-ldap') && 'Unless console.log_in says otherwise, this console then takes directory passwords only, and admin has none. Other sessions end.';
-  return html`${h(ChangeButton, { action, text, onClick: warning ? () => setAsking(true) : toggle })}
-    ${isAsking && h(Confirm, { title: `${text} ${name}?`, name, confirm: toggle, close: () => setAsking(false) }, warning)}
+  const onClick = isEnabled ? () => setQuestion({ enable: false }) : checkAndEnable;
+  return html`${h(ChangeButton, { action, text: isEnabled ? 'Disable' : 'Enable', onClick })}
+    ${question && h(Question, { name, ...question, confirm: () => action.run(() => change(question.enable)), close: () => setQuestion(null) })}
     ${h(Result, { of: action, needs: html`This needs <code>update</code> on the webservice <code>conjur/${name}</code>.` })}`;
+}
+
+/** @param {{name: string, enable: boolean, problem?: string, confirm: () => void, close: () => void}} props */
+function Question({ name, enable, problem, confirm, close }) {
+  if (!enable) return h(Confirm, { title: `Disable ${name}?`, name, confirm, close }, 'Nobody can log in by it afterwards, and its sessions in the console end.');
+  return h(
+    Confirm,
+    { title: `Enable ${name}?`, name, text: problem ? 'Enable anyway' : undefined, confirm, close },
+    problem && html`<strong>The status check failed:</strong> ${problem}<br /><br />`,
+    isLdap(name) &&
+      'Unless console.log_in is set, the console will then accept only directory passwords, and admin has none. Other sessions expire, except those of roles that can update every enabled LDAP service. ',
+    html`To undo this change, run <code>conclave authenticator disable -i ${quoted(name)}</code>.`,
+  );
 }

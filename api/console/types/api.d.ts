@@ -66,6 +66,8 @@ interface Access {
     role: string;
     chain: { grant: 'member' | 'owner' | 'permit'; of: string; policy: string | null }[];
     is_partly_hidden: boolean;
+    /** The chain is longer than the server shows. */
+    is_truncated: boolean;
     has_other_chains: boolean;
   }[];
 }
@@ -74,6 +76,7 @@ interface Access {
 interface AccessChanges {
   changes: { role: string; resource: string; before: string[]; after: string[] }[];
   hidden_resources: number;
+  hidden_roles: number;
   is_truncated: boolean;
 }
 
@@ -127,12 +130,23 @@ interface Certificate {
   profile?: string;
   usage?: string;
   host?: string | null;
-  policy?: string;
+  /** Of a declared certificate; null if the caller may not see the policy. */
+  policy?: string | null;
   protocol?: string;
   not_before?: string;
   not_after?: string;
   renew_at?: string;
+  /** Empty if the caller may not see the private key; the counts are always complete. */
   consumers?: { role: string; fetched_at: string | null; is_behind: boolean }[];
+  consumer_count?: number;
+  behind_count?: number;
+}
+
+/** `POST /{authenticator}/{service}/{account}/status` */
+interface LoginTest {
+  fits: boolean;
+  role?: string;
+  steps: { check: string; fits: boolean; found?: unknown; why?: string }[];
 }
 
 /** `GET /health` */
