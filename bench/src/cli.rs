@@ -13,7 +13,7 @@ use crate::load::OPEN_LOOP_SHARE;
 use crate::report::{BenchReport, Provenance, RunSettings};
 use crate::scratch::ScratchDir;
 use crate::servers::{BenchConfig, PasswordHash, Peer, ServerSpec, Workload};
-use crate::{BenchError, layers, scale};
+use crate::{BenchError, layers, scale, stalls};
 
 /// An interleaved round has four measurements, and tokens are valid for eight minutes.
 const INTERLEAVED_SECONDS_MAX: u64 = 40;
@@ -57,6 +57,18 @@ enum Command {
     Layers,
     /// Measure how costs grow from 1,000 to 1,000,000 secrets, in this process and in a cluster.
     Scale(ScaleArgs),
+    /// Measure how long costly reads and dry runs delay writes, in a cluster.
+    Stalls(StallsArgs),
+}
+
+#[derive(Debug, clap::Args)]
+struct StallsArgs {
+    /// Path of the `conclave` to measure. Default: the one built into this program.
+    #[arg(long, value_name = "PATH")]
+    server: Option<PathBuf>,
+    /// Factor of all sizes. 1 is 2,000 records, 1,000 nested groups and 20,000 audit records.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u8).range(1..=40))]
+    scale: u8,
 }
 
 #[derive(Debug, clap::Args)]
@@ -214,6 +226,11 @@ async fn run(arguments: &Arguments) -> Result<String, BenchError> {
         Command::Capacity(args) => {
             let (server, say) = (args.server.as_deref(), |line| eprintln!("{line}"));
             let report = scale::capacity::run(args.secrets, server, &scratch, say).await?;
+            if arguments.json { to_json(&report) } else { Ok(report.text()) }
+        }
+        Command::Stalls(args) => {
+            let (server, say) = (args.server.as_deref(), |line| eprintln!("{line}"));
+            let report = stalls::run(args.scale.into(), server, &scratch, say).await?;
             if arguments.json { to_json(&report) } else { Ok(report.text()) }
         }
         Command::Write(contest) => {

@@ -17,7 +17,8 @@
 //! | [`report`] | medians, ratios and limits, as text and as JSON |
 //! | [`layers`] | single layers without network |
 //! | [`scale`] | growth over three decades of secrets and roles |
-//! | `fixture` | the account and policies of both |
+//! | [`stalls`] | how long costly reads and dry runs delay writes |
+//! | `fixture` | the account and policies of `layers` and `scale` |
 //! | [`histogram`] | latencies in buckets of under one per cent |
 //! | [`tls`], [`scratch`] | certificates, temporary files |
 //!
@@ -41,6 +42,7 @@ pub mod report;
 pub mod scale;
 pub mod scratch;
 pub mod servers;
+pub mod stalls;
 pub mod tls;
 pub mod usage;
 pub mod wire;

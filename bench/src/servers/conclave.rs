@@ -54,8 +54,26 @@ fn is_one_node(workload: Workload) -> bool {
     workload == Workload::Sign
 }
 
+/// As [`start_cluster`], with the service mesh enabled.
+pub(crate) async fn start_mesh_cluster(
+    server: Option<&Path>,
+    scratch: &ScratchDir,
+) -> Result<(DevCluster, ApiClient), BenchError> {
+    start_voters(VOTERS, true, server, scratch).await
+}
+
 async fn start_for(
     workload: Workload,
+    server: Option<&Path>,
+    scratch: &ScratchDir,
+) -> Result<(DevCluster, ApiClient), BenchError> {
+    let voters = if is_one_node(workload) { 1 } else { VOTERS };
+    start_voters(voters, workload == Workload::Sign, server, scratch).await
+}
+
+async fn start_voters(
+    voters: u8,
+    has_mesh: bool,
     server: Option<&Path>,
     scratch: &ScratchDir,
 ) -> Result<(DevCluster, ApiClient), BenchError> {
@@ -63,22 +81,14 @@ async fn start_for(
         Some(path) => Reexec { program: path.to_owned(), prefix_args: Vec::new() },
         None => Reexec::current(vec!["conclave".into()]),
     };
-    let voters = if is_one_node(workload) { 1 } else { VOTERS };
     let mut options = ClusterOptions::loopback(voters, 0, program);
-    if workload == Workload::Sign {
+    if has_mesh {
         options.environment.push((MESH_ACCOUNT.into(), options.account.clone().into()));
     }
     options.dir = Some(scratch.subdirectory(NAME)?);
     let cluster = DevCluster::start(options).await.map_err(|failure| server_error(&failure))?;
     let leader = cluster.leader().await.ok_or_else(|| server_error(&"has no leader"))?;
-    let trust = tls::client_config(&cluster.cert_file())?;
-    let url = cluster.url(leader);
-    let address: SocketAddr = url
-        .trim_start_matches("https://")
-        .parse()
-        .map_err(|_error| server_error(&format!("{url} is not an address")))?;
-    let endpoint = Endpoint { address, name: SERVER_NAME.to_owned(), tls: trust };
-    let client = ApiClient { endpoint, account: cluster.account().to_owned() };
+    let client = ApiClient::of_node(&cluster, leader)?;
     Ok((cluster, client))
 }
 
@@ -145,6 +155,18 @@ fn encode_segment(id: &str) -> String {
 }
 
 impl ApiClient {
+    /// The client of the node at an index.
+    pub(crate) fn of_node(cluster: &DevCluster, index: usize) -> Result<Self, BenchError> {
+        let trust = tls::client_config(&cluster.cert_file())?;
+        let url = cluster.url(index);
+        let address: SocketAddr = url
+            .trim_start_matches("https://")
+            .parse()
+            .map_err(|_error| server_error(&format!("{url} is not an address")))?;
+        let endpoint = Endpoint { address, name: SERVER_NAME.to_owned(), tls: trust };
+        Ok(Self { endpoint, account: cluster.account().to_owned() })
+    }
+
     /// Where it is.
     pub(crate) fn endpoint(&self) -> &Endpoint {
         &self.endpoint
