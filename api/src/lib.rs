@@ -5,6 +5,7 @@
 //!
 //! ```text
 //! app, pipeline                     the steps of every request: limits, barrier, caller, handler, audit
+//! parsers                           the parsers of requests, for fuzz targets
 //! openapi, router                   finds the route of a request, and describes all routes
 //! protocols                         for each API: its routes, its credential and its error format
 //! routes                            one handler each
@@ -44,6 +45,7 @@ pub mod ldap_sync;
 pub mod metrics;
 pub mod openapi;
 mod outbound;
+pub mod parsers;
 mod pipeline;
 mod policy_load;
 pub mod ports;

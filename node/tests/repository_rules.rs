@@ -49,7 +49,7 @@ fn directory_of(source: &str) -> &str {
 #[test]
 fn crate_dependencies_follow_the_layers() {
     // Package, its directory, and the workspace packages that it may depend on (including dev-dependencies).
-    let crates: [(&str, &str, &[&str]); 8] = [
+    let crates: [(&str, &str, &[&str]); 9] = [
         ("conclave-toolbox", "node/tests/toolbox", &[]),
         ("conclave-domain", "storage/domain", &[]),
         ("conclave-storage", "storage", &["conclave-domain"]),
@@ -58,6 +58,11 @@ fn crate_dependencies_follow_the_layers() {
         (
             "conclave",
             "node",
+            &["conclave-api", "conclave-raft", "conclave-storage", "conclave-domain"],
+        ),
+        (
+            "conclave-fuzz",
+            "node/fuzz",
             &["conclave-api", "conclave-raft", "conclave-storage", "conclave-domain"],
         ),
         (
@@ -148,6 +153,7 @@ fn domain_crate_has_no_io_clock_or_randomness() {
         "aws-lc-rs",
         "bincode",
         "hashbrown",
+        "immutable-chunkmap",
         "ipnet",
         "lz4_flex",
         "saphyr-parser",

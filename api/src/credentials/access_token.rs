@@ -282,7 +282,7 @@ pub(crate) struct TokenRestrictions<'a> {
 }
 
 /// Header and payload as JSON, each padded to a multiple of three bytes.
-pub(super) fn header_and_payload(
+pub(crate) fn header_and_payload(
     key_id: &str,
     login: &str,
     (issued_at, expires_at): (i64, i64),
@@ -363,7 +363,7 @@ pub(super) fn sign(signer: &RsaKeyPair, protected: &[u8], payload: &[u8]) -> Opt
 }
 
 /// Parses the claims of a token whose signature is valid.
-pub(super) fn parse_claims(
+pub(crate) fn parse_claims(
     payload: &[u8],
     account: AccountName,
     key_id: String,

@@ -52,7 +52,7 @@ impl RequestContext {
     }
 }
 
-fn flatten(
+pub(crate) fn flatten(
     name: &str,
     value: &Value,
     depth: usize,

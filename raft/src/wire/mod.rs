@@ -7,6 +7,7 @@
 //! version: `tests` has its golden bytes.
 
 pub(crate) mod codec;
+mod kind;
 #[cfg(test)]
 mod tests;
 pub(crate) mod v1;
@@ -14,6 +15,7 @@ pub(crate) mod v1;
 use std::time::Duration;
 
 pub use codec::DecodeError;
+pub use kind::MessageKind;
 pub(crate) use v1 as latest;
 
 /// The range of protocol versions that a node supports, inclusive. The handshake of a connection
