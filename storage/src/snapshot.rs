@@ -112,9 +112,9 @@ impl Manifest {
         sha256(&self.encode())
     }
 
-    /// Total size of all files.
+    /// Total size of all files. It saturates, because a decoded manifest can declare any lengths.
     pub fn total_bytes(&self) -> u64 {
-        self.files.iter().map(|file| file.len).sum()
+        self.files.iter().map(|file| file.len).fold(0, u64::saturating_add)
     }
 
     fn dir_name(&self) -> String {

@@ -11,6 +11,14 @@ use proptest::prelude::*;
 use crate::fixtures::variable;
 use crate::golden::rows;
 
+#[test]
+fn total_size_of_a_manifest_does_not_overflow() {
+    let file = |name: &str| ManifestFile { name: name.to_owned(), len: 1 << 63, sha256: [3; 32] };
+    let mark = AppliedMark { index: 1, log_id: vec![1].into(), membership: vec![2].into() };
+    let bytes = Manifest { mark, files: vec![file("a"), file("b")] }.encode();
+    assert_eq!(Manifest::decode(&bytes).unwrap().total_bytes(), u64::MAX);
+}
+
 proptest! {
     #[test]
     fn random_bytes_do_not_panic_decoders(key in vec(any::<u8>(), 0..80), value in vec(any::<u8>(), 0..200)) {
