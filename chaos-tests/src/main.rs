@@ -33,7 +33,7 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Inject faults into a cluster of real processes. Drills: leader-kill, leader-pause, leader-isolate,
-    /// restart-all, power-cut, calm, revocation, canary, disk-faults, garbage, certificates,
+    /// restart-all, power-cut, calm, revocation, canary, disk-faults, garbage, all-routes, certificates,
     /// failover, hand-over, upgrade, converge, audit, jobs.
     Drill(DrillArgs),
     /// Inject faults into simulated clusters. The same seed gives the same run.
@@ -51,9 +51,9 @@ struct DrillArgs {
     /// Random seed: the same seed plans the same faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Duration of the drill calm, in seconds.
-    #[arg(long, default_value_t = 60)]
-    seconds: u64,
+    /// Duration of the drills calm and all-routes, in seconds. Default: 60 for calm, 600 for all-routes.
+    #[arg(long)]
+    seconds: Option<u64>,
     /// Writes per second, for failover and hand-over; for upgrade and jobs at most 100.
     #[arg(long, default_value_t = 500)]
     rate: u32,
@@ -136,7 +136,7 @@ fn drill_command(args: &DrillArgs) -> ExitCode {
     let options = drill::DrillOptions {
         trials: args.trials,
         seed: args.seed,
-        seconds: args.seconds,
+        seconds: args.seconds.unwrap_or(if args.name == "all-routes" { 600 } else { 60 }),
         rate: args.rate,
         faults: args.faults.clone(),
         old_binary: args.old_binary.clone(),

@@ -3,6 +3,7 @@
 //!
 //! Connections are kept alive in one pool per node, so that a dead node does not delay others.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -267,14 +268,30 @@ pub struct Asked {
     authorization: Option<String>,
     idempotency_key: Option<String>,
     is_local: bool,
+    headers: BTreeMap<&'static str, String>,
     body: Bytes,
 }
 
 impl Asked {
     /// Any request.
     pub fn new(method: Method, path: impl Into<String>, body: impl Into<Bytes>) -> Self {
-        let (path, body) = (path.into(), body.into());
-        Self { method, path, authorization: None, idempotency_key: None, is_local: false, body }
+        let (path, body, headers) = (path.into(), body.into(), BTreeMap::new());
+        Self {
+            method,
+            path,
+            authorization: None,
+            idempotency_key: None,
+            is_local: false,
+            headers,
+            body,
+        }
+    }
+
+    /// Sets another header.
+    #[must_use]
+    pub fn with_header(mut self, name: &'static str, value: impl Into<String>) -> Self {
+        self.headers.insert(name, value.into());
+        self
     }
 
     /// Adds an idempotency key: the request takes effect at most once, even if sent again.
@@ -309,6 +326,9 @@ impl Asked {
         }
         if self.is_local {
             request = request.header("x-conclave-consistency", "local");
+        }
+        for (name, value) in self.headers {
+            request = request.header(name, value);
         }
         request.body(Full::new(self.body)).map_err(not_sent)
     }

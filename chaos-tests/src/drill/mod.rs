@@ -8,6 +8,7 @@
 //! - `fault_trials`: drills with one [`fault`]
 //! - the others: drills with their own structure
 
+mod all_routes;
 pub mod audit;
 mod background;
 mod calm;
@@ -39,7 +40,7 @@ use report::DrillReport;
 pub use steps::DrillOptions;
 
 /// Every drill by its name.
-pub const DRILL_NAMES: [&str; 17] = [
+pub const DRILL_NAMES: [&str; 18] = [
     "leader-kill",
     "leader-pause",
     "leader-isolate",
@@ -50,6 +51,7 @@ pub const DRILL_NAMES: [&str; 17] = [
     "canary",
     "disk-faults",
     "garbage",
+    "all-routes",
     "certificates",
     "failover",
     "hand-over",
@@ -90,6 +92,7 @@ pub async fn run(name: &str, options: DrillOptions) -> Result<DrillReport, Harne
         "canary" => canary::run(&options, &mut report).await,
         "disk-faults" => disk_faults::run(&options, &mut report).await,
         "garbage" => garbage::run(&options, &mut report).await,
+        "all-routes" => all_routes::run(&options, &mut report).await,
         "certificates" => certificates::run(&options, &mut report).await,
         "audit" => audit::run(&options, &mut report).await,
         "converge" => converge::run(&options, &mut report).await,

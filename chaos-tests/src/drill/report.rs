@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::policy_changes::PolicyChangeResult;
 use super::results::{
     AuditResult, BackgroundResult, FailoverResult, FollowerOnlyResult, JobResult, LoginStats,
-    Percentiles, UpgradeResult,
+    Percentiles, RoutesResult, UpgradeResult,
 };
 use crate::checker::{CheckResult, Violation};
 
@@ -106,6 +106,9 @@ pub struct DrillReport {
     /// Results of each operator job; drill `jobs`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<JobResult>,
+    /// Results of the drill `all-routes`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub routes: Option<RoutesResult>,
     /// Counts of logins by method; with mixed logins.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub logins: Vec<LoginStats>,
@@ -162,6 +165,7 @@ impl DrillReport {
             restarts: 0,
             audited: Vec::new(),
             jobs: Vec::new(),
+            routes: None,
             logins: Vec::new(),
             background: None,
             elections: 0,
@@ -326,6 +330,21 @@ impl DrillReport {
                 done.failed_without_retry,
                 done.requests,
                 done.failed_after_retry
+            );
+        }
+        if let Some(found) = &self.routes {
+            text += &format!(
+                "routes      {} requests to {} routes, of which {} only refused; statuses {:?}\n\
+                 slowest     {} ms: {}\n\
+                 nodes       no acknowledgement for {} ms at most; peak memory {:?} MiB\n",
+                found.requests,
+                found.routes,
+                found.only_refused.len(),
+                found.statuses,
+                found.slowest_ms,
+                found.slowest,
+                found.write_gap_max_ms,
+                found.peak_resident_mib
             );
         }
         for found in &self.logins {

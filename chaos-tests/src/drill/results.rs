@@ -1,5 +1,6 @@
 //! The results of single drills, as the report has them.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::Serialize;
@@ -144,6 +145,31 @@ pub struct JobResult {
     /// The most frequent errors of first tries, with counts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<String>,
+}
+
+/// The results of requests to all routes.
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct RoutesResult {
+    /// Routes of the API.
+    pub routes: usize,
+    /// Those that never returned 2xx.
+    pub only_refused: Vec<&'static str>,
+    /// Requests whose clients waited for the response.
+    pub requests: u64,
+    /// Their responses by status.
+    pub statuses: BTreeMap<u16, u64>,
+    /// Those whose connection ended before the response was read.
+    pub disconnected: u64,
+    /// Further requests whose clients disconnected on purpose.
+    pub abandoned: u64,
+    /// The request that took longest.
+    pub slowest: String,
+    /// How long it took.
+    pub slowest_ms: u128,
+    /// The longest wait for the next acknowledged write, including the interval between writes.
+    pub write_gap_max_ms: u128,
+    /// Peak resident memory of each node.
+    pub peak_resident_mib: Vec<u64>,
 }
 
 /// Counts of the logins with one method.

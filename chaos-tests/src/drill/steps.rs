@@ -35,7 +35,7 @@ pub struct DrillOptions {
     pub trials: u32,
     /// Random seed.
     pub seed: u64,
-    /// Duration, for the drill `calm`.
+    /// Duration, for the drills `calm` and `all-routes`.
     pub seconds: u64,
     /// Writes a second, for drills behind a load balancer.
     pub rate: u32,

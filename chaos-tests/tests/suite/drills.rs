@@ -31,3 +31,10 @@ fn no_secret_is_stored_in_plain_text() {
 fn malformed_input_is_refused_and_nodes_keep_serving() {
     drill("garbage", &["--trials", "1", "--seed", "7"]);
 }
+
+#[test]
+fn maximal_requests_to_all_routes_stop_no_node_and_no_writer() {
+    let report = drill("all-routes", &["--seconds", "8", "--seed", "7"]);
+    assert!(report["acknowledged"].as_u64() > Some(0), "{report:#}");
+    assert!(report["routes"]["abandoned"].as_u64() > Some(0), "{report:#}");
+}
