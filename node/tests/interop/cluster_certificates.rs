@@ -10,6 +10,9 @@ fn run_in_dev_cluster(size: [&str; 2], script: &str) {
     run_in_dev_cluster_with_env(&[], size, script);
 }
 
+/// Most checks of the scripts print nothing when they fail.
+const REPORT_FAILURE: &str = r#"trap 'echo "exit code $? from: $BASH_COMMAND" >&2' ERR"#;
+
 /// The same, with additional environment variables.
 fn run_in_dev_cluster_with_env(environment: &[(&str, &OsStr)], size: [&str; 2], script: &str) {
     require(&["openssl", "python3", "curl"]);
@@ -37,9 +40,9 @@ fn run_in_dev_cluster_with_env(environment: &[(&str, &OsStr)], size: [&str; 2], 
         settled() { # what joining has led to is in force everywhere
             last= same=0
             for i in $(seq 300); do
-                $conclave cert show --config $cfg cluster --output json > row.json
-                now=$(grep '"revision"' row.json)
-                if test "$now" = "$last" && ! grep -q '"loaded": false' row.json; then
+                $conclave cert show --config $cfg cluster --output json > row.json || true
+                now=$(grep '"revision"' row.json || true)
+                if test -n "$now" && test "$now" = "$last" && ! grep -q '"loaded": false' row.json; then
                     same=$((same + 1)); test $same -lt 8 || return 0
                 else same=0; fi
                 last=$now; sleep 0.2
@@ -76,7 +79,7 @@ fn run_in_dev_cluster_with_env(environment: &[(&str, &OsStr)], size: [&str; 2], 
         }
         calm() { touch stop; wait $!; rm stop; test "$(cat failed)" = 0 || { cat failed; exit 1; }; wc -l < asked; }
     "#;
-    let script = format!("set -e\n{helpers}\n{script}");
+    let script = format!("set -eE\n{REPORT_FAILURE}\n{helpers}\n{script}");
     let scratch = scratch_dir();
     let output = Command::new(env!("CARGO_BIN_EXE_conclave"))
         .stdin(Stdio::null())
@@ -134,7 +137,8 @@ fn root_ca_rotation_keeps_clients_of_old_root_connected() {
         load & sleep 1
         $conclave cert rotate-ca --config $cfg
         for i in $(seq 600); do
-            $conclave cert list --config $cfg > list; test $(grep -c '^root' list) = 1 && break; sleep 0.1
+            $conclave cert list --config $cfg > list && test $(grep -c '^root' list) = 1 && break
+            sleep 0.1
         done
         cat list; grep -q '^root *2 ' list
         sleep 1; calm
@@ -143,7 +147,10 @@ fn root_ca_rotation_keeps_clients_of_old_root_connected() {
         test $(grep -c BEGIN new.pem) = 1
         cmp -s old.pem new.pem && exit 1
         for port in $(ports); do verify $port old.pem; verify $port new.pem; done
-        cmp new.pem $CONCLAVE_DEV_DIR/n2/data/tls/root.pem
+        # A standby drops the old root a moment after the leader.
+        stored=$CONCLAVE_DEV_DIR/n2/data/tls/root.pem
+        for i in $(seq 600); do cmp -s new.pem $stored && break; sleep 0.1; done
+        cmp new.pem $stored
         "#,
     );
 }
