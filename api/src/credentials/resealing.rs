@@ -1,4 +1,5 @@
 //! Seals stored values again under the newest data key.
+#![expect(clippy::disallowed_methods, reason = "what is opened here is sealed again at once")]
 
 use conclave_domain::records::{ResealedValue, Sealed, SealedLocation};
 use conclave_domain::state::State;

@@ -242,6 +242,7 @@ impl TokenService {
         if let Some(known) = self.signers.load().get(&key.id) {
             return Ok(known.clone());
         }
+        #[expect(clippy::disallowed_methods, reason = "the key only signs, and never leaves")]
         let private = vault
             .open_labelled(&signing_key_label(account), &key.private)
             .map_err(|fault| ApiError::Internal(format!("token key of {account}: {fault}")))?;
