@@ -4,9 +4,9 @@
 
 #[path = "audit/impersonation.rs"]
 mod impersonation;
+#[path = "support/in_process.rs"]
+mod in_process;
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,14 +17,14 @@ use conclave::join::join;
 use conclave::peer_service::{PeerService, SERVICE_AUDIT};
 use conclave::running_node::RunningNode;
 use conclave::seed::{Seed, SeedRole};
-use conclave::seed_service;
-use conclave::seed_service::SeedRequest;
 use conclave_api::audit::{Outcome, Record, Severity, SpoolError, SpoolReader};
 use conclave_domain::audit::{AuditTexts, ChainVerifier};
 use conclave_domain::command::{self, Actor, Envelope, codec};
 use conclave_domain::records::RequestId;
 use conclave_domain::time::{Clock, Timestamp};
 use conclave_raft::{PeerIdentity, PeerKind, Service};
+
+use self::in_process::{issue_seed, start_single_node, wait_until, write_config};
 
 fn batch(node: u64, first: u64, records: &[&str]) -> Vec<u8> {
     let texts = AuditTexts::compressed(records);
@@ -35,51 +35,6 @@ fn batch(node: u64, first: u64, records: &[&str]) -> Vec<u8> {
         client_ip: String::new(),
         body: command::Command::ChainAudit { node, first, lost: 0, texts },
     })
-}
-
-/// Waits until a condition is true.
-async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    for _ in 0..3000 {
-        if holds() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("{what} did not come true");
-}
-
-/// Writes the configuration of a node, with a free port.
-fn write_config(folder: &Path, name: &str, audit: &str) -> PathBuf {
-    let path = folder.join("conclave.toml");
-    let peer = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let text = format!(
-        "[node]\ndisk_reserve_mb = 64\n\
-         name = \"{name}\"\ndata = \"data\"\nmaster_key_file = \"master.key\"\n\
-         [api]\nlisten = \"127.0.0.1:0\"\nurl = \"https://localhost:1\"\n\
-         [peer]\nlisten = \"{peer}\"\n[audit]\n{audit}\n"
-    );
-    std::fs::write(&path, text).unwrap();
-    path
-}
-
-/// Starts a cluster of one node without its background jobs. `audit` is the section of its configuration; `prepare`
-/// gets the directory of its audit spool before the start.
-async fn start_single_node(
-    audit: &str,
-    prepare: impl FnOnce(&Path),
-) -> (tempfile::TempDir, Arc<RunningNode>) {
-    let folder = tempfile::tempdir().unwrap();
-    let path = write_config(folder.path(), "n1", audit);
-    let mut init = Command::new(env!("CARGO_BIN_EXE_conclave"));
-    init.args(["cluster", "init", "--config"]).arg(&path);
-    assert!(init.output().unwrap().status.success());
-    let spool = folder.path().join("data/audit");
-    std::fs::create_dir_all(&spool).unwrap();
-    prepare(&spool);
-    let config = Config::load(&path).unwrap();
-    let node = Arc::new(RunningNode::build(&config, None).await.unwrap());
-    wait_until("leadership", || node.core.raft.status().leader == Some(1)).await;
-    (folder, node)
 }
 
 fn record(at: Timestamp) -> Record {
@@ -216,18 +171,8 @@ async fn audit_batch_for_another_node_is_refused_and_recorded() {
     node.core.stop().await;
 }
 
-/// A seed for the follower f1.
 async fn issue_follower_seed(node: &Arc<RunningNode>) -> Seed {
-    let request = SeedRequest {
-        name: "f1".to_owned(),
-        role: SeedRole::Follower,
-        valid_for: Duration::from_mins(1),
-        group: None,
-        names: Vec::new(),
-        cidr: Vec::new(),
-        groups: Vec::new(),
-    };
-    seed_service::issue(node, Actor::Node, String::new(), request).await.unwrap()
+    issue_seed(node, "f1", SeedRole::Follower).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,0 +1,70 @@
+//! Nodes that run inside the test's process, without their background jobs.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave::config::Config;
+use conclave::running_node::RunningNode;
+use conclave::seed::{Seed, SeedRole};
+use conclave::seed_service::{self, SeedRequest};
+use conclave_domain::command::Actor;
+
+/// Waits until a condition is true.
+pub(crate) async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    for _ in 0..3000 {
+        if holds() {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    panic!("{what} did not come true");
+}
+
+/// Writes the configuration of a node, with a free port.
+pub(crate) fn write_config(folder: &Path, name: &str, audit: &str) -> PathBuf {
+    let path = folder.join("conclave.toml");
+    let peer = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let text = format!(
+        "[node]\ndisk_reserve_mb = 64\n\
+         name = \"{name}\"\ndata = \"data\"\nmaster_key_file = \"master.key\"\n\
+         [api]\nlisten = \"127.0.0.1:0\"\nurl = \"https://localhost:1\"\n\
+         [peer]\nlisten = \"{peer}\"\n[audit]\n{audit}\n"
+    );
+    std::fs::write(&path, text).unwrap();
+    path
+}
+
+/// Starts a cluster of one node without its background jobs. `audit` is the section of its configuration; `prepare`
+/// gets the directory of its audit spool before the start.
+pub(crate) async fn start_single_node(
+    audit: &str,
+    prepare: impl FnOnce(&Path),
+) -> (tempfile::TempDir, Arc<RunningNode>) {
+    let folder = tempfile::tempdir().unwrap();
+    let path = write_config(folder.path(), "n1", audit);
+    let mut init = Command::new(env!("CARGO_BIN_EXE_conclave"));
+    init.args(["cluster", "init", "--config"]).arg(&path);
+    assert!(init.output().unwrap().status.success());
+    let spool = folder.path().join("data/audit");
+    std::fs::create_dir_all(&spool).unwrap();
+    prepare(&spool);
+    let config = Config::load(&path).unwrap();
+    let node = Arc::new(RunningNode::build(&config, None).await.unwrap());
+    wait_until("leadership", || node.core.raft.status().leader == Some(1)).await;
+    (folder, node)
+}
+
+pub(crate) async fn issue_seed(node: &Arc<RunningNode>, name: &str, role: SeedRole) -> Seed {
+    let request = SeedRequest {
+        name: name.to_owned(),
+        role,
+        valid_for: Duration::from_mins(1),
+        group: None,
+        names: Vec::new(),
+        cidr: Vec::new(),
+        groups: Vec::new(),
+    };
+    seed_service::issue(node, Actor::Node, String::new(), request).await.unwrap()
+}
