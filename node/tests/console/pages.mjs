@@ -6,7 +6,7 @@ import { api, load, secretPath } from './cluster.mjs';
 import { button, enter, heading, link, row, sees, tabTo, test } from './support.mjs';
 
 export async function testPages(browser, { admin, account, id }) {
-  const page = await browser.open();
+  const page = await browser.open('', { meetsErrors: true });
   const keys = page.keyboard;
   /** @param {string} title */
   const turnTo = async (title) => {
@@ -106,9 +106,11 @@ export async function testPages(browser, { admin, account, id }) {
     await turnTo('Overview');
     await sees(page, '1 certificate cannot be issued.');
   });
-  await test('a way to log in is enabled at once, and disabled after its name is typed', { needs: [loggedIn] }, async () => {
+  await test('a broken authenticator is enabled, and any is disabled, only after its name is typed', { needs: [loggedIn] }, async () => {
     await turnTo('Log-in ways');
     await enter(button(page, 'Enable'));
+    await sees(page, 'The status check failed');
+    await enter(page.getByLabel('to go on'), 'authn-jwt/ci');
     await row(page, 'Services', /enabled.*conjur\/authn-jwt\/ci\/status/).waitFor();
     await enter(button(page, 'Disable'));
     assert.ok(await button(page, 'Go on').isDisabled());

@@ -112,7 +112,7 @@ await inBrowser(async (browser) => {
   await test('with the directory down, log-in, status and preview say so', { needs: [enabled] }, async () => {
     process.kill(Number(directoryPid), 'SIGKILL');
     await logIn(early, carol.login, carol.key);
-    await sees(early, /the directory does not answer.*conclave login/);
+    await sees(early, /the directory is unreachable or misconfigured.*conclave authenticator disable/);
     await browser.check(early, 'directory down');
     await visit(page, 'authenticators');
     await row(page, 'Services', /authn-ldap.*fails/).waitFor();

@@ -1,6 +1,7 @@
 //! `authn-ldap` with a real OpenLDAP server: who may log in, and who is refused and why.
 
 mod console;
+mod directory_habits;
 mod entries;
 mod example;
 mod failures;

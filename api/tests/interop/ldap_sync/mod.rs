@@ -1,6 +1,7 @@
 //! LDAP Sync with a real OpenLDAP server.
 
 mod changes;
+mod logins;
 mod runs;
 
 use std::collections::HashSet;
