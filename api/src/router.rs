@@ -45,6 +45,11 @@ enum Segment {
     Tail,
 }
 
+/// Whether a session of the web console may use a route, below `/ui/api`.
+pub fn is_offered_to_console(route: &Route) -> bool {
+    protocols::ALL.iter().any(|(protocol, _)| protocol.mounts(route))
+}
+
 /// The path as it may be logged: some paths contain a secret.
 pub(crate) fn redact_path(path: &str) -> &str {
     if path::split(path).first() == Some(&"host_factory_tokens") {

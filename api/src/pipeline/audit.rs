@@ -17,6 +17,8 @@ pub(super) fn records(
     entry: Entry,
     error: Option<&ApiError>,
 ) -> Vec<Record> {
+    let tolerated = call.progress.tolerated_refusal.take();
+    let error = error.or(tolerated.as_ref());
     let mut events = std::mem::take(&mut call.audit_events);
     if events.is_empty() {
         events.extend(default_event(call, entry, error));
@@ -46,6 +48,7 @@ fn default_event(
 ) -> Option<AuditEvent> {
     let is_recorded = match error {
         Some(ApiError::Credential { .. }) => true,
+        Some(_) if entry.auth != Auth::Open && call.principal.is_none() => true,
         _ if entry.route.auth == Auth::Open => false,
         Some(_) => true,
         None => call.principal.is_some(),

@@ -42,8 +42,8 @@ impl RequestContext {
                 return Ok(());
             }
             let text = format!(
-                "{} has {count} certificates from {ca}, and the limit is {limit}; certificates count until \
-                 30 days after they expire: request fewer, or raise api.certificates_per_host_max",
+                "{} has {count} certificates from {ca}, and the limit is {limit}; expired ones count while \
+                 the inventory keeps them: request fewer, or raise api.certificates_per_host_max",
                 caller.role
             );
             Err(ApiError::Plain(StatusCode::TOO_MANY_REQUESTS, text))

@@ -282,26 +282,26 @@ pub(crate) fn members(state: &State, id: &RoleId) -> Vec<(MembershipKey, Members
     rows
 }
 
-/// One record in a dry run.
+/// One record in a dry run. Responses have the fields in alphabetical order.
 #[derive(Serialize)]
 pub(crate) struct DryRunDocument {
-    identifier: String,
-    id: String,
-    r#type: &'static str,
-    owner: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    policy: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    permissions: Option<IdsByPrivilege>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    permitted: Option<IdsByPrivilege>,
     annotations: std::collections::BTreeMap<String, String>,
+    id: String,
+    identifier: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     members: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     memberships: Option<Vec<String>>,
+    owner: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    permissions: Option<IdsByPrivilege>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    permitted: Option<IdsByPrivilege>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    policy: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     restricted_to: Option<Vec<String>>,
+    r#type: &'static str,
 }
 
 /// Sorted ids by privilege.

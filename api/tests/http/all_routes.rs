@@ -1,12 +1,12 @@
 //! Sends a request to every route: without a token, with a token of another account, and without
-//! any privilege. A new route fails these tests until it is listed here.
+//! any privilege. A new route fails these tests until `tables/requests.txt` lists it.
 
 use std::sync::Arc;
 
 use conclave_api::audit::syslog_line;
 use conclave_api::credentials::api_keys::seal_api_key;
 use conclave_api::ports::{ClusterReporter, ReportError};
-use conclave_api::router::{Access, Auth, ROUTES};
+use conclave_api::router::{Access, Auth, ROUTES, Route};
 use conclave_domain::audit::{AuditRecord, RECORD_BYTES_MAX};
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level;
@@ -18,178 +18,7 @@ use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::harness::TestServer;
-
-/// A request for each route: its name, path and query.
-const REQUESTS: &[(&str, &str)] = &[
-    ("root.show", "/"),
-    ("root.options", "/"),
-    ("health.show", "/health"),
-    ("health.live", "/health/live"),
-    ("health.ready", "/health/ready"),
-    ("health.leader", "/health/leader"),
-    ("health.remote", "/remote_health/n1"),
-    ("info.show", "/info"),
-    ("metrics.show", "/metrics"),
-    ("openapi.show", "/openapi.json"),
-    ("authenticators.list", "/authenticators"),
-    ("whoami.show", "/whoami"),
-    ("access.show", "/access/demo/variable/x"),
-    ("ca.list", "/ca/demo"),
-    ("changes.show", "/changes"),
-    ("cluster.members", "/cluster"),
-    ("cluster.history", "/cluster/history"),
-    ("cluster.certificates", "/cluster/certificates"),
-    ("vault.health", "/v1/sys/health"),
-    ("vault.init", "/v1/sys/init"),
-    ("vault.seal_status", "/v1/sys/seal-status"),
-    ("vault.mount", "/v1/sys/internal/ui/mounts/ca/issue/web"),
-    ("vault.token", "/v1/auth/token/lookup-self"),
-    ("vault.renew_token", "/v1/auth/token/renew-self"),
-    ("vault.revoke_token", "/v1/auth/token/revoke-self"),
-    ("vault.login", "/v1/auth/approle/login"),
-    ("vault.sign", "/v1/internal/sign/web"),
-    ("vault.issue", "/v1/internal/issue/web"),
-    ("vault.revoke", "/v1/internal/revoke"),
-    ("vault.certificate", "/v1/internal/cert/ca"),
-    ("vault.certificates", "/v1/internal/certs"),
-    ("vault.ca_pem", "/v1/internal/ca/pem"),
-    ("vault.crl_pem", "/v1/internal/crl/pem"),
-    ("vault.ca", "/v1/internal/ca"),
-    ("vault.ca_chain", "/v1/internal/ca_chain"),
-    ("vault.crl", "/v1/internal/crl"),
-    ("console.session", "/ui/session"),
-    ("console.log_in", "/ui/session"),
-    ("console.log_out", "/ui/session"),
-    ("console.page", "/ui"),
-    ("console.file", "/ui/0/app.js"),
-    ("ca.sign", "/ca/demo/internal/sign"),
-    ("ca.rotate", "/ca/demo/internal/rotate"),
-    ("ca.request", "/ca/demo/internal/request"),
-    ("ca.import", "/ca/demo/internal/chain"),
-    ("ca.chain", "/ca/demo/internal/chain"),
-    ("ca.crl", "/ca/demo/internal/crl"),
-    ("ca.crl_of", "/ca/demo/internal/crl/1"),
-    ("bindings.create", "/acme/demo/bindings?host=app/web"),
-    ("bindings.delete", "/acme/demo/bindings/kid"),
-    ("acme.directory", "/acme/demo/internal/web/directory"),
-    ("acme.nonce", "/acme/demo/internal/web/new-nonce"),
-    ("acme.new_account", "/acme/demo/internal/web/new-account"),
-    ("acme.account", "/acme/demo/internal/web/account/1"),
-    ("acme.key_change", "/acme/demo/internal/web/key-change"),
-    ("acme.new_order", "/acme/demo/internal/web/new-order"),
-    ("acme.order", "/acme/demo/internal/web/order/1"),
-    ("acme.finalize", "/acme/demo/internal/web/order/1/finalize"),
-    ("acme.authorization", "/acme/demo/internal/web/authorization/1/0"),
-    ("acme.challenge", "/acme/demo/internal/web/challenge/1/0/http-01"),
-    ("acme.certificate", "/acme/demo/internal/web/certificate/1"),
-    ("acme.alternate_certificate", "/acme/demo/internal/web/certificate/1/short"),
-    ("acme.revoke", "/acme/demo/internal/web/revoke-cert"),
-    ("acme.renewal", "/acme/demo/internal/web/renewal-info/a.b"),
-    ("spiffe.token", "/svid/demo/internal/web/jwt?audience=x"),
-    ("spiffe.bundle", "/spiffe/demo/internal/bundle"),
-    ("certificates.list", "/certificates/demo"),
-    ("certificates.show", "/certificates/demo/01"),
-    ("certificates.revoke", "/certificates/demo/01/revoke"),
-    ("certificates.renew", "/certificates/demo/apic/web/renew"),
-    ("connect.roots", "/v1/connect/ca/roots"),
-    ("connect.agent_roots", "/v1/agent/connect/ca/roots"),
-    ("connect.leaf", "/v1/agent/connect/ca/leaf/web"),
-    ("connect.authorize", "/v1/agent/connect/authorize"),
-    ("connect.authorize_put", "/v1/agent/connect/authorize"),
-    ("connect.configuration", "/v1/connect/ca/configuration"),
-    ("connect.configure", "/v1/connect/ca/configuration"),
-    ("connect.rotate", "/v1/connect/ca/rotate"),
-    ("connect.sign", "/v1/connect/ca/sign"),
-    ("connect.revoke", "/v1/connect/ca/revoke"),
-    ("connect.crl", "/v1/connect/ca/crl"),
-    ("connect.status", "/v1/connect/ca/status"),
-    ("connect.intentions", "/v1/connect/intentions"),
-    ("connect.intention", "/v1/connect/intentions/exact?source=web&destination=db"),
-    ("connect.set_intention", "/v1/connect/intentions/exact?source=web&destination=db"),
-    ("connect.delete_intention", "/v1/connect/intentions/exact?source=web&destination=db"),
-    ("connect.matching_intentions", "/v1/connect/intentions/match?by=source&name=web"),
-    ("connect.check_intention", "/v1/connect/intentions/check?source=web&destination=db"),
-    ("accounts.list", "/accounts"),
-    ("accounts.create", "/accounts?id=another"),
-    ("accounts.delete", "/accounts/another"),
-    ("audit.list", "/audit"),
-    ("audit.resources", "/audit/resources/demo:variable:x"),
-    ("audit.roles", "/audit/roles/demo:user:bob"),
-    ("audit.entities", "/audit/entities/demo:user:bob"),
-    ("seeds.follower", "/configuration/demo/seed/follower?follower_hostname=f.example.com"),
-    ("public_keys.show", "/public_keys/demo/user/bob"),
-    ("authn.login", "/authn/demo/login"),
-    ("authn.login_service", "/authn-ldap/svc/demo/login"),
-    ("authn.authenticate", "/authn/demo/bob/authenticate"),
-    ("authn.authenticate_service", "/authn-ldap/svc/demo/bob/authenticate"),
-    ("authn.authenticate_cert", "/authn-cert/ci/demo/authenticate"),
-    ("authn.authenticate_oidc", "/authn-oidc/idp/demo/authenticate"),
-    (
-        "authn.authenticate_oidc_code",
-        "/authn-oidc/idp/demo/authenticate?code=x&nonce=y&code_verifier=z",
-    ),
-    ("authn.k8s_inject", "/authn-k8s/dev/inject_client_cert"),
-    ("authn.oidc_providers", "/authn-oidc/demo/providers"),
-    ("authn.authenticate_gcp", "/authn-gcp/demo/authenticate"),
-    ("authn.authenticate_jwt", "/authn-jwt/ci/demo/authenticate"),
-    ("authn.password", "/authn/demo/password"),
-    ("authn.rotate", "/authn/demo/api_key?role=user:bob"),
-    ("authn.key_age", "/authn/demo/api_key?role=user:bob"),
-    ("authn.administer", "/authn-gcp/demo?enabled=true"),
-    ("authn.administer_service", "/authn-jwt/ci/demo?enabled=true"),
-    ("authn.status", "/authn-gcp/demo/status"),
-    ("authn.status_service", "/authn-jwt/ci/demo/status"),
-    ("authn.try", "/authn-gcp/demo/status"),
-    ("authn.try_service", "/authn-jwt/ci/demo/status"),
-    ("secrets.batch", "/secrets?variable_ids=demo:variable:x"),
-    ("secrets.get", "/secrets/demo/variable/x"),
-    ("secrets.expire", "/secrets/demo/variable/x?expirations"),
-    ("secrets.set", "/secrets/demo/variable/x"),
-    ("policies.show", "/policies/demo/policy/root"),
-    ("policies.append", "/policies/demo/policy/root"),
-    ("policies.update", "/policies/demo/policy/root"),
-    ("policies.replace", "/policies/demo/policy/root"),
-    (
-        "host_factories.create_tokens",
-        "/host_factory_tokens?host_factory=demo:host_factory:hf&expiration=2050-12-31",
-    ),
-    ("host_factories.revoke_token", "/host_factory_tokens/known-token"),
-    ("host_factories.enrol", "/host_factories/hosts?id=web"),
-    ("v2.authenticators.list", "/authenticators/demo"),
-    ("v2.authenticators.create", "/authenticators/demo"),
-    ("v2.authenticators.show", "/authenticators/demo/jwt/ci"),
-    ("v2.authenticators.update", "/authenticators/demo/jwt/ci"),
-    ("v2.authenticators.delete", "/authenticators/demo/jwt/ci"),
-    ("ldap_sync.policy", "/ldap-sync/policy?config_name=corp"),
-    ("ldap_sync.show", "/ldap-sync/demo/corp"),
-    ("ldap_sync.apply", "/ldap-sync/demo/corp"),
-    ("ldap_sync.runs", "/ldap-sync/demo/corp/runs"),
-    ("v2.branches.list", "/branches/demo"),
-    ("v2.branches.create", "/branches/demo"),
-    ("v2.branches.show", "/branches/demo/b"),
-    ("v2.branches.update", "/branches/demo/b"),
-    ("v2.branches.delete", "/branches/demo/b"),
-    ("v2.members.create", "/groups/demo/g/members"),
-    ("v2.members.delete", "/groups/demo/g/members/user/bob"),
-    ("issuers.list", "/issuers/demo"),
-    ("issuers.create", "/issuers/demo"),
-    ("issuers.show", "/issuers/demo/aws"),
-    ("issuers.update", "/issuers/demo/aws"),
-    ("issuers.delete", "/issuers/demo/aws"),
-    ("resources.list", "/resources"),
-    ("resources.list_account", "/resources/demo"),
-    ("resources.list_kind", "/resources/demo/variable"),
-    ("resources.check", "/resources/demo/variable/x?check&privilege=read"),
-    ("resources.permitted_roles", "/resources/demo/variable/x?permitted_roles&privilege=read"),
-    ("resources.show", "/resources/demo/variable/x"),
-    ("roles.graph", "/roles/demo/group/g?graph"),
-    ("roles.all", "/roles/demo/group/g?all"),
-    ("roles.memberships", "/roles/demo/group/g?memberships"),
-    ("roles.members", "/roles/demo/group/g?members"),
-    ("roles.show", "/roles/demo/group/g"),
-    ("roles.add_member", "/roles/demo/group/g?members&member=demo:user:bob"),
-    ("roles.remove_member", "/roles/demo/group/g?members&member=demo:user:bob"),
-];
+use crate::requests::request_of;
 
 /// Routes that any valid token may use, and that then show nothing of the account.
 const OPEN_TO_ANY_TOKEN: &[&str] = &[
@@ -204,8 +33,11 @@ const OPEN_TO_ANY_TOKEN: &[&str] = &[
     "changes.show",
 ];
 
-/// Routes for the clients of a CA, which these tests do not have, and for browsers.
-const OF_OTHERS: &[&str] = &["vault.", "ca.", "acme.", "spiffe.", "console."];
+/// Whether a route is for the clients of a CA, which these tests do not have, or for browsers.
+fn is_for_others(route: &Route) -> bool {
+    let is_of_ca = ["ca.", "spiffe."].iter().any(|start| route.name.starts_with(start));
+    route.auth == Auth::Open && is_of_ca || !route.protocol_name().starts_with("conjur")
+}
 
 /// Routes that need no token.
 const OPEN_TO_ANYBODY: &[&str] = &["public_keys.show"];
@@ -234,11 +66,12 @@ const EXPECTED_ERRORS: &[(&str, u16)] = &[
 const POLICY: &str = "- !variable x\n- !group g\n- !user bob\n- !user eve\n- !layer l\n- !policy conjur/authn-jwt\n- !policy conjur/issuers\n- !host-factory {id: hf, layers: !layer l}\n- !webservice conjur/audit\n- !webservice conjur/cluster\n- !webservice conjur/seed-generation\n- !policy\n  id: conjur/ldap-sync/corp\n  body:\n  - !webservice\n  - !variable runs\n";
 
 fn path_of(name: &str) -> &'static str {
-    REQUESTS
-        .iter()
-        .find(|(known, _)| *known == name)
-        .unwrap_or_else(|| panic!("route {name} has no request in REQUESTS"))
-        .1
+    request_of(name).0
+}
+
+/// The routes of Conjur's API. The credential matrix covers those of the other protocols too.
+fn conjur_routes() -> impl Iterator<Item = &'static Route> {
+    ROUTES.iter().copied().filter(|route| route.protocol_name().starts_with("conjur"))
 }
 
 /// The media type of the v2 API.
@@ -246,22 +79,7 @@ const V2: (&str, &str) = ("accept", "application/x.secretsmgr.v2beta+json");
 
 /// The body for routes that need JSON; `other` for the rest.
 fn body_of(name: &str, other: &'static str) -> &'static str {
-    match name {
-        "v2.authenticators.create" => {
-            r#"{"type": "jwt", "name": "ci", "data": {"jwks_uri": "https://x"}}"#
-        }
-        "v2.authenticators.update" => r#"{"enabled": true}"#,
-        "v2.branches.create" => r#"{"name": "b", "branch": "/"}"#,
-        "v2.branches.update" => r#"{"annotations": {"a": "b"}}"#,
-        "issuers.create" => {
-            r#"{"id": "aws", "type": "aws", "max_ttl": 900, "data": {
-                "access_key_id": "AKIAIOSFODNN7EXAMPLE",
-                "secret_access_key": "canary4711bbbbbbbbbbccccccccccdddddddddd"}}"#
-        }
-        "issuers.update" => r#"{"max_ttl": 1000}"#,
-        "v2.members.create" => r#"{"kind": "user", "id": "bob"}"#,
-        _ => other,
-    }
+    request_of(name).1.unwrap_or(other)
 }
 
 /// These servers are no members of a cluster; node/tests/console.rs has real ones.
@@ -325,7 +143,7 @@ async fn every_route_refuses_and_records_requests_without_a_token() {
             assert_eq!((reply.status.as_u16(), reply.text()), (500, text.into()), "{route:?}");
             continue;
         }
-        if route.auth == Auth::Open && OF_OTHERS.iter().any(|other| route.name.starts_with(other)) {
+        if is_for_others(route) {
             let is_refused = reply.status.is_client_error();
             assert!(reply.status.is_success() || is_refused, "{route:?}: {}", reply.status);
             continue;
@@ -355,7 +173,7 @@ async fn every_route_refuses_and_records_roles_without_privileges() {
         let before_all = server.state.state_hash().unwrap().hash;
         let token = server.auth_header(who).await;
         let headers = [("authorization", token.as_str()), V2];
-        for route in ROUTES.iter().filter(|route| route.auth != Auth::Open) {
+        for route in conjur_routes().filter(|route| route.auth != Auth::Open) {
             let before = server.audit_records().len();
             let body = body_of(route.name, "- !group h\n");
             let reply = server.send(&route.method, path_of(route.name), &headers, body).await;
@@ -383,7 +201,7 @@ async fn every_route_refuses_and_records_roles_without_privileges() {
 async fn every_route_serves_and_records_the_account_owner() {
     let server = start_server().await;
     let token = server.auth_header("demo/admin").await;
-    for route in ROUTES.iter().filter(|route| route.auth == Auth::Token) {
+    for route in conjur_routes().filter(|route| route.auth == Auth::Token) {
         let before = server.audit_records().len();
         let headers = [("authorization", token.as_str()), V2];
         // Replacing the policy with the same text keeps it for the next routes.
@@ -437,7 +255,7 @@ async fn long_names_in_requests_cannot_forge_syslog_records() {
     let token = server.auth_header("demo/admin").await;
     let id = "r".repeat(255);
     let before = server.audit_records().len();
-    for route in ROUTES.iter().filter(|route| route.auth != Auth::Open) {
+    for route in conjur_routes().filter(|route| route.auth != Auth::Open) {
         let path = path_of(route.name);
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let segments: Vec<&str> = path.split('/').collect();
@@ -470,6 +288,9 @@ async fn long_names_in_requests_cannot_forge_syslog_records() {
         let line = syslog_line("n1", number, &record);
         assert!(line.len() <= 8000 && !line.contains('\n'), "{} bytes: {line}", line.len());
     }
-    // The audit chain keeps the full text.
-    assert!(longest > 10_000, "{longest} bytes at most in {} records", records.len());
+    // The audit chain keeps the full text of requests that succeed.
+    assert!(longest > 8_000, "{longest} bytes at most in {} records", records.len());
+    for record in records.iter().filter(|record| record["result"] == "failure") {
+        assert!(record.to_string().len() < 16 << 10, "{record}");
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use conclave_domain::command::{Actor, Command};
 use http::{Method, StatusCode};
 use serde_json::Value;
 
@@ -160,4 +161,25 @@ async fn write_that_no_leader_has_received_is_dropped_when_its_client_disconnect
     let outcome =
         abandoned_write(|server| server.consensus.leaderless_proposals.store(5, Ordering::SeqCst));
     assert_eq!(outcome.await, ("failure".into(), StatusCode::NOT_FOUND));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn callers_of_the_vault_api_do_not_share_idempotency_keys() {
+    let server = TestServer::new();
+    let level = conclave_domain::feature_level::NEWEST;
+    server.propose(Actor::Node, Command::RaiseLevel { level });
+    server.load_policy("demo", "- !host a\n- !host b\n").await;
+    for host in ["host/a", "host/b"] {
+        let namespace = ("x-vault-namespace", "demo");
+        let key = server.api_key(&format!("demo/{host}"));
+        let body = serde_json::json!({ "role_id": host, "secret_id": key }).to_string();
+        let login = server.send(&Method::POST, "/v1/auth/approle/login", &[namespace], body).await;
+        let login = login.json();
+        let token = ("x-vault-token", login["auth"]["client_token"].as_str().unwrap());
+        let headers = [namespace, token, ("idempotency-key", "1")];
+        let reply = server.send(&Method::POST, "/v1/auth/token/revoke-self", &headers, "").await;
+        assert_eq!(reply.status, StatusCode::NO_CONTENT);
+        let reply = server.send(&Method::GET, "/v1/auth/token/lookup-self", &headers, "").await;
+        assert_eq!(reply.status, StatusCode::FORBIDDEN, "{host}");
+    }
 }

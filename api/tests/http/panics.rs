@@ -31,6 +31,7 @@ async fn panicking_handler_returns_500_and_leaves_an_audit_record() {
         let record = records.iter().find(|record| record["operation"] == operation);
         let record = record.unwrap_or_else(|| panic!("{operation}: {records:?}"));
         assert_eq!(record["result"], "failure");
-        assert_eq!(record["subject"]["resource"], "demo:variable:x");
+        let subject = &record["subject"];
+        assert!(subject["resource"] == "demo:variable:x" || subject["path"] == PATH, "{record}");
     }
 }

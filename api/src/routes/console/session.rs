@@ -127,6 +127,8 @@ pub(crate) async fn show(
         if found != Err(ApiError::UNAUTHENTICATED) {
             return Ok(ApiResponse::json(&found?));
         }
+        call.progress.claimed_role = session.role.parse().ok();
+        call.progress.tolerated_refusal = found.err();
     }
     let account = account(call)?;
     let ways = ways(call, logins, &account)?;

@@ -63,7 +63,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
         .as_deref()
     {
         Some("true") => true,
-        Some("false") | None => false,
+        Some("false" | "") | None => false,
         Some(other) => {
             let text = format!("'dryRun' must be true or false, got {other:?}");
             return Err(ApiError::InvalidArgument(text));

@@ -49,6 +49,8 @@ pub(crate) struct SingleNodeConsensus {
     pub(crate) lost_replies: AtomicU32,
     /// Commands that are committed just before the next proposals, one for each.
     pub(crate) commit_first: Mutex<Vec<Vec<u8>>>,
+    /// Commands that this node applies only at the next read barrier, like one that lags.
+    pub(crate) commit_at_barrier: Mutex<Vec<Vec<u8>>>,
     /// The last proposal.
     pub(crate) last_proposal: Mutex<Vec<u8>>,
     pub(crate) read_barrier_fails: Mutex<bool>,
@@ -68,12 +70,13 @@ impl SingleNodeConsensus {
             leaderless_proposals: AtomicU32::new(0),
             lost_replies: AtomicU32::new(0),
             commit_first: Mutex::default(),
+            commit_at_barrier: Mutex::default(),
             last_proposal: Mutex::default(),
             read_barrier_fails: Mutex::new(false),
         }
     }
 
-    pub(super) fn commit(&self, command: Vec<u8>) -> Committed {
+    pub(crate) fn commit(&self, command: Vec<u8>) -> Committed {
         let mut last = self.last_index.lock().unwrap();
         *last += 1;
         let entry = CommittedEntry {
@@ -126,10 +129,12 @@ impl Proposer for SingleNodeConsensus {
     fn read_barrier(&self) -> BoxFuture<'_, Result<u64, ReadError>> {
         Box::pin(async move {
             if *self.read_barrier_fails.lock().unwrap() {
-                Err(ReadError::NoLeader)
-            } else {
-                Ok(self.state.applied_index())
+                return Err(ReadError::NoLeader);
             }
+            for command in self.commit_at_barrier.lock().unwrap().drain(..) {
+                self.commit(command);
+            }
+            Ok(self.state.applied_index())
         })
     }
 

@@ -231,6 +231,25 @@ impl TestServer {
         headers: &[(&str, &str)],
         body: impl Into<Body>,
     ) -> Reply {
+        let reply = self.send_unlisted(peer, certificates, method, uri, headers, body).await;
+        let uri: http::Uri = uri.parse().unwrap();
+        let (path, query) = (uri.path(), uri.query().unwrap_or_default());
+        let media = reply.headers.get("content-type").map(|value| value.to_str().unwrap());
+        let problem = openapi::undocumented_response(method, path, query, reply.status, media);
+        assert_eq!(problem, None, "{method} {uri}: fix the response or api/src/openapi.rs");
+        reply
+    }
+
+    /// Like [`TestServer::send_with_certificates`], but accepts responses that OpenAPI does not list.
+    pub(crate) async fn send_unlisted(
+        &self,
+        peer: &str,
+        certificates: Arc<[CertificateDer<'static>]>,
+        method: &Method,
+        uri: &str,
+        headers: &[(&str, &str)],
+        body: impl Into<Body>,
+    ) -> Reply {
         let mut request = Request::builder().method(method).uri(uri);
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -240,13 +259,7 @@ impl TestServer {
         let response = self.service.call(request, Peer { address, certificates }).await;
         let (parts, body) = response.into_parts();
         let body = body.collect().await.unwrap().to_bytes().to_vec();
-        let reply = Reply { status: parts.status, headers: parts.headers, body };
-        let uri: http::Uri = uri.parse().unwrap();
-        let (path, query) = (uri.path(), uri.query().unwrap_or_default());
-        let media = reply.headers.get("content-type").map(|value| value.to_str().unwrap());
-        let problem = openapi::undocumented_response(method, path, query, reply.status, media);
-        assert_eq!(problem, None, "{method} {uri}: fix the response or api/src/openapi.rs");
-        reply
+        Reply { status: parts.status, headers: parts.headers, body }
     }
 
     pub(crate) async fn send(

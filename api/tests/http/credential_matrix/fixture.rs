@@ -1,0 +1,263 @@
+//! A server with one role for each kind of credential, and the events that can befall a credential.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use conclave_api::credentials::api_keys::seal_api_key;
+use conclave_api::settings::ConnectSettings;
+use conclave_domain::command::{Actor, Command, Proof};
+use conclave_domain::feature_level;
+use conclave_domain::id::{AccountName, Id};
+use conclave_domain::time::Timestamp;
+use http::Method;
+use serde_json::json;
+
+use super::credentials::{Kind, Presented};
+use crate::harness::pki::{TestCa, create_ca};
+use crate::harness::{NOW, Reply, TestServer};
+use crate::mocks::issuer::{MockIssuer, MockResponse, keys};
+
+/// The value of the variable `x`.
+pub(super) const CANARY: &str = "canary-4711";
+pub(super) const FACTORY_TOKEN: &str = "the-only-token-of-the-host-factory";
+/// An address within the roles' `restricted_to`.
+pub(super) const HOME: &str = "10.1.0.1";
+const ELSEWHERE: &str = "192.0.2.7";
+const SERVICES: [&str; 6] = [
+    "authn-jwt/ci",
+    "authn-jwt/named",
+    "authn-gcp",
+    "authn-oidc/tokens",
+    "authn-oidc/idp",
+    "authn-cert/ci",
+];
+
+const CALLERS: &str = "
+- !user {id: alice, restricted_to: [10.1.0.0/16]}
+- !host
+  id: app
+  restricted_to: [10.1.0.0/16]
+  annotations:
+    authn-jwt/ci/sub: '1'
+    authn-jwt/named/sub: '1'
+    authn-gcp/project-id: acme
+    authn-cert/ci/common-name: web
+- !group callers
+- !grant {role: !group callers, members: [!user alice, !host app]}
+- !layer l
+- !host-factory {id: hf, layers: !layer l}
+";
+const RESOURCES: &str = "
+- &all
+  - !variable x
+  - !user bob
+  - !group g
+  - !webservice conjur/audit
+  - !webservice conjur/connect/ca
+  - !webservice conjur/internal/ca
+  - !webservice conjur/internal/ca/web
+  - !webservice conjur/authn-jwt/ci
+  - !webservice conjur/authn-jwt/named
+  - !webservice conjur/authn-gcp
+  - !webservice conjur/authn-oidc/tokens
+  - !webservice conjur/authn-oidc/idp
+  - !webservice conjur/authn-cert/ci
+- !permit
+  role: !group callers
+  privileges: [read, execute, update, authenticate, issue, sign]
+  resources: *all
+";
+
+/// What has happened to a credential before it is used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Case {
+    Valid,
+    Missing,
+    Forged,
+    Expired,
+    Revoked,
+    /// The role's API key was rotated.
+    Rotated,
+    /// The same, but this node learns of it only at the request's read barrier.
+    RotatedAtBarrier,
+    Disabled,
+    Deleted,
+    /// The role was deleted and declared again.
+    Recreated,
+    /// It belongs to the role with the same name in another account.
+    OtherAccount,
+    WrongAddress,
+    StaleFollower,
+}
+
+impl Case {
+    pub(super) const ALL: [Self; 13] = [
+        Self::Valid,
+        Self::Missing,
+        Self::Forged,
+        Self::Expired,
+        Self::Revoked,
+        Self::Rotated,
+        Self::RotatedAtBarrier,
+        Self::Disabled,
+        Self::Deleted,
+        Self::Recreated,
+        Self::OtherAccount,
+        Self::WrongAddress,
+        Self::StaleFollower,
+    ];
+}
+
+pub(super) struct Fixture<'a> {
+    pub(super) server: TestServer,
+    pub(super) issuer: &'a MockIssuer,
+    pub(super) client_ca: TestCa,
+}
+
+impl<'a> Fixture<'a> {
+    /// A new server, and a credential in this state.
+    pub(super) async fn prepare(
+        issuer: &'a MockIssuer,
+        kind: Kind,
+        case: Case,
+    ) -> (Self, Presented) {
+        let account = if case == Case::OtherAccount { "other" } else { "demo" };
+        let fixture = Self::new(issuer, if kind == Kind::Session { account } else { "demo" }).await;
+        if case == Case::OtherAccount {
+            fixture.server.load_policy(account, &[CALLERS, RESOURCES].concat()).await;
+        }
+        if kind.is_external() {
+            fixture.configure_authenticators().await;
+        }
+        let mut presented = Presented::obtain(&fixture, kind, account).await;
+        fixture.bring_about(case, &mut presented).await;
+        (fixture, presented)
+    }
+
+    async fn new(issuer: &'a MockIssuer, console_account: &str) -> Self {
+        let demo = AccountName::new("demo").unwrap();
+        let server = TestServer::with_outbound_calls(|settings| {
+            settings.dynamic_secrets_enabled = true;
+            settings.authenticators = SERVICES.map(str::to_owned).into();
+            settings.clouds.google_uri.clone_from(&issuer.url);
+            settings.clouds.authorities = Some(issuer.ca_pem.clone());
+            settings.seed_accounts = vec![demo.clone()];
+            settings.vault_account = Some(demo.clone());
+            settings.console.account = AccountName::new(console_account).ok();
+            settings.console.log_in = vec!["password".to_owned()];
+            let (account, datacenter) = (demo.clone(), "dc1".to_owned());
+            settings.connect =
+                Some(ConnectSettings { account, datacenter, allows_by_default: false });
+        });
+        server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+        server.load_policy("demo", &[CALLERS, RESOURCES].concat()).await;
+        server.set_variable("x", CANARY).await;
+        let factory: Id = "demo:host_factory:hf".parse().unwrap();
+        let token = seal_api_key(&server.vault.load_full().unwrap(), &factory, FACTORY_TOKEN);
+        let create = Command::CreateHostFactoryTokens {
+            factory,
+            tokens: vec![token.unwrap()],
+            cidr: vec!["10.1.0.0/16".parse().unwrap()],
+            expires_at: Timestamp((NOW + 3600) * 1000),
+            uses: None,
+        };
+        server.propose(Actor::Node, create);
+        Self { server, issuer, client_ca: create_ca("Acme") }
+    }
+
+    async fn configure_authenticators(&self) {
+        self.issuer.publish_keys(&[&keys()[0]]);
+        let (url, ca) = (self.issuer.url.as_str(), self.issuer.ca_pem.as_str());
+        let metadata = json!({
+            "issuer": url, "jwks_uri": format!("{url}/keys"),
+            "authorization_endpoint": format!("{url}/auth"), "token_endpoint": format!("{url}/token"),
+        });
+        self.issuer.set_response("/.well-known/openid-configuration", MockResponse::Json(metadata));
+        let client_ca = self.client_ca.pem();
+        let mut values = vec![
+            ("authn-jwt/ci", "token-app-property", "host"),
+            ("authn-oidc/tokens", "id-token-user-property", "user"),
+            ("authn-oidc/idp", "client-id", "conjur/demo/host/app"),
+            ("authn-oidc/idp", "client-secret", "secret"),
+            ("authn-oidc/idp", "claim-mapping", "user"),
+            ("authn-oidc/idp", "redirect-uri", "http://127.0.0.1/callback"),
+            ("authn-cert/ci", "ca-cert", &client_ca),
+            ("authn-cert/ci", "trust-domain", "acme.example"),
+        ];
+        for service in ["authn-jwt/ci", "authn-jwt/named", "authn-oidc/tokens", "authn-oidc/idp"] {
+            values.extend([(service, "provider-uri", url), (service, "ca-cert", ca)]);
+        }
+        for (service, name, value) in values {
+            let id = format!("conjur/{service}/{name}");
+            self.server.load_policy("demo", &format!("- !variable {id}\n")).await;
+            self.server.set_variable(&id, value).await;
+        }
+    }
+
+    /// Makes the provider answer any authorization code with this ID token.
+    pub(super) fn exchange_codes_for(&self, id_token: &str) {
+        let answer = json!({ "access_token": "x", "token_type": "Bearer", "id_token": id_token });
+        self.issuer.set_response("/token", MockResponse::Json(answer));
+    }
+
+    async fn bring_about(&self, case: Case, presented: &mut Presented) {
+        let delete = "- !delete {record: !user alice}\n- !delete {record: !host app}\n\
+                      - !delete {record: !host-factory hf}\n";
+        match case {
+            Case::Valid | Case::OtherAccount => {}
+            Case::Missing => presented.withhold(),
+            Case::Forged => presented.forge(),
+            Case::Expired => self.server.clock.advance(Duration::from_hours(72)),
+            Case::Revoked => presented.revoke(self).await,
+            Case::Rotated => self.rotations().into_iter().for_each(|command| {
+                self.server.consensus.commit(command);
+            }),
+            Case::RotatedAtBarrier => {
+                *self.server.consensus.commit_at_barrier.lock().unwrap() = self.rotations();
+            }
+            Case::Disabled => {
+                self.update_policy(&CALLERS.replace("10.1.0.0/16", "0.0.0.0/32")).await
+            }
+            Case::Deleted => self.update_policy(delete).await,
+            Case::Recreated => {
+                self.update_policy(delete).await;
+                self.update_policy(CALLERS).await;
+            }
+            Case::WrongAddress => presented.from = ELSEWHERE,
+            Case::StaleFollower => {
+                self.server.become_follower_without_leader();
+                *self.server.consensus.age.lock().unwrap() = Some(Duration::from_hours(24 * 30));
+            }
+        }
+    }
+
+    /// Commands that rotate the API keys of both callers.
+    fn rotations(&self) -> Vec<Vec<u8>> {
+        let vault = self.server.vault.load_full().unwrap();
+        let commands = ["demo:user:alice", "demo:host:app"].map(|role| {
+            let role: Id = role.parse().unwrap();
+            let key = seal_api_key(&vault, &role, "another-key").unwrap();
+            let command = Command::RotateApiKey { role, key, proof: Proof::Token };
+            self.server.envelope(Actor::Role("demo:user:admin".parse().unwrap()), command)
+        });
+        commands.into()
+    }
+
+    async fn update_policy(&self, text: &str) {
+        let uri = "/policies/demo/policy/root";
+        let reply = self.server.send_as("demo/admin", &Method::PATCH, uri, text.to_owned()).await;
+        assert!(reply.status.is_success(), "{}", reply.text());
+    }
+
+    pub(super) async fn send(
+        &self,
+        from: &str,
+        method: &Method,
+        uri: &str,
+        headers: &[(&str, &str)],
+        body: impl Into<Body>,
+    ) -> Reply {
+        self.server.send_unlisted(from, Arc::default(), method, uri, headers, body).await
+    }
+}
