@@ -167,6 +167,22 @@ fn authenticators_from_environment_replace_configured_ones() {
 }
 
 #[test]
+fn token_lifetimes_come_from_the_file_or_from_the_variables_of_conjur() {
+    let lifetimes = |config: Config| (config.api.user_token_seconds, config.api.host_token_seconds);
+    assert_eq!(lifetimes(parse(&sample_with("[api]", "[api]")).unwrap()), (480, 480));
+    let text = sample_with("[api]", "[api]\nuser_token_ttl_s = 600\nhost_token_ttl_s = 120");
+    assert_eq!(lifetimes(parse(&text).unwrap()), (600, 120));
+    let with = |seconds: &str| {
+        let host_token_ttl = Some(seconds.to_owned());
+        parse_with(&text, ServerEnvironment { host_token_ttl, ..ServerEnvironment::default() })
+    };
+    assert_eq!(lifetimes(with("3600").unwrap()), (600, 3600));
+    for wrong in ["0", "soon", "-5", "99999999"] {
+        assert!(with(wrong).is_err(), "{wrong}");
+    }
+}
+
+#[test]
 fn audit_output_with_missing_or_unneeded_keys_is_refused() {
     let output = |text: &str| {
         let output = format!("[[audit.output]]\n{text}\n[policy]");

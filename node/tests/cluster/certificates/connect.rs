@@ -132,6 +132,37 @@ async fn privileges_apply_to_one_service_and_one_operation() {
     assert_eq!(leaf(&mesh.web, "web").await, web_leaf);
 }
 
+#[tokio::test]
+async fn waiting_request_gets_no_new_key_after_its_api_key_was_rotated() {
+    let mesh = Mesh::start().await;
+    mesh.cluster.leader().await.restart_with_api_setting("waiting_per_client_max = 1").await;
+    let stolen = leaf_response(&mesh.web, "web").await;
+    let path = format!("/v1/agent/connect/ca/leaf/web?index={}", stolen.header("x-consul-index"));
+    let request = mesh.web.get(&path);
+    // When one of two is refused for the limit, the other one is waiting.
+    let both = [Box::pin(request.send()), Box::pin(request.send())];
+    let (refused, _, mut waiting) = futures::future::select_all(both).await;
+    refused.assert_status(StatusCode::TOO_MANY_REQUESTS);
+
+    let rotation = format!("/authn/{ACCOUNT}/api_key?role=host:web");
+    mesh.cluster.admin().await.put(&rotation).send().await.assert_status(StatusCode::OK);
+    let first = leaf(&mesh.admin, "web").await;
+    revoke(&mesh.admin, &first).await.assert_status(StatusCode::OK);
+    assert_ne!(leaf(&mesh.admin, "web").await.serial(), first.serial());
+    waiting.remove(0).await.assert_status(StatusCode::FORBIDDEN);
+}
+
+#[tokio::test]
+async fn intentions_with_the_same_idempotency_key_are_both_stored() {
+    let mesh = Mesh::start().await;
+    for source in ["a", "b"] {
+        let path = format!("/v1/connect/intentions/exact?source={source}&destination=web");
+        let request = mesh.admin.put(&path).header("idempotency-key", "1");
+        request.json(&json!({ "Action": "deny" })).send().await.assert_status(StatusCode::OK);
+        mesh.admin.get(&path).send().await.assert_status(StatusCode::OK);
+    }
+}
+
 /// A cluster with Connect enabled, and Consul clients for the roles in [`POLICY`].
 struct Mesh {
     cluster: DevCluster,

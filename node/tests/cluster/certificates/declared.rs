@@ -68,9 +68,27 @@ async fn issuing_reissuing_and_revoking_need_their_privileges() {
     let chain = next_certificate(&consumer, None).await;
     for path in ["gateway/renew".to_owned(), format!("{}/revoke", chain.serial())] {
         let response = consumer.post(&format!("/certificates/{ACCOUNT}/{path}")).send().await;
-        response.assert_status(StatusCode::FORBIDDEN);
+        // The consumer sees neither the policy nor the certificate's record.
+        response.assert_status(StatusCode::NOT_FOUND);
     }
     ca.verifier().await.with_crl(&ca.crl().await).assert_valid_server(&chain, NAME);
+}
+
+#[tokio::test]
+async fn reader_of_a_profile_sees_how_many_consumers_there_are_but_not_who() {
+    let ca = InternalCa::start().await;
+    ca.admin.load_policy(&format!("{DECLARATION}{PERMIT}")).await;
+    next_certificate(&ca.login("host/shop").await, None).await;
+    let path = format!("/certificates/{ACCOUNT}");
+    let for_admin = ca.admin.get(&path).send().await;
+    assert!(for_admin.text().contains("host:shop") && for_admin.text().contains("gateway"));
+
+    let for_auditor = ca.login("host/auditor").await.get(&path).send().await;
+    let text = for_auditor.assert_status(StatusCode::OK).text();
+    assert!(!text.contains("host:shop") && !text.contains("gateway"), "{text}");
+    let inventory = for_auditor.json();
+    let mut entries = inventory["certificates"].as_array().unwrap().iter();
+    assert!(entries.any(|entry| entry["consumer_count"].as_u64() > Some(0)), "{inventory}");
 }
 
 /// Waits until the variables hold a certificate with another serial number than `previous`. Certificate and key are

@@ -117,6 +117,36 @@ async fn requests_beyond_policy_are_refused() {
     verifier.assert_valid_server(&chain(&issued, text(&issued["private_key"])), NAME);
 }
 
+#[tokio::test]
+async fn revoking_a_revoked_certificate_still_needs_the_privilege() {
+    let ca = InternalCa::start().await;
+    let shop = login(&ca, "host/shop").await;
+    let issued = data(&post(&shop, ISSUE, &json!({ "common_name": NAME })).await);
+    let revoke = json!({ "serial_number": issued["serial_number"] });
+    for _ in 0..2 {
+        post(&shop, REVOKE, &revoke).await.assert_status(StatusCode::OK);
+    }
+    let signer = login(&ca, "host/signer").await;
+    post(&signer, REVOKE, &revoke).await.assert_status(StatusCode::FORBIDDEN);
+}
+
+#[tokio::test]
+async fn names_per_certificate_and_certificates_per_host_are_limited() {
+    let ca = InternalCa::start().await;
+    ca.cluster.leader().await.restart_with_api_setting("certificates_per_host_max = 2").await;
+    let shop = login(&ca, "host/shop").await;
+    let names: Vec<String> = (0..100).map(|at| format!("n{at}.corp.example")).collect();
+    let too_many = json!({ "common_name": NAME, "alt_names": names.join(",") });
+    post(&shop, ISSUE, &too_many).await.assert_status(StatusCode::BAD_REQUEST);
+
+    let request = json!({ "common_name": NAME });
+    for status in [StatusCode::OK, StatusCode::OK, StatusCode::TOO_MANY_REQUESTS] {
+        post(&shop, ISSUE, &request).await.assert_status(status);
+    }
+    let csr = json!({ "csr": Csr::new(&[NAME]).pem() });
+    post(&login(&ca, "host/signer").await, SIGN, &csr).await.assert_status(StatusCode::OK);
+}
+
 async fn login_response(ca: &InternalCa, role_id: &str, secret_id: &str) -> Response {
     let credentials = json!({ "role_id": role_id, "secret_id": secret_id });
     post(&ca.client, "/v1/auth/approle/login", &credentials).await
