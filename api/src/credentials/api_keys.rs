@@ -73,7 +73,10 @@ pub(crate) fn open_api_key(
     role: &RoleId,
     sealed: &Sealed,
 ) -> Result<Zeroizing<String>, ApiError> {
-    #[expect(clippy::disallowed_methods, reason = "a role's key is governed by proof, not by a permit")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a role's key is governed by proof, not by a permit"
+    )]
     let opened = vault
         .open(role, sealed)
         .map_err(|fault| ApiError::Internal(format!("API key of {role}: {fault}")))?;
