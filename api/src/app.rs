@@ -30,6 +30,9 @@ use crate::wire::query::Query;
 /// Identifies a request in responses and audit records; sent by the client or generated here.
 pub(crate) const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static("x-request-id");
 
+/// Anybody can send a long path, so the log has only its beginning.
+const LOGGED_PATH_BYTES_MAX: usize = 512;
+
 /// The HTTP application, shared by all listeners.
 pub struct App {
     services: Arc<Services>,
@@ -164,12 +167,14 @@ fn log_request(
     status: StatusCode,
     took: Duration,
 ) {
+    let path = redact_path(path);
+    let path = &path[..path.floor_char_boundary(LOGGED_PATH_BYTES_MAX)];
     let status = status.as_u16();
     let ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
     if status >= 400 {
-        tracing::info!(%request_id, %ip, %method, path = redact_path(path), status, ms, "http.request");
+        tracing::info!(%request_id, %ip, %method, path, status, ms, "http.request");
     } else {
-        tracing::debug!(%request_id, %ip, %method, path = redact_path(path), status, ms, "http.request");
+        tracing::debug!(%request_id, %ip, %method, path, status, ms, "http.request");
     }
 }
 

@@ -17,7 +17,7 @@ use crate::request::context::RequestContext;
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct LoginDryRun {
     /// Whether the login would succeed.
-    fits: bool,
+    pub(crate) fits: bool,
     /// The role, if it is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     role: Option<String>,

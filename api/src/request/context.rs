@@ -110,7 +110,7 @@ pub(crate) struct Progress {
     pub(crate) conditions: Conditions,
     /// The role that a credential names, where the request has no verified caller.
     pub(crate) claimed_role: Option<RoleId>,
-    /// A refusal to record, although the request is answered as if it were anonymous.
+    /// A refusal to record, although the request itself succeeds.
     pub(crate) tolerated_refusal: Option<ApiError>,
     /// Whether the credential is a session of the web console.
     pub(crate) is_from_console: bool,

@@ -127,7 +127,10 @@ fn rows_text(rows: &[Value]) -> Text {
         };
         let consumers: Vec<&Value> = row["consumers"].as_array().into_iter().flatten().collect();
         let behind = consumers.iter().filter(|one| one["is_behind"] == true).count();
-        let used_by = match (consumers.len(), behind) {
+        // The counts include roles that the caller may not see. Older servers do not send them.
+        let count = |name: &str, listed: usize| row[name].as_u64().unwrap_or(listed as u64);
+        let counts = (count("consumer_count", consumers.len()), count("behind_count", behind));
+        let used_by = match counts {
             (0, _) => "-".to_owned(),
             (all, 0) => all.to_string(),
             (all, behind) => format!("{all}, {behind} behind"),

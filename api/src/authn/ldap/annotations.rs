@@ -18,13 +18,34 @@ pub(super) const LOGIN_ATTRIBUTE_ANNOTATION: &str = "ldap-authn/login_attribute"
 /// The annotation with the DN below which the groups are that users get for their tokens.
 pub(super) const GROUP_BASE_DN_ANNOTATION: &str = "ldap-authn/group_base_dn";
 
+/// What may follow `ldap-authn/` in the name of an annotation.
+const SETTINGS: [&str; 11] = [
+    "api_key_recheck",
+    "base_dn",
+    "bind_dn",
+    "branch",
+    "connect_type",
+    "filter_template",
+    "group_base_dn",
+    "host",
+    "login_attribute",
+    "port",
+    "uri",
+];
+
 pub(super) fn parse_recheck(text: &str) -> Result<Duration, String> {
     duration::parse(text)
         .ok_or_else(|| format!("{RECHECK_ANNOTATION} = {text:?} is not a duration such as PT5M"))
 }
 
-/// Why the annotations about users are not valid; `None` if they are.
+/// Why the status of a service reports its annotations as invalid; `None` if they are valid.
 pub(super) fn validate_annotations(state: &State, webservice: &ResourceId) -> Option<String> {
+    let names = state.annotations(webservice).map(|(name, _)| name);
+    let mut names = names.filter_map(|name| name.strip_prefix("ldap-authn/"));
+    if let Some(name) = names.find(|name| !SETTINGS.contains(name)) {
+        let known = SETTINGS.join(", ");
+        return Some(format!("the setting {name:?} is unknown and ignored; use one of {known}"));
+    }
     let annotation = |name| state.annotation(webservice, name).map(|one| one.value.trim());
     if let Some(Err(reason)) = annotation(RECHECK_ANNOTATION).map(parse_recheck) {
         return Some(reason);
@@ -47,6 +68,16 @@ fn user_id_suffix(state: &State, webservice: &ResourceId) -> String {
         None | Some("" | "root") => String::new(),
         Some(branch) => format!("@{}", branch.replace('/', "-")),
     }
+}
+
+/// A typed login without the suffix of the service's branch.
+pub(super) fn without_suffix<'a>(
+    state: &State,
+    webservice: &ResourceId,
+    login: &'a str,
+) -> &'a str {
+    let short = login.strip_suffix(&user_id_suffix(state, webservice));
+    short.filter(|short| is_valid_login(short)).unwrap_or(login)
 }
 
 /// The login of a user in the directory of a service; `None` if the user is not in its branch.

@@ -319,6 +319,7 @@ impl LdapAuthenticator {
                 return Ok(person.role);
             }
         }
+        let login = annotations::without_suffix(call.version().view().state, webservice, login);
         let directory = read_client(call, webservice)?;
         let found = match self
             .directories

@@ -8,7 +8,7 @@ use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue};
 use http::{Method, StatusCode};
 
 use super::{
-    attempted_role, authn_event, check_failure_limit, normalize_failure_key,
+    attempted_role, authn_event, check_failure_limit, name_verified_role, normalize_failure_key,
     set_audit_user_if_known,
 };
 use crate::audit::AuditEvent;
@@ -66,7 +66,7 @@ pub(crate) async fn authenticate_attempt(
     };
     set_audit_role(call, attempt, &role);
     if let Some(event) = call.audit_events.first_mut() {
-        event.user = Some(role.to_string());
+        name_verified_role(event, &who, &role);
         if !call.token_groups.is_empty() {
             let groups: Vec<&str> = call.token_groups.iter().map(Id::identifier).collect();
             event.subject.push(("groups".into(), groups.join(",")));

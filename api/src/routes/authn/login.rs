@@ -6,7 +6,7 @@ use zeroize::Zeroizing;
 
 use super::authenticate::record_refusal;
 use super::{
-    attempted_role, authn_event, check_failure_limit, normalize_failure_key,
+    attempted_role, authn_event, check_failure_limit, name_verified_role, normalize_failure_key,
     set_audit_user_if_known, verify_basic_auth,
 };
 use crate::authenticator_names::DEFAULT;
@@ -54,7 +54,7 @@ pub(crate) async fn log_in(
         log_in_at_service(call, logins, authenticator, service).await?
     };
     if let Some(event) = call.audit_events.first_mut() {
-        event.user = Some(role.to_string());
+        name_verified_role(event, &who, &role);
     }
     Ok(role)
 }

@@ -84,6 +84,18 @@ pub(super) fn set_audit_user_if_known(call: &mut RequestContext, attempted: &str
     }
 }
 
+/// Names the role that has logged in. With a directory, it may differ from what was typed.
+pub(super) fn name_verified_role(event: &mut AuditEvent, attempted: &str, role: &RoleId) {
+    let role = role.to_string();
+    if let Some(rest) = event.success_message.strip_prefix(&format!("{attempted} ")) {
+        event.success_message = format!("{role} {rest}");
+    }
+    for (_, value) in event.subject.iter_mut().filter(|(name, _)| name == "role") {
+        value.clone_from(&role);
+    }
+    event.user = Some(role);
+}
+
 /// The audit event of a login attempt. The user is unknown until the role is known to exist.
 pub(super) fn authn_event(
     operation: &'static str,

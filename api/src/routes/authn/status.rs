@@ -56,6 +56,13 @@ pub(crate) async fn try_token(
     let report = report.finish().ok_or_else(|| {
         ApiError::Unprocessable(format!("{} does not use tokens", attempt.authenticator))
     })?;
+    if attempt.authenticator == LDAP {
+        if let Some(event) = call.audit_events.first_mut() {
+            event.subject.push(("login".into(), attempt.login.unwrap_or_default()));
+        }
+        let failure = ApiError::credential(ApiError::UNAUTHENTICATED, "the test login has failed");
+        call.progress.tolerated_refusal = (!report.fits).then_some(failure);
+    }
     Ok(ApiResponse::json(&report))
 }
 

@@ -17,6 +17,12 @@ use crate::wire::time::whole_seconds;
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let ca = ca_in_path(call)?;
+    if ca.name == "auth/token" {
+        return Err(refused(
+            "a token can only be revoked by its holder, with auth/token/revoke-self; to end all \
+             tokens of a role, rotate its API key",
+        ));
+    }
     let caller = call.ca_caller()?;
     add_event(call, "revoke", &ca, "revoked a certificate of");
     let fields = Fields::take(call).await?;

@@ -7,7 +7,7 @@ use conclave_domain::time::Timestamp;
 use http::StatusCode;
 use serde_json::json;
 
-use super::body::{Fields, answer, login_answer};
+use super::body::{Fields, answer, login_answer, refused};
 use super::caller::token;
 use super::login::TOKEN_SECONDS;
 use crate::credentials::access_token::VerifiedToken;
@@ -73,15 +73,18 @@ pub(crate) async fn renew(call: &mut RequestContext) -> Result<ApiResponse, ApiE
     Ok(login_answer(call, &auth))
 }
 
-/// Makes the token invalid on all nodes. Tokens with an API key stay valid: others use that key, too.
+/// Makes the token of a Vault login invalid on all nodes. Other tokens cannot be revoked one by one.
 pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let caller = call.caller()?.clone();
-    if let Some(id) = caller.revocation_id.clone() {
-        let request_id = call.command_id(&sha256(&id.value))?;
-        let command =
-            AcmeCommand::SpendToken { id, expires_at: Timestamp(caller.expires_at * 1000) };
-        let command = Command::ServiceCa(CaCommand::Acme(Box::new(command)));
-        call.propose(request_id, Actor::Role(caller.role.clone()), command).await??;
-    }
+    let id = caller.revocation_id.clone().ok_or_else(|| {
+        refused(
+            "only tokens from a Vault login can be revoked: a token from `conclave cert token` \
+             ends when its API key is rotated, and an access token when it expires",
+        )
+    })?;
+    let request_id = call.command_id(&sha256(&id.value))?;
+    let command = AcmeCommand::SpendToken { id, expires_at: Timestamp(caller.expires_at * 1000) };
+    let command = Command::ServiceCa(CaCommand::Acme(Box::new(command)));
+    call.propose(request_id, Actor::Role(caller.role.clone()), command).await??;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }

@@ -58,6 +58,8 @@ async fn disabled_service_can_be_tested_and_a_broken_one_keeps_its_administrator
         reports.push(server.send(&Method::POST, status, &form, body).await.json());
     }
     assert_eq!([&reports[0]["fits"], &reports[1]["fits"]], [true, false], "{reports:?}");
+    let record = server.last_record();
+    assert_eq!([&record["result"], &record["subject"]["login"]], ["failure", "alice"]);
 
     let session = async |login: &str| {
         let key = server.api_key(&format!("demo/{login}"));
@@ -69,4 +71,15 @@ async fn disabled_service_can_be_tested_and_a_broken_one_keeps_its_administrator
     fixture.enable_service("corp").await;
     assert_eq!(ask(server, &admin, "/ui/api/whoami").await.status, StatusCode::OK);
     assert_eq!(ask(server, &bob, "/ui/api/whoami").await.status, StatusCode::UNAUTHORIZED);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn misspelled_setting_fails_the_status_but_not_logins() {
+    let fixture = LdapFixture::new().await;
+    let uri = fixture.slapd.start_tls_url();
+    let annotations = [("uri", &*uri), ("api_key_rechek", "PT5M")];
+    fixture.add_service("typo", &annotations, SEARCHER_PASSWORD).await;
+    let status = fixture.server.authenticator_status("authn-ldap/typo").await;
+    assert!(status.status.is_server_error() && status.text().contains("api_key_rechek"));
+    assert_eq!(fixture.login("typo", "alice", PASSWORD).await.status, StatusCode::OK);
 }
