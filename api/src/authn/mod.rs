@@ -34,4 +34,4 @@ pub(crate) use basic_auth::basic_credentials;
 pub(crate) use dry_run::LoginDryRun;
 pub(crate) use jwt_verification::TOKEN_BYTES_MAX;
 pub(crate) use registry::Registry;
-pub(crate) use verifier::explain_directory_error;
+pub(crate) use verifier::{Verifier, explain_directory_error};

@@ -93,7 +93,6 @@ impl Verifier {
 
     /// The role that a credential names, if its signature shows that the cluster has issued it.
     pub(crate) fn signed_role(
-        &self,
         call: &mut RequestContext,
         credential: &Credential,
     ) -> Option<RoleId> {

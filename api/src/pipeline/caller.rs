@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 use super::entry::Entry;
-use crate::authn::{Denied, Registry};
+use crate::authn::{Denied, Registry, Verifier};
 use crate::credentials::access_token::TokenError;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
@@ -32,8 +32,7 @@ pub(super) async fn establish(
 ) -> Result<(), ApiError> {
     call.principal = None;
     if let Err(error) = pass_barrier(call, entry, credential).await {
-        call.progress.claimed_role =
-            credential.and_then(|one| logins.verifier.signed_role(call, one));
+        call.progress.claimed_role = credential.and_then(|one| Verifier::signed_role(call, one));
         return Err(error);
     }
     let Some(credential) = credential else { return Ok(()) };

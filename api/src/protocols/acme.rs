@@ -28,11 +28,12 @@ impl Protocol for Acme {
     }
 
     fn error_response(&self, _call: &RequestContext, error: ApiError) -> Response<Body> {
-        let error = match error {
-            ApiError::Credential { response, .. } if matches!(*response, ApiError::Acme { .. }) => {
-                *response
-            }
-            other => other,
+        let error = if let ApiError::Credential { response, .. } = &error
+            && matches!(**response, ApiError::Acme { .. })
+        {
+            (**response).clone()
+        } else {
+            error
         };
         let (kind, location) = if let ApiError::Acme { kind, location, .. } = &error {
             (*kind, location.clone())

@@ -20,6 +20,9 @@ use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
 use crate::wire::query::secret_form_value;
 
+/// An authenticator, with the webservice that configures it.
+type Service = (Arc<dyn Authenticator>, ResourceId);
+
 pub(crate) async fn show(
     call: &mut RequestContext,
     logins: &Registry,
@@ -72,10 +75,7 @@ fn status_refusal(error: StatusError) -> ApiError {
 }
 
 /// The authenticator that a request names, if the caller may see its status.
-fn find_authenticator(
-    call: &mut RequestContext,
-    logins: &Registry,
-) -> Result<(Arc<dyn Authenticator>, ResourceId), ApiError> {
+fn find_authenticator(call: &mut RequestContext, logins: &Registry) -> Result<Service, ApiError> {
     let authenticator = call.params.authenticator.clone().unwrap_or_default();
     let service = call.params.service.clone();
     let who = if call.principal.is_some() { call.user() } else { UNKNOWN_ROLE.to_owned() };
@@ -100,7 +100,7 @@ fn check_authenticator(
     logins: &Registry,
     authenticator: &str,
     service: Option<&str>,
-) -> Result<Result<(Arc<dyn Authenticator>, ResourceId), StatusError>, ApiError> {
+) -> Result<Result<Service, StatusError>, ApiError> {
     let name = full_name(authenticator, service);
     let wrong = |status, class, message| Ok(Err(StatusError { status, class, message }));
     let unsupported = format!("CONJ00001E Authenticator '{authenticator}' is not supported");

@@ -128,7 +128,7 @@ pub(crate) async fn show(
 ) -> Result<ApiResponse, ApiError> {
     start_audited(call, "authenticators", "get", "retrieved", "authenticator")?;
     let named = NamedAuthenticator::from_path(call)?;
-    let document = visible_document(call, authenticators, &named).await?;
+    let document = visible_document(call, authenticators, &named)?;
     Ok(secret_response(call, StatusCode::OK, &document))
 }
 
@@ -155,7 +155,7 @@ pub(crate) async fn update(
         Ok(PlannedChange::new("update", &named.webservice, toggled.into_iter().collect()))
     })
     .await?;
-    let document = visible_document(call, authenticators, &named).await?;
+    let document = visible_document(call, authenticators, &named)?;
     Ok(secret_response(call, StatusCode::OK, &document))
 }
 
@@ -219,7 +219,7 @@ pub(crate) async fn create(
         Ok(PlannedChange::new("create", &request.branch, request.changes(state, &vault)?))
     })
     .await?;
-    let document = visible_document(call, authenticators, &request.named).await?;
+    let document = visible_document(call, authenticators, &request.named)?;
     Ok(secret_response(call, StatusCode::CREATED, &document))
 }
 
@@ -283,7 +283,7 @@ fn authenticator_not_found(account: &AccountName, name: &str) -> ApiError {
 }
 
 /// The document of an authenticator, if the caller may see it.
-async fn visible_document(
+fn visible_document(
     call: &mut RequestContext,
     authenticators: &Registry,
     named: &NamedAuthenticator,

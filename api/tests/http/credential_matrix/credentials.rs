@@ -67,7 +67,12 @@ impl Kind {
         match self {
             Self::Session | Self::Basic | Self::ApiKey | Self::Oidc => "demo:user:alice",
             Self::HostFactoryToken => "demo:host_factory:hf",
-            _ => "demo:host:app",
+            Self::AccessToken
+            | Self::VaultToken
+            | Self::KeyToken
+            | Self::AcmeAccount
+            | Self::Jwt
+            | Self::Certificate => "demo:host:app",
         }
     }
 
@@ -204,10 +209,17 @@ impl Presented {
                 fixture.send(HOME, &Method::POST, uri, &[token], "").await
             }
             Kind::AcmeAccount => self.acme.as_ref().unwrap().deactivate(fixture).await,
-            _ => {
+            Kind::HostFactoryToken => {
                 let uri = format!("/host_factory_tokens/{FACTORY_TOKEN}");
                 fixture.server.send_as("demo/admin", &Method::DELETE, &uri, "").await
             }
+            Kind::AccessToken
+            | Kind::KeyToken
+            | Kind::Basic
+            | Kind::ApiKey
+            | Kind::Jwt
+            | Kind::Oidc
+            | Kind::Certificate => panic!("{:?} cannot be revoked", self.kind),
         };
         assert!(reply.status.is_success(), "{}", reply.text());
     }
@@ -259,7 +271,7 @@ impl Presented {
             Kind::Basic => {
                 // A role may only use its own password for its own key.
                 draft.uri = draft.uri.replace("user:bob", "user:alice");
-                draft.body = "Correct-Horse-9-Battery".to_owned();
+                "Correct-Horse-9-Battery".clone_into(&mut draft.body);
                 draft.headers.push(("authorization", basic_header("alice", secret)));
             }
             Kind::HostFactoryToken => {

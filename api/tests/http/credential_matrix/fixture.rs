@@ -217,7 +217,7 @@ impl<'a> Fixture<'a> {
                 *self.server.consensus.commit_at_barrier.lock().unwrap() = self.rotations();
             }
             Case::Disabled => {
-                self.update_policy(&CALLERS.replace("10.1.0.0/16", "0.0.0.0/32")).await
+                self.update_policy(&CALLERS.replace("10.1.0.0/16", "0.0.0.0/32")).await;
             }
             Case::Deleted => self.update_policy(delete).await,
             Case::Recreated => {

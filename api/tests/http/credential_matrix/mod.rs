@@ -48,8 +48,8 @@ fn expected(kind: Kind, case: Case, route: &Route) -> Option<Expected> {
     let refused_if = |condition| Some(if condition { Refused } else { Served });
     match case {
         Case::Valid => Some(Served),
-        Case::Missing if ANONYMOUS.contains(&route.name) => None,
-        Case::Missing | Case::Forged | Case::Deleted => Some(Refused),
+        Case::Missing => (!ANONYMOUS.contains(&route.name)).then_some(Refused),
+        Case::Forged | Case::Deleted => Some(Refused),
         Case::Expired => kind.expires().then_some(Refused),
         Case::Revoked => kind.is_revocable().then_some(Refused),
         Case::Rotated => refused_if(kind.depends_on_api_key()),
@@ -57,15 +57,14 @@ fn expected(kind: Kind, case: Case, route: &Route) -> Option<Expected> {
             (kind.depends_on_api_key() && route.barrier != Barrier::Local).then_some(Refused)
         }
         // A host factory is a role, but has no `restricted_to`: its tokens have their own ranges.
-        Case::Disabled if kind == Kind::HostFactoryToken => None,
-        Case::Disabled => Some(Refused),
+        Case::Disabled => (kind != Kind::HostFactoryToken).then_some(Refused),
         Case::Recreated => refused_if(!is_access_token && !kind.is_external()),
         Case::OtherAccount if kind.is_external() || kind == Kind::HostFactoryToken => None,
-        Case::OtherAccount if kind == Kind::Session => Some(Stranger),
-        Case::OtherAccount if kind.is_signed_token() && route.protocol_name() != "vault" => {
-            Some(Stranger)
+        Case::OtherAccount => {
+            let is_confined = route.protocol_name() == "vault";
+            let is_known = kind == Kind::Session || kind.is_signed_token() && !is_confined;
+            Some(if is_known { Stranger } else { Refused })
         }
-        Case::OtherAccount => Some(Refused),
         // As in Conjur, an access token was checked when it was issued. It must not yield an API key.
         Case::WrongAddress => refused_if(!is_access_token || route.name == "authn.rotate"),
         Case::StaleFollower if is_access_token && route.access != Access::Write => Some(Served),
