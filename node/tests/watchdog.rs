@@ -17,7 +17,9 @@ use conclave::watchdog::Watchdog;
 use conclave_api::audit::{Outcome, Record, Severity};
 use conclave_domain::time::Timestamp;
 use conclave_storage::failpoint::Action;
+use futures::FutureExt as _;
 use tokio::runtime::{Builder, Handle};
+use tokio::task::JoinSet;
 
 use self::in_process::{issue_seed, start_single_node, wait_until, write_config};
 
@@ -82,13 +84,18 @@ async fn node_that_does_not_apply_committed_entries_is_unhealthy_and_exits() {
 async fn leader_that_serves_no_requests_hands_over_and_stays_if_it_recovers() {
     let (_folder, first) = start_single_node("", |_| {}).await;
     let (membership, autopilot) = (jobs::membership(first.clone()), jobs::autopilot(first.clone()));
-    let jobs = [tokio::spawn(membership), tokio::spawn(autopilot)];
+    let mut jobs = JoinSet::new();
+    jobs.spawn(membership);
+    jobs.spawn(autopilot);
     let mut others = Vec::new();
     for name in ["n2", "n3"] {
         let folder = tempfile::tempdir().unwrap();
         let config = Config::load(&write_config(folder.path(), name, "")).unwrap();
         join(&config, &issue_seed(&first, name, SeedRole::Voter).await, None).await.unwrap();
-        others.push((RunningNode::build(&config, None).await.unwrap(), folder));
+        let node = Arc::new(RunningNode::build(&config, None).await.unwrap());
+        // Only a healthy member gets a vote, and it is not healthy without its keys.
+        jobs.spawn(jobs::open_vault(node.clone()).map(drop));
+        others.push((node, folder));
     }
     let voters = || first.core.raft.status().members.iter().filter(|one| one.voter).count();
     wait_until("three voters", || voters() == 3).await;
@@ -104,7 +111,7 @@ async fn leader_that_serves_no_requests_hands_over_and_stays_if_it_recovers() {
     wait_until("the recovery", || !is_stuck(&first)).await;
     assert_eq!(message.get(), None);
     requests.shutdown_background();
-    jobs.iter().for_each(tokio::task::JoinHandle::abort);
+    jobs.shutdown().await;
     first.core.stop().await;
     for (node, _folder) in &others {
         node.core.stop().await;

@@ -198,8 +198,8 @@ def restricted_host_gets_nothing_from_another_address() -> None:
     host = new_host("restricted")
     client, bound, key = registered(host=host), binding(host), account_key()
     admin.load("- !host {id: restricted, restricted_to: 127.9.9.9}", "PATCH")
-    assert "restricted to other" in refusal("unauthorized", order, client, "a.corp.example")
-    assert "restricted to other" in refusal("unauthorized", register, connect(key), key, bound)
+    assert "CONJ00003E" in refusal("unauthorized", order, client, "a.corp.example")
+    assert "CONJ00003E" in refusal("unauthorized", register, connect(key), key, bound)
 
 
 def certbot_gets_renews_and_revokes():

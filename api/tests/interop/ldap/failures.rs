@@ -43,14 +43,14 @@ async fn directory_failures_are_reported_differently_from_wrong_passwords() {
             also(&start_tls, "filter_template", "(uid=x)"),
             SEARCHER_PASSWORD,
             401,
-            "exactly one %s",
+            "has no %s",
         ),
         (
             "filters",
             also(&start_tls, "filter_template", "(|(uid=%s)(cn=%s))"),
             SEARCHER_PASSWORD,
             401,
-            "exactly one %s",
+            "set login_attribute",
         ),
         (
             "broken",

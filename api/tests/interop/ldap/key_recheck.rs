@@ -183,13 +183,17 @@ async fn branch_suffix_is_removed_before_the_directory_is_searched() {
     let reply = fixture.authenticate_by_key("locked@ldap-sync-corp").await;
     fixture.server.assert_refused("disabled", &reply, 401, "the directory has no entry for it");
     // Users of the same name outside the branch are different users.
-    for other in ["alice", "@ldap-sync-corp", "bob", "alice@apps"] {
+    for other in ["@ldap-sync-corp", "bob", "alice@apps"] {
         let reply = fixture.authenticate("people", other, good).await;
         let is_refused = reply.status == StatusCode::UNAUTHORIZED;
         assert!(is_refused, "{other}: {}", reply.status);
     }
     let reply = fixture.authenticate("people", "alice", good).await;
-    fixture.server.assert_refused("of another branch", &reply, 401, "policy branch");
+    fixture.server.assert_logged_in(
+        "by the directory name",
+        &reply,
+        "demo:user:alice@ldap-sync-corp",
+    );
     // Their API keys are not checked, either.
     assert_eq!(fixture.authenticate_by_key("absent").await.status, StatusCode::OK);
 }

@@ -243,11 +243,11 @@ async fn wrong_passwords_and_unknown_users_are_refused_by_authn_ldap() {
     fixture.server.assert_refused("not entitled", &reply, 403, "CONJ00006E");
     let reply = fixture.login("corp", "unentitled", "wrong").await;
     fixture.server.assert_refused("not entitled, and wrong", &reply, 403, "CONJ00006E");
-    // `restricted_to` counts for authentication, not for login.
+    // `restricted_to` guards both the access token and the API key.
     let reply = fixture.authenticate("corp", "fenced", "fenced-Secret1!").await;
     fixture.server.assert_refused("from elsewhere", &reply, 401, "CONJ00003E");
     let reply = fixture.login("corp", "fenced", "fenced-Secret1!").await;
-    assert_eq!(reply.status, StatusCode::OK);
+    fixture.server.assert_refused("from elsewhere", &reply, 401, "CONJ00003E");
     // Nothing that long can be a password or an API key.
     let long = "x".repeat(1025);
     let reply = fixture.authenticate("corp", "alice", &long).await;

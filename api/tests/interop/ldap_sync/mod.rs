@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::harness::authenticators::with_defaults;
 use crate::harness::{Reply, TestServer};
-use crate::slapd::{SEARCHER_PASSWORD, Slapd};
+use crate::slapd::{GROUP_COUNT, SEARCHER_PASSWORD, Slapd};
 
 /// The entries that every small test directory has.
 const BASE_LDIF: &str = "dn: dc=example,dc=org
@@ -71,6 +71,8 @@ impl LdapSyncFixture {
         let server = TestServer::with_outbound_calls(|settings| {
             settings.request_time_max = Duration::from_mins(5);
             settings.outbound_time_max = Duration::from_secs(5);
+            // The groups of the large directory form a ring.
+            settings.group_depth_max = GROUP_COUNT;
         });
         Self { server, slapd }
     }
