@@ -41,6 +41,7 @@ pub mod handle;
 mod isolation;
 mod member_changes;
 pub mod members;
+pub mod message_kind;
 pub mod metrics;
 mod node;
 mod node_info;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use serde_json::{Value, json};
 
+use super::error::stall_error;
 use super::policies::{self, Sizes};
 use super::session::Session;
-use super::stall_error;
 use super::writer::exchange;
 use crate::BenchError;
 use crate::tls::signing_request;

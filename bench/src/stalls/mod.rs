@@ -7,6 +7,7 @@
 //! - `report`: the results and their limits
 
 mod cases;
+mod error;
 mod policies;
 mod report;
 mod session;
@@ -42,8 +43,4 @@ pub async fn run(
     let report = report.await;
     cluster.stop().await;
     report
-}
-
-fn stall_error(what: impl std::fmt::Display) -> BenchError {
-    BenchError::Usage(format!("stalls: {what}"))
 }

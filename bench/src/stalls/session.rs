@@ -9,9 +9,10 @@ use conclave::dev::DevCluster;
 use futures::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
+use super::error::stall_error;
+use super::policies;
 use super::report::{CaseResult, StallReport, maximum};
 use super::writer::{Writer, exchange};
-use super::{policies, stall_error};
 use crate::BenchError;
 use crate::calibrate::to_millis;
 use crate::report::{Provenance, median};

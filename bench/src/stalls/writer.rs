@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::{Instant, sleep};
 
-use super::stall_error;
+use super::error::stall_error;
 use crate::BenchError;
 use crate::calibrate::to_millis;
 use crate::wire::{Connection, Endpoint, Protocol, Request, RequestOutcome};

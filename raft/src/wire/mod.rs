@@ -7,7 +7,6 @@
 //! version: `tests` has its golden bytes.
 
 pub(crate) mod codec;
-mod kind;
 #[cfg(test)]
 mod tests;
 pub(crate) mod v1;
@@ -15,7 +14,6 @@ pub(crate) mod v1;
 use std::time::Duration;
 
 pub use codec::DecodeError;
-pub use kind::MessageKind;
 pub(crate) use v1 as latest;
 
 /// The range of protocol versions that a node supports, inclusive. The handshake of a connection

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 
 use super::codec::DecodeError;
-use super::kind::MessageKind;
 use super::v1::*;
+use crate::message_kind::MessageKind;
 use crate::node_info::{KnownMember, NodeInfo, NodeRole};
 
 /// One message per line: name, and bytes in hex.

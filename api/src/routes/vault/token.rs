@@ -73,13 +73,12 @@ pub(crate) async fn renew(call: &mut RequestContext) -> Result<ApiResponse, ApiE
     Ok(login_answer(call, &auth))
 }
 
-/// Makes the token of a Vault login invalid on all nodes. Other tokens cannot be revoked one by one.
+/// Makes the token invalid on all nodes. That is impossible for a token that contains an API key.
 pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let caller = call.caller()?.clone();
     let id = caller.revocation_id.clone().ok_or_else(|| {
         refused(
-            "only tokens from a Vault login can be revoked: a token from `conclave cert token` \
-             ends when its API key is rotated, and an access token when it expires",
+            "this token contains an API key and cannot be revoked; rotate the API key to end it",
         )
     })?;
     let request_id = call.command_id(&sha256(&id.value))?;

@@ -183,7 +183,7 @@ impl Cell {
         if self.usual.is_some_and(|usual| usual != seen.reply.status) {
             return Err("the status differs from that for a valid credential");
         }
-        let is_irrevocable = self.route.name == "vault.revoke_token" && !self.kind.is_revocable();
+        let is_irrevocable = self.route.name == "vault.revoke_token" && self.kind == Kind::KeyToken;
         if is_irrevocable && seen.reply.status.is_success() {
             return Err("it claims a revocation that cannot happen");
         }

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
-use super::codec::DecodeError;
-use super::v1::{Append, AppendReply, Payload, Request, Response, SnapshotFrame};
 use crate::adapter::convert::{decode_membership, encode_membership};
 use crate::node_info::NodeInfo;
+use crate::wire::DecodeError;
+use crate::wire::v1::{Append, AppendReply, Payload, Request, Response, SnapshotFrame};
 
 /// A kind of message, or of a value inside one.
 #[derive(Debug, Clone, Copy)]
