@@ -159,6 +159,7 @@ fn domain_crate_has_no_io_clock_or_randomness() {
         "saphyr-parser",
         "serde",
         "thiserror",
+        "triomphe",
         "zeroize",
     ]
     .into();

@@ -137,7 +137,7 @@ impl<'a> Preview<'a> {
         let mut pending: Vec<_> =
             self.granted_roles.iter().filter_map(|role| state.find(role)).collect();
         let mut seen: HashSet<_> = pending.iter().copied().collect();
-        let mut reached = HashSet::<&Handle>::new();
+        let mut reached = HashSet::<Handle>::new();
         while let Some(role) = pending.pop() {
             let slot = state.slot(role);
             pending.extend(slot.memberships().filter(|held| seen.insert(*held)));
@@ -145,7 +145,7 @@ impl<'a> Preview<'a> {
                 reached.extend(data.owned_resources.iter().chain(data.permitted_resources.iter()));
             }
         }
-        resources.extend(reached.into_iter().map(|handle| &state.slot(*handle).id));
+        resources.extend(reached.into_iter().map(|handle| &state.slot(handle).id));
         resources
     }
 }

@@ -4,13 +4,18 @@
 //! The maps and sets adapt `immutable_chunkmap` to the method names of the standard library.
 
 use std::borrow::Borrow;
+use std::hash::{BuildHasher, Hash, RandomState};
 use std::ops::{Index, IndexMut, RangeBounds};
-use std::sync::Arc;
+
+use hashbrown::HashTable;
+use triomphe::Arc;
 
 /// Elements in one node of a tree. Larger nodes need less memory, and more of them is copied per change.
 const CHUNK: usize = 16;
 /// Children of one node of a [`Vector`].
 const FANOUT: usize = 64;
+/// A [`HashIndex`] has this many groups of this many shards, so that a change copies one shard.
+const SHARDS: usize = 32;
 
 /// A sorted map of values that are cheap to copy.
 #[derive(Debug, Clone)]
@@ -240,6 +245,74 @@ impl<T: Clone> IndexMut<usize> for Vector<T> {
     fn index_mut(&mut self, at: usize) -> &mut T {
         let branch = Arc::make_mut(&mut self.branches[at / (FANOUT * FANOUT)]);
         &mut Arc::make_mut(&mut branch[at / FANOUT % FANOUT])[at % FANOUT]
+    }
+}
+
+/// Half of the hash of a key. A [`HashIndex`] stores it, so that it can grow without reading the keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct KeyHash(u32);
+
+impl KeyHash {
+    /// A shard uses the lowest and the highest bits.
+    fn widened(self) -> u64 {
+        u64::from(self.0) << 32 | u64::from(self.0)
+    }
+
+    /// Group and shard, from the middle bits.
+    fn position(self) -> (usize, usize) {
+        let middle = (self.0 >> 15) as usize;
+        (middle / SHARDS % SHARDS, middle % SHARDS)
+    }
+}
+
+type Shard<T> = HashTable<(KeyHash, T)>;
+type Shared<T> = Arc<[T; SHARDS]>;
+
+/// Finds small references to records by the hash of their key. It does not store the keys, because a smaller
+/// table stays in the CPU cache, and the record is read next anyway.
+#[derive(Debug, Clone)]
+pub(crate) struct HashIndex<T> {
+    groups: Shared<Shared<Arc<Shard<T>>>>,
+    hasher: RandomState,
+}
+
+impl<T> Default for HashIndex<T> {
+    fn default() -> Self {
+        let shard = Arc::<Shard<T>>::default();
+        let group = Arc::new(std::array::from_fn(|_| Arc::clone(&shard)));
+        let groups = Arc::new(std::array::from_fn(|_| Arc::clone(&group)));
+        Self { groups, hasher: RandomState::new() }
+    }
+}
+
+impl<T: Copy + Eq> HashIndex<T> {
+    pub(crate) fn hash(&self, key: &impl Hash) -> KeyHash {
+        KeyHash((self.hasher.hash_one(key) >> 32) as u32)
+    }
+
+    /// The values with this hash. The caller compares the keys.
+    pub(crate) fn candidates(&self, hash: KeyHash) -> impl Iterator<Item = T> {
+        let (group, shard) = hash.position();
+        let entries = self.groups[group][shard].iter_hash(hash.widened());
+        entries.filter(move |(other, _)| *other == hash).map(|(_, value)| *value)
+    }
+
+    pub(crate) fn insert(&mut self, hash: KeyHash, value: T) {
+        let shard = self.shard_mut(hash);
+        shard.insert_unique(hash.widened(), (hash, value), |(hash, _)| hash.widened());
+    }
+
+    pub(crate) fn remove(&mut self, hash: KeyHash, value: T) {
+        let found =
+            self.shard_mut(hash).find_entry(hash.widened(), |entry| *entry == (hash, value));
+        if let Ok(entry) = found {
+            entry.remove();
+        }
+    }
+
+    fn shard_mut(&mut self, hash: KeyHash) -> &mut Shard<T> {
+        let (group, shard) = hash.position();
+        Arc::make_mut(&mut Arc::make_mut(&mut Arc::make_mut(&mut self.groups)[group])[shard])
     }
 }
 

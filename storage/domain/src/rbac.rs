@@ -160,7 +160,6 @@ pub fn visible_resources<'a, 's>(
     }
     let handles: HashSet<Handle> = sides()
         .flat_map(|side| side.owned_resources.iter().chain(side.permitted_resources.iter()))
-        .copied()
         .collect();
     let mut found: Vec<(&ResourceId, &Resource)> = handles
         .into_iter()

@@ -2,6 +2,7 @@
 //! the logic.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use ipnet::IpNet;
 use zeroize::Zeroize;
@@ -263,10 +264,10 @@ pub struct Secret {
     pub versions: SecretVersions,
 }
 
-/// Versions by number, ascending. Most secrets have only one, so a vector without spare capacity
-/// needs a tenth of the memory of a tree.
+/// Versions by number, ascending. Most secrets have only one, so a slice needs a tenth of the memory
+/// of a tree. It is shared, so that a write does not copy the versions of neighboring secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct SecretVersions(Vec<(Version, SecretVersion)>);
+pub struct SecretVersions(Arc<[(Version, SecretVersion)]>);
 
 impl SecretVersions {
     /// The version of that number.
@@ -311,21 +312,19 @@ impl SecretVersions {
         self.0.is_empty()
     }
 
-    /// Inserts or overwrites.
+    /// Inserts or overwrites, and drops the version that this one evicts.
     pub(crate) fn insert(&mut self, version: Version, record: SecretVersion) {
-        match self.position(version) {
-            Ok(at) => self.0[at].1 = record,
-            Err(at) => {
-                self.0.reserve_exact(1);
-                self.0.insert(at, (version, record));
-            }
-        }
+        let is_kept = |number: Version| number != version && Some(number) != version.evicted();
+        let mut all = Vec::with_capacity(self.0.len() + 1);
+        all.extend(self.0.iter().filter(|(number, _)| is_kept(*number)).cloned());
+        all.insert(all.partition_point(|(number, _)| *number < version), (version, record));
+        self.0 = all.into();
     }
 
     /// Removes, if it is there.
     pub(crate) fn remove(&mut self, version: Version) {
-        if let Ok(at) = self.position(version) {
-            self.0.remove(at);
+        if self.contains_key(&version) {
+            self.0 = self.0.iter().filter(|(number, _)| *number != version).cloned().collect();
         }
     }
 

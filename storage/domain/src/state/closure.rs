@@ -8,7 +8,8 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, PoisonError, RwLock};
 
-use super::slots::{Handle, Slots};
+use super::handle::Handle;
+use super::slots::Slots;
 
 /// How many recent membership changes are kept; older closures are computed again.
 const GRAPH_CHANGES_KEPT: usize = 1024;

@@ -9,6 +9,8 @@
 //! the policy that declared them.
 
 mod closure;
+mod handle;
+mod replies;
 mod slots;
 mod write;
 
@@ -18,7 +20,9 @@ use std::sync::Arc;
 
 use closure::ClosureCache;
 pub(crate) use closure::RoleClosure;
-pub(crate) use slots::{Handle, Slot};
+pub(crate) use handle::Handle;
+use replies::StoredReplies;
+pub(crate) use slots::Slot;
 use slots::{MembershipEntry, PermissionEntry, Privilege, Slots};
 
 use crate::audit::AuditHead;
@@ -61,9 +65,7 @@ pub struct State {
     keyring: Option<Arc<WrappedKeyring>>,
     join_tokens: Map<Digest, JoinToken>,
     cluster_members: Arc<BTreeMap<u64, ClusterMember>>,
-    stored_replies: Map<RequestId, StoredReply>,
-    /// The keys of `stored_replies`, oldest first.
-    stored_reply_order: Set<(LogIndex, RequestId)>,
+    stored_replies: StoredReplies,
     host_factory_tokens: Map<Digest, HostFactoryToken>,
     /// The keys of `host_factory_tokens`, by factory.
     tokens_by_factory: InlineMap<ResourceId, Set<Digest>>,
@@ -190,7 +192,7 @@ impl State {
         let resources =
             self.slots[handle].role_data.iter().flat_map(|side| side.permitted_resources.iter());
         sorted(resources.flat_map(|resource| {
-            let slot = &self.slots[*resource];
+            let slot = &self.slots[resource];
             let own = slot.permissions.iter().filter(move |grant| grant.role == handle);
             own.map(move |grant| self.permission_row(slot, grant))
         }))
@@ -265,7 +267,7 @@ impl State {
                 .collect(),
             permissions: (side.permitted_resources.iter())
                 .flat_map(|resource| {
-                    let slot = &self.slots[*resource];
+                    let slot = &self.slots[resource];
                     let own = slot.permissions.iter().filter(|grant| grant.policy == handle);
                     own.map(|grant| self.permission_row(slot, grant).0)
                 })
@@ -394,12 +396,12 @@ impl State {
 
     /// Number of stored replies.
     pub fn stored_reply_count(&self) -> usize {
-        self.stored_reply_order.len()
+        self.stored_replies.len()
     }
 
     /// Log index and request id of the stored replies, oldest first.
     pub fn stored_replies_oldest_first(&self) -> impl Iterator<Item = (LogIndex, RequestId)> {
-        self.stored_reply_order.iter().copied()
+        self.stored_replies.iter().map(|(request, reply)| (reply.index, request))
     }
 
     /// A host factory token, expired or not.
@@ -508,9 +510,8 @@ impl State {
         rows.extend(self.keyring().cloned().map(Row::Keyring));
         rows.extend(self.join_tokens.iter().map(|(key, one)| Row::JoinToken(*key, one.clone())));
         rows.extend(self.cluster_members.iter().map(|(key, one)| Row::Member(*key, one.clone())));
-        rows.extend(
-            self.stored_replies.iter().map(|(key, one)| Row::StoredReply(*key, one.clone())),
-        );
+        let replies = self.stored_replies.iter();
+        rows.extend(replies.map(|(key, one)| Row::StoredReply(key, one.clone())));
         let tokens = self.host_factory_tokens.iter();
         rows.extend(tokens.map(|(key, one)| Row::HostFactoryToken(*key, one.clone())));
         let configs = self.authenticator_configs.iter();
@@ -582,9 +583,9 @@ impl State {
         Some((slot, at))
     }
 
-    fn ids<'a>(&self, handles: impl IntoIterator<Item = &'a Handle>) -> Vec<ResourceId> {
+    fn ids(&self, handles: impl IntoIterator<Item = Handle>) -> Vec<ResourceId> {
         let mut ids: Vec<_> =
-            handles.into_iter().map(|handle| self.slots[*handle].id.clone()).collect();
+            handles.into_iter().map(|handle| self.slots[handle].id.clone()).collect();
         ids.sort_unstable();
         ids
     }

@@ -5,37 +5,16 @@
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, RandomState};
-use std::num::NonZeroU32;
 use std::ops::{Deref, Index, IndexMut};
 use std::sync::Arc;
 
-use hashbrown::HashTable;
-
+use super::handle::{Handle, HandleSet};
 use crate::id::{AccountName, Id, ResourceKind};
-use crate::persistent::{InlineMap, Set, Vector};
+use crate::persistent::{HashIndex, InlineMap, KeyHash, Set, Vector};
 use crate::records::{Annotation, Credential, PolicyVersion, Resource, Role, Secret};
 
 /// Slots in one allocation. Changing a slot that a snapshot shares copies its whole page.
 const PAGE_SLOTS: usize = 8;
-/// The hash table of ids has this many groups of this many shards, so that a change copies one shard.
-const SHARDS: usize = 32;
-
-/// Index of a slot.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Handle(NonZeroU32);
-
-impl Handle {
-    fn from_index(position: usize) -> Self {
-        #[expect(clippy::expect_used, reason = "four billion ids do not fit into memory")]
-        let number = u32::try_from(position + 1).ok().and_then(NonZeroU32::new).expect("few ids");
-        Self(number)
-    }
-
-    fn index(self) -> usize {
-        self.0.get() as usize - 1
-    }
-}
 
 /// All data about one id. The boxes keep slots of simple variables small.
 #[derive(Debug, Clone)]
@@ -103,9 +82,9 @@ pub(crate) struct RoleData {
     /// Membership rows whose member this is, by role and ownership.
     pub(crate) memberships: Set<(Handle, bool)>,
     /// Resources that it owns.
-    pub(crate) owned_resources: Set<Handle>,
+    pub(crate) owned_resources: HandleSet,
     /// Resources that it has a permission row on.
-    pub(crate) permitted_resources: Set<Handle>,
+    pub(crate) permitted_resources: HandleSet,
     /// Policy versions loaded by this role.
     pub(crate) loaded_versions: Set<(Handle, u32)>,
     pub(crate) credential: Option<Credential>,
@@ -126,12 +105,12 @@ impl RoleData {
 #[derive(Debug, Default, Clone)]
 pub(crate) struct PolicyData {
     pub(crate) versions: BTreeMap<u32, Arc<PolicyVersion>>,
-    pub(crate) roles: Set<Handle>,
-    pub(crate) resources: Set<Handle>,
+    pub(crate) roles: HandleSet,
+    pub(crate) resources: HandleSet,
     /// Role, member, ownership.
     pub(crate) memberships: Set<(Handle, Handle, bool)>,
     /// Resources on which it declared a permission.
-    pub(crate) permitted_resources: Set<Handle>,
+    pub(crate) permitted_resources: HandleSet,
     /// Resource, name.
     pub(crate) annotations: Set<(Handle, Box<str>)>,
 }
@@ -190,60 +169,14 @@ impl Slot {
     }
 }
 
-/// Half of the hash of an id. The table stores it, so that it can grow without reading the slots.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct IdHash(u32);
-
-impl IdHash {
-    /// The table uses the lowest and the highest bits.
-    fn widened(self) -> u64 {
-        u64::from(self.0) << 32 | u64::from(self.0)
-    }
-}
-
-type Shard = HashTable<(IdHash, Handle)>;
-
-/// A hash table in shards that are copied on write.
-#[derive(Debug, Clone)]
-struct IdTable(Arc<[Arc<[Arc<Shard>; SHARDS]>; SHARDS]>);
-
-impl Default for IdTable {
-    fn default() -> Self {
-        let shard = Arc::<Shard>::default();
-        let group = Arc::new(std::array::from_fn(|_| Arc::clone(&shard)));
-        Self(Arc::new(std::array::from_fn(|_| Arc::clone(&group))))
-    }
-}
-
-impl IdTable {
-    /// Uses the middle bits, which the shards themselves ignore.
-    fn position(hash: IdHash) -> (usize, usize) {
-        let middle = (hash.0 >> 15) as usize;
-        (middle / SHARDS % SHARDS, middle % SHARDS)
-    }
-
-    fn shard(&self, hash: IdHash) -> &Shard {
-        let (group, shard) = Self::position(hash);
-        &self.0[group][shard]
-    }
-
-    fn shard_mut(&mut self, hash: IdHash) -> &mut Shard {
-        let (group, shard) = Self::position(hash);
-        Arc::make_mut(&mut Arc::make_mut(&mut Arc::make_mut(&mut self.0)[group])[shard])
-    }
-}
-
 /// All slots, with a hash table from id to handle.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Slots {
-    pages: Vector<Arc<[Slot; PAGE_SLOTS]>>,
+    pages: Vector<triomphe::Arc<[Slot; PAGE_SLOTS]>>,
     /// How many slots have ever been allocated; the rest of the last page is unused.
     allocated: usize,
-    free: Set<Handle>,
-    /// Keyed by the hash of the slot's id. It does not store the ids, because a smaller table stays
-    /// in the CPU cache, and the slot is read next anyway.
-    by_id: IdTable,
-    hasher: RandomState,
+    free: HandleSet,
+    by_id: HashIndex<Handle>,
     /// The slot of each kind that was acquired last.
     recent: [Option<Handle>; ResourceKind::ALL.len()],
     /// Interned account names, with the number of ids that use each.
@@ -253,16 +186,11 @@ pub(crate) struct Slots {
 impl Slots {
     /// The handle of an id that some row refers to.
     pub(crate) fn find(&self, id: &Id) -> Option<Handle> {
-        self.find_hashed(id, self.hash(id))
+        self.find_hashed(id, self.by_id.hash(id))
     }
 
-    fn hash(&self, id: &Id) -> IdHash {
-        IdHash((self.hasher.hash_one(id) >> 32) as u32)
-    }
-
-    fn find_hashed(&self, id: &Id, hash: IdHash) -> Option<Handle> {
-        let is_it = |(other, handle): &(IdHash, Handle)| *other == hash && self[*handle].id == *id;
-        self.by_id.shard(hash).find(hash.widened(), is_it).map(|(_, handle)| *handle)
+    fn find_hashed(&self, id: &Id, hash: KeyHash) -> Option<Handle> {
+        self.by_id.candidates(hash).find(|handle| self[*handle].id == *id)
     }
 
     /// Looks at the slot of this kind that was acquired last, and at the next one. That finds most
@@ -286,7 +214,7 @@ impl Slots {
     /// Adds a reference to an id and allocates a slot if needed.
     pub(crate) fn acquire(&mut self, id: &Id) -> Handle {
         let handle = self.find_near_recent(id).unwrap_or_else(|| {
-            let hash = self.hash(id);
+            let hash = self.by_id.hash(id);
             self.find_hashed(id, hash).unwrap_or_else(|| self.allocate(id, hash))
         });
         self.recent[id.kind() as usize] = Some(handle);
@@ -301,11 +229,7 @@ impl Slots {
         slot.reference_count -= 1;
         if slot.reference_count == 0 {
             let id = slot.id.clone();
-            let hash = self.hash(&id);
-            let shard = self.by_id.shard_mut(hash);
-            if let Ok(entry) = shard.find_entry(hash.widened(), |(_, other)| *other == handle) {
-                entry.remove();
-            }
+            self.by_id.remove(self.by_id.hash(&id), handle);
             self.free.insert(handle);
             if let Some(ids) = self.ids_per_account.get_mut(id.account()) {
                 *ids -= 1;
@@ -316,7 +240,7 @@ impl Slots {
         }
     }
 
-    fn allocate(&mut self, id: &Id, hash: IdHash) -> Handle {
+    fn allocate(&mut self, id: &Id, hash: KeyHash) -> Handle {
         let account = match self.ids_per_account.get_key_value(id.account()) {
             Some((shared, _)) => shared.clone(),
             None => id.account().clone(),
@@ -324,19 +248,19 @@ impl Slots {
         *self.ids_per_account.get_or_default(account.clone()) += 1;
         let id = id.with_shared_account(account);
         let slot = Slot::new(id);
-        let handle = if let Some(handle) = self.free.first().copied() {
-            self.free.remove(&handle);
+        let reusable = self.free.iter().next();
+        let handle = if let Some(handle) = reusable {
+            self.free.remove(handle);
             handle
         } else {
             if self.allocated.is_multiple_of(PAGE_SLOTS) {
-                self.pages.push(Arc::new(std::array::from_fn(|_| slot.clone())));
+                self.pages.push(triomphe::Arc::new(std::array::from_fn(|_| slot.clone())));
             }
             self.allocated += 1;
             Handle::from_index(self.allocated - 1)
         };
         self[handle] = slot;
-        let shard = self.by_id.shard_mut(hash);
-        shard.insert_unique(hash.widened(), (hash, handle), |(hash, _)| hash.widened());
+        self.by_id.insert(hash, handle);
         handle
     }
 }
@@ -350,7 +274,7 @@ impl Index<Handle> for Slots {
 
 impl IndexMut<Handle> for Slots {
     fn index_mut(&mut self, handle: Handle) -> &mut Slot {
-        &mut Arc::make_mut(&mut self.pages[handle.index() / PAGE_SLOTS])
+        &mut triomphe::Arc::make_mut(&mut self.pages[handle.index() / PAGE_SLOTS])
             [handle.index() % PAGE_SLOTS]
     }
 }

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::slots::{Handle, MembershipEntry, PermissionEntry, Privilege};
+use super::handle::Handle;
+use super::slots::{MembershipEntry, PermissionEntry, Privilege};
 use super::{CERTIFICATE_ANNOTATION, ROTATOR_ANNOTATION, State, annotation_position};
 use crate::effect::{Effect, Row, RowKey};
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
@@ -55,10 +56,7 @@ impl State {
                 Arc::make_mut(&mut self.cluster_members).insert(*node, member.clone());
             }
             Row::StoredReply(request, answered) => {
-                if let Some(before) = self.stored_replies.insert(*request, answered.clone()) {
-                    self.stored_reply_order.remove(&(before.index, *request));
-                }
-                self.stored_reply_order.insert((answered.index, *request));
+                self.stored_replies.insert(*request, answered.clone());
             }
             Row::HostFactoryToken(digest, token) => self.put_host_factory_token(*digest, token),
             Row::AuthenticatorConfig(id, config) => {
@@ -98,11 +96,7 @@ impl State {
             RowKey::Member(node) => {
                 Arc::make_mut(&mut self.cluster_members).remove(node);
             }
-            RowKey::StoredReply(request, index) => {
-                if self.stored_reply_order.remove(&(*index, *request)) {
-                    self.stored_replies.remove(request);
-                }
-            }
+            RowKey::StoredReply(request, index) => self.stored_replies.remove(*request, *index),
             RowKey::HostFactoryToken(digest) => self.delete_host_factory_token(*digest),
             RowKey::AuthenticatorConfig(id) => {
                 self.authenticator_configs.remove(id);
@@ -164,7 +158,7 @@ impl State {
         let Some(handle) = self.slots.find(id) else { return };
         let Some(record) = self.slots[handle].role.take() else { return };
         if let Some(policy) = record.policy.and_then(|policy| self.slots.find(&policy)) {
-            self.slots[policy].policy_data_mut().roles.remove(&handle);
+            self.slots[policy].policy_data_mut().roles.remove(handle);
             self.slots.release(policy);
         }
         self.slots.release(handle);
@@ -204,11 +198,11 @@ impl State {
             }
         }
         if let Some(owner) = self.slots[handle].owner.take() {
-            self.slots[owner].role_data_mut().owned_resources.remove(&handle);
+            self.slots[owner].role_data_mut().owned_resources.remove(handle);
             self.slots.release(owner);
         }
         if let Some(policy) = record.policy.as_ref().and_then(|policy| self.slots.find(policy)) {
-            self.slots[policy].policy_data_mut().resources.remove(&handle);
+            self.slots[policy].policy_data_mut().resources.remove(handle);
             self.slots.release(policy);
         }
         self.slots.release(handle);
@@ -279,11 +273,11 @@ impl State {
         let grants = &mut self.slots[resource].permissions;
         let PermissionEntry { role, policy, privilege } = grants.swap_remove(at);
         if !grants.iter().any(|grant| grant.role == role) {
-            self.slots[role].role_data_mut().permitted_resources.remove(&resource);
+            self.slots[role].role_data_mut().permitted_resources.remove(resource);
         }
         if let Some(policy) = policy {
             if !self.slots[resource].permissions.iter().any(|grant| grant.policy == Some(policy)) {
-                self.slots[policy].policy_data_mut().permitted_resources.remove(&resource);
+                self.slots[policy].policy_data_mut().permitted_resources.remove(resource);
             }
             self.slots.release(policy);
         }
@@ -350,9 +344,6 @@ impl State {
             self.slots.release(handle);
         }
         let secret = self.slots[handle].secret.get_or_insert_default();
-        if let Some(old) = version.evicted() {
-            secret.versions.remove(old);
-        }
         secret.versions.insert(version, record.clone());
     }
 

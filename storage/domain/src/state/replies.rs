@@ -1,0 +1,43 @@
+//! The replies that are kept for retries.
+//!
+//! Request ids are random, so a tree sorted by them would copy another path for every write. The tree is
+//! sorted by log index instead, which changes only at its ends, and a hash index finds a request in it.
+
+use crate::persistent::{HashIndex, Map};
+use crate::records::{RequestId, StoredReply};
+use crate::time::LogIndex;
+
+#[derive(Debug, Default, Clone)]
+pub(super) struct StoredReplies {
+    oldest_first: Map<(LogIndex, RequestId), StoredReply>,
+    by_request: HashIndex<LogIndex>,
+}
+
+impl StoredReplies {
+    pub(super) fn len(&self) -> usize {
+        self.oldest_first.len()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (RequestId, &StoredReply)> {
+        self.oldest_first.iter().map(|((_, request), reply)| (*request, reply))
+    }
+
+    pub(super) fn get(&self, request: &RequestId) -> Option<&StoredReply> {
+        let mut candidates = self.by_request.candidates(self.by_request.hash(request));
+        candidates.find_map(|index| self.oldest_first.get(&(index, *request)))
+    }
+
+    pub(super) fn insert(&mut self, request: RequestId, reply: StoredReply) {
+        if let Some(earlier) = self.get(&request) {
+            self.remove(request, earlier.index);
+        }
+        self.by_request.insert(self.by_request.hash(&request), reply.index);
+        self.oldest_first.insert((reply.index, request), reply);
+    }
+
+    pub(super) fn remove(&mut self, request: RequestId, index: LogIndex) {
+        if self.oldest_first.remove(&(index, request)).is_some() {
+            self.by_request.remove(self.by_request.hash(&request), index);
+        }
+    }
+}
