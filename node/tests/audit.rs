@@ -17,14 +17,14 @@ use conclave::join::join;
 use conclave::peer_service::{PeerService, SERVICE_AUDIT};
 use conclave::running_node::RunningNode;
 use conclave::seed::{Seed, SeedRole};
-use conclave_api::audit::{Outcome, Record, Severity, SpoolError, SpoolReader};
+use conclave_api::audit::{SpoolError, SpoolReader};
 use conclave_domain::audit::{AuditTexts, ChainVerifier};
 use conclave_domain::command::{self, Actor, Envelope, codec};
 use conclave_domain::records::RequestId;
 use conclave_domain::time::{Clock, Timestamp};
 use conclave_raft::{PeerIdentity, PeerKind, Service};
 
-use self::in_process::{issue_seed, start_single_node, wait_until, write_config};
+use self::in_process::{issue_seed, record, start_single_node, wait_until, write_config};
 
 fn batch(node: u64, first: u64, records: &[&str]) -> Vec<u8> {
     let texts = AuditTexts::compressed(records);
@@ -35,24 +35,6 @@ fn batch(node: u64, first: u64, records: &[&str]) -> Vec<u8> {
         client_ip: String::new(),
         body: command::Command::ChainAudit { node, first, lost: 0, texts },
     })
-}
-
-fn record(at: Timestamp) -> Record {
-    Record {
-        at,
-        request_id: "r".to_owned(),
-        message_id: "fetch",
-        operation: "fetch".into(),
-        outcome: Outcome::Success,
-        severity: Severity::Info,
-        user: None,
-        authenticator: None,
-        service: None,
-        subject: Vec::new(),
-        client_ip: "::1".to_owned(),
-        policy: None,
-        message: "m".to_owned(),
-    }
 }
 
 /// Verifies the audit chain of a node.

@@ -5,6 +5,8 @@
 #[path = "support/in_process.rs"]
 mod in_process;
 
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
 use std::time::Duration;
 
@@ -13,18 +15,19 @@ use conclave::jobs;
 use conclave::join::join;
 use conclave::running_node::RunningNode;
 use conclave::seed::SeedRole;
-use conclave::watchdog::Watchdog;
-use conclave_api::audit::{Outcome, Record, Severity};
+use conclave::watchdog::{Watchdog, exit_process};
 use conclave_domain::time::Timestamp;
 use conclave_storage::failpoint::Action;
 use futures::FutureExt as _;
 use tokio::runtime::{Builder, Handle};
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
 
-use self::in_process::{issue_seed, start_single_node, wait_until, write_config};
+use self::in_process::{issue_seed, record, start_single_node, wait_until, write_config};
 
 /// The node steps aside after 60 checks and exits after 240.
 const INTERVAL: Duration = Duration::from_millis(20);
+/// The nodes of a process share the threads of Raft, and a hanging node may block them.
+static ALONE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// The watchdog, and the message with which it would have ended the process.
 fn watch(node: &Arc<RunningNode>, requests: Handle) -> (Watchdog, Arc<OnceLock<String>>) {
@@ -45,43 +48,81 @@ fn is_stuck(node: &RunningNode) -> bool {
     node.app.unhealthy_reason().is_some_and(|reason| reason.starts_with("stuck"))
 }
 
-fn record() -> Record {
-    Record {
-        at: Timestamp(0),
-        request_id: "r".to_owned(),
-        message_id: "fetch",
-        operation: "fetch".into(),
-        outcome: Outcome::Success,
-        severity: Severity::Info,
-        user: None,
-        authenticator: None,
-        service: None,
-        subject: Vec::new(),
-        client_ip: "::1".to_owned(),
-        policy: None,
-        message: "m".to_owned(),
+/// A node with a watchdog that has an entry to commit and apply, and hangs at a fail point.
+struct HangingNode {
+    node: Arc<RunningNode>,
+    exit_message: Arc<OnceLock<String>>,
+    open: mpsc::Sender<()>,
+    ship: JoinHandle<()>,
+    _guards: (Watchdog, tempfile::TempDir),
+}
+
+impl HangingNode {
+    async fn start(fail_point: &str) -> Self {
+        let (folder, node) = start_single_node("", |_| {}).await;
+        let (watchdog, exit_message) = watch(&node, Handle::current());
+        let (open, wait) = gate();
+        let is_reached = Arc::new(AtomicBool::new(false));
+        let reached = Arc::clone(&is_reached);
+        let hang = move || {
+            reached.store(true, Ordering::Relaxed);
+            wait();
+        };
+        node.core.state.fail_points().arm_action(fail_point, 1, Action::Wait(Arc::new(hang)));
+        let ship = tokio::spawn(jobs::ship_audit(node.clone()).map(drop));
+        node.spool.append(&[record(Timestamp(0))]).await.unwrap();
+        wait_until("the fail point", || is_reached.load(Ordering::Relaxed)).await;
+        Self { node, exit_message, open, ship, _guards: (watchdog, folder) }
+    }
+
+    async fn stop(self) {
+        drop(self.open);
+        self.ship.abort();
+        self.node.core.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_that_does_not_apply_committed_entries_is_unhealthy_and_exits() {
-    let (_folder, node) = start_single_node("", |_| {}).await;
-    let (_watchdog, message) = watch(&node, Handle::current());
-    let (open, wait) = gate();
-    node.core.state.fail_points().arm_action("state.apply.before", 1, Action::Wait(Arc::new(wait)));
-    let ship = tokio::spawn(jobs::ship_audit(node.clone()));
-    node.spool.append(&[record()]).await.unwrap();
+    let _alone = ALONE.lock().await;
+    let stuck = HangingNode::start("state.apply.before").await;
+    wait_until("the node to be unhealthy", || is_stuck(&stuck.node)).await;
+    assert!(!stuck.node.app.health().ok);
+    wait_until("the exit", || stuck.exit_message.get().is_some()).await;
+    stuck.stop().await;
+}
 
-    wait_until("the node to be unhealthy", || is_stuck(&node)).await;
-    assert!(!node.app.health().ok);
-    wait_until("the exit", || message.get().is_some()).await;
-    drop(open);
-    ship.abort();
-    node.core.stop().await;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_write_and_slow_disk_do_not_trigger_the_watchdog() {
+    let _alone = ALONE.lock().await;
+    for fail_point in ["state.apply.write", "log.sync.before"] {
+        let busy = HangingNode::start(fail_point).await;
+        // A second watchdog, whose requests never run, counts the checks that make a node step aside.
+        let (_folder, other) = start_single_node("", |_| {}).await;
+        let idle = Builder::new_current_thread().build().unwrap();
+        let (_watchdog, message) = watch(&other, idle.handle().clone());
+        wait_until("the other node to exit", || message.get().is_some()).await;
+        assert!(!is_stuck(&busy.node), "{fail_point}");
+        idle.shutdown_background();
+        busy.stop().await;
+        other.core.stop().await;
+    }
+}
+
+#[test]
+fn stuck_process_exits_with_code_70() {
+    const CHILD: &str = "CONCLAVE_TEST_WATCHDOG_CHILD";
+    if std::env::var_os(CHILD).is_some() {
+        exit_process("stuck".to_owned());
+    }
+    let mut child = Command::new(std::env::current_exe().unwrap());
+    child.args(["--exact", "stuck_process_exits_with_code_70"]).env(CHILD, "1");
+    assert_eq!(child.output().unwrap().status.code(), Some(70));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_that_serves_no_requests_hands_over_and_stays_if_it_recovers() {
+    let _alone = ALONE.lock().await;
     let (_folder, first) = start_single_node("", |_| {}).await;
     let (membership, autopilot) = (jobs::membership(first.clone()), jobs::autopilot(first.clone()));
     let mut jobs = JoinSet::new();

@@ -21,6 +21,7 @@ pub const POINTS: &[&str] = &[
     "marker.write.before",
     "marker.write.after",
     "state.apply.before",
+    "state.apply.write",
     "state.apply.after",
     "snapshot.build.before",
     "snapshot.build.checkpointed",

@@ -306,6 +306,7 @@ impl StateStore {
             batch.put(&[Table::Mark as u8], &mark.encode());
         }
         let _long = self.long_step();
+        self.fail_points().hit("state.apply.write")?;
         match engine.write(batch, Durability::Buffered) {
             Err(_) if self.fail_points().has_bug(SeededBug::WriteErrorSwallowed) => {}
             written => written?,

@@ -9,7 +9,9 @@ use conclave::config::Config;
 use conclave::running_node::RunningNode;
 use conclave::seed::{Seed, SeedRole};
 use conclave::seed_service::{self, SeedRequest};
+use conclave_api::audit::{Outcome, Record, Severity};
 use conclave_domain::command::Actor;
+use conclave_domain::time::Timestamp;
 
 /// Waits until a condition is true.
 pub(crate) async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
@@ -67,4 +69,23 @@ pub(crate) async fn issue_seed(node: &Arc<RunningNode>, name: &str, role: SeedRo
         groups: Vec::new(),
     };
     seed_service::issue(node, Actor::Node, String::new(), request).await.unwrap()
+}
+
+/// An audit record without meaning.
+pub(crate) fn record(at: Timestamp) -> Record {
+    Record {
+        at,
+        request_id: "r".to_owned(),
+        message_id: "fetch",
+        operation: "fetch".into(),
+        outcome: Outcome::Success,
+        severity: Severity::Info,
+        user: None,
+        authenticator: None,
+        service: None,
+        subject: Vec::new(),
+        client_ip: "::1".to_owned(),
+        policy: None,
+        message: "m".to_owned(),
+    }
 }

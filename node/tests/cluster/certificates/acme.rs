@@ -75,6 +75,11 @@ async fn account_needs_a_valid_and_unused_external_binding() {
     let for_another_host = ca.login("host/auditor").await.post(&bindings_path());
     let response = for_another_host.form(&[("host", "shop")]).send().await;
     response.assert_status(StatusCode::NOT_FOUND);
+
+    let in_another_account = ca.login("host/shop").await.post("/acme/other/bindings");
+    assert!(in_another_account.send().await.status.is_client_error());
+    let for_another_account = ca.admin.post(&bindings_path()).form(&[("host", "other:host:shop")]);
+    for_another_account.send().await.assert_status(StatusCode::NOT_FOUND);
 }
 
 #[tokio::test]

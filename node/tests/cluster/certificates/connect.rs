@@ -163,6 +163,16 @@ async fn intentions_with_the_same_idempotency_key_are_both_stored() {
     }
 }
 
+#[tokio::test]
+async fn length_of_service_names_in_intentions_is_limited() {
+    let mesh = Mesh::start().await;
+    for (length, status) in [(255, StatusCode::OK), (256, StatusCode::BAD_REQUEST)] {
+        let path =
+            format!("/v1/connect/intentions/exact?source={}&destination=web", "a".repeat(length));
+        mesh.admin.put(&path).json(&json!({ "Action": "deny" })).send().await.assert_status(status);
+    }
+}
+
 /// A cluster with Connect enabled, and Consul clients for the roles in [`POLICY`].
 struct Mesh {
     cluster: DevCluster,

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::internal_ca::{InternalCa, NAME};
 use super::pki::{Chain, Csr, Rejected, Verifier};
-use crate::fixture::{Client, Response};
+use crate::fixture::{ACCOUNT, Client, Response};
 
 const ISSUE: &str = "/v1/internal/issue/web";
 const SIGN: &str = "/v1/internal/sign/web";
@@ -145,6 +145,17 @@ async fn names_per_certificate_and_certificates_per_host_are_limited() {
     }
     let csr = json!({ "csr": Csr::new(&[NAME]).pem() });
     post(&login(&ca, "host/signer").await, SIGN, &csr).await.assert_status(StatusCode::OK);
+}
+
+#[tokio::test]
+async fn length_of_the_audience_of_a_jwt_svid_is_limited() {
+    let ca = InternalCa::start().await;
+    let shop = ca.login("host/shop").await;
+    for (length, is_signed) in [(4096, true), (4097, false)] {
+        let request = shop.post(&format!("/svid/{ACCOUNT}/internal/workload/jwt"));
+        let response = request.form(&[("audience", &"a".repeat(length))]).send().await;
+        assert_eq!(response.status.is_success(), is_signed, "{response:?}");
+    }
 }
 
 async fn login_response(ca: &InternalCa, role_id: &str, secret_id: &str) -> Response {
