@@ -15,7 +15,6 @@ use crate::capacity::Capacity;
 use crate::certificates::fetches::FetchLog;
 use crate::certificates::inventory::count_behind;
 use crate::certificates::port::CertificateIssuer;
-use crate::connect::port::ServiceCaSigner;
 use crate::console::directory_checks::DirectoryChecks;
 use crate::credentials::error::CredentialError;
 use crate::credentials::passwords::PasswordService;
@@ -89,7 +88,6 @@ pub struct Services {
     stuck: ArcSwapOption<&'static str>,
     storage_status: ArcSwap<StorageStatus>,
     seed_issuer: OnceLock<Arc<dyn SeedIssuer>>,
-    ca_signer: OnceLock<Arc<dyn ServiceCaSigner>>,
     certificate_issuer: OnceLock<Arc<dyn CertificateIssuer>>,
     cluster_reporter: OnceLock<Arc<dyn ClusterReporter>>,
     /// What directories last said about people in the web console.
@@ -134,7 +132,6 @@ impl Services {
             stuck: ArcSwapOption::empty(),
             storage_status: ArcSwap::default(),
             seed_issuer: OnceLock::new(),
-            ca_signer: OnceLock::new(),
             certificate_issuer: OnceLock::new(),
             cluster_reporter: OnceLock::new(),
             directory_checks: DirectoryChecks::default(),
@@ -228,13 +225,6 @@ impl Services {
         Ok(())
     }
 
-    /// Sets the signer of service CAs. Only the first call has an effect.
-    pub fn set_ca_signer(&self, signer: Arc<dyn ServiceCaSigner>) {
-        if self.ca_signer.set(signer).is_err() {
-            tracing::error!("a signer of service CAs is already set; ignoring the new one");
-        }
-    }
-
     /// Counts the consumers of declared certificates that still use the one before. Reads from disk.
     ///
     /// # Errors
@@ -255,11 +245,6 @@ impl Services {
     pub(crate) fn certificate_issuer(&self) -> Result<Arc<dyn CertificateIssuer>, ApiError> {
         let issuer = self.certificate_issuer.get().cloned();
         issuer.ok_or(ApiError::unavailable("this node is still starting"))
-    }
-
-    pub(crate) fn ca_signer(&self) -> Result<Arc<dyn ServiceCaSigner>, ApiError> {
-        let signer = self.ca_signer.get().cloned();
-        signer.ok_or(ApiError::unavailable("this node is still starting"))
     }
 
     /// Wakes requests that wait for a change of the mesh's CA, if its index is another one.

@@ -107,7 +107,7 @@ pub async fn join(
     let data = &config.node.data;
     let folder = NodeDir::new(data);
     folder.ensure_not_set_up()?;
-    check::verify_chain(&seed.root_pem, &seed.certificate_pem, &[], SystemClock.now())
+    check::verify_chain(&seed.root_pem, &seed.certificate_pem, SystemClock.now())
         .context(Exit::Configuration, "seed")?;
     folder.begin_setup()?;
     let _datadir = Datadir::open(data, FailPoints::new()).context(Exit::Fault, "data directory")?;

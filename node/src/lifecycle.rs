@@ -23,7 +23,6 @@ use crate::reload::reload;
 use crate::running_node::RunningNode;
 use crate::seed_service::SeedService;
 use crate::service_ca::CaService;
-use crate::service_ca::declared::DeclaredCas;
 use crate::shutdown::{StopReason, wait_for_stop, watch_stop_signals};
 use crate::systemd;
 use crate::telemetry;
@@ -73,9 +72,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     // Before the listeners: clients may be waiting there already.
     node.app.set_seed_issuer(SeedService::new(&node));
     let service_cas = CaService::new(&node);
-    node.app.set_ca_signer(service_cas.clone());
-    let declared_cas = DeclaredCas::new(&node, service_cas.clone());
-    node.app.set_certificate_issuer(declared_cas.clone());
+    node.app.set_certificate_issuer(service_cas.clone());
     let (stop, stopped) = watch::channel(false);
     let http = tokio::spawn(serve_https(node.clone(), stopped.clone()));
     if let Some(listener) = node.take_health_listener() {
@@ -101,8 +98,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     jobs.spawn(jobs::rotation(node.clone()));
     jobs.spawn(jobs::ldap_sync(node.clone()));
     jobs.spawn(jobs::reseal(node.clone()));
-    jobs.spawn(jobs::service_ca(node.clone(), service_cas.clone()));
-    jobs.spawn(jobs::declared_cas(node.clone(), service_cas, declared_cas));
+    jobs.spawn(jobs::service_cas(node.clone(), service_cas));
     jobs.spawn(jobs::maintain_audit_chain(node.clone()));
     jobs.spawn(jobs::load_certificates(node.clone()));
     jobs.spawn(jobs::renew_certificates(node.clone()));

@@ -21,7 +21,7 @@ use crate::config::Config;
 use crate::exit::{Context, Exit, Failure};
 use crate::members::voter_info;
 use crate::node_dir::{NodeDir, NodeFile};
-use crate::reinitialize::{new_cluster_id, reinitialize_cluster};
+use crate::reinitialize::{ensure_certificate_can_be_issued, new_cluster_id, reinitialize_cluster};
 use crate::seed::SeedRole;
 use crate::text::Text;
 use crate::unseal;
@@ -193,6 +193,7 @@ pub fn inspect(config: &Config, passphrase: Option<&Secret>) -> Result<Survivor,
     if !begun {
         account.ensure_majority_lost()?;
     }
+    state.read(|view| ensure_certificate_can_be_issued(config, view.state))?;
     let config = config.clone();
     Ok(Survivor { config, folder, datadir, master, node, status: account })
 }

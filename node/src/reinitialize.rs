@@ -11,6 +11,7 @@ use conclave_api::audit::{Durability, Spool};
 use conclave_domain::audit::hex;
 use conclave_domain::certificates::CLUSTER_CERT;
 use conclave_domain::command::Command;
+use conclave_domain::state::State;
 use conclave_domain::time::Clock;
 use conclave_storage::Datadir;
 use conclave_storage::seal::MasterKey;
@@ -18,6 +19,7 @@ use tokio::time::timeout;
 
 use crate::audit_events::ClusterAuditEvent;
 use crate::certificates::issuer::{CertificateIssuer, NewCertificate};
+use crate::certificates::peer_name::check_new_cluster;
 use crate::certificates::plan;
 use crate::clock::SystemClock;
 use crate::config::Config;
@@ -38,6 +40,17 @@ pub fn new_cluster_id() -> Result<String, Failure> {
     let mut cluster = [0; 16];
     aws_lc_rs::rand::fill(&mut cluster).context(Exit::Fault, "randomness")?;
     Ok(hex(&cluster))
+}
+
+/// Refuses before anything is changed if the CA in `state` cannot issue this node's certificate.
+///
+/// # Errors
+/// The text says which name the CA must permit.
+pub fn ensure_certificate_can_be_issued(config: &Config, state: &State) -> Result<(), Failure> {
+    let hosts =
+        [config.tls.names.clone(), plan::hosts(&config.api.url, &config.peer.advertise)].concat();
+    check_new_cluster(state, &new_cluster_id()?, &hosts, SystemClock.now())
+        .context(Exit::Refused, "the cluster's CA cannot issue a certificate for this node")
 }
 
 /// Runs the node until it is the only member of its cluster. Can be repeated. The data directory

@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::exit::{Context, Exit, Failure};
 use crate::members::voter_info;
 use crate::node_dir::{NodeDir, NodeFile};
-use crate::reinitialize::{new_cluster_id, reinitialize_cluster};
+use crate::reinitialize::{ensure_certificate_can_be_issued, new_cluster_id, reinitialize_cluster};
 use crate::seed::SeedRole;
 use crate::unseal::{self, SealConfig};
 
@@ -118,6 +118,7 @@ fn install_backup(
     let state = StateStore::open(datadir).context(Exit::Fault, "storage")?;
     let installed = reader.install(&state, |bytes| read(&description, bytes));
     installed.map_err(|error| backup::backup_failure(file, &error))?;
+    state.read(|view| ensure_certificate_can_be_issued(config, view.state))?;
     let root_key = &reader.contents().root_key;
     let (node_key, pkcs8) = NodeKey::generate().context(Exit::Fault, "node key")?;
     let (roots_pem, presented) = certificates_in_backup(&state, root_key)?;

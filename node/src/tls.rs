@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use conclave_api::http::server::Certificates;
 use conclave_raft::transport::TlsMaterial;
+use conclave_x509::rustls_chain;
 use rustls::sign::CertifiedKey;
-use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::certificates::IssuedCertificate;
-use crate::certificates::template::peer_name;
+use crate::certificates::check::parse_chain;
+use crate::certificates::template::{is_peer_name_of, peer_name, peer_name_in};
 use crate::exit::{Context, Exit, Failure};
 
 /// Why a certificate of this node cannot be used, and what to do.
@@ -28,7 +29,11 @@ pub(crate) fn peer_material(
 ) -> Result<TlsMaterial, Failure> {
     let (chain, key) = chain_and_key(issued)?;
     let roots = parse_certificates(roots_pem)?;
-    Ok(TlsMaterial { chain, key, roots, names: vec![peer_name(cluster_id)] })
+    let own = peer_name_in(&parse_chain(&issued.certificate_pem).context(Exit::Fault, DAMAGED)?[0]);
+    let name = own
+        .filter(|name| is_peer_name_of(cluster_id, name))
+        .unwrap_or_else(|| peer_name(cluster_id));
+    Ok(TlsMaterial { chain, key, roots, names: vec![name] })
 }
 
 /// TLS towards clients: `own` by default, and each of `others` for the server names listed with it.
@@ -57,15 +62,12 @@ fn certified_key(issued: &IssuedCertificate) -> Result<CertifiedKey, Failure> {
 }
 
 fn parse_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, Failure> {
-    CertificateDer::pem_slice_iter(pem.as_bytes())
-        .collect::<Result<_, _>>()
-        .context(Exit::Fault, DAMAGED)
+    Ok(rustls_chain(&parse_chain(pem).context(Exit::Fault, DAMAGED)?))
 }
 
 fn chain_and_key(
     issued: &IssuedCertificate,
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Failure> {
-    let key = PrivateKeyDer::from_pem_slice(issued.key_pem.as_bytes())
-        .context(Exit::Fault, "key of the certificate")?;
+    let key = issued.private_key().context(Exit::Fault, DAMAGED)?.to_rustls();
     Ok((parse_certificates(&issued.certificate_pem)?, key))
 }

@@ -49,21 +49,38 @@ fn directory_of(source: &str) -> &str {
 #[test]
 fn crate_dependencies_follow_the_layers() {
     // Package, its directory, and the workspace packages that it may depend on (including dev-dependencies).
-    let crates: [(&str, &str, &[&str]); 9] = [
+    let crates: [(&str, &str, &[&str]); 10] = [
         ("conclave-toolbox", "node/tests/toolbox", &[]),
         ("conclave-domain", "storage/domain", &[]),
         ("conclave-storage", "storage", &["conclave-domain"]),
         ("conclave-raft", "raft", &["conclave-storage", "conclave-domain"]),
-        ("conclave-api", "api", &["conclave-raft", "conclave-storage", "conclave-domain"]),
+        ("conclave-x509", "api/x509", &["conclave-domain"]),
+        (
+            "conclave-api",
+            "api",
+            &["conclave-x509", "conclave-raft", "conclave-storage", "conclave-domain"],
+        ),
         (
             "conclave",
             "node",
-            &["conclave-api", "conclave-raft", "conclave-storage", "conclave-domain"],
+            &[
+                "conclave-api",
+                "conclave-x509",
+                "conclave-raft",
+                "conclave-storage",
+                "conclave-domain",
+            ],
         ),
         (
             "conclave-fuzz",
             "node/fuzz",
-            &["conclave-api", "conclave-raft", "conclave-storage", "conclave-domain"],
+            &[
+                "conclave-api",
+                "conclave-x509",
+                "conclave-raft",
+                "conclave-storage",
+                "conclave-domain",
+            ],
         ),
         (
             "conclave-chaos",
@@ -113,7 +130,7 @@ fn each_library_is_used_in_its_own_crate_only() {
         ("openraft", &["raft/"]),
         ("quinn", &["raft/"]),
         ("axum::", &["api/"]),
-        // The CA of authn-k8s is a secret in a policy, so the HTTP API signs with it.
+        // Only tests and benchmarks use it, to make what other programs would send.
         (
             "rcgen::",
             &[
@@ -122,7 +139,7 @@ fn each_library_is_used_in_its_own_crate_only() {
                 "raft/tests/",
                 "raft/src/transport/quic/join.rs",
                 "api/tests/",
-                "api/src/authn/k8s/",
+                "api/x509/tests/",
                 // Their tests make the requests and keys that they read.
                 "api/src/connect/csr.rs",
                 "api/src/acme/jws.rs",
@@ -158,6 +175,7 @@ fn domain_crate_has_no_io_clock_or_randomness() {
         "lz4_flex",
         "saphyr-parser",
         "serde",
+        "strsim",
         "thiserror",
         "triomphe",
         "zeroize",

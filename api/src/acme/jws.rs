@@ -57,6 +57,11 @@ pub(crate) struct Jws {
     signature: String,
 }
 
+/// The names of the supported signature algorithms.
+pub(crate) fn algorithm_names() -> Vec<&'static str> {
+    ALGORITHMS.iter().map(|(name, _)| *name).collect()
+}
+
 impl Jws {
     pub(crate) fn parse(body: &[u8]) -> Result<Self, ApiError> {
         let flattened: Flattened = serde_json::from_slice(body)
@@ -90,7 +95,7 @@ impl Jws {
     pub(crate) fn verify(&self, key: &PublicKey) -> Result<(), ApiError> {
         let found = ALGORITHMS.iter().find(|(name, _)| *name == self.header.alg);
         let Some((_, algorithm)) = found else {
-            let names: Vec<&str> = ALGORITHMS.iter().map(|(name, _)| *name).collect();
+            let names = algorithm_names();
             return Err(problem(
                 400,
                 "badSignatureAlgorithm",

@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use conclave_domain::id::{ResourceId, RoleId};
 use conclave_domain::service_ca::records::{CertificateId, Serial};
 use conclave_domain::time::Timestamp;
+use conclave_x509::{Certificate, file, rustls_chain};
 use futures::future::BoxFuture;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientCertVerifierBuilder, WebPkiClientVerifier};
@@ -26,7 +26,6 @@ use super::authenticator::Authenticator;
 use super::key_cache::{CachedDocument, KeyCache, KeySource, SourceKind};
 use super::variables::Variables;
 use super::{crl, spiffe};
-use crate::certificates::is_same_certificate;
 use crate::error::ApiError;
 use crate::outbound::parse_ca_certs;
 use crate::request::context::RequestContext;
@@ -300,7 +299,9 @@ fn check_revocation(
                 let der = view.certificate_der(&id);
                 let der =
                     der.map_err(|fault| ApiError::Internal(format!("a certificate: {fault}")))?;
-                if der.is_some_and(|der| is_same_certificate(&der, shown)) {
+                let parse = |der: &[u8]| Certificate::from_der(der).ok();
+                let both = der.and_then(|der| parse(&der)).zip(parse(shown));
+                if both.is_some_and(|(issued, shown)| issued.has_same_content(&shown)) {
                     return Ok(true);
                 }
             }
@@ -407,8 +408,9 @@ pub(super) fn client_certificate_chain(
     let invalid = || Denied::new("CONJ00035E The certificate in the header cannot be read");
     let [header] = by_proxy[..] else { return Err(invalid()) };
     let pem: Vec<u8> = percent_encoding::percent_decode(header.as_bytes()).collect();
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).take(CHAIN_MAX).collect();
-    chain.ok().filter(|chain| !chain.is_empty()).ok_or_else(invalid)
+    let mut chain = file::certificates(&pem).map_err(|_| invalid())?;
+    chain.truncate(CHAIN_MAX);
+    Ok(rustls_chain(&chain))
 }
 
 /// The path of the certificate's SPIFFE id, which must be in the service's trust domain.

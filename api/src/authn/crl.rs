@@ -1,7 +1,6 @@
 //! Parses certificate revocation lists (CRLs, RFC 5280), downloaded or from policy. Pure.
 
-use rustls::pki_types::CertificateRevocationListDer;
-use rustls::pki_types::pem::PemObject;
+use conclave_x509::file::Contents;
 use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
 /// Largest CRL, in bytes.
@@ -9,16 +8,8 @@ pub(crate) const CRL_BYTES_MAX: usize = 8 << 20;
 
 /// The CRLs in PEM text, or the one in DER bytes, as DER.
 pub(crate) fn parse_crls(bytes: &[u8]) -> Result<Vec<Vec<u8>>, &'static str> {
-    // DER starts with the tag of a sequence.
-    if bytes.first() == Some(&0x30) {
-        return Ok(vec![bytes.to_vec()]);
-    }
-    let lists = CertificateRevocationListDer::pem_slice_iter(bytes);
-    let lists: Result<Vec<_>, _> = lists.map(|list| list.map(|list| list.to_vec())).collect();
-    match lists {
-        Ok(lists) if !lists.is_empty() => Ok(lists),
-        _ => Err("it holds no X509 CRL"),
-    }
+    let lists = Contents::read(bytes).and_then(Contents::into_crls);
+    lists.map_err(|_| "it holds no X509 CRL")
 }
 
 /// Sorts CRLs by date, newest first: of several CRLs of one CA the first counts.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use conclave_domain::service_ca::names::SpiffeId;
 use serde_json::Value;
 
 use super::attempt::Denied;
@@ -34,10 +35,8 @@ pub(crate) fn parse_bundle(document: &[u8]) -> Result<TrustBundle, &'static str>
     };
     let mut authorities = Vec::new();
     for key in of_use("x509-svid").take(AUTHORITIES_MAX) {
-        let chain = key.get("x5c").and_then(Value::as_array).map(Vec::as_slice);
-        let Some([Value::String(certificate)]) = chain else {
-            return Err("an x509-svid key in it must have exactly one certificate");
-        };
+        // X509-SVID, section 6.2: an entry without a certificate is ignored, and so is all but the first.
+        let Some(certificate) = key["x5c"][0].as_str() else { continue };
         let certificate = base64::decode_lenient(certificate.as_bytes());
         authorities.push(certificate.ok_or("a certificate in it is not base64")?);
     }
@@ -53,17 +52,14 @@ pub(crate) fn parse_bundle(document: &[u8]) -> Result<TrustBundle, &'static str>
 /// The path of a SPIFFE id, which must be in a trust domain.
 pub(crate) fn path_in_trust_domain<'a>(id: &'a str, trust_domain: &str) -> Result<&'a str, Denied> {
     let refused = |reason: &'static str| Err(Denied::new(reason));
-    let is_sound = |part: &str| {
-        !matches!(part, "" | "." | "..")
-            && part.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b))
-    };
-    match id.strip_prefix("spiffe://").and_then(|rest| rest.split_once('/')) {
-        None => refused("CONJ00081E It is not a SPIFFE id"),
-        Some((named, _)) if named != trust_domain => {
+    match SpiffeId::parse(id) {
+        _ if !id.starts_with("spiffe://") => refused("CONJ00081E It is not a SPIFFE id"),
+        None => refused("CONJ00082E The SPIFFE id is not valid"),
+        Some(SpiffeId { path: "", .. }) => refused("CONJ00081E It is not a SPIFFE id"),
+        Some(id) if id.trust_domain != trust_domain => {
             refused("CONJ00082E The SPIFFE id is in another trust domain")
         }
-        Some((_, path)) if path.split('/').all(is_sound) => Ok(path),
-        Some(_) => refused("CONJ00082E The SPIFFE id is not valid"),
+        Some(id) => Ok(id.path),
     }
 }
 

@@ -1,64 +1,39 @@
-//! The certificates above one that a CA has issued, as PEM, in the order in which each is signed by the
-//! next.
+//! The certificates above one that a CA has issued, in the order in which each is signed by the next.
 
 use conclave_domain::service_ca::records::SigningMaterial;
 use conclave_domain::time::Timestamp;
-use x509_parser::pem::Pem;
+use conclave_x509::file::stored_certificates;
+use conclave_x509::{Certificate, to_pem};
 
-use crate::wire::pem;
-
-/// The label of certificates.
-const CERTIFICATE: &str = "CERTIFICATE";
-
-/// A certificate as PEM.
-pub(crate) fn certificate_pem(der: &[u8]) -> String {
-    pem::encode(CERTIFICATE, der)
-}
-
-/// The blocks of a PEM text, each written anew.
-pub(crate) fn certificates(text: &str) -> Vec<String> {
-    let blocks = Pem::iter_from_buffer(text.as_bytes()).filter_map(Result::ok);
-    blocks.map(|block| certificate_pem(&block.contents)).collect()
-}
-
-/// What is above a certificate.
+/// The chain of a generation of a CA.
 #[derive(Debug, Clone)]
 pub(crate) struct Chain {
-    /// From the CA that signed it to the one below the root.
-    pub(crate) intermediates: Vec<String>,
-    /// The root.
-    pub(crate) root: String,
-    /// Certificates that lead from older roots to this one.
-    pub(crate) cross_certificates: Vec<String>,
+    /// From the CA that signs to the root.
+    pub(crate) with_root: Vec<Certificate>,
+    /// Certificates that lead from older roots to this one, as PEM.
+    pub(crate) cross_pem: String,
 }
 
 impl Chain {
     pub(crate) fn new(material: &SigningMaterial, now: Timestamp) -> Self {
-        let mut intermediates = certificates(&material.intermediate_pem);
-        // A chain that an operator brings may have everything in one text.
-        let mut roots = certificates(&material.root_pem);
-        let root = roots.pop().unwrap_or_default();
-        intermediates.append(&mut roots);
-        let crosses = material.cross_certificates.iter().filter(|cross| now < cross.not_after);
-        let cross_certificates = crosses.map(|cross| cross.pem.clone()).collect();
-        Self { intermediates, root, cross_certificates }
+        Self {
+            with_root: stored_certificates(&material.chain_pem()),
+            cross_pem: material.cross_pems(now).collect(),
+        }
     }
 
-    /// The CA that signed the certificate.
-    pub(crate) fn issuer(&self) -> &str {
-        self.intermediates.first().unwrap_or(&self.root)
+    /// The CA that signs, as PEM.
+    pub(crate) fn issuer_pem(&self) -> String {
+        to_pem(self.with_root.first())
     }
 
-    /// All up to the root, which is included.
-    pub(crate) fn with_root(&self) -> Vec<String> {
-        let mut all = self.intermediates.clone();
-        all.push(self.root.clone());
-        all
+    /// All but the root, as PEM.
+    pub(crate) fn intermediates_pem(&self) -> String {
+        to_pem(self.with_root.split_last().map_or(&[][..], |(_, below)| below))
     }
 
-    /// What a server sends after its own certificate. While a root changes, those who trust only the old
-    /// one accept it, too.
+    /// What a server sends after its own certificate. Clients that trust only an older root accept it too.
     pub(crate) fn for_servers(&self) -> String {
-        self.intermediates.concat() + &self.cross_certificates.concat()
+        self.intermediates_pem() + &self.cross_pem
     }
 }

@@ -6,7 +6,9 @@ use conclave_domain::id::{AccountName, ResourceId};
 use conclave_domain::rbac::{Subject, is_visible};
 use conclave_domain::service_ca::issuance::Declaration;
 use conclave_domain::service_ca::names::SubjectName;
+use conclave_domain::service_ca::profile::CaSettings;
 use conclave_domain::service_ca::records::{CaId, CertificateId, IssuedCertificate, Serial};
+use conclave_domain::service_ca::review;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use serde_json::{Value, json};
@@ -46,13 +48,19 @@ pub(crate) fn state_of(
         "Revoked"
     } else if now >= record.not_after {
         "Expired"
-    } else if state.service_cas().replacement(id).is_some() {
+    } else if state.service_cas().replacement(id).is_some() || is_of_removed_ca(state, id, record) {
         "Superseded"
     } else if record.not_after.0 - now.0 < life / 6 {
         "Expiring"
     } else {
         "Ready"
     }
+}
+
+/// Whether it is the certificate of a CA that no policy declares anymore.
+fn is_of_removed_ca(state: &State, id: &CertificateId, record: &IssuedCertificate) -> bool {
+    let ca = || CaId { account: id.ca.account.clone(), name: record.profile.clone() };
+    id.ca.is_root() && CaSettings::read(state, &ca()).is_none()
 }
 
 /// What a caller may see, with the answer for each profile remembered.
@@ -232,6 +240,10 @@ pub(crate) fn add_declaration(
     let sees_key = key_variable(policy).is_some_and(|key| is_visible(state, viewer, &key));
     let sees_policy = sees_key || is_visible(state, viewer, policy);
     row["policy"] = sees_policy.then(|| policy.identifier()).into();
+    let mistakes = review::mistakes(state, policy);
+    if sees_policy && !mistakes.is_empty() {
+        row["warnings"] = mistakes.into();
+    }
     if let Some(current) = &declaration.current {
         row["version"] = current.version.into();
         row["renew_at"] = whole_seconds(current.renew_at).into();

@@ -1,8 +1,10 @@
-//! What the node does for CAs that policy declares, since only it has their keys.
+//! What the node does for the CAs of services, because only it has their keys.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_domain::id::{AccountName, ResourceId};
+use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::outcome::Rejection;
 use conclave_domain::service_ca::acme::command::Nonce;
 use conclave_domain::service_ca::acme::records::AcmeId;
 use conclave_domain::service_ca::issuance::Protocol;
@@ -10,44 +12,123 @@ use conclave_domain::service_ca::names::SubjectName;
 use conclave_domain::service_ca::profile::{CertificateUsage, KeyType};
 use conclave_domain::service_ca::records::{CaId, CertificateId, Serial, SigningMaterial};
 use conclave_domain::time::Timestamp;
+use conclave_x509::{Certificate, Csr, PrivateKey};
 use futures::future::BoxFuture;
-use zeroize::Zeroizing;
+use serde_json::{Map, Value};
 
-use crate::connect::port::{CaCaller, CaError};
+/// Who makes a request. The log checks its rights again.
+#[derive(Debug, Clone)]
+pub struct CaCaller {
+    /// The role.
+    pub role: RoleId,
+    /// Groups that an identity provider asserts for it.
+    pub groups: Vec<RoleId>,
+    /// The client's address.
+    pub client_ip: String,
+}
+
+/// A change of a CA's configuration.
+#[derive(Debug, Clone)]
+pub struct ConfigurationOrder {
+    /// The CA.
+    pub ca: CaId,
+    /// Who shall sign.
+    pub provider: String,
+    /// The settings, as sent.
+    pub settings: Map<String, Value>,
+    /// What the provider remembers, as sent. It cannot be changed.
+    pub provider_state: Option<Value>,
+    /// Whether the root may be replaced without a cross-signed certificate.
+    pub force_without_cross_signing: bool,
+    /// The index that the change was made from; 0 for any.
+    pub modify_index: u64,
+}
+
+/// Why a service CA did not do what was asked.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CaError {
+    /// The log rejected the command.
+    #[error("{0}")]
+    Rejected(Rejection),
+    /// The request is malformed, or a root of the caller is not fit to sign.
+    #[error("{0}")]
+    BadRequest(String),
+    /// The configuration is invalid, or the CA cannot sign.
+    #[error("{0}")]
+    Failed(String),
+    /// More certificates are asked for than the configuration allows.
+    #[error("Rate limit reached, try again later")]
+    RateLimited,
+    /// Not now. If something was changed all the same, repeating the request is safe.
+    #[error("{0}")]
+    Unavailable(String),
+}
 
 /// The key of a certificate.
 #[derive(Debug, Clone)]
 pub enum KeySource {
-    /// The client's public key (`SubjectPublicKeyInfo`); it has proven that it has the private one.
-    Client(Vec<u8>),
-    /// The node makes a key of this kind, and returns it.
+    /// The key in the client's CSR. Nothing else in the CSR is used.
+    Client(Box<Csr>),
+    /// The node generates a key of this type. The service mesh stores it, and other CAs return it.
     New(KeyType),
 }
 
-/// A certificate to issue. Its names and life were checked by the rules of the request; the log checks
-/// them again.
+/// How long a certificate is valid, unless its CA expires earlier.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lifetime {
+    /// The service mesh's `LeafCertTTL`.
+    OfMesh,
+    /// This long from now.
+    For(Duration),
+    /// Until this time.
+    Until(Timestamp),
+}
+
+/// A certificate to issue. Its names and lifetime were checked by the rules of its protocol, and the log
+/// checks them again.
 #[derive(Debug, Clone)]
 pub struct IssueOrder {
     /// The CA.
     pub ca: CaId,
-    /// How it was requested.
-    pub protocol: Protocol,
-    /// The profile; empty for Conjur's route.
+    /// How it was requested; `None` in the service mesh.
+    pub protocol: Option<Protocol>,
+    /// The profile or service; empty for Conjur's route.
     pub profile: String,
     /// The common name of its subject.
     pub common_name: Option<String>,
-    /// Its names.
+    /// Its subject alternative names.
     pub names: Vec<SubjectName>,
+    /// The common name, if it is a host name that is not among `names`. The log checks it with them.
+    pub subject_only_name: Option<SubjectName>,
     /// What it may be used for; Conjur's certificates do not say.
     pub usage: Option<CertificateUsage>,
     /// Its key.
     pub key: KeySource,
-    /// How long it is valid from now on, unless its CA ends before.
-    pub life: Duration,
+    /// How long it is valid.
+    pub lifetime: Lifetime,
     /// The certificate that it replaces.
     pub replaces: Option<Serial>,
     /// The ACME order that it completes, and the request's nonce.
     pub order: Option<(AcmeId, Nonce)>,
+}
+
+impl IssueOrder {
+    /// An order for the certificate of a service in the mesh. The first name is its SPIFFE ID.
+    pub fn of_service(ca: CaId, service: String, names: Vec<SubjectName>, key: KeySource) -> Self {
+        Self {
+            ca,
+            protocol: None,
+            profile: service,
+            common_name: None,
+            names,
+            subject_only_name: None,
+            usage: Some(CertificateUsage::Both),
+            key,
+            lifetime: Lifetime::OfMesh,
+            replaces: None,
+            order: None,
+        }
+    }
 }
 
 /// An issued certificate, which is in the inventory.
@@ -58,15 +139,11 @@ pub struct IssuedCertificate {
     /// Its serial number.
     pub serial: Serial,
     /// The certificate.
-    pub der: Vec<u8>,
+    pub certificate: Certificate,
     /// The certificates above it.
     pub material: SigningMaterial,
-    /// Its key (PKCS#8), if the node has made one.
-    pub private_key: Option<Zeroizing<Vec<u8>>>,
-    /// Start of its validity.
-    pub not_before: Timestamp,
-    /// End of its validity.
-    pub not_after: Timestamp,
+    /// Its key, if the node has generated one.
+    pub private_key: Option<Arc<PrivateKey>>,
 }
 
 /// A token of a workload to sign.
@@ -75,10 +152,10 @@ pub struct TokenOrder {
     /// The CA whose bundle has the key.
     pub ca: CaId,
     /// The claims.
-    pub claims: serde_json::Value,
+    pub claims: Value,
 }
 
-/// Issues certificates of CAs that policy declares; implemented by the node.
+/// Issues certificates and manages the CAs of services; implemented by the node.
 pub trait CertificateIssuer: Send + Sync + 'static {
     /// Issues a certificate, and returns once it is recorded. Waits for a leader.
     fn issue(
@@ -87,8 +164,12 @@ pub trait CertificateIssuer: Send + Sync + 'static {
         order: IssueOrder,
     ) -> BoxFuture<'_, Result<IssuedCertificate, CaError>>;
 
-    /// Makes sure that a CA has a key that signs.
-    fn prepare(&self, ca: CaId) -> BoxFuture<'_, Result<(), CaError>>;
+    /// Changes the configuration of the service mesh. When it returns, the new root signs, if there is one.
+    fn configure(
+        &self,
+        caller: CaCaller,
+        order: ConfigurationOrder,
+    ) -> BoxFuture<'_, Result<(), CaError>>;
 
     /// Revokes a certificate, for a reason of RFC 5280. `shown` is the certificate, which the inventory
     /// may not know. Without a caller, the request has proven the certificate's key.
@@ -96,11 +177,11 @@ pub trait CertificateIssuer: Send + Sync + 'static {
         &self,
         caller: Option<CaCaller>,
         id: CertificateId,
-        shown: Option<Vec<u8>>,
+        shown: Option<Certificate>,
         reason: u8,
     ) -> BoxFuture<'_, Result<(), CaError>>;
 
-    /// Replaces the key of a CA, or the root of an account.
+    /// Replaces the key of a CA or of a root.
     fn rotate(&self, caller: CaCaller, ca: CaId) -> BoxFuture<'_, Result<(), CaError>>;
 
     /// The signing request of a CA whose certificate another one signs, as PEM.
@@ -112,7 +193,7 @@ pub trait CertificateIssuer: Send + Sync + 'static {
         &self,
         caller: CaCaller,
         ca: CaId,
-        chain_pem: String,
+        chain: Vec<Certificate>,
     ) -> BoxFuture<'_, Result<(), CaError>>;
 
     /// Signs a token of a workload. Needs no leader.
@@ -120,7 +201,4 @@ pub trait CertificateIssuer: Send + Sync + 'static {
 
     /// Makes a declared certificate due for renewal.
     fn renew(&self, caller: CaCaller, policy: ResourceId) -> BoxFuture<'_, Result<(), CaError>>;
-
-    /// The root that signs the CAs of an account, whose key is made if there is none.
-    fn prepare_root(&self, account: AccountName) -> BoxFuture<'_, Result<(), CaError>>;
 }

@@ -3,18 +3,21 @@
 
 use std::time::Duration;
 
-use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
+use conclave_domain::id::{ResourceKind, RoleId};
 use conclave_domain::rbac::{Subject, is_allowed};
 use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::{
-    COMMON_NAME_CHARS_MAX, CaSettings, OWN_NAMES, Profile, RESERVED_CAS,
-};
+use conclave_domain::service_ca::profile::{COMMON_NAME_CHARS_MAX, CaSettings, OWN_NAMES, Profile};
 use conclave_domain::service_ca::records::{CaId, CertificateId};
 use conclave_domain::service_ca::reserved::is_reserved;
 use conclave_domain::state::State;
+use conclave_domain::time::Timestamp;
 
-use crate::connect::port::CaCaller;
+use super::port::{CaCaller, Lifetime};
 use crate::error::ApiError;
+
+/// The response to a CSR that asks for `CA:TRUE`.
+pub(crate) const NO_CA: &str =
+    "the CSR asks for CA:TRUE, but only end-entity certificates are issued";
 
 /// Why no certificate is issued.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,29 +42,26 @@ pub(crate) struct Grant {
 }
 
 impl Grant {
-    /// The life of a certificate, and whether the wanted one was too long.
-    pub(crate) fn life(&self, wanted: Option<Duration>) -> (Duration, bool) {
-        let max =
-            self.settings.max_ttl.map_or(self.profile.max_ttl, |max| max.min(self.profile.max_ttl));
-        let wanted = wanted.unwrap_or(self.profile.ttl.min(max));
-        (wanted.min(max), wanted > max)
+    /// The longest lifetime that the profile and the CA allow.
+    pub(crate) fn max_ttl(&self) -> Duration {
+        self.settings.max_ttl.map_or(self.profile.max_ttl, |max| max.min(self.profile.max_ttl))
     }
-}
 
-fn annotations<'a>(
-    state: &'a State,
-    resource: &ResourceId,
-) -> impl Iterator<Item = (&'a str, &'a str)> {
-    state.annotations(resource).map(|(name, one)| (name, one.value.as_str()))
+    /// The requested lifetime or else the profile's, capped at the maximum.
+    pub(crate) fn lifetime(&self, wanted: Option<Lifetime>, now: Timestamp) -> Lifetime {
+        let max = self.max_ttl();
+        match wanted {
+            Some(Lifetime::Until(end)) if end.since(now) <= max => Lifetime::Until(end),
+            Some(Lifetime::Until(_)) => Lifetime::For(max),
+            Some(Lifetime::For(ttl)) => Lifetime::For(ttl.min(max)),
+            Some(Lifetime::OfMesh) | None => Lifetime::For(self.profile.ttl.min(max)),
+        }
+    }
 }
 
 /// The settings of a CA that policy declares.
 pub(crate) fn ca_settings(state: &State, ca: &CaId) -> Result<CaSettings, Refusal> {
-    let webservice = ca.resource().map_err(|_too_long| Refusal::UnknownCa)?;
-    if state.resource(&webservice).is_none() || RESERVED_CAS.contains(&ca.name.as_str()) {
-        return Err(Refusal::UnknownCa);
-    }
-    CaSettings::parse(annotations(state, &webservice)).map_err(Refusal::Policy)
+    CaSettings::read(state, ca).ok_or(Refusal::UnknownCa)?.map_err(Refusal::Policy)
 }
 
 /// Whether a role has a privilege on a CA or on one of its profiles.
@@ -108,7 +108,7 @@ pub(crate) fn check_profile(
     if !is_host || !is_allowed(state, subject, privilege, &webservice) {
         return Err(Refusal::Forbidden);
     }
-    let profile = Profile::parse(annotations(state, &webservice)).map_err(Refusal::Policy)?;
+    let profile = Profile::read(state, &webservice).map_err(Refusal::Policy)?;
     Ok(Grant { profile, settings })
 }
 

@@ -7,13 +7,13 @@ use conclave_domain::service_ca::records::{
     CaGeneration, CertificateId, GenerationId, GenerationStatus, IssuedCertificate, Leaf, LeafId,
 };
 use conclave_domain::time::Timestamp;
+use conclave_x509::pem;
 use serde::{Serialize, Serializer};
 use zeroize::Zeroizing;
 
 use super::roots::{chain_after_leaf, serial_text};
 use super::spiffe::service_id;
 use crate::ports::{Secret, View};
-use crate::wire::pem;
 use crate::wire::time::whole_seconds;
 
 /// All certificates of a CA are replaced within this time after its root changed…

@@ -1,18 +1,16 @@
 //! The roots of a service CA as clients know them, read from the certificates.
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use conclave_domain::service_ca::profile::KeyType;
 use conclave_domain::service_ca::records::{
     CaGeneration, CaId, GenerationStatus, Serial, ServiceCa, SigningMaterial,
 };
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
+use conclave_x509::file::stored_certificates;
+use conclave_x509::to_pem;
 use serde::Serialize;
-use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::ParsedExtension;
-use x509_parser::pem::Pem;
-use x509_parser::public_key::PublicKey;
 
-use crate::digest::sha256;
 use crate::wire::time::whole_seconds;
 
 /// All roots.
@@ -45,7 +43,7 @@ pub(crate) struct RootDocument {
     pub(crate) intermediate_certs: Option<Vec<String>>,
     active: bool,
     private_key_type: &'static str,
-    private_key_bits: usize,
+    private_key_bits: u16,
     create_index: u64,
     modify_index: u64,
 }
@@ -90,27 +88,32 @@ fn root_document(
     now: Timestamp,
 ) -> Result<RootDocument, String> {
     let material = &generation.material;
-    let pem = first_pem(&material.root_pem)?;
-    let root = pem.parse_x509().map_err(|error| format!("a root cannot be read: {error}"))?;
-    let validity = root.validity();
-    let (kind, bits) = key_type(&root);
+    let (bundle, intermediate) =
+        (stored_certificates(&material.root_pem), stored_certificates(&material.intermediate_pem));
+    let root = bundle.first().ok_or("a root cannot be read")?;
+    let (kind, bits) = match root.public_key.key_type() {
+        Some(KeyType::EcP256) => ("ec", 256),
+        Some(KeyType::EcP384) => ("ec", 384),
+        Some(KeyType::EcP521) => ("ec", 521),
+        Some(KeyType::Rsa(bits)) => ("rsa", bits),
+        Some(KeyType::Ed25519) | None => ("", 0),
+    };
     // In the order that clients expect: the certificate that signs is the last one.
-    let mut intermediates: Vec<String> = unexpired_cross_certificates(material, now).collect();
+    let mut intermediates: Vec<String> = material.cross_pems(now).map(str::to_owned).collect();
     if !material.intermediate_pem.is_empty() {
         intermediates.push(material.intermediate_pem.clone());
     }
     let provider = provider_name(&material.provider);
     let domain = &ca.trust_domain;
-    let time = |seconds: i64| whole_seconds(Timestamp(seconds * 1000));
     Ok(RootDocument {
-        id: colon_hex(digest(&SHA1_FOR_LEGACY_USE_ONLY, &pem.contents).as_ref()),
+        id: colon_hex(digest(&SHA1_FOR_LEGACY_USE_ONLY, root.der()).as_ref()),
         name: format!("{provider} CA Primary Cert"),
-        serial_number: low_bits(root.raw_serial()),
-        signing_key_id: signing_key_id(material)?,
+        serial_number: low_bits(&root.raw_serial),
+        signing_key_id: colon_hex(&intermediate.first().unwrap_or(root).key_id()),
         external_trust_domain: domain.strip_suffix(".consul").unwrap_or(domain).to_owned(),
-        not_before: time(validity.not_before.timestamp()),
-        not_after: time(validity.not_after.timestamp()),
-        root_cert: material.root_pem.clone(),
+        not_before: whole_seconds(root.not_before),
+        not_after: whole_seconds(root.not_after),
+        root_cert: to_pem(&bundle),
         intermediate_certs: (!intermediates.is_empty()).then_some(intermediates),
         active: generation.status == GenerationStatus::Active,
         private_key_type: kind,
@@ -128,62 +131,14 @@ fn provider_name(provider: &str) -> String {
     }
 }
 
-/// The certificates that lead from older roots and are still valid.
-pub(crate) fn unexpired_cross_certificates(
-    material: &SigningMaterial,
-    now: Timestamp,
-) -> impl Iterator<Item = String> {
-    let valid = material.cross_certificates.iter().filter(move |cross| now < cross.not_after);
-    valid.map(|cross| cross.pem.clone())
-}
-
 /// What follows a leaf: the intermediate that signed it, then what leads to older roots.
 pub(crate) fn chain_after_leaf(
     intermediate_pem: &str,
     material: &SigningMaterial,
     now: Timestamp,
 ) -> String {
-    let cross: String = unexpired_cross_certificates(material, now).collect();
+    let cross: String = material.cross_pems(now).collect();
     format!("{intermediate_pem}{cross}")
-}
-
-/// The key id of the certificate that signs.
-pub(crate) fn signing_key_id(material: &SigningMaterial) -> Result<String, String> {
-    let signer = if material.intermediate_pem.is_empty() {
-        &material.root_pem
-    } else {
-        &material.intermediate_pem
-    };
-    let pem = first_pem(signer)?;
-    let signer = pem.parse_x509().map_err(|error| format!("a CA cannot be read: {error}"))?;
-    Ok(colon_hex(&key_id(&signer)))
-}
-
-/// The subject key id of a certificate; derived from the key where it has none.
-fn key_id(certificate: &X509Certificate<'_>) -> Vec<u8> {
-    let own = certificate.extensions().iter().find_map(|extension| {
-        let ParsedExtension::SubjectKeyIdentifier(id) = extension.parsed_extension() else {
-            return None;
-        };
-        Some(id.0.to_vec())
-    });
-    own.unwrap_or_else(|| sha256(certificate.public_key().raw).to_vec())
-}
-
-pub(crate) fn first_pem(text: &str) -> Result<Pem, String> {
-    let first = Pem::iter_from_buffer(text.as_bytes()).next();
-    first.and_then(Result::ok).ok_or_else(|| "a certificate is no PEM".to_owned())
-}
-
-fn key_type(certificate: &X509Certificate<'_>) -> (&'static str, usize) {
-    match certificate.public_key().parsed() {
-        // The parser counts the bits of the encoded coordinate.
-        Ok(PublicKey::EC(point)) => {
-            ("ec", if point.key_size() > 384 { 521 } else { point.key_size() })
-        }
-        Ok(PublicKey::RSA(key)) => ("rsa", key.key_size()),
-        _ => ("", 0),
-    }
 }
 
 /// The last 64 bits of a serial number, which is all that clients have room for.

@@ -1,5 +1,6 @@
 //! SPIFFE ids of services: `spiffe://TRUST-DOMAIN/ns/default/dc/DATACENTER/svc/NAME`.
 
+use conclave_domain::service_ca::names::SpiffeId;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 /// What a path segment need not encode.
@@ -9,6 +10,19 @@ const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 pub fn service_id(trust_domain: &str, datacenter: &str, service: &str) -> String {
     let encode = |text| utf8_percent_encode(text, SEGMENT);
     format!("spiffe://{trust_domain}/ns/default/dc/{}/svc/{}", encode(datacenter), encode(service))
+}
+
+/// Refuses the name of a service that a SPIFFE ID cannot contain.
+///
+/// # Errors
+/// A message for the client.
+pub fn check_service_name(service: &str) -> Result<(), String> {
+    if SpiffeId::is_segment(service) {
+        return Ok(());
+    }
+    Err(format!(
+        "the service name {service:?} is not valid in a SPIFFE ID; use letters, digits, '.', '-' and '_'"
+    ))
 }
 
 /// A service named by a SPIFFE id.
@@ -33,7 +47,8 @@ pub enum NotAService {
     Other,
 }
 
-/// Reads a SPIFFE id.
+/// Reads a SPIFFE ID as Consul does. Unlike [`SpiffeId`], that allows percent-encoding, which older
+/// certificates may contain.
 ///
 /// # Errors
 /// [`NotAService`].

@@ -50,6 +50,7 @@ fn vault() -> Vec<Operation> {
             .query("sealedcode", ParameterType::Number, "The status of a sealed node")
             .responds(200, Json("VaultStatus"), "It can")
             .responds(503, Json("VaultStatus"), "It cannot now"),
+        status("vault.leader", "High availability status, for `vault status`"),
         status("vault.init", "Whether there is a cluster"),
         status("vault.seal_status", "Whether this node is sealed"),
         answers(with_token("vault.mount", "Which engine is behind a path")),
@@ -144,6 +145,13 @@ fn acme() -> Vec<Operation> {
             .responds(200, Empty, "To HEAD")
             .responds(204, Empty, "To GET"),
         signed("acme.new_account", "Registers an account").responds(201, Any, "The account"),
+        signed("acme.directory_post", "The directory, for a POST-as-GET request"),
+        signed("acme.nonce_post", "A new nonce, for a POST-as-GET request").responds(
+            204,
+            Empty,
+            "The nonce is in a header",
+        ),
+        signed("acme.orders", "The orders of an account"),
         signed("acme.account", "Reads or changes an account"),
         signed("acme.key_change", "Gives an account another key"),
         signed("acme.new_order", "Orders a certificate").responds(201, Any, "The order"),

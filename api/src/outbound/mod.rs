@@ -17,6 +17,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_x509::{file, rustls_chain};
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HOST, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body::{Body, Frame};
@@ -24,8 +25,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use ipnet::IpNet;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -363,13 +363,14 @@ impl ClientIdentity {
         let mut config = match &self.certificate {
             None => builder.with_no_client_auth(),
             Some((chain, key)) => {
-                let chain: Result<Vec<_>, _> =
-                    CertificateDer::pem_slice_iter(chain.as_bytes()).collect();
-                let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
+                let chain = file::certificates(chain.as_bytes());
+                let key = file::private_key(key.as_bytes());
                 let (Ok(chain), Ok(key)) = (chain, key) else {
                     return Err(OutboundError::Authorities("the client certificate is not PEM"));
                 };
-                builder.with_client_auth_cert(chain, key).map_err(|error| unusable(&error))?
+                builder
+                    .with_client_auth_cert(rustls_chain(&chain), key.to_rustls())
+                    .map_err(|error| unusable(&error))?
             }
         };
         config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();

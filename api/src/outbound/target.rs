@@ -5,10 +5,9 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use conclave_x509::{ReadError, file};
 use http::{StatusCode, Uri};
 use rustls::RootCertStore;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 const NOT_HTTPS: &str = "it does not start with https://";
@@ -131,17 +130,21 @@ impl Target {
 
 /// Parses the CA certificates in a PEM bundle. There must be at least one.
 pub(crate) fn parse_ca_certs(pem: &str) -> Result<RootCertStore, OutboundError> {
-    let mut roots = RootCertStore::empty();
-    for (count, certificate) in CertificateDer::pem_slice_iter(pem.as_bytes()).enumerate() {
-        let invalid = OutboundError::Authorities("ca-cert holds an invalid certificate");
-        if count == AUTHORITIES_MAX {
-            return Err(OutboundError::Authorities("ca-cert holds too many certificates"));
+    let invalid = || OutboundError::Authorities("ca-cert holds an invalid certificate");
+    let certificates = file::certificates(pem.as_bytes()).map_err(|error| {
+        let is_damaged = matches!(error, ReadError::Damaged(_));
+        if is_damaged {
+            invalid()
+        } else {
+            OutboundError::Authorities("ca-cert holds no certificate")
         }
-        let certificate = certificate.map_err(|_| invalid.clone())?;
-        roots.add(certificate).map_err(|_| invalid)?;
+    })?;
+    if certificates.len() > AUTHORITIES_MAX {
+        return Err(OutboundError::Authorities("ca-cert holds too many certificates"));
     }
-    if roots.is_empty() {
-        return Err(OutboundError::Authorities("ca-cert holds no certificate"));
+    let mut roots = RootCertStore::empty();
+    for certificate in &certificates {
+        roots.add(certificate.der().into()).map_err(|_| invalid())?;
     }
     Ok(roots)
 }

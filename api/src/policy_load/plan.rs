@@ -1,11 +1,17 @@
 //! Plans a policy load on one view of the state.
 
+use std::collections::BTreeSet;
+
+use conclave_domain::access_change::Preview;
 use conclave_domain::budget::{Budget, Exhausted};
 use conclave_domain::event::Event;
+use conclave_domain::id::AccountName;
 use conclave_domain::nesting::deepest_new_membership;
 use conclave_domain::policy::{
-    self, Comparison, ComparisonStep, LoadRequest, Plan, PolicyError, PreparedPolicy,
+    self, Comparison, ComparisonStep, InvalidRecord, LoadRequest, Plan, PolicyError, PreparedPolicy,
 };
+use conclave_domain::service_ca::records::CaId;
+use conclave_domain::service_ca::review;
 use conclave_domain::state::State;
 
 use crate::error::ApiError;
@@ -50,11 +56,53 @@ pub(crate) fn plan_load(
     let mut comparison = Comparison::new(state, prepared.insert(ready));
     loop {
         budget.check()?;
-        if let ComparisonStep::Done(plan) = comparison.advance(ROWS_PER_STEP)? {
+        if let ComparisonStep::Done(mut plan) = comparison.advance(ROWS_PER_STEP)? {
             check_group_depth(state, &plan.changes, group_depth_max).map_err(PlanError::Refused)?;
+            let warnings =
+                review_certificates(state, request.policy.account(), &plan.changes, budget)?;
+            plan.warnings.extend(warnings);
             return Ok(*plan);
         }
     }
+}
+
+/// Refuses changes that add a mistake to the annotations of certificates, and returns the warnings about CAs.
+fn review_certificates(
+    before: &State,
+    account: &AccountName,
+    changes: &[Event],
+    budget: Budget<'_>,
+) -> Result<Vec<String>, PlanError> {
+    let has_cas = before.service_cas().cas_in(account).any(|(ca, _)| !ca.is_reserved());
+    let (mut annotated, mut affects_cas) = (BTreeSet::new(), false);
+    for change in changes {
+        if let Event::AnnotationSet { resource, name, .. }
+        | Event::AnnotationRemoved { resource, name } = change
+        {
+            annotated.extend(review::is_reviewed(name).then_some(resource));
+        } else if let Event::ResourceAdded { resource, .. } = change {
+            affects_cas |= CaId::of_webservice(resource).is_some();
+        } else {
+            // Removing a role also removes what it owns.
+            affects_cas |= has_cas
+                && matches!(change, Event::ResourceRemoved { .. } | Event::RoleRemoved { .. });
+        }
+    }
+    if annotated.is_empty() && !affects_cas {
+        return Ok(Vec::new());
+    }
+    let after = Preview::of(before, changes, budget)?.after;
+    for resource in annotated {
+        budget.check()?;
+        let stored = review::mistakes(before, resource);
+        if let Some(new) =
+            review::mistakes(&after, resource).into_iter().find(|one| !stored.contains(one))
+        {
+            let object = InvalidRecord::CertificateAnnotation(new);
+            return Err(PolicyError::Invalid { object, location: None }.into());
+        }
+    }
+    Ok(review::warnings(before, &after, account))
 }
 
 /// Refuses changes that nest groups too deeply. Nesting that already exists is never refused.

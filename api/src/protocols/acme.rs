@@ -6,8 +6,8 @@ use http::header::{CONTENT_TYPE, HeaderValue, LOCATION};
 use http::{HeaderMap, Response, StatusCode};
 use serde_json::json;
 
-use super::conjur;
 use super::protocol::{Found, Protocol, Route, route};
+use crate::acme::jws;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::route_info::Auth;
@@ -48,15 +48,20 @@ impl Protocol for Acme {
         };
         // Clients repeat a request after 503 alone.
         let status = match error.status() {
-            StatusCode::METHOD_NOT_ALLOWED => StatusCode::SERVICE_UNAVAILABLE,
+            StatusCode::METHOD_NOT_ALLOWED if !matches!(error, ApiError::Acme { .. }) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
             StatusCode::UNAUTHORIZED => StatusCode::FORBIDDEN,
             other => other,
         };
-        let document = json!({
+        let mut document = json!({
             "type": format!("urn:ietf:params:acme:error:{kind}"),
             "detail": error.reason(),
             "status": status.as_u16(),
         });
+        if kind == "badSignatureAlgorithm" {
+            document["algorithms"] = jws::algorithm_names().into();
+        }
         let mut response = error.into_response();
         *response.status_mut() = status;
         *response.body_mut() = Body::from(json::to_vec(&document));
@@ -75,20 +80,29 @@ impl Protocol for Acme {
     fn fallback(&self, path: &str, _headers: &HeaderMap) -> Option<(&'static Route, Auth)> {
         let segments = path::split(path);
         let is_own = segments.first() == Some(&"acme") && segments.get(2) != Some(&"bindings");
-        is_own.then_some((&conjur::UNKNOWN, Auth::Open))
+        is_own.then_some((&UNKNOWN, Auth::Open))
     }
 }
+
+static UNKNOWN: Route =
+    route!(GET "", Open Read, "certificate" "request", "" => routes::acme::directory::fallback);
 
 /// The routes.
 pub(super) static ROUTES: &[Route] = &[
     route!(GET "/acme/:account/:issuer/:name/directory", Open Read, "certificate" "show",
         "acme.directory" => routes::acme::directory::show),
+    route!(POST "/acme/:account/:issuer/:name/directory", Token Read BestEffort, "certificate" "show",
+        "acme.directory_post" => routes::acme::directory::show),
+    route!(POST "/acme/:account/:issuer/:name/new-nonce", Token Read BestEffort, "certificate" "show",
+        "acme.nonce_post" => routes::acme::directory::nonce),
     route!(GET "/acme/:account/:issuer/:name/new-nonce", Open Read, "certificate" "show", "acme.nonce"
         => routes::acme::directory::nonce),
     route!(POST "/acme/:account/:issuer/:name/new-account", Optional Write, "certificate" "register",
         "acme.new_account" => @logins routes::acme::accounts::create),
     route!(POST "/acme/:account/:issuer/:name/account/:login", Token Write, "certificate" "change",
         "acme.account" => routes::acme::accounts::update),
+    route!(POST "/acme/:account/:issuer/:name/account/:login/orders", Token Read BestEffort, "certificate" "list",
+        "acme.orders" => routes::acme::orders::list),
     route!(POST "/acme/:account/:issuer/:name/key-change", Token Write, "certificate" "change-key",
         "acme.key_change" => routes::acme::accounts::change_key),
     route!(POST "/acme/:account/:issuer/:name/new-order", Token Write, "certificate" "order",

@@ -77,6 +77,7 @@ pub(super) static ROUTES: &[Route] = &[
     route!(GET "/v1/sys/health", Open Read, "status" "show", "vault.health"
         => routes::vault::system::health),
     route!(GET "/v1/sys/init", Open Read, "status" "show", "vault.init" => routes::vault::system::init),
+    route!(GET "/v1/sys/leader", Open Read, "status" "show", "vault.leader" => routes::vault::system::leader),
     route!(GET "/v1/sys/seal-status", Open Read, "status" "show", "vault.seal_status"
         => routes::vault::system::seal_status),
     route!(GET "/v1/sys/internal/ui/mounts/*id", Token Read BestEffort, "certificate" "show", "vault.mount"

@@ -112,6 +112,8 @@ pub(crate) struct Progress {
     pub(crate) claimed_role: Option<RoleId>,
     /// A refusal to record, although the request itself succeeds.
     pub(crate) tolerated_refusal: Option<ApiError>,
+    /// What the handler has to tell the client about a request that succeeds.
+    pub(crate) warnings: Vec<String>,
     /// Whether the credential is a session of the web console.
     pub(crate) is_from_console: bool,
 }

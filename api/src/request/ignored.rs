@@ -68,7 +68,12 @@ impl RequestContext {
         )))
     }
 
-    /// One sentence for each unread field.
+    /// Tells the client that a part of its request was not carried out as asked.
+    pub(crate) fn warn(&mut self, text: impl Into<String>) {
+        self.progress.warnings.push(text.into());
+    }
+
+    /// The handler's warnings, and one sentence for each unread field.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let names = self.unread.to_vec();
         let more = names.len().checked_sub(WARNINGS_MAX).filter(|more| *more > 0);
@@ -76,7 +81,8 @@ impl RequestContext {
             Some(name) => format!("the field {} was ignored", quoted(name)),
             None => "the request body was ignored".to_owned(),
         });
-        listed.chain(more.map(|more| format!("{more} more fields were ignored"))).collect()
+        let more = more.map(|more| format!("{more} more fields were ignored"));
+        self.progress.warnings.iter().cloned().chain(listed).chain(more).collect()
     }
 
     /// Adds the warnings to a response as `Warning` headers.
@@ -89,7 +95,7 @@ impl RequestContext {
 }
 
 /// A name that is safe in a header, a log and a terminal.
-fn quoted(name: &str) -> String {
+pub(crate) fn quoted(name: &str) -> String {
     let is_plain = |c: char| c.is_ascii_graphic() && !"\"'\\".contains(c) || c == ' ';
     let shown = name.chars().take(NAME_CHARS_MAX).map(|c| if is_plain(c) { c } else { '?' });
     format!("'{}'", shown.collect::<String>())

@@ -1,14 +1,21 @@
 //! Gives handlers the node's certificate authorities, with the checks that every use of them needs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use conclave_domain::service_ca::records::CaId;
+use conclave_domain::time::Timestamp;
+use conclave_x509::Certificate;
 use http::StatusCode;
 
+use crate::certificates::port::CaCaller;
 use crate::certificates::port::CertificateIssuer;
-use crate::connect::port::{CaCaller, ServiceCaSigner};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
+use crate::wire::time::whole_seconds;
+
+/// Certificates have whole seconds, and follow the median clock of the cluster rather than this node's.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
 
 impl RequestContext {
     /// The caller, as the certificate authorities take it.
@@ -27,10 +34,14 @@ impl RequestContext {
         self.services.certificate_issuer()
     }
 
-    /// The signer for the Connect CA.
-    pub(crate) fn ca_signer(&self) -> Result<Arc<dyn ServiceCaSigner>, ApiError> {
-        self.refuse_ignored_protections()?;
-        self.services.ca_signer()
+    /// Warns the client if its certificate expires before the time that it asked for.
+    pub(crate) fn warn_if_capped(&mut self, wanted_end: Timestamp, certificate: &Certificate) {
+        if certificate.not_after.after(CLOCK_TOLERANCE) < wanted_end {
+            self.warn(format!(
+                "the requested TTL is longer than the profile or the CA allows, so the certificate expires at {}",
+                whole_seconds(certificate.not_after)
+            ));
+        }
     }
 
     /// Refuses a caller that has as many certificates in a CA's inventory as the settings allow.

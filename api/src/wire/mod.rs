@@ -5,7 +5,6 @@ pub(crate) mod collation;
 pub(crate) mod documents;
 pub(crate) mod json;
 pub(crate) mod path;
-pub(crate) mod pem;
 pub(crate) mod query;
 pub(crate) mod time;
 pub(crate) mod unread;

@@ -2,6 +2,8 @@
 //! only. Request and response are one JSON line each ([`protocol`]); [`server`] handles requests that
 //! arrive on `socket`, [`client`] sends them.
 
+mod certificates;
+mod change;
 pub mod client;
 pub mod protocol;
 mod results;

@@ -106,6 +106,15 @@ pub enum Request {
         /// Its name.
         name: String,
     },
+    /// Starts to use a root that was prepared by [`Request::RenewCertificate`].
+    ActivateRoot,
+    /// Issues a node certificate again without one of its names.
+    RemoveCertificateName {
+        /// The certificate.
+        certificate: String,
+        /// The host name or IP address.
+        name: String,
+    },
     /// The root certificates to trust.
     TrustBundle,
     /// Imports an externally issued certificate and serves it for the host names in it.
@@ -212,6 +221,11 @@ pub enum Response {
         /// The new generation.
         revision: u32,
     },
+    /// To [`Request::RenewCertificate`], if the new root waits for [`Request::ActivateRoot`].
+    RootPrepared {
+        /// Its generation.
+        revision: u32,
+    },
     /// To [`Request::RequestAuthority`].
     Requested {
         /// The request, PEM.
@@ -279,6 +293,7 @@ impl Response {
             | Self::Audit(_)
             | Self::History(_)
             | Self::Certificates { .. }
+            | Self::RootPrepared { .. }
             | Self::Renewed { .. }
             | Self::Imported { .. }
             | Self::Requested { .. }

@@ -5,9 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_domain::audit::hex;
-use conclave_domain::certificates::{
-    CLUSTER_CA, CertificateKey, CertificateOrigin, ROOT_CA, RenewalStatus,
-};
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::id::AccountName;
 use conclave_domain::policy::parse_range;
@@ -18,14 +15,18 @@ use conclave_storage::seal::{AuditKey, Keyring};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::protocol::{self, PrivateText, Request, Response};
+use super::certificates::{
+    activate_root, import_authority, import_certificate, list_certificates, remove_certificate,
+    remove_name, renew_certificate, request_authority,
+};
+use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL, NO_KEYRING, sealed_failure};
+use super::protocol::{self, Request, Response};
 use super::socket::{listen, reply};
 use crate::audit_events;
 use crate::audit_events::ClusterAuditEvent;
 use crate::backup;
 use crate::bootstrap::create_account;
-use crate::certificates::issuer::{CertificateIssuer, NewCertificate};
-use crate::certificates::{import, inventory, plan};
+use crate::certificates::plan;
 use crate::clock::SystemClock;
 use crate::exit::{Context, Exit, Failure};
 use crate::history;
@@ -42,14 +43,6 @@ use crate::unseal::rewrap;
 /// Most audit records, and bytes of them, in one response.
 const AUDIT_RECORDS_MAX: usize = 4096;
 const AUDIT_BYTES_MAX: usize = 2 << 20;
-/// How long to wait for the leader's report of which member has loaded which certificate.
-const REPORT_DEADLINE: Duration = Duration::from_secs(5);
-/// How long to wait until a change has taken effect.
-const CHANGE_DEADLINE: Duration = Duration::from_secs(20);
-/// Why a node with a master key can still be sealed.
-const NO_KEYRING: &str = "it has no keyring yet";
-/// How often to check for that.
-const CHANGE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Handles requests until the node stops.
 ///
@@ -199,6 +192,10 @@ async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failur
         }
         Request::Certificates => list_certificates(node).await,
         Request::RenewCertificate { name } => renew_certificate(node, &name).await,
+        Request::ActivateRoot => activate_root(node).await,
+        Request::RemoveCertificateName { certificate, name } => {
+            remove_name(node, &certificate, &name).await
+        }
         Request::TrustBundle => {
             let pem = node.core.state.read(|view| plan::roots_pem(view.state));
             Ok(Response::TrustBundle { pem })
@@ -349,147 +346,6 @@ fn member_report(node: &RunningNode, member: u64) -> Option<protocol::MemberRepo
         obstacle: about.and_then(|about| about.unhealthy_reason),
         silent_ms,
     })
-}
-
-async fn list_certificates(node: &RunningNode) -> Result<Response, Failure> {
-    let reports = peer_client::certificate_reports(node, REPORT_DEADLINE).await;
-    let (rows, clocks) = node.core.state.read(|view| {
-        let rows = inventory::list_certificates(view.state, &reports, SystemClock.now());
-        (rows, inventory::clock_offsets(view.state, &reports))
-    });
-    let rows = rows.context(Exit::Fault, "certificates in the state")?;
-    Ok(Response::Certificates { rows, clocks })
-}
-
-/// Asks the leader for a new generation of a certificate, and waits for it.
-async fn renew_certificate(node: &RunningNode, name: &str) -> Result<Response, Failure> {
-    let newest = || {
-        node.core.state.read(|view| view.state.newest_certificate(name).map(|(key, _)| key.clone()))
-    };
-    let key = newest()
-        .ok_or_else(|| Failure::new(Exit::NotFound, format!("certificate {name} not found")))?;
-    let is_outside = node.core.state.read(|view| {
-        let record = view.state.certificate_by_key(&key);
-        record.is_some_and(|record| record.certificate.origin == CertificateOrigin::Imported)
-    });
-    // Renewing an external root replaces it by one of the cluster's own.
-    if is_outside && name != ROOT_CA {
-        let text = format!(
-            "{name} is external and cannot be renewed here; import a new one \
-            with `conclave cert import`"
-        );
-        return Err(Failure::new(Exit::Refused, text));
-    }
-    let command = Command::MarkCertificate { key: key.clone(), status: RenewalStatus::Issuing };
-    propose(&node.core.raft, command).await?;
-    // So that the state read below includes the command. On a follower this is best effort.
-    if let Err(error) = node.core.raft.read_barrier().await {
-        tracing::debug!(%error, "certificates.renew");
-    }
-    let deadline = Instant::now() + CHANGE_DEADLINE;
-    loop {
-        let (now, failed) = node
-            .core
-            .state
-            .read(|view| {
-                let (now, record) = view.state.newest_certificate(name)?;
-                let failed = match &record.renewal {
-                    RenewalStatus::Failed { reason, .. } => Some(reason.clone()),
-                    RenewalStatus::Ready | RenewalStatus::Issuing => None,
-                };
-                Some((now.generation, failed))
-            })
-            .unwrap_or((0, None));
-        if now > key.generation {
-            return Ok(Response::Renewed { revision: now });
-        }
-        if let Some(reason) = failed {
-            return Err(Failure::new(Exit::Failed, format!("{name} was not issued: {reason}")));
-        }
-        if Instant::now() >= deadline {
-            let text = format!(
-                "the leader has not issued {name} yet; check later with \
-                `conclave cert list`"
-            );
-            return Err(Failure::new(Exit::Unavailable, text));
-        }
-        sleep(CHANGE_POLL_INTERVAL).await;
-    }
-}
-
-async fn import_certificate(
-    node: &RunningNode,
-    name: &str,
-    chain_pem: &str,
-    key_pem: &PrivateText,
-    roots_pem: &str,
-) -> Result<Response, Failure> {
-    let vault = node.core.vault.load_full().ok_or_else(sealed_failure)?;
-    let now = SystemClock.now();
-    let imported = import::check(chain_pem, key_pem.expose(), roots_pem, now)
-        .context(Exit::Refused, "certificate")?;
-    let (names, root) = (imported.names.clone(), imported.root.clone());
-    let certificate = node.core.state.read(|view| {
-        let cluster_id = &node.identity.cluster_id;
-        CertificateIssuer { cluster_id, state: view.state, vault: &vault, now }
-            .imported(name, imported)
-    });
-    let certificate = certificate.context(Exit::Refused, "certificate")?;
-    jobs::install_certificates(node, &vault, std::slice::from_ref(&certificate)).await?;
-    let CertificateKey { name, generation } = certificate.key().clone();
-    Ok(Response::Imported { name, revision: generation, names, root })
-}
-
-async fn request_authority(node: &RunningNode) -> Result<Response, Failure> {
-    let vault = node.core.vault.load_full().ok_or_else(sealed_failure)?;
-    let request = node.core.state.read(|view| {
-        let cluster_id = &node.identity.cluster_id;
-        CertificateIssuer { cluster_id, state: view.state, vault: &vault, now: SystemClock.now() }
-            .request()
-    });
-    let request = request.context(Exit::Failed, "request")?;
-    jobs::install_certificates(node, &vault, std::slice::from_ref(&request)).await?;
-    Ok(Response::Requested { pem: request.issued().certificate_pem.clone() })
-}
-
-async fn import_authority(
-    node: &RunningNode,
-    chain_pem: &str,
-    roots_pem: &str,
-) -> Result<Response, Failure> {
-    let vault = node.core.vault.load_full().ok_or_else(sealed_failure)?;
-    let certificates = node.core.state.read(|view| {
-        let cluster_id = &node.identity.cluster_id;
-        CertificateIssuer { cluster_id, state: view.state, vault: &vault, now: SystemClock.now() }
-            .import_signed_authority(chain_pem, roots_pem)
-    });
-    let certificates = certificates.context(Exit::Refused, "certificate")?;
-    jobs::install_certificates(node, &vault, &certificates).await?;
-    let first = certificates.first().map(NewCertificate::key).cloned();
-    let key = first.ok_or_else(|| Failure::new(Exit::Failed, "no certificate was created"))?;
-    let root = if key.name == ROOT_CA { key.to_string() } else { "the current root".to_owned() };
-    let revision = key.generation;
-    Ok(Response::Imported { name: CLUSTER_CA.to_owned(), revision, names: Vec::new(), root })
-}
-
-async fn remove_certificate(
-    node: &RunningNode,
-    name: String,
-    generation: Option<u32>,
-) -> Result<Response, Failure> {
-    let found = node.core.state.read(|view| {
-        let newest = view.state.newest_certificate(&name).map(|(key, _)| key.generation);
-        let key = CertificateKey { generation: generation.or(newest)?, name: name.clone() };
-        view.state.certificate_by_key(&key).map(|_| key)
-    });
-    let key = found
-        .ok_or_else(|| Failure::new(Exit::NotFound, format!("certificate {name} not found")))?;
-    propose(&node.core.raft, Command::RetireCertificate { key }).await?;
-    Ok(Response::Done)
-}
-
-fn sealed_failure() -> Failure {
-    Failure::new(Exit::Unavailable, format!("this node is sealed: {NO_KEYRING}"))
 }
 
 /// Finds a member by name or id.

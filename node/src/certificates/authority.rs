@@ -1,40 +1,129 @@
 //! The cluster's certificate authority: creates roots and intermediates, and signs the certificates
 //! of nodes. Private keys are in plaintext here, only while something is being signed.
 
+use conclave_domain::service_ca::names::SubjectName;
+use conclave_domain::service_ca::profile::{CertificateUsage, KeyType};
 use conclave_domain::time::Timestamp;
-use rcgen::{Certificate, CertificateParams, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256};
+use conclave_x509::{
+    Certificate, Issuer, Name, Path, PrivateKey, Purpose, Signer, Template, WriteError, file,
+    random_serial, verify_tls_server, write_csr,
+};
 use zeroize::Zeroizing;
 
-use super::check;
-use super::error::CertificateError;
-use super::template::{self, LeafRole, Validity};
+use super::check::{check_host, parse_chain, path_of_ca};
+use super::error::{CertificateError, unreadable};
+use super::template::{self, LeafNames, Validity};
+
+/// A root allows a cross-signed root and an intermediate below it.
+const ROOT: Purpose<'static> = Purpose::Ca { path_length: Some(2), domains: &[] };
+const INTERMEDIATE: Purpose<'static> = Purpose::Ca { path_length: Some(0), domains: &[] };
+const NODE: Purpose<'static> = Purpose::Leaf { usage: Some(CertificateUsage::Both), crl_url: None };
 
 /// A certificate with its key, as PEM.
 #[derive(Clone)]
 pub struct IssuedCertificate {
     /// The certificate, followed by its intermediates, without the root.
     pub certificate_pem: String,
-    /// Its PKCS#8 key.
+    /// Its private key.
     pub key_pem: Zeroizing<String>,
 }
 
 impl IssuedCertificate {
-    fn new(certificate: &Certificate, links_pem: &str, key: &KeyPair) -> Self {
-        Self {
-            certificate_pem: certificate.pem() + links_pem,
-            key_pem: Zeroizing::new(key.serialize_pem()),
-        }
+    fn new(certificate: &Certificate, links_pem: &str, key: &PrivateKey) -> Self {
+        Self { certificate_pem: certificate.to_pem() + links_pem, key_pem: key.to_pem() }
     }
 
-    fn sign(
-        &self,
-        params: &CertificateParams,
-        key: &KeyPair,
-    ) -> Result<Certificate, CertificateError> {
-        let own_key = KeyPair::from_pem(&self.key_pem)?;
-        let signer = Issuer::from_ca_cert_pem(&self.certificate_pem, own_key)?;
-        Ok(params.signed_by(key, &signer)?)
+    pub(crate) fn private_key(&self) -> Result<PrivateKey, CertificateError> {
+        file::private_key(self.key_pem.as_bytes()).map_err(unreadable("the private key"))
     }
+
+    fn certificate(&self) -> Result<Certificate, CertificateError> {
+        Ok(parse_chain(&self.certificate_pem)?.swap_remove(0))
+    }
+}
+
+/// A CA of the cluster whose chain has been validated.
+pub struct Authority {
+    issuer: Issuer,
+    chain_pem: String,
+    now: Timestamp,
+}
+
+impl Authority {
+    /// Validates a CA against the trusted roots.
+    ///
+    /// # Errors
+    /// If clients would reject its certificates at the time `now`.
+    pub fn new(
+        ca: &IssuedCertificate,
+        roots_pem: &str,
+        now: Timestamp,
+    ) -> Result<Self, CertificateError> {
+        let issuer =
+            Issuer::new(path_of_ca(roots_pem, &ca.certificate_pem, now)?, ca.private_key()?)?;
+        Ok(Self { issuer, chain_pem: ca.certificate_pem.clone(), now })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        self.issuer.path()
+    }
+
+    /// Issues an intermediate under this root. `links_pem` is the cross-signed copy of the root, or empty.
+    ///
+    /// # Errors
+    /// If the key or the certificate cannot be created.
+    pub fn make_intermediate(
+        &self,
+        subject: Name,
+        links_pem: &str,
+        life: Validity,
+    ) -> Result<IssuedCertificate, CertificateError> {
+        let key = generate_key()?;
+        let certificate =
+            self.issuer.issue(template(subject, &[], &key, life, INTERMEDIATE)?, self.now)?;
+        Ok(IssuedCertificate::new(&certificate, links_pem, &key))
+    }
+
+    /// Issues a node's certificate with a new key.
+    ///
+    /// # Errors
+    /// If clients or other nodes would reject it.
+    pub fn make_leaf(
+        &self,
+        names: &LeafNames<'_>,
+        life: Validity,
+    ) -> Result<IssuedCertificate, CertificateError> {
+        names.all_hosts().try_for_each(|host| check_host(self.path(), host))?;
+        let (key, alternative_names) = (generate_key()?, names.alternative_names());
+        let certificate = self
+            .issuer
+            .issue(template(names.subject(), &alternative_names, &key, life, NODE)?, self.now)?;
+        verify_tls_server(&certificate, self.path(), self.now)
+            .map_err(CertificateError::Refused)?;
+        Ok(IssuedCertificate::new(&certificate, &self.chain_pem, &key))
+    }
+}
+
+fn generate_key() -> Result<PrivateKey, WriteError> {
+    Ok(PrivateKey::generate(KeyType::EcP256)?)
+}
+
+fn template<'a>(
+    subject: Name,
+    names: &'a [SubjectName],
+    key: &'a PrivateKey,
+    Validity { not_before, not_after }: Validity,
+    purpose: Purpose<'a>,
+) -> Result<Template<'a>, WriteError> {
+    Ok(Template {
+        serial: random_serial()?,
+        subject,
+        names,
+        public_key: key.public_key(),
+        not_before,
+        not_after,
+        purpose,
+    })
 }
 
 /// Creates a self-signed certificate for a node that cannot open its own yet. Clients do not trust
@@ -42,10 +131,12 @@ impl IssuedCertificate {
 ///
 /// # Errors
 /// When the key or the certificate cannot be created.
-pub fn self_signed(name: &str) -> Result<IssuedCertificate, CertificateError> {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-    let params = CertificateParams::new([format!("{name}.sealed.invalid")])?;
-    Ok(IssuedCertificate::new(&params.self_signed(&key)?, "", &key))
+pub fn self_signed(name: &str, now: Timestamp) -> Result<IssuedCertificate, CertificateError> {
+    let (key, names) = (generate_key()?, [SubjectName::Dns(format!("{name}.sealed.invalid"))]);
+    let subject = Name::with_common_name("Conclave sealed node");
+    let certificate =
+        template(subject, &names, &key, Validity::of_root(now), NODE)?.self_sign(&key)?;
+    Ok(IssuedCertificate::new(&certificate, "", &key))
 }
 
 /// Creates a root.
@@ -57,8 +148,8 @@ pub fn make_root(
     generation: u32,
     life: Validity,
 ) -> Result<IssuedCertificate, CertificateError> {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-    let certificate = template::root(cluster_id, generation, life)?.self_signed(&key)?;
+    let (key, subject) = (generate_key()?, template::ca_subject(cluster_id, "root", generation));
+    let certificate = template(subject, &[], &key, life, ROOT)?.self_sign(&key)?;
     Ok(IssuedCertificate::new(&certificate, "", &key))
 }
 
@@ -67,33 +158,12 @@ pub fn make_root(
 /// # Errors
 /// As [`make_root`].
 pub fn cross_sign(
-    cluster_id: &str,
-    generation: u32,
     root: &IssuedCertificate,
     older: &IssuedCertificate,
     life: Validity,
 ) -> Result<String, CertificateError> {
-    let key = KeyPair::from_pem(&root.key_pem)?;
-    let params = template::cross_signed_root(cluster_id, generation, life)?;
-    Ok(older.sign(&params, &key)?.pem())
-}
-
-/// Creates an intermediate under a root. `links_pem` is the cross-certificate to an older root, or
-/// empty.
-///
-/// # Errors
-/// As [`make_root`].
-pub fn make_intermediate(
-    cluster_id: &str,
-    name: &str,
-    generation: u32,
-    root: &IssuedCertificate,
-    links_pem: &str,
-    life: Validity,
-) -> Result<IssuedCertificate, CertificateError> {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-    let params = template::intermediate(cluster_id, name, generation, life)?;
-    Ok(IssuedCertificate::new(&root.sign(&params, &key)?, links_pem, &key))
+    let signer = Signer::new(older.certificate()?, older.private_key()?)?;
+    Ok(signer.cross_sign(&root.certificate()?, life.not_before, life.not_after)?.to_pem())
 }
 
 /// Creates a certificate signing request for an external authority: an intermediate with a new key.
@@ -101,123 +171,87 @@ pub fn make_intermediate(
 /// # Errors
 /// As [`make_root`].
 pub fn make_request(cluster_id: &str, name: &str) -> Result<IssuedCertificate, CertificateError> {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-    let request = template::request(cluster_id, name).serialize_request(&key)?;
-    Ok(IssuedCertificate {
-        certificate_pem: request.pem()?,
-        key_pem: Zeroizing::new(key.serialize_pem()),
-    })
-}
-
-/// Issues a node's certificate with a new key, and verifies it against the roots.
-///
-/// # Errors
-/// When a name is invalid in a certificate, or the result fails its verification.
-pub fn make_leaf(
-    cluster_id: &str,
-    role: LeafRole,
-    names: &[String],
-    intermediate: &IssuedCertificate,
-    roots_pem: &str,
-    life: Validity,
-    now: Timestamp,
-) -> Result<IssuedCertificate, CertificateError> {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-    let params = template::leaf(cluster_id, role, names, life)?;
-    let certificate = intermediate.sign(&params, &key)?;
-    let issued = IssuedCertificate::new(&certificate, &intermediate.certificate_pem, &key);
-    check::verify_chain(roots_pem, &issued.certificate_pem, names, now)?;
-    Ok(issued)
+    let key = generate_key()?;
+    let request =
+        write_csr(&key, &template::subject(cluster_id, &format!("Conclave {name}")), &[], true)?;
+    Ok(IssuedCertificate { certificate_pem: request, key_pem: key.to_pem() })
 }
 
 #[cfg(test)]
 mod tests {
+    use conclave_x509::PathError;
+
     use super::*;
+    use crate::certificates::check::verify_chain;
+    use crate::certificates::template::LeafRole;
 
     const NOW: Timestamp = Timestamp(1_790_000_000_000);
 
-    struct Chain {
-        root: IssuedCertificate,
-        leaf: IssuedCertificate,
+    fn root(cluster_id: &str, generation: u32) -> IssuedCertificate {
+        make_root(cluster_id, generation, Validity::of_root(NOW)).unwrap()
     }
 
-    fn names() -> Vec<String> {
-        ["localhost", "127.0.0.1", "n1.example.com"].map(str::to_owned).to_vec()
-    }
-
-    fn chain(cluster_id: &str) -> Chain {
-        let root = make_root(cluster_id, 1, Validity::of_root(NOW)).unwrap();
+    fn leaf_under(root: &IssuedCertificate, links: &str) -> IssuedCertificate {
+        let (roots, subject) = (&root.certificate_pem, template::ca_subject("c1", "cluster-ca", 1));
         let life = Validity::of_intermediate(NOW);
-        let ca = make_intermediate(cluster_id, "cluster-ca", 1, &root, "", life).unwrap();
-        let leaf = leaf_under(cluster_id, &ca, &root.certificate_pem).unwrap();
-        Chain { root, leaf }
+        let ca = Authority::new(root, roots, NOW)
+            .unwrap()
+            .make_intermediate(subject, links, life)
+            .unwrap();
+        let hosts = ["localhost", "127.0.0.1", "n1.example.com"].map(str::to_owned);
+        let names = LeafNames {
+            cluster_id: "c1",
+            role: LeafRole::Voter,
+            hosts: &hosts,
+            peer_name: "c1.conclave.internal",
+        };
+        Authority::new(&ca, roots, NOW).unwrap().make_leaf(&names, Validity::of_leaf(NOW)).unwrap()
     }
 
-    fn leaf_under(
-        id: &str,
-        ca: &IssuedCertificate,
-        roots: &str,
-    ) -> Result<IssuedCertificate, CertificateError> {
-        make_leaf(id, LeafRole::Voter, &names(), ca, roots, Validity::of_leaf(NOW), NOW)
-    }
-
-    fn check_result(
-        roots: &str,
-        leaf: &IssuedCertificate,
-        names: &[String],
-        now: Timestamp,
-    ) -> String {
-        let result = check::verify_chain(roots, &leaf.certificate_pem, names, now);
-        result.map_or_else(|error| error.to_string(), |()| "ok".to_owned())
+    fn path_error(roots: &IssuedCertificate, chain: &str, now: Timestamp) -> PathError {
+        match verify_chain(&roots.certificate_pem, chain, now) {
+            Err(CertificateError::Path(error)) => error,
+            other => panic!("{other:?}"),
+        }
     }
 
     #[test]
     fn leaf_with_all_names_is_accepted() {
-        let Chain { root, leaf } = chain("c1");
-        assert_eq!(check_result(&root.certificate_pem, &leaf, &names(), NOW), "ok");
+        let root = root("c1", 1);
+        let leaf = leaf_under(&root, "");
+        verify_chain(&root.certificate_pem, &leaf.certificate_pem, NOW).unwrap();
+        let hosts: Vec<String> = leaf.certificate().unwrap().alternative_names.hosts().collect();
+        assert_eq!(hosts, ["localhost", "127.0.0.1", "n1.example.com", "c1.conclave.internal"]);
     }
 
     #[test]
     fn leaf_of_another_authority_is_refused() {
-        let (ours, theirs) = (chain("c1"), chain("c2"));
-        let answer = check_result(&ours.root.certificate_pem, &theirs.leaf, &names(), NOW);
-        assert!(answer.contains("not signed"), "{answer}");
+        let leaf = leaf_under(&root("c1", 1), "").certificate_pem;
+        assert!(matches!(path_error(&root("c2", 1), &leaf, NOW), PathError::UnknownIssuer { .. }));
+        assert!(matches!(path_error(&root("c1", 1), &leaf, NOW), PathError::WrongIssuer { .. }));
     }
 
     #[test]
-    fn leaf_with_missing_name_or_expired_leaf_is_refused() {
-        let Chain { root, leaf } = chain("c1");
-        let more = [names(), vec!["n2.example.com".to_owned()]].concat();
-        let missing = check_result(&root.certificate_pem, &leaf, &more, NOW);
-        assert!(missing.contains("n2.example.com"), "{missing}");
-        let later = Timestamp(NOW.0 + 31 * 86_400_000);
-        let expired = check_result(&root.certificate_pem, &leaf, &names(), later);
-        assert!(expired.contains("not valid"), "{expired}");
+    fn expired_leaf_is_refused() {
+        let (root, later) = (root("c1", 1), Timestamp(NOW.0 + 31 * 86_400_000));
+        let leaf = leaf_under(&root, "").certificate_pem;
+        assert!(matches!(path_error(&root, &leaf, later), PathError::Expired { .. }));
     }
 
     #[test]
     fn a_leaf_without_its_intermediate_is_refused() {
-        let Chain { root, leaf } = chain("c1");
-        let end = leaf.certificate_pem.find("-----END CERTIFICATE-----\n").unwrap();
-        let alone = IssuedCertificate {
-            certificate_pem: leaf.certificate_pem[..end + 26].to_owned(),
-            ..leaf
-        };
-        let answer = check_result(&root.certificate_pem, &alone, &[], NOW);
-        assert!(answer.contains("not signed"), "{answer}");
+        let root = root("c1", 1);
+        let alone = leaf_under(&root, "").certificate().unwrap().to_pem();
+        assert!(matches!(path_error(&root, &alone, NOW), PathError::UnknownIssuer { .. }));
     }
 
     #[test]
     fn cross_signed_leaf_is_accepted_under_the_old_and_the_new_root() {
-        let Chain { root: old, .. } = chain("c1");
-        let new = make_root("c1", 2, Validity::of_root(NOW)).unwrap();
-        let cross = cross_sign("c1", 2, &new, &old, Validity::of_root(NOW)).unwrap();
-        let life = Validity::of_intermediate(NOW);
-        let ca = make_intermediate("c1", "cluster-ca", 2, &new, &cross, life).unwrap();
+        let (old, new) = (root("c1", 1), root("c1", 2));
+        let leaf = leaf_under(&new, &cross_sign(&new, &old, Validity::of_root(NOW)).unwrap());
         let both = format!("{}{}", old.certificate_pem, new.certificate_pem);
-        let leaf = leaf_under("c1", &ca, &both).unwrap();
         for roots in [&old.certificate_pem, &new.certificate_pem, &both] {
-            assert_eq!(check_result(roots, &leaf, &names(), NOW), "ok");
+            verify_chain(roots, &leaf.certificate_pem, NOW).unwrap();
         }
     }
 

@@ -1,35 +1,13 @@
 //! Verifies imported certificates: puts the chain in order, and refuses with a reason what is
 //! invalid or what clients would not accept.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
-use std::sync::Arc;
-use std::time::Duration;
-
+use conclave_domain::service_ca::profile::CertificateUsage;
 use conclave_domain::time::Timestamp;
-use rustls::RootCertStore;
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::ServerCertVerifier;
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::GeneralName;
-use x509_parser::pem::Pem;
-use x509_parser::public_key::PublicKey;
-use x509_parser::time::ASN1Time;
-use zeroize::Zeroizing;
+use conclave_x509::{Certificate, Path, Trust, file, to_pem, verify_tls_server};
 
 use super::authority::IssuedCertificate;
-use super::check::{has_signed, parse_certificates, parse_pems};
-use super::error::{CertificateError, malformed, refused};
+use super::error::{CertificateError, refused, unreadable};
 use super::template::Validity;
-
-/// Shorter RSA keys are not secure.
-const RSA_BITS_MIN: usize = 2048;
-/// Maximum length of a chain.
-const CHAIN_MAX: usize = 8;
-/// Signatures with SHA-1 or MD5 are not secure.
-const BROKEN_SIGNATURES: [&str; 4] =
-    ["1.2.840.113549.1.1.4", "1.2.840.113549.1.1.5", "1.2.840.10045.4.1", "1.2.840.10040.4.3"];
 
 /// A valid imported certificate.
 pub struct ImportedCertificate {
@@ -57,61 +35,67 @@ pub struct ImportedAuthority {
     pub life: Validity,
 }
 
-/// Verifies the certificate that an external authority issued for a request, as [`check`] does.
+/// The certificates that an operator has provided.
+struct Provided {
+    chain: Vec<Certificate>,
+    /// The roots that were provided separately, and the self-signed certificates of the chain.
+    roots: Vec<Certificate>,
+}
+
+impl Provided {
+    fn read(chain_pem: &str, roots_pem: &str) -> Result<Self, CertificateError> {
+        let chain = file::certificates(chain_pem.as_bytes()).map_err(unreadable("the chain"))?;
+        let mut roots = match roots_pem {
+            "" => Vec::new(),
+            roots => file::certificates(roots.as_bytes()).map_err(unreadable("the root"))?,
+        };
+        roots.extend(chain.iter().filter(|one| one.is_self_signed()).cloned());
+        Ok(Self { chain, roots })
+    }
+
+    fn trust(&self, now: Timestamp) -> Trust<'_> {
+        Trust::new(&self.roots, &self.chain, now)
+    }
+
+    fn check_all_used(&self, first: &Certificate, path: &Path) -> Result<(), CertificateError> {
+        let others = self.chain.iter().filter(|one| *one != first && !self.roots.contains(one));
+        Ok(path.check_uses_all(&others.cloned().collect::<Vec<_>>())?)
+    }
+}
+
+/// Validates the certificate that an external CA has issued for `request`.
 ///
 /// # Errors
 /// As [`check`].
 pub fn check_authority(
     chain_pem: &str,
-    key_pem: &str,
+    request: &IssuedCertificate,
     roots_pem: &str,
     now: Timestamp,
 ) -> Result<ImportedAuthority, CertificateError> {
-    let brought = parse_certificate_pems(chain_pem)?;
-    let given_roots = parse_certificate_pems(roots_pem)?;
-    let (parsed, roots) = (parse_certificates(&brought)?, parse_certificates(&given_roots)?);
-    if parsed.is_empty() {
-        return refused("there is no certificate in the chain");
+    let (provided, key) = (Provided::read(chain_pem, roots_pem)?, request.private_key()?);
+    let Some(ca) = provided.chain.iter().find(|one| one.public_key == *key.public_key()) else {
+        return refused(
+            "none of these certificates was issued for the request; have the newest CSR signed",
+        );
+    };
+    if provided.roots.contains(ca) {
+        return refused(
+            "the certificate for the request is also given as the root; pass your company's root",
+        );
     }
-    let first = find_leaf(&parsed, key_pem).map_err(|_| {
-        let text = "none of these certificates was issued for the request; have it signed again";
-        CertificateError::Refused(text.to_owned())
-    })?;
-    let (path, root) = path_to_root(&parsed, &roots, first)?;
-    let at = ASN1Time::from_timestamp(now.seconds()).map_err(|error| malformed(&error))?;
-    for (depth, index) in path.iter().enumerate() {
-        // Leaf certificates will be below the first one.
-        check_certificate(&parsed[*index], depth + 1, at)?;
-    }
-    check_validity(root, at)?;
+    let path = provided.trust(now).validate_ca(ca)?;
+    provided.check_all_used(ca, &path)?;
     Ok(ImportedAuthority {
-        chain_pem: path.iter().map(|index| pem_text(&brought[*index])).collect(),
-        root_pem: der_text(root.as_raw()),
-        root_life: validity_of(root),
-        life: validity_of(&parsed[first]),
+        chain_pem: to_pem(path.intermediates()),
+        root_pem: path.root().to_pem(),
+        root_life: Validity::of(path.root()),
+        life: Validity { not_after: path.not_after(), ..Validity::of(ca) },
     })
 }
 
-/// Verifies that clients and nodes that trust the root accept the chain for all of these names.
-///
-/// # Errors
-/// The first reason to refuse it.
-pub fn verify_for_names(
-    chain_pem: &str,
-    root_pem: &str,
-    names: &[String],
-    now: Timestamp,
-) -> Result<(), CertificateError> {
-    let (chain, roots) = (parse_certificate_pems(chain_pem)?, parse_certificate_pems(root_pem)?);
-    let roots = parse_certificates(&roots)?;
-    let Some(root) = roots.first() else { return refused("there is no root") };
-    let chain: Vec<CertificateDer<'_>> =
-        chain.iter().map(|pem| CertificateDer::from(pem.contents.as_slice())).collect();
-    verify_with_webpki(&chain, root, names, now)
-}
-
-/// Verifies an imported certificate: the chain in any order, with or without its root; the leaf's
-/// key; and roots that may be missing in the chain. All PEM.
+/// Validates a server certificate: the chain in any order, with or without its root; the leaf's key; and
+/// roots that may be missing in the chain.
 ///
 /// # Errors
 /// The first problem found, and what to do.
@@ -121,272 +105,40 @@ pub fn check(
     roots_pem: &str,
     now: Timestamp,
 ) -> Result<ImportedCertificate, CertificateError> {
-    let brought = parse_certificate_pems(chain_pem)?;
-    let given_roots = parse_certificate_pems(roots_pem)?;
-    let (parsed, roots) = (parse_certificates(&brought)?, parse_certificates(&given_roots)?);
-    if parsed.is_empty() {
-        return refused("there is no certificate in the chain");
-    }
-    if parsed.len() > CHAIN_MAX {
-        return refused(format!("the chain has {} certificates, which is too many", parsed.len()));
-    }
-    let leaf = find_leaf(&parsed, key_pem)?;
-    let (path, root) = path_to_root(&parsed, &roots, leaf)?;
-    let at = ASN1Time::from_timestamp(now.seconds()).map_err(|error| malformed(&error))?;
-    for (depth, index) in path.iter().enumerate() {
-        check_certificate(&parsed[*index], depth, at)?;
-    }
-    let stray = parsed.iter().enumerate().find(|(at, one)| {
-        !path.contains(at) && !is_self_signed(one) && parsed[..*at].iter().all(|two| two != *one)
-    });
-    if let Some((_, stray)) = stray {
-        return refused(format!("{} is not part of the chain", stray.subject()));
-    }
-    check_validity(root, at)?;
-    if !root.is_ca() {
-        return refused(format!("the root {} is not a CA", root.subject()));
-    }
-    let names = names_of(&parsed[leaf])?;
-    let ders: Vec<CertificateDer<'_>> = path
-        .iter()
-        .map(|index| CertificateDer::from(brought[*index].contents.as_slice()))
-        .collect();
-    verify_with_webpki(&ders, root, &names, now)?;
-    let certificate_pem = path.iter().map(|index| pem_text(&brought[*index])).collect();
-    let Validity { not_before, not_after } = validity_of(&parsed[leaf]);
+    let provided = Provided::read(chain_pem, roots_pem)?;
+    let key = file::private_key(key_pem.as_bytes()).map_err(unreadable("the private key"))?;
+    let Some(leaf) = provided.chain.iter().find(|one| one.public_key == *key.public_key()) else {
+        return refused(format!("the key does not belong to {}", provided.chain[0].subject));
+    };
+    check_server(leaf)?;
+    let path = provided.trust(now).validate_leaf(leaf)?;
+    provided.check_all_used(leaf, &path)?;
+    verify_tls_server(leaf, &path, now).map_err(CertificateError::Refused)?;
+    let certificate_pem = to_pem([leaf].into_iter().chain(path.intermediates()));
     Ok(ImportedCertificate {
-        issued: IssuedCertificate { certificate_pem, key_pem: Zeroizing::new(key_pem.to_owned()) },
-        names,
-        not_before,
-        not_after,
-        root: root.subject().to_string(),
+        issued: IssuedCertificate { certificate_pem, key_pem: key.to_pem() },
+        names: leaf.alternative_names.hosts().collect(),
+        not_before: leaf.not_before,
+        not_after: leaf.not_after.min(path.not_after()),
+        root: path.root().subject.to_string(),
     })
 }
 
-fn parse_certificate_pems(text: &str) -> Result<Vec<Pem>, CertificateError> {
-    let found = parse_pems(text)?;
-    if found.is_empty() && !text.trim().is_empty() {
-        return refused("it is not PEM: the line -----BEGIN CERTIFICATE----- is missing");
-    }
-    for pem in &found {
-        if pem.label.contains("PRIVATE KEY") {
-            return refused("there is a private key among the certificates; pass it as the key");
-        }
-        if pem.label != "CERTIFICATE" {
-            return refused(format!("there is a {:?} among the certificates", pem.label));
-        }
-    }
-    Ok(found)
-}
-
-/// The index of the certificate that the key belongs to.
-fn find_leaf(chain: &[X509Certificate<'_>], key_pem: &str) -> Result<usize, CertificateError> {
-    let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).map_err(|error| {
-        let locked = key_pem.contains("ENCRYPTED");
-        let reason =
-            if locked { "it is encrypted; decrypt it first".to_owned() } else { error.to_string() };
-        CertificateError::Refused(format!("the key cannot be read: {reason}"))
-    })?;
-    let provider = rustls::crypto::aws_lc_rs::default_provider();
-    let key = provider
-        .key_provider
-        .load_private_key(key)
-        .map_err(|error| CertificateError::Refused(format!("the key cannot be used: {error}")))?;
-    let public = key
-        .public_key()
-        .ok_or_else(|| CertificateError::Refused("the key has no public key".to_owned()))?;
-    let of_key = chain.iter().position(|one| one.public_key().raw == public.as_ref());
-    of_key.map_or_else(|| refused(format!("the key does not belong to {}", chain[0].subject())), Ok)
-}
-
-/// The chain from the leaf to the last certificate before a root, and that root.
-fn path_to_root<'a, 'b>(
-    chain: &'a [X509Certificate<'b>],
-    roots: &'a [X509Certificate<'b>],
-    leaf: usize,
-) -> Result<(Vec<usize>, &'a X509Certificate<'b>), CertificateError> {
-    let mut path = vec![leaf];
-    let mut last = &chain[leaf];
-    if is_self_signed(last) {
-        return refused("it is self-signed; use one that a certificate authority has signed");
-    }
-    // Roots given by the operator come first, then self-signed certificates in the chain.
-    while path.len() <= chain.len() {
-        let brought = chain.iter().filter(|one| is_self_signed(one));
-        if let Some(root) = roots.iter().chain(brought).find(|root| has_signed(root, last)) {
-            return Ok((path, root));
-        }
-        let next = (0..chain.len())
-            .find(|index| !path.contains(index) && has_signed(&chain[*index], last));
-        let Some(next) = next else { break };
-        path.push(next);
-        last = &chain[next];
-    }
-    let named = chain.iter().chain(roots).any(|one| one.subject() == last.issuer());
-    if named {
-        return refused(format!(
-            "{} names {} as its issuer, but that one has not signed it",
-            last.subject(),
-            last.issuer()
-        ));
-    }
-    refused(format!(
-        "the issuer of {} is missing: add {} to the chain, or pass it as a root",
-        last.subject(),
-        last.issuer()
-    ))
-}
-
-fn is_self_signed(one: &X509Certificate<'_>) -> bool {
-    one.subject() == one.issuer() && one.verify_signature(None).is_ok()
-}
-
-fn check_certificate(
-    one: &X509Certificate<'_>,
-    depth: usize,
-    at: ASN1Time,
-) -> Result<(), CertificateError> {
-    let subject = one.subject();
-    check_validity(one, at)?;
-    let algorithm = one.signature_algorithm.algorithm.to_id_string();
-    if BROKEN_SIGNATURES.contains(&algorithm.as_str()) {
-        return refused(format!("{subject} is signed with SHA-1 or MD5"));
-    }
-    if let Ok(PublicKey::RSA(key)) = one.public_key().parsed()
-        && key.key_size() < RSA_BITS_MIN
-    {
-        let bits = key.key_size();
-        return refused(format!(
-            "the RSA key of {subject} has {bits} bits, but needs {RSA_BITS_MIN}"
-        ));
-    }
-    let usage = one.key_usage().map_err(|error| malformed(&error))?.map(|usage| usage.value);
-    if depth > 0 {
-        let basic = one.basic_constraints().map_err(|error| malformed(&error))?;
-        let Some(basic) = basic.filter(|basic| basic.value.ca) else {
-            return refused(format!("{subject} has signed others, but is not a CA"));
-        };
-        // The intermediates between this one and the leaf.
-        let below = u32::try_from(depth - 1).unwrap_or(u32::MAX);
-        if basic.value.path_len_constraint.is_some_and(|most| most < below) {
-            return refused(format!("{subject} does not allow {below} CAs below it"));
-        }
-        if usage.is_some_and(|usage| !usage.key_cert_sign()) {
-            return refused(format!(
-                "the key usage of {subject} does not allow signing certificates"
-            ));
-        }
+fn check_server(leaf: &Certificate) -> Result<(), CertificateError> {
+    let problem = if leaf.is_self_signed() {
+        "is self-signed; use a certificate that a CA has signed"
+    } else if leaf.is_ca {
+        "is a CA; use a server certificate issued by it"
+    } else if leaf.signs_data == Some(false) {
+        "does not allow digital signatures: its key usage lacks digitalSignature"
+    } else if !matches!(leaf.usage(), Some(CertificateUsage::Server | CertificateUsage::Both)) {
+        "is not valid for servers: its extended key usage lacks serverAuth"
+    } else if leaf.alternative_names.hosts().next().is_none() {
+        "has no subject alternative name, which clients require"
+    } else {
         return Ok(());
-    }
-    if one.is_ca() {
-        return refused(format!("{subject} is a CA; use a server certificate issued by it"));
-    }
-    if usage.is_some_and(|usage| !usage.digital_signature()) {
-        return refused(format!("the key usage of {subject} does not allow digital signatures"));
-    }
-    let extended = one.extended_key_usage().map_err(|error| malformed(&error))?;
-    if extended.is_some_and(|extended| !extended.value.server_auth && !extended.value.any) {
-        return refused(format!("{subject} is not valid for servers"));
-    }
-    Ok(())
-}
-
-fn check_validity(one: &X509Certificate<'_>, at: ASN1Time) -> Result<(), CertificateError> {
-    let life = one.validity();
-    if at > life.not_after {
-        return refused(format!("{} expired on {}", one.subject(), life.not_after));
-    }
-    if at < life.not_before {
-        return refused(format!("{} is not valid before {}", one.subject(), life.not_before));
-    }
-    Ok(())
-}
-
-fn names_of(leaf: &X509Certificate<'_>) -> Result<Vec<String>, CertificateError> {
-    let alternative = leaf.subject_alternative_name().map_err(|error| malformed(&error))?;
-    let general = alternative.map(|extension| extension.value.general_names.as_slice());
-    let names: Vec<String> = general.unwrap_or_default().iter().filter_map(name_text).collect();
-    if names.is_empty() {
-        return refused("it has no subject alternative name, which clients require");
-    }
-    Ok(names)
-}
-
-fn name_text(name: &GeneralName<'_>) -> Option<String> {
-    match name {
-        GeneralName::DNSName(dns) => Some(dns.to_ascii_lowercase()),
-        GeneralName::IPAddress(bytes) => match bytes.len() {
-            4 => <[u8; 4]>::try_from(*bytes).ok().map(|four| Ipv4Addr::from(four).to_string()),
-            _ => <[u8; 16]>::try_from(*bytes).ok().map(|all| Ipv6Addr::from(all).to_string()),
-        },
-        GeneralName::OtherName(..)
-        | GeneralName::RFC822Name(_)
-        | GeneralName::X400Address(_)
-        | GeneralName::DirectoryName(_)
-        | GeneralName::EDIPartyName(_)
-        | GeneralName::URI(_)
-        | GeneralName::RegisteredID(_)
-        | GeneralName::Invalid(..) => None,
-    }
-}
-
-/// Final verification with webpki, which also checks name constraints and all else that clients
-/// check.
-fn verify_with_webpki(
-    path: &[CertificateDer<'_>],
-    root: &X509Certificate<'_>,
-    names: &[String],
-    now: Timestamp,
-) -> Result<(), CertificateError> {
-    let refuse = |error: &dyn std::fmt::Display| CertificateError::Refused(error.to_string());
-    let mut store = RootCertStore::empty();
-    let der = CertificateDer::from(root.as_raw().to_vec());
-    store.add(der).map_err(|error| refuse(&error))?;
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(store), provider)
-        .build()
-        .map_err(|error| refuse(&error))?;
-    let seconds = u64::try_from(now.seconds()).unwrap_or_default();
-    let at = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-    let Some((leaf, others)) = path.split_first() else { return refused("it is empty") };
-    for name in names {
-        // A wildcard matches any one label.
-        let host = name.replacen('*', "any", 1);
-        let server_name = ServerName::try_from(host).map_err(|_| {
-            CertificateError::Refused(format!("the name {name:?} in it is not a valid host name"))
-        })?;
-        verifier
-            .verify_server_cert(leaf, others, &server_name, &[], at)
-            .map_err(|error| CertificateError::Refused(format!("for {name}: {error}")))?;
-    }
-    Ok(())
-}
-
-fn validity_of(one: &X509Certificate<'_>) -> Validity {
-    let life = one.validity();
-    Validity {
-        not_before: Timestamp(life.not_before.timestamp() * 1000),
-        not_after: Timestamp(life.not_after.timestamp() * 1000),
-    }
-}
-
-fn pem_text(pem: &Pem) -> String {
-    der_text(&pem.contents)
-}
-
-fn der_text(der: &[u8]) -> String {
-    use base64::Engine as _;
-    let body = base64::engine::general_purpose::STANDARD.encode(der);
-    let mut text = String::from("-----BEGIN CERTIFICATE-----\n");
-    let mut rest = body.as_str();
-    while !rest.is_empty() {
-        let (line, after) = rest.split_at(rest.len().min(64));
-        text.push_str(line);
-        text.push('\n');
-        rest = after;
-    }
-    text.push_str("-----END CERTIFICATE-----\n");
-    text
+    };
+    refused(format!("{} {problem}", leaf.subject))
 }
 
 #[cfg(test)]
@@ -501,9 +253,9 @@ mod tests {
             (
                 &[&middle, &leaf],
                 &[&other_root],
-                "names CN=company root as its issuer, but that one has not signed it",
+                "CN=company issuing is not signed by CN=company root",
             ),
-            (&[&other_middle, &leaf], &[&root], "names CN=company issuing as its issuer"),
+            (&[&other_middle, &leaf], &[&root], "is not signed by CN=company issuing"),
             (&[&other_middle, &middle, &leaf], &[&root], "is not part of the chain"),
             (&[&alone], &[], "self-signed"),
             (&[&leaf, &middle], &[&root], "is a CA"),
@@ -514,14 +266,15 @@ mod tests {
         }
         let chain = format!("{}{}", leaf.pem, middle.pem);
         let key = leaf.key.serialize_pem();
-        let locked = key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY");
+        let locked = key.replacen("-----\n", "-----\nProc-Type: 4,ENCRYPTED\n\n", 1);
         let stranger = KeyPair::generate().unwrap().serialize_pem();
         let both = chain.clone() + &key;
+        let imported = check(&both, &both, &root.pem, NOW).unwrap();
+        assert_eq!(imported.issued.certificate_pem, chain, "the key is not stored with the chain");
         let cases = [
             (chain.as_str(), stranger.as_str(), "the key does not belong to CN=shop.example.com"),
-            (&chain, &locked, "it is encrypted"),
-            (&both, &key, "a private key among the certificates"),
-            ("", &key, "no certificate in the chain"),
+            (&chain, &locked, "is encrypted"),
+            ("", &key, "it is empty"),
             ("not PEM", &key, "it is not PEM"),
         ];
         for (chain, key, reason) in cases {
@@ -544,11 +297,7 @@ mod tests {
                 Box::new(|leaf| leaf.subject_alt_names.clear()),
                 "no subject alternative name",
             ),
-            (
-                Box::new(|ca| ca.is_ca = IsCa::ExplicitNoCa),
-                none(),
-                "has signed others, but is not a CA",
-            ),
+            (Box::new(|ca| ca.is_ca = IsCa::ExplicitNoCa), none(), "is not a CA"),
             (
                 Box::new(|ca| ca.key_usages = vec![KeyUsagePurpose::CrlSign]),
                 none(),

@@ -14,15 +14,15 @@ use conclave_domain::certificates::{
     FOLLOWER_PREFIX, ROOT_CA, RenewalStatus,
 };
 use conclave_domain::records::ClusterMember;
+use conclave_domain::service_ca::profile::{CertificateUsage, KeyType};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
+use conclave_x509::Certificate;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use x509_parser::certificate::X509Certificate;
-use x509_parser::public_key::PublicKey;
 
-use super::check;
-use super::error::{CertificateError, malformed};
+use super::check::parse_chain;
+use super::error::CertificateError;
 use super::plan::{self, LoadedByMembers};
 pub use crate::admin::protocol::{CertificateInfo, ClockOffset, Consumer};
 use crate::clock::format_time;
@@ -209,12 +209,8 @@ fn certificate_info(
     now: Timestamp,
 ) -> Result<CertificateInfo, CertificateError> {
     let certificate = &record.certificate;
-    let pems = check::parse_pems(&certificate.chain_pem)?;
-    let pem = pems
-        .first()
-        .ok_or_else(|| CertificateError::Malformed(format!("{key} has no certificate")))?;
-    let parsed = pem.parse_x509().map_err(|error| malformed(&error))?;
-    let fingerprint = hex_sha256(&pem.contents);
+    let parsed = parse_chain(&certificate.chain_pem)?.swap_remove(0);
+    let fingerprint = hex(&parsed.fingerprint());
     let consumers = consumers(state, key, &fingerprint, reports);
     let (state_word, reason) = condition_of(state, key, record, &consumers, now);
     Ok(CertificateInfo {
@@ -223,13 +219,13 @@ fn certificate_info(
         issuer: match &certificate.issuer {
             Some(issuer) => issuer.to_string(),
             None if certificate.origin == CertificateOrigin::Internal => key.to_string(),
-            None => parsed.issuer().to_string(),
+            None => parsed.issuer.to_string(),
         },
         usage: usage(&parsed).to_owned(),
-        subject: parsed.subject().to_string(),
+        subject: parsed.subject.to_string(),
         names: certificate.names.clone(),
         key_algorithm: key_algorithm(&parsed),
-        serial: parsed.raw_serial_as_string().replace(':', ""),
+        serial: hex(&parsed.raw_serial),
         not_before: format_time(certificate.not_before),
         not_after: format_time(certificate.not_after),
         renew_at: format_time(certificate.renew_at),
@@ -334,7 +330,17 @@ fn condition_of(
     if now >= certificate.not_after {
         return ("Expired", None);
     }
-    if state.newest_certificate(&key.name).is_some_and(|(newest, _)| newest != key) {
+    let prepared = plan::prepared_root(state);
+    if prepared == Some(key) {
+        let next = "add it to the trust store of every client (conclave cert export-ca), then run \
+                    conclave cert rotate-ca --activate";
+        return ("Prepared", Some(next.to_owned()));
+    }
+    let is_in_use = prepared.is_some() && plan::active_root(state) == Some(key);
+    if is_in_use && now < certificate.renew_at {
+        return ("Ready", None);
+    }
+    if !is_in_use && state.newest_certificate(&key.name).is_some_and(|(newest, _)| newest != key) {
         return ("Superseded", Some("trusted until no certificate depends on it".to_owned()));
     }
     if key.name.starts_with(CSR_PREFIX) {
@@ -372,21 +378,23 @@ fn not_loaded(
     (is_late && !without.is_empty()).then(|| format!("not loaded by {}", without.join(", ")))
 }
 
-fn usage(certificate: &X509Certificate<'_>) -> &'static str {
-    let Ok(Some(extended)) = certificate.extended_key_usage() else { return "authority" };
-    match (extended.value.client_auth, extended.value.server_auth) {
-        (true, true) => "client and server",
-        (true, false) => "client",
-        (false, true) => "server",
-        (false, false) => "other",
+fn usage(certificate: &Certificate) -> &'static str {
+    match certificate.usage() {
+        _ if certificate.is_ca => "authority",
+        Some(CertificateUsage::Both) => "client and server",
+        Some(CertificateUsage::Client) => "client",
+        Some(CertificateUsage::Server) => "server",
+        None => "other",
     }
 }
 
-fn key_algorithm(certificate: &X509Certificate<'_>) -> String {
-    match certificate.public_key().parsed() {
-        Ok(PublicKey::EC(point)) => format!("ECDSA P-{}", point.key_size()),
-        Ok(PublicKey::RSA(key)) => format!("RSA {}", key.key_size()),
-        Ok(_) | Err(_) => "other".to_owned(),
+fn key_algorithm(certificate: &Certificate) -> String {
+    match certificate.public_key.key_type() {
+        Some(KeyType::EcP256) => "ECDSA P-256".to_owned(),
+        Some(KeyType::EcP384) => "ECDSA P-384".to_owned(),
+        Some(KeyType::EcP521) => "ECDSA P-521".to_owned(),
+        Some(KeyType::Rsa(bits)) => format!("RSA {bits}"),
+        Some(KeyType::Ed25519) | None => "other".to_owned(),
     }
 }
 
@@ -395,13 +403,7 @@ fn key_algorithm(certificate: &X509Certificate<'_>) -> String {
 /// # Errors
 /// When there is none, or it is not valid PEM.
 pub fn fingerprint(chain_pem: &str) -> Result<String, CertificateError> {
-    let pems = check::parse_pems(chain_pem)?;
-    let first = pems.first().ok_or_else(|| CertificateError::Malformed("no certificate".into()))?;
-    Ok(hex_sha256(&first.contents))
-}
-
-fn hex_sha256(bytes: &[u8]) -> String {
-    hex(aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, bytes).as_ref())
+    Ok(hex(&parse_chain(chain_pem)?[0].fingerprint()))
 }
 
 #[cfg(test)]

@@ -8,17 +8,20 @@ use conclave_domain::records::{FIRST_NODE_ID, MemberRole};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_storage::seal::{Secret, Vault};
+use conclave_x509::{WriteError, to_pem};
 use zeroize::Zeroizing;
 
 use crate::certificates::authority::{
-    IssuedCertificate, cross_sign, make_intermediate, make_leaf, make_request, make_root,
+    Authority, IssuedCertificate, cross_sign, make_request, make_root,
 };
-use crate::certificates::error::{CertificateError, malformed};
+use crate::certificates::check::{check_host, parse_chain, path_of_ca};
+use crate::certificates::error::{CertificateError, refused};
 use crate::certificates::import;
 use crate::certificates::import::ImportedCertificate;
+use crate::certificates::peer_name::choose_peer_name;
 use crate::certificates::plan;
 use crate::certificates::plan::LeafRequirements;
-use crate::certificates::template::{LeafRole, Validity, peer_name};
+use crate::certificates::template::{LeafNames, LeafRole, Validity, ca_subject, peer_name};
 
 /// The intermediates, by purpose: certificates of nodes, edge certificates, workloads.
 const INTERMEDIATES: [&str; 3] = [CLUSTER_CA, "edge-ca", "workload-ca"];
@@ -73,8 +76,7 @@ impl NewCertificate {
     pub fn seal(&self, vault: &Vault) -> Result<(CertificateKey, Certificate), CertificateError> {
         let private = Secret::new(self.issued.key_pem.as_bytes().to_vec());
         let mut chance = [0; 2];
-        aws_lc_rs::rand::fill(&mut chance)
-            .map_err(|error| CertificateError::Malformed(format!("randomness: {error}")))?;
+        aws_lc_rs::rand::fill(&mut chance).map_err(WriteError::from)?;
         let certificate = Certificate {
             origin: self.origin,
             issuer: self.issuer.clone(),
@@ -119,8 +121,9 @@ pub fn create_authority(
     let mut certificates =
         vec![NewCertificate::authority(first_generation(ROOT_CA), None, root.clone(), life)];
     let life = Validity::of_intermediate(now);
+    let signer = Authority::new(&root, &root.certificate_pem, now)?;
     for name in INTERMEDIATES {
-        let issued = make_intermediate(cluster_id, name, 1, &root, "", life)?;
+        let issued = signer.make_intermediate(ca_subject(cluster_id, name, 1), "", life)?;
         certificates.push(NewCertificate::authority(
             first_generation(name),
             Some(first_generation(ROOT_CA)),
@@ -135,9 +138,14 @@ pub fn create_authority(
         }
     }
     let life = Validity::of_leaf(now);
-    let roots = &root.certificate_pem;
-    let issued =
-        make_leaf(cluster_id, LeafRole::Voter, &names, &certificates[1].issued, roots, life, now)?;
+    let leaf = LeafNames {
+        cluster_id,
+        role: LeafRole::Voter,
+        hosts: &names,
+        peer_name: &peer_name(cluster_id),
+    };
+    let issued = Authority::new(&certificates[1].issued, &root.certificate_pem, now)?
+        .make_leaf(&leaf, life)?;
     certificates.push(NewCertificate {
         key: first_generation(CLUSTER_CERT),
         origin: CertificateOrigin::Internal,
@@ -190,9 +198,74 @@ impl CertificateIssuer<'_> {
             let root = self.active_root()?;
             return self.intermediate(key, root, &links_of(&record.certificate.chain_pem)?);
         }
-        let requirements =
-            plan::leaf_requirements(self.state, name, &record.certificate, configured);
+        let requirements = self.requirements(name, &record.certificate, configured)?;
         self.leaf(key, requirements, record.certificate.nodes.clone())
+    }
+
+    /// Issues the next generation of a node certificate without one of its names.
+    ///
+    /// # Errors
+    /// When the certificate does not have the name, or still needs it.
+    pub fn without_name(
+        &self,
+        name: &str,
+        host: &str,
+        configured: &[String],
+    ) -> Result<NewCertificate, CertificateError> {
+        let found = self
+            .state
+            .newest_certificate(name)
+            .filter(|_| name == CLUSTER_CERT || name.starts_with(FOLLOWER_PREFIX));
+        let Some((key, record)) = found else {
+            return refused(format!(
+                "{name:?} is not the certificate of a node; use cluster or follower/GROUP"
+            ));
+        };
+        let mut certificate = record.certificate.clone();
+        let is_host = |known: &String| known.eq_ignore_ascii_case(host);
+        if !certificate.names.iter().any(is_host) {
+            return refused(format!(
+                "{name} does not have the name {host:?}; its names are {}",
+                certificate.names.join(", ")
+            ));
+        }
+        certificate.configured_names.retain(|known| !is_host(known));
+        let requirements = self.requirements(name, &certificate, configured)?;
+        if requirements.configured.iter().any(is_host) {
+            return refused(format!(
+                "{host} is in tls.names; remove it there on every voter, run conclave reload, and try again"
+            ));
+        }
+        if requirements.names.iter().any(is_host) {
+            return refused(format!(
+                "{host} is the address of a member; change its api.url and peer.advertise, or remove the member"
+            ));
+        }
+        if requirements.names.is_empty() {
+            return refused(format!(
+                "{host} is the only name of {name}, and a certificate needs at least one"
+            ));
+        }
+        self.leaf(
+            CertificateKey { generation: key.generation + 1, ..key.clone() },
+            requirements,
+            certificate.nodes,
+        )
+    }
+
+    /// Earlier versions could store a name that the CA does not permit. It is not carried over.
+    fn requirements(
+        &self,
+        name: &str,
+        certificate: &Certificate,
+        configured: &[String],
+    ) -> Result<LeafRequirements, CertificateError> {
+        let (_, ca) =
+            self.state.newest_certificate(CLUSTER_CA).ok_or_else(|| not_found(CLUSTER_CA))?;
+        let path = path_of_ca(&plan::roots_pem(self.state), &ca.certificate.chain_pem, self.now)?;
+        let mut certificate = certificate.clone();
+        certificate.configured_names.retain(|host| check_host(&path, host).is_ok());
+        Ok(plan::leaf_requirements(self.state, name, &certificate, configured))
     }
 
     /// The certificate for a follower: none if the newest one of its group already lists the node
@@ -309,9 +382,9 @@ impl CertificateIssuer<'_> {
             let text = "there is no signing request; create one with conclave cert request";
             CertificateError::Refused(text.to_owned())
         })?;
-        let key_pem = self.open(request_key)?.key_pem;
-        let found = import::check_authority(chain_pem, &key_pem, roots_pem, self.now)?;
-        let issued = IssuedCertificate { certificate_pem: found.chain_pem.clone(), key_pem };
+        let request = self.open(request_key)?;
+        let found = import::check_authority(chain_pem, &request, roots_pem, self.now)?;
+        let issued = IssuedCertificate { certificate_pem: found.chain_pem.clone(), ..request };
         self.check_authority(&issued, &found.root_pem)?;
         let known = self.state.certificates().find(|(key, record)| {
             let body = |pem: &str| pem.split_whitespace().collect::<String>();
@@ -336,20 +409,30 @@ impl CertificateIssuer<'_> {
         signer: &IssuedCertificate,
         root_pem: &str,
     ) -> Result<(), CertificateError> {
-        let life = Validity::of_leaf(self.now);
+        let signer = Authority::new(signer, root_pem, self.now)?;
         for (key, record) in self.state.certificates() {
             let is_follower = key.name.starts_with(FOLLOWER_PREFIX);
             if key.name != CLUSTER_CERT && !is_follower {
                 continue;
             }
             let role = if is_follower { LeafRole::Follower } else { LeafRole::Voter };
-            let mut names = record.certificate.names.clone();
-            let id = self.cluster_id;
-            let leaf = make_leaf(id, role, &names, signer, root_pem, life, self.now)?;
-            names.push(peer_name(id));
-            import::verify_for_names(&leaf.certificate_pem, root_pem, &names, self.now)?;
+            self.sign_leaf(&signer, role, &record.certificate.names, Validity::of_leaf(self.now))?;
         }
         Ok(())
+    }
+
+    fn sign_leaf(
+        &self,
+        signer: &Authority,
+        role: LeafRole,
+        hosts: &[String],
+        life: Validity,
+    ) -> Result<IssuedCertificate, CertificateError> {
+        let peer_name = choose_peer_name(self.state, self.cluster_id, signer.path())?;
+        signer.make_leaf(
+            &LeafNames { cluster_id: self.cluster_id, role, hosts, peer_name: &peer_name },
+            life,
+        )
     }
 
     fn external(&self, name: &str, issued: IssuedCertificate, life: Validity) -> NewCertificate {
@@ -374,7 +457,7 @@ impl CertificateIssuer<'_> {
     ) -> Result<IssuedCertificate, CertificateError> {
         let presented = plan::presented_as(self.state, role, node);
         let (key, record) = presented.ok_or_else(|| not_found(CLUSTER_CERT))?;
-        let requirements = plan::leaf_requirements(self.state, &key.name, &record.certificate, &[]);
+        let requirements = self.requirements(&key.name, &record.certificate, &[])?;
         self.leaf(key.clone(), requirements, Vec::new()).map(|certificate| certificate.issued)
     }
 
@@ -414,8 +497,7 @@ impl CertificateIssuer<'_> {
         let record = self.state.certificate_by_key(&older).ok_or_else(|| not_found(ROOT_CA))?;
         let life = Validity::of_root(self.now).capped_by(validity_of(&record.certificate));
         let links = if is_ours(&older)? {
-            let (root, older) = (self.open(key)?, self.open(&older)?);
-            cross_sign(self.cluster_id, key.generation, &root, &older, life)?
+            cross_sign(&self.open(key)?, &self.open(&older)?, life)?
         } else {
             String::new()
         };
@@ -423,7 +505,12 @@ impl CertificateIssuer<'_> {
             let generation =
                 self.state.newest_certificate(name).map_or(0, |(key, _)| key.generation) + 1;
             let next = CertificateKey { name: (*name).to_owned(), generation };
-            self.intermediate(next, key.clone(), &links)
+            let next = self.intermediate(next, key.clone(), &links)?;
+            // Clients that trust only the older root depend on the cross-certificate, unless that root has expired.
+            if !links.is_empty() && self.now < life.not_after {
+                path_of_ca(&record.certificate.chain_pem, &next.issued.certificate_pem, self.now)?;
+            }
+            Ok(next)
         });
         intermediates.collect()
     }
@@ -436,10 +523,12 @@ impl CertificateIssuer<'_> {
     ) -> Result<NewCertificate, CertificateError> {
         let record = self.state.certificate_by_key(&root).ok_or_else(|| not_found(ROOT_CA))?;
         let life = Validity::of_intermediate(self.now).capped_by(validity_of(&record.certificate));
-        let signer = self.open(&root)?;
-        let (name, generation) = (&key.name, key.generation);
-        let issued =
-            make_intermediate(self.cluster_id, name, generation, &signer, links_pem, life)?;
+        let signer = Authority::new(&self.open(&root)?, &record.certificate.chain_pem, self.now)?;
+        let issued = signer.make_intermediate(
+            ca_subject(self.cluster_id, &key.name, key.generation),
+            links_pem,
+            life,
+        )?;
         Ok(NewCertificate::authority(key, Some(root), issued, life))
     }
 
@@ -449,18 +538,13 @@ impl CertificateIssuer<'_> {
         requirements: LeafRequirements,
         nodes: Vec<String>,
     ) -> Result<NewCertificate, CertificateError> {
-        let (signer, record) =
+        let (signer, _) =
             self.state.newest_certificate(CLUSTER_CA).ok_or_else(|| not_found(CLUSTER_CA))?;
-        let life = Validity::of_leaf(self.now).capped_by(validity_of(&record.certificate));
-        let issued = make_leaf(
-            self.cluster_id,
-            requirements.role,
-            &requirements.names,
-            &self.open(signer)?,
-            &plan::roots_pem(self.state),
-            life,
-            self.now,
-        )?;
+        let authority =
+            Authority::new(&self.open(signer)?, &plan::roots_pem(self.state), self.now)?;
+        let life = Validity::of_leaf(self.now);
+        let life = Validity { not_after: life.not_after.min(authority.path().not_after()), ..life };
+        let issued = self.sign_leaf(&authority, requirements.role, &requirements.names, life)?;
         Ok(NewCertificate {
             key,
             origin: CertificateOrigin::Internal,
@@ -476,9 +560,7 @@ impl CertificateIssuer<'_> {
 
     /// The root that signed the current intermediates.
     fn active_root(&self) -> Result<CertificateKey, CertificateError> {
-        let record = self.state.newest_certificate(CLUSTER_CA).map(|(_, record)| record);
-        let root = record.and_then(|record| record.certificate.issuer.clone());
-        root.ok_or_else(|| not_found(ROOT_CA))
+        plan::active_root(self.state).cloned().ok_or_else(|| not_found(ROOT_CA))
     }
 }
 
@@ -492,8 +574,7 @@ pub fn open(
     certificate: &Certificate,
 ) -> Result<IssuedCertificate, CertificateError> {
     let opened = vault.open_labelled(&key.seal_label(), &certificate.key)?;
-    let key_pem =
-        std::str::from_utf8(opened.expose_secret()).map_err(|error| malformed(&error))?.to_owned();
+    let key_pem = String::from_utf8_lossy(opened.expose_secret()).into_owned();
     Ok(IssuedCertificate {
         certificate_pem: certificate.chain_pem.clone(),
         key_pem: Zeroizing::new(key_pem),
@@ -506,9 +587,7 @@ fn request_name() -> String {
 
 /// The certificates after the first one in a chain: PEM.
 fn links_of(chain_pem: &str) -> Result<String, CertificateError> {
-    const END: &str = "-----END CERTIFICATE-----";
-    let end = chain_pem.find(END).ok_or_else(|| not_found("its own chain"))?;
-    Ok(chain_pem[end + END.len()..].trim_start().to_owned())
+    Ok(to_pem(&parse_chain(chain_pem)?[1..]))
 }
 
 fn not_found(what: &str) -> CertificateError {
@@ -570,9 +649,10 @@ mod tests {
         }
 
         fn assert_valid(&self, chain_pem: &str, names: &[&str], now: Timestamp) {
-            let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-            let roots = plan::roots_pem(&self.state);
-            check::verify_chain(&roots, chain_pem, &names, now).unwrap();
+            check::verify_chain(&plan::roots_pem(&self.state), chain_pem, now).unwrap();
+            let hosts: Vec<String> =
+                parse_chain(chain_pem).unwrap()[0].alternative_names.hosts().collect();
+            assert!(names.iter().all(|name| hosts.iter().any(|host| host == name)), "{hosts:?}");
         }
     }
 
@@ -629,8 +709,8 @@ mod tests {
 
     impl ExternalAuthority {
         fn new() -> Self {
-            let mut params =
-                crate::certificates::template::root("company", 1, Validity::of_root(NOW)).unwrap();
+            let mut params = rcgen::CertificateParams::default();
+            params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
             params.distinguished_name.push(rcgen::DnType::CommonName, "company root");
             let key = rcgen::KeyPair::generate().unwrap();
             let pem = params.self_signed(&key).unwrap().pem();
@@ -639,10 +719,6 @@ mod tests {
 
         fn sign(&self, request: &str, change: impl Fn(&mut rcgen::CertificateParams)) -> String {
             let mut request = rcgen::CertificateSigningRequestParams::from_pem(request).unwrap();
-            let dated =
-                crate::certificates::template::root("", 1, Validity::of_intermediate(NOW)).unwrap();
-            request.params.not_before = dated.not_before;
-            request.params.not_after = dated.not_after;
             request.params.use_authority_key_identifier_extension = true;
             change(&mut request.params);
             let issuer = rcgen::Issuer::from_params(&self.params, &self.key);
@@ -696,8 +772,7 @@ mod tests {
         assert_eq!(certificates.len(), 1);
         cluster.install(&certificates);
         let leaf = cluster.issuer(NOW).next_generation(CLUSTER_CERT, &[]).unwrap();
-        let names = ["n1.example.com".to_owned()];
-        check::verify_chain(&authority.pem, &leaf.issued.certificate_pem, &names, NOW).unwrap();
+        check::verify_chain(&authority.pem, &leaf.issued.certificate_pem, NOW).unwrap();
         // Another request under the same root becomes active at once.
         let csr = cluster.issuer(NOW).request().unwrap();
         let signed = authority.sign(&csr.issued.certificate_pem, |_| {});
@@ -713,7 +788,7 @@ mod tests {
         assert_eq!(certificates.len(), INTERMEDIATES.len());
         cluster.install(&certificates);
         let leaf = cluster.issuer(NOW).next_generation(CLUSTER_CERT, &[]).unwrap();
-        check::verify_chain(&pem, &leaf.issued.certificate_pem, &names, NOW).unwrap();
+        check::verify_chain(&pem, &leaf.issued.certificate_pem, NOW).unwrap();
     }
 
     #[test]
@@ -729,7 +804,7 @@ mod tests {
         cluster.install(&intermediates);
         let leaf = cluster.issuer(NOW).next_generation(CLUSTER_CERT, &[]).unwrap();
         for roots in [&old, &new] {
-            check::verify_chain(roots, &leaf.issued.certificate_pem, &[], NOW).unwrap();
+            check::verify_chain(roots, &leaf.issued.certificate_pem, NOW).unwrap();
         }
         let renewed = cluster.issuer(NOW).next_generation(CLUSTER_CA, &[]).unwrap();
         assert_eq!(renewed.issuer, Some(key));

@@ -88,6 +88,9 @@ fn rotation_step(
     let below = || state.certificates().filter(|(key, _)| key.name != ROOT_CA);
     let is_ours = root.certificate.origin == CertificateOrigin::Internal;
     if !below().any(|(_, record)| record.certificate.issuer.as_ref() == Some(newest)) {
+        if prepared_root(state).is_some() {
+            return None;
+        }
         let everybody = members().all(|node| acknowledged.trusts(*node, newest));
         // There are no cross-certificates for external roots, so all members must have loaded them.
         let ours_alone = state
@@ -116,6 +119,21 @@ fn rotation_step(
     });
     let oldest = state.certificates().map(|(key, _)| key).find(|key| key.name == ROOT_CA)?;
     (reissued && presented).then(|| CertificateStep::Retire(oldest.clone()))
+}
+
+/// The root that signed the cluster's CA.
+pub fn active_root(state: &State) -> Option<&CertificateKey> {
+    state.newest_certificate(CLUSTER_CA)?.1.certificate.issuer.as_ref()
+}
+
+/// A new root that waits for the operator to activate it. An external root cannot cross-sign it, so clients
+/// must receive it first. The operator activates it by requesting the renewal of the external intermediate.
+pub fn prepared_root(state: &State) -> Option<&CertificateKey> {
+    let (key, root) = state.newest_certificate(ROOT_CA)?;
+    let (_, ca) = state.newest_certificate(CLUSTER_CA)?;
+    let leaves_external_ca = root.certificate.origin == CertificateOrigin::Internal
+        && ca.certificate.origin == CertificateOrigin::Imported;
+    (leaves_external_ca && ca.renewal == RenewalStatus::Ready).then_some(key)
 }
 
 /// External roots are replaced only on request.

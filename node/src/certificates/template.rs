@@ -1,17 +1,11 @@
 //! The contents of certificates: names, usages and validity of roots, intermediates and leaves. No
 //! keys and no clock.
 
-use std::net::IpAddr;
-
+use conclave_domain::service_ca::names::SubjectName;
 use conclave_domain::time::Timestamp;
-use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyUsagePurpose, SanType,
-};
-use time::OffsetDateTime;
+use conclave_x509::{Certificate, Name};
 
-use super::error::CertificateError;
-
+const PEER_DOMAIN: &str = ".conclave.internal";
 const DAY_MS: i64 = 24 * 60 * 60_000;
 /// How long a root is valid.
 const ROOT_VALIDITY_MS: i64 = 3650 * DAY_MS;
@@ -64,6 +58,11 @@ impl Validity {
         Self { not_before: whole(now.0 - BACKDATE_MS), not_after: whole(now.0 + length) }
     }
 
+    /// Of an existing certificate.
+    pub(super) fn of(certificate: &Certificate) -> Self {
+        Self { not_before: certificate.not_before, not_after: certificate.not_after }
+    }
+
     /// The same, but ending no later than the signer's.
     #[must_use]
     pub fn capped_by(self, signer: Self) -> Self {
@@ -101,121 +100,61 @@ pub fn peer_name(cluster_id: &str) -> String {
     format!("{cluster_id}.conclave.internal")
 }
 
-/// A root. Its chains may contain a cross-signed root, an intermediate and a leaf.
-///
-/// # Errors
-/// When the validity is outside the range that certificates support.
-pub fn root(
-    cluster_id: &str,
-    generation: u32,
-    life: Validity,
-) -> Result<CertificateParams, CertificateError> {
-    ca_params(&format!("Conclave root {generation}"), cluster_id, life, 2)
+/// The peer name in a node's certificate, which may belong to another cluster.
+pub(crate) fn peer_name_in(certificate: &Certificate) -> Option<String> {
+    certificate.alternative_names.hosts().filter(|name| name.ends_with(PEER_DOMAIN)).last()
 }
 
-/// The cross-certificate of an older root for a newer one, for clients that trust only the older
-/// one.
-///
-/// # Errors
-/// As [`root`].
-pub fn cross_signed_root(
-    cluster_id: &str,
-    generation: u32,
-    life: Validity,
-) -> Result<CertificateParams, CertificateError> {
-    let mut params = ca_params(&format!("Conclave root {generation}"), cluster_id, life, 1)?;
-    params.use_authority_key_identifier_extension = true;
-    Ok(params)
+/// Whether a peer name belongs to this cluster.
+pub(crate) fn is_peer_name_of(cluster_id: &str, name: &str) -> bool {
+    name.split('.').next() == Some(cluster_id)
 }
 
-/// An intermediate for one purpose.
-///
-/// # Errors
-/// As [`root`].
-pub fn intermediate(
-    cluster_id: &str,
-    name: &str,
-    generation: u32,
-    life: Validity,
-) -> Result<CertificateParams, CertificateError> {
-    let mut params = ca_params(&format!("Conclave {name} {generation}"), cluster_id, life, 0)?;
-    params.use_authority_key_identifier_extension = true;
-    Ok(params)
+/// The peer name for a cluster that was restored from one with the peer name `previous`, if its CA permits
+/// only that name. A name constraint also permits subdomains.
+pub(super) fn nested_peer_name(cluster_id: &str, previous: &str) -> String {
+    let first_cluster =
+        previous.trim_end_matches(PEER_DOMAIN).rsplit('.').next().unwrap_or_default();
+    format!("{cluster_id}.{}", peer_name(first_cluster))
 }
 
-/// The request for an external authority: an intermediate. The authority sets its validity.
-pub fn request(cluster_id: &str, name: &str) -> CertificateParams {
-    let mut params = CertificateParams::default();
-    params.distinguished_name = subject(&format!("Conclave {name}"), cluster_id);
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    params
+/// The subject of a root or an intermediate.
+pub fn ca_subject(cluster_id: &str, name: &str, generation: u32) -> Name {
+    subject(cluster_id, &format!("Conclave {name} {generation}"))
 }
 
-/// A node's certificate, for clients and for other nodes. The first name that is short enough is
-/// the common name; all names are subject alternative names, IP addresses as such.
-///
-/// # Errors
-/// When a name is invalid in a certificate, or there is none.
-pub fn leaf(
-    cluster_id: &str,
-    role: LeafRole,
-    names: &[String],
-    life: Validity,
-) -> Result<CertificateParams, CertificateError> {
-    if names.is_empty() {
-        return Err(CertificateError::Refused("it has no name".to_owned()));
+pub(super) fn subject(cluster_id: &str, common_name: &str) -> Name {
+    Name::in_organization("Conclave", cluster_id, common_name)
+}
+
+/// The names in a node's certificate.
+#[derive(Debug, Clone, Copy)]
+pub struct LeafNames<'a> {
+    /// The cluster.
+    pub cluster_id: &'a str,
+    /// The role in its SPIFFE ID.
+    pub role: LeafRole,
+    /// The host names and IP addresses that clients use.
+    pub hosts: &'a [String],
+    /// The name that other nodes verify.
+    pub peer_name: &'a str,
+}
+
+impl LeafNames<'_> {
+    pub(super) fn all_hosts(&self) -> impl Iterator<Item = &str> {
+        self.hosts.iter().map(String::as_str).chain([self.peer_name])
     }
-    let fits = |name: &&String| name.chars().count() <= COMMON_NAME_MAX;
-    let common = names.iter().find(fits).cloned().unwrap_or_else(|| peer_name(cluster_id));
-    let mut params = params_with_validity(life)?;
-    params.distinguished_name = subject(&common, cluster_id);
-    params.is_ca = IsCa::ExplicitNoCa;
-    params.use_authority_key_identifier_extension = true;
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages =
-        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    for name in names {
-        params.subject_alt_names.push(match name.parse::<IpAddr>() {
-            Ok(address) => SanType::IpAddress(address),
-            Err(_) => SanType::DnsName(name.as_str().try_into()?),
-        });
+
+    /// The first name that is short enough is the common name.
+    pub(super) fn subject(&self) -> Name {
+        let common_name = self.all_hosts().find(|name| name.len() <= COMMON_NAME_MAX);
+        subject(self.cluster_id, common_name.unwrap_or(self.cluster_id))
     }
-    params.subject_alt_names.push(SanType::DnsName(peer_name(cluster_id).as_str().try_into()?));
-    params.subject_alt_names.push(SanType::URI(spiffe_id(cluster_id, role).as_str().try_into()?));
-    Ok(params)
-}
 
-fn ca_params(
-    common_name: &str,
-    cluster_id: &str,
-    life: Validity,
-    below: u8,
-) -> Result<CertificateParams, CertificateError> {
-    let mut params = params_with_validity(life)?;
-    params.distinguished_name = subject(common_name, cluster_id);
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(below));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    Ok(params)
-}
-
-fn params_with_validity(life: Validity) -> Result<CertificateParams, CertificateError> {
-    let date = |at: Timestamp| {
-        OffsetDateTime::from_unix_timestamp(at.seconds())
-            .map_err(|error| CertificateError::Refused(format!("the clock is off: {error}")))
-    };
-    let mut params = CertificateParams::default();
-    params.not_before = date(life.not_before)?;
-    params.not_after = date(life.not_after)?;
-    Ok(params)
-}
-
-fn subject(common_name: &str, cluster_id: &str) -> DistinguishedName {
-    let mut name = DistinguishedName::new();
-    name.push(DnType::OrganizationName, "Conclave");
-    name.push(DnType::OrganizationalUnitName, cluster_id);
-    name.push(DnType::CommonName, common_name);
-    name
+    pub(super) fn alternative_names(&self) -> Vec<SubjectName> {
+        let id = SubjectName::Uri(spiffe_id(self.cluster_id, self.role));
+        self.all_hosts().map(SubjectName::host).chain([id]).collect()
+    }
 }
 
 #[cfg(test)]
@@ -223,13 +162,15 @@ mod tests {
     use super::*;
 
     fn common_name(names: &[&str]) -> String {
-        let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-        let leaf = leaf("c1", LeafRole::Voter, &names, Validity::of_leaf(Timestamp(0))).unwrap();
-        assert_eq!(leaf.subject_alt_names.len(), names.len() + 2);
-        match leaf.distinguished_name.get(&DnType::CommonName) {
-            Some(rcgen::DnValue::Utf8String(name)) => name.clone(),
-            other => panic!("{other:?}"),
-        }
+        let hosts: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+        let leaf = LeafNames {
+            cluster_id: "c1",
+            role: LeafRole::Voter,
+            hosts: &hosts,
+            peer_name: &peer_name("c1"),
+        };
+        assert_eq!(leaf.alternative_names().len(), names.len() + 2);
+        leaf.subject().common_name().unwrap()
     }
 
     #[test]
@@ -239,5 +180,12 @@ mod tests {
         assert_eq!(common_name(&["a.example.com", "b.example.com"]), "a.example.com");
         assert_eq!(common_name(&[&long, "n1.example.com"]), "n1.example.com");
         assert_eq!(common_name(&[&long]), "c1.conclave.internal");
+    }
+
+    #[test]
+    fn repeated_restores_do_not_lengthen_the_peer_name() {
+        let second = nested_peer_name("b", &peer_name("a"));
+        assert_eq!(second, "b.a.conclave.internal");
+        assert_eq!(nested_peer_name("c", &second), "c.a.conclave.internal");
     }
 }

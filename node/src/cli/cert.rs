@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use conclave_domain::certificates::{CLUSTER_CA, ROOT_CA};
+use conclave_domain::certificates::{CLUSTER_CA, CLUSTER_CERT, ROOT_CA};
 use serde_json::json;
 
 use super::config_arg::ConfigArg;
@@ -13,16 +13,15 @@ use super::output::OutputFormat;
 use crate::admin::client;
 use crate::admin::protocol::{PrivateText, Request, Response};
 use crate::certificates::inventory::{CertificateInfo, ClockOffset};
-use crate::client::certificates::{
-    self, BindingArgs, CaArgs, CaImportArgs, IssuedArgs, RevokeArgs,
-};
+use crate::client::cas::{self, CaArgs, CaImportArgs};
+use crate::client::certificates::{self, BindingArgs, IssuedArgs, RevokeArgs};
 use crate::client::follow::{FollowArgs, follow};
-use crate::client::input;
 use crate::client::print_key_token;
+use crate::client::x509_files::X509File;
 use crate::exit::{Context, Exit, Failure};
 use crate::text::Text;
 
-/// The exit code of `cert list` when a certificate expires soon.
+/// The exit code of `cert list` when a certificate expires soon, or cannot be renewed.
 const EXPIRES_SOON: u8 = 2;
 const DAY_S: i64 = 86_400;
 
@@ -31,19 +30,29 @@ const DAY_S: i64 = 86_400;
 pub enum CertCommand {
     /// List all certificates of the cluster, and how many nodes have loaded each.
     #[command(after_help = "\
-Exit code 2 means that a certificate expires within --within days. Server certificates are valid for 30
-days and renewed after 20, so with the default of 7 days it means that a renewal is overdue.")]
+Exit code 2 means that a renewal has failed, or that a certificate expires within --within days. Server
+certificates are valid for 30 days and renewed after 20, so with the default of 7 days a renewal is overdue.")]
     List(ListArgs),
     /// Show one certificate: names, fingerprint, validity, which nodes have loaded it, and its chain.
     Show(NameArgs),
     /// Renew a certificate; all nodes load it without a restart.
     Renew(RenewArgs),
     /// Replace the root CA without a restart: all nodes trust the new one before it is used.
-    RotateCa(ConfigArg),
+    #[command(after_help = "\
+If your company's CA has signed the cluster's CA, the new root cannot be cross-signed. This command then
+only prepares it. Give it to all clients (`conclave cert export-ca`), and run the command again with
+--activate.")]
+    RotateCa(RotateArgs),
+    /// Remove a host name or an IP address from the certificate of the voters or of a follower group.
+    #[command(after_help = "\
+First remove the name from tls.names on every voter and run `conclave reload` there. Otherwise the leader
+adds it again.")]
+    RemoveName(RemoveNameArgs),
     /// Create a signing request for the cluster's intermediate CA, to have it signed by your own CA.
     #[command(after_help = "\
 1. Have it signed as a CA certificate (path length 0) that may sign for the names of the cluster.
-2. Make all clients trust your root CA.
+   Name constraints must also permit conclave.internal.
+2. Add your root CA to the trust store of every client, load balancer and Prometheus server.
 3. Run `conclave cert import cluster-ca --chain FILE [--root FILE]`.
 From then on, the certificates of all nodes chain to your root; the cluster's own root is retired.")]
     Request(PemOutputArgs),
@@ -75,7 +84,9 @@ Example:
     Token,
     /// Let an ACME client, such as certbot or Caddy, register with the rights of a host.
     AcmeBinding(BindingArgs),
-    /// Give a CA that policy declares a new key; `root` is the root above all of them.
+    /// List the CAs for services, with their keys, failures and warnings.
+    CaList,
+    /// Rotate the key of a CA that policy declares. `root` is the shared root, and NAME:root a CA's own root.
     CaRotate(CaArgs),
     /// Create the signing request of a CA with the annotation ca/signed-by: outside.
     CaRequest(CaArgs),
@@ -90,15 +101,37 @@ pub struct ImportArgs {
     config: ConfigArg,
     /// Name of the certificate, shown as edge/NAME by `cert list`; or `cluster-ca` for the signed `cert request`.
     name: String,
-    /// The certificate with its intermediates, PEM.
+    /// The certificate with its intermediates (PEM, DER or PKCS #7).
     #[arg(long, value_name = "FILE")]
     chain: PathBuf,
-    /// Its private key, PEM, not encrypted. Not needed for `cluster-ca`.
+    /// Its private key, not encrypted. Not needed for `cluster-ca`, or if the key is in the chain's file.
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// The root certificate, PEM, if it is not in the chain.
+    /// The root certificate, if it is not in the chain.
     #[arg(long, value_name = "FILE")]
     root: Option<PathBuf>,
+}
+
+/// Arguments of `cert rotate-ca`.
+#[derive(Debug, Args)]
+pub struct RotateArgs {
+    #[command(flatten)]
+    config: ConfigArg,
+    /// Start to use the prepared root. Clients that do not trust it can no longer connect.
+    #[arg(long)]
+    activate: bool,
+}
+
+/// Arguments of `cert remove-name`.
+#[derive(Debug, Args)]
+pub struct RemoveNameArgs {
+    #[command(flatten)]
+    config: ConfigArg,
+    /// The host name or IP address.
+    name: String,
+    /// The certificate, as in `cert list`.
+    #[arg(long, value_name = "NAME", default_value = CLUSTER_CERT)]
+    certificate: String,
 }
 
 /// Arguments of `cert trust`.
@@ -117,7 +150,7 @@ pub struct TrustArgs {
 pub struct ListArgs {
     #[command(flatten)]
     config: ConfigArg,
-    /// End with exit code 2 if a certificate expires within this many days.
+    /// Exit with code 2 if a certificate expires within this many days.
     #[arg(long, value_name = "DAYS", default_value_t = 7)]
     within: u16,
     #[command(flatten)]
@@ -167,14 +200,15 @@ pub async fn cert(command: CertCommand, output: OutputFormat) -> Result<ExitCode
         CertCommand::Revoke(args) => certificates::revoke(args, output).await?,
         CertCommand::Token => print_key_token()?,
         CertCommand::AcmeBinding(args) => certificates::acme_binding(args, output).await?,
-        CertCommand::CaRotate(args) => certificates::rotate_ca(args, output).await?,
-        CertCommand::CaRequest(args) => certificates::request_ca(args, output).await?,
-        CertCommand::CaImport(args) => certificates::import_ca(args, output).await?,
+        CertCommand::CaList => cas::list(output).await?,
+        CertCommand::CaRotate(args) => cas::rotate(args, output).await?,
+        CertCommand::CaRequest(args) => cas::request(args, output).await?,
+        CertCommand::CaImport(args) => cas::import(args, output).await?,
         CertCommand::List(args) => {
             let (rows, clocks) = fetch_certificates(&args.config).await?;
             output.show(&rows, || rows_text(&rows, &clocks))?;
             let soon = rows.iter().any(|row| row.seconds_left <= i64::from(args.within) * DAY_S);
-            if soon {
+            if soon || rows.iter().any(|row| row.state == "Failed") {
                 return Ok(ExitCode::from(EXPIRES_SOON));
             }
         }
@@ -188,8 +222,19 @@ pub async fn cert(command: CertCommand, output: OutputFormat) -> Result<ExitCode
             })?;
             output.show(&row, || row_text(&row))?;
         }
-        CertCommand::Renew(args) => renew(&args.config, &args.name, output).await?,
-        CertCommand::RotateCa(config) => renew(&config, ROOT_CA, output).await?,
+        CertCommand::Renew(RenewArgs { config, name }) => {
+            renew(&config, &name, Request::RenewCertificate { name: name.clone() }, output).await?;
+        }
+        CertCommand::RotateCa(RotateArgs { config, activate }) => {
+            let name = ROOT_CA.to_owned();
+            let request =
+                if activate { Request::ActivateRoot } else { Request::RenewCertificate { name } };
+            renew(&config, ROOT_CA, request, output).await?;
+        }
+        CertCommand::RemoveName(RemoveNameArgs { config, name, certificate }) => {
+            let request = Request::RemoveCertificateName { certificate: certificate.clone(), name };
+            renew(&config, &certificate, request, output).await?;
+        }
         CertCommand::Import(args) => import(&args, output).await?,
         CertCommand::Remove(args) => remove(&args.config, &args.name, None, output).await?,
         CertCommand::Trust(TrustArgs { config, forget: Some(generation) }) => {
@@ -243,37 +288,56 @@ async fn fetch_certificates(
     Err(response.into_failure())
 }
 
-async fn renew(config: &ConfigArg, name: &str, output: OutputFormat) -> Result<(), Failure> {
-    let request = Request::RenewCertificate { name: name.to_owned() };
+async fn renew(
+    config: &ConfigArg,
+    name: &str,
+    request: Request,
+    output: OutputFormat,
+) -> Result<(), Failure> {
     let response = client::send(&config.load()?.node.data, &request).await?;
+    if let Response::RootPrepared { revision } = response {
+        return output.show(&json!({ "name": name, "revision": revision, "prepared": true }), || {
+            Text::document(&format!(
+                "Prepared root, generation {revision}. It is not in use yet, because your company's CA cannot \
+                 cross-sign it.\n\
+                 1. Export both roots: conclave cert export-ca --out ca.pem\n\
+                 2. Give that file to every client, load balancer and Prometheus server.\n\
+                 3. Run: conclave cert rotate-ca --activate\n"
+            ))
+        });
+    }
     let Response::Renewed { revision } = response else { return Err(response.into_failure()) };
     output.show(&json!({ "name": name, "revision": revision }), || {
+        let verb = if matches!(request, Request::ActivateRoot) { "Activated" } else { "Issued" };
         format!(
-            "Issued {name}, generation {revision}. See which nodes have loaded it: conclave \
+            "{verb} {name}, generation {revision}. See which nodes have loaded it: conclave \
             cert list"
         )
     })
 }
 
 async fn import(args: &ImportArgs, output: OutputFormat) -> Result<(), Failure> {
-    let read = |path: &PathBuf| -> Result<String, Failure> {
-        let mut text = input::decode_secret_text(path, &input::read_bytes(path)?)?;
-        Ok(std::mem::take(&mut *text))
-    };
-    let chain_pem = read(&args.chain)?;
-    let roots_pem = args.root.as_ref().map(read).transpose()?.unwrap_or_default();
-    let request = match &args.key {
-        Some(key) => {
-            let (name, key_pem) = (args.name.clone(), PrivateText::new(read(key)?));
-            Request::ImportCertificate { name, chain_pem, key_pem, roots_pem }
-        }
-        None if args.name == CLUSTER_CA => Request::ImportAuthority { chain_pem, roots_pem },
+    let chain = X509File::read(&args.chain)?;
+    let key = match &args.key {
+        Some(key) => Some(X509File::read(key)?.private_key()?),
+        None if args.name == CLUSTER_CA => None,
+        None if chain.has_private_key() => Some(chain.private_key()?),
         None => {
             return Err(Failure::new(
                 Exit::Usage,
                 "pass the private key of the certificate with --key",
             ));
         }
+    };
+    let chain_pem = chain.into_certificates()?;
+    let roots_pem = args.root.as_deref().map(|root| X509File::read(root)?.into_certificates());
+    let roots_pem = roots_pem.transpose()?.unwrap_or_default();
+    let request = match key {
+        Some(mut key) => {
+            let (name, key_pem) = (args.name.clone(), PrivateText::new(std::mem::take(&mut *key)));
+            Request::ImportCertificate { name, chain_pem, key_pem, roots_pem }
+        }
+        None => Request::ImportAuthority { chain_pem, roots_pem },
     };
     let response = client::send(&args.config.load()?.node.data, &request).await?;
     let Response::Imported { name, revision, names, root } = response else {

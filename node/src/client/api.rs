@@ -4,16 +4,16 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::cli::output::print_note;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use conclave_x509::{file, rustls_chain};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::header::WARNING;
 use reqwest::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE};
 use reqwest::{Method, StatusCode, Url};
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
 use zeroize::Zeroizing;
 
-use super::input;
 use crate::exit::{Context, Exit, Failure, error_chain};
 
 /// Everything but the unreserved characters is escaped, slashes too.
@@ -373,6 +373,14 @@ impl HttpsClient {
         let header = |name: &str| response.headers().get(name)?.to_str().ok();
         let is_base64 = header(CONTENT_ENCODING.as_str()) == Some(BASE64);
         let reason = header(REASON).map(str::to_owned);
+        for warning in response
+            .headers()
+            .get_all(WARNING)
+            .iter()
+            .filter_map(|value| warning_text(value.to_str().ok()?))
+        {
+            print_note(format_args!("Warning: {warning}"));
+        }
         let body = response.bytes().await.map_err(request_failure)?;
         Ok(ClientResponse { status, body: Zeroizing::new(body.to_vec()), is_base64, reason })
     }
@@ -483,9 +491,10 @@ fn tls_config(trusted: &TrustedRoots) -> Result<rustls::ClientConfig, Failure> {
         )
     };
     let mut roots = rustls::RootCertStore::empty();
-    let mut add = |pem: &str| -> Result<(), Failure> {
-        for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-            let certificate = certificate.map_err(|error| unusable(&error))?;
+    let mut add = |bytes: &[u8]| -> Result<(), Failure> {
+        for certificate in
+            rustls_chain(&file::certificates(bytes).map_err(|error| unusable(&error))?)
+        {
             roots.add(certificate).map_err(|error| unusable(&error))?;
         }
         Ok(())
@@ -500,14 +509,19 @@ fn tls_config(trusted: &TrustedRoots) -> Result<rustls::ClientConfig, Failure> {
         }
         TrustedRoots::File(path) => {
             let bytes = std::fs::read(path).map_err(|error| unusable(&error))?;
-            add(&input::decode_text(path, &bytes)?)?;
+            add(&bytes)?;
         }
-        TrustedRoots::Text(pem) => add(pem)?,
+        TrustedRoots::Text(pem) => add(pem.as_bytes())?,
     }
     if roots.is_empty() {
         return Err(unusable(&"it contains no certificate"));
     }
     Ok(rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
+}
+
+/// The quoted text of a `Warning` header.
+fn warning_text(header: &str) -> Option<&str> {
+    header.split_once('"')?.1.strip_suffix('"')
 }
 
 /// Turns an error response into an exit code and a one-line message, in the format of other Conjur clients.

@@ -1,18 +1,14 @@
-//! `cert …` for certificates of services: the inventory, revocation, bindings for ACME clients, and the keys
-//! of CAs that policy declares.
+//! `cert …` for certificates of services: the inventory, revocation, and bindings for ACME clients.
 
 use std::fmt::Write as _;
-use std::path::PathBuf;
 
 use clap::Args;
 use reqwest::Method;
 use serde_json::{Value, json};
-use zeroize::Zeroizing;
 
 use super::api::{Caller, ClientRequest, escape_segment, parse_response};
-use super::input;
 use super::session::{send, session};
-use crate::cli::output::{OutputFormat, print_note};
+use crate::cli::output::OutputFormat;
 use crate::exit::Failure;
 use crate::text::Text;
 
@@ -60,23 +56,6 @@ pub struct BindingArgs {
     /// How long it is valid.
     #[arg(long, default_value = "P1D", value_name = "DURATION")]
     ttl: String,
-}
-
-/// Arguments of commands about a CA.
-#[derive(Debug, Args)]
-pub struct CaArgs {
-    /// The CA: its webservice is conjur/NAME/ca.
-    name: String,
-}
-
-/// Arguments of `cert ca-import`.
-#[derive(Debug, Args)]
-pub struct CaImportArgs {
-    #[command(flatten)]
-    ca: CaArgs,
-    /// The CA's certificate and its chain, PEM.
-    #[arg(long, value_name = "FILE")]
-    chain: PathBuf,
 }
 
 /// `cert list --issued`.
@@ -206,59 +185,5 @@ pub async fn acme_binding(args: BindingArgs, output: OutputFormat) -> Result<(),
         let rows =
             [("kid", text("kid")), ("HMAC key", text("hmac_key")), ("ends", text("expires"))];
         Text::table(&rows.map(|(name, value)| vec![name.to_owned(), value]))
-    })
-}
-
-async fn change_ca(
-    method: Method,
-    ca: &str,
-    what: &str,
-    body: Option<Zeroizing<Vec<u8>>>,
-) -> Result<Zeroizing<Vec<u8>>, Failure> {
-    let answer = send(|api| {
-        let (account, ca) = (escape_segment(api.account()), escape_segment(ca));
-        let ask = ClientRequest::new(method, format!("/ca/{account}/{ca}/{what}"));
-        Ok(match body {
-            Some(body) => ask.bytes(body),
-            None => ask,
-        })
-    });
-    answer.await?.success()
-}
-
-/// `cert ca-rotate`.
-///
-/// # Errors
-/// When the server refuses.
-pub async fn rotate_ca(args: CaArgs, output: OutputFormat) -> Result<(), Failure> {
-    change_ca(Method::POST, &args.name, "rotate", None).await?;
-    output.show(&json!({ "rotated": args.name }), || {
-        format!(
-            "{} has a new key; certificates of the old one stay valid until their end",
-            args.name
-        )
-    })
-}
-
-/// `cert ca-request`.
-///
-/// # Errors
-/// When the server refuses.
-pub async fn request_ca(args: CaArgs, output: OutputFormat) -> Result<(), Failure> {
-    let pem = change_ca(Method::POST, &args.name, "request", None).await?;
-    let pem = String::from_utf8_lossy(&pem).into_owned();
-    print_note("Have it signed as a CA, then run `conclave cert ca-import`");
-    output.show(&json!({ "pem": pem }), || Text::document(&pem))
-}
-
-/// `cert ca-import`.
-///
-/// # Errors
-/// When the server refuses.
-pub async fn import_ca(args: CaImportArgs, output: OutputFormat) -> Result<(), Failure> {
-    let chain = input::read_bytes(&args.chain)?;
-    change_ca(Method::PUT, &args.ca.name, "chain", Some(chain)).await?;
-    output.show(&json!({ "imported": args.ca.name }), || {
-        format!("{} signs from now on", args.ca.name)
     })
 }

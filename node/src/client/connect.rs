@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use super::x509_files::{X509File, read_csr};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::{Args, Subcommand};
@@ -110,15 +111,15 @@ pub enum CaCommand {
     },
     /// Get a certificate for a key that stays with its service. Prints the certificate and its chain.
     Sign {
-        /// Certificate signing request (PEM) with the SPIFFE id of the service.
+        /// Certificate signing request (PEM or DER) with the SPIFFE id of the service.
         request: PathBuf,
     },
     /// Sign with a root of your own. It signs when this returns.
     SetRoot {
-        /// Its certificate (PEM).
+        /// The certificate, followed by its chain if it is an intermediate (PEM, DER or PKCS #7).
         #[arg(long, value_name = "FILE")]
         root_cert: PathBuf,
-        /// Its key (PEM, not encrypted).
+        /// The private key, not encrypted. It may be in the same file as the certificate.
         #[arg(long, value_name = "FILE")]
         private_key: PathBuf,
         /// Replace the root even if the old one cannot sign the new one.
@@ -184,7 +185,8 @@ async fn run(args: &CaArgs) -> Result<(), Failure> {
             print("Configuration updated!")
         }
         CaCommand::SetRoot { root_cert, private_key, force_without_cross_signing } => {
-            let (root, key) = (read_text(root_cert)?, read_text(private_key)?);
+            let root = X509File::read(root_cert)?.into_certificates()?;
+            let key = X509File::read(private_key)?.private_key()?;
             let found = server.get(CONFIGURATION, "Error querying CA configuration").await?;
             let body = with_root(&found, &root, &key, *force_without_cross_signing)?;
             server.configure(body).await?;
@@ -209,7 +211,7 @@ async fn run(args: &CaArgs) -> Result<(), Failure> {
             write_files(directory, &found, &roots)
         }
         CaCommand::Sign { request } => {
-            let body = json!({"CSR": *read_text(request)?}).to_string().into_bytes();
+            let body = json!({"CSR": read_csr(request)?}).to_string().into_bytes();
             let request = ClientRequest::new(Method::POST, "/v1/connect/ca/sign");
             let request = request.bytes(Zeroizing::new(body));
             let signed = server.send(request, "Error getting the certificate").await?;

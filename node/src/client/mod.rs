@@ -8,6 +8,7 @@ mod authenticators;
 pub mod authn;
 mod batch;
 mod browser_login;
+pub mod cas;
 pub mod certificates;
 pub mod conjurrc;
 mod connect;
@@ -27,6 +28,7 @@ mod roles;
 pub(crate) mod session;
 pub mod settings;
 mod variables;
+pub(crate) mod x509_files;
 
 pub use access::{AccessArgs, access};
 pub use authenticators::{AuthenticatorArgs, AuthenticatorCommand, authenticator};

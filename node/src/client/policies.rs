@@ -175,8 +175,18 @@ async fn load(
     if !args.dry_run {
         output::print_note(format_args!("{done} policy '{}'", args.branch));
     }
+    let document: Warnings = serde_json::from_slice(&body).unwrap_or_default();
+    for warning in document.warnings {
+        output::print_note(format_args!("Warning: {warning}"));
+    }
     // Like Conjur's clients, always print the response: it contains new API keys.
     output::show_document(&body, output, output::pretty_json)
+}
+
+/// The part of a load's response that must not be overlooked.
+#[derive(Default, serde::Deserialize)]
+struct Warnings {
+    warnings: Vec<String>,
 }
 
 /// The first error of a dry run as one line, in the format of a refused load.

@@ -4,18 +4,22 @@ use std::path::PathBuf;
 
 use conclave_api::settings::ConnectSettings;
 use conclave_domain::id::AccountName;
+use serde_json::{Map, Value};
 
 use super::checker::Checker;
 use super::environment;
 use super::error::invalid;
 use super::raw::RawConnect;
 use super::values::{name_of, parse_account, parse_name};
+use crate::service_ca::mesh::settings::{BUILT_IN, VAULT, initial_settings};
 
 /// The datacenter of clusters that do not name one.
 const DATACENTER: &str = "dc1";
 const FILES: &str = "/etc/conclave/connect";
 /// Whether services may call each other without an intention.
 const POLICIES: [(&str, bool); 2] = [("deny", false), ("allow", true)];
+
+const PROVIDERS: [(&str, &str); 2] = [(BUILT_IN, BUILT_IN), (VAULT, VAULT)];
 
 /// The service mesh.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +34,27 @@ pub struct ConnectConfig {
     pub allows_by_default: bool,
     /// The directory of files that the CA's settings may name.
     pub files: PathBuf,
+    /// The provider with which the CA is created.
+    pub ca_provider: &'static str,
+    /// The settings with which the CA is created.
+    pub ca_config: CaConfig,
+}
+
+/// Settings of the mesh's CA, as in Consul. They may contain secrets.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct CaConfig(pub(crate) Map<String, Value>);
+
+impl CaConfig {
+    /// The names of the settings, without their values.
+    pub(super) fn names(&self) -> String {
+        self.0.keys().map(String::as_str).collect::<Vec<_>>().join(", ")
+    }
+}
+
+impl std::fmt::Debug for CaConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "CaConfig({})", self.names())
+    }
 }
 
 impl ConnectConfig {
@@ -60,6 +85,17 @@ pub(super) fn validate_connect(
         None => given(raw.account)
             .and_then(|name| checker.check(parse_account("connect.account", &name))),
     };
+    if raw.enabled == Some(true) && account.is_none() {
+        let fix = "also set connect.account to the account whose policy controls the mesh";
+        checker.refuse(&invalid("connect.enabled", true, fix));
+    }
+    let account = account.filter(|_| raw.enabled != Some(false));
+    let ca_provider = parse_name("connect.ca_provider", raw.ca_provider.as_deref(), &PROVIDERS);
+    let ca_provider = checker.check(ca_provider).unwrap_or(BUILT_IN);
+    let ca_config = CaConfig(raw.ca_config);
+    if let Err(error) = initial_settings(ca_config.0.clone()) {
+        checker.refuse(&invalid("connect.ca_config", ca_config.names(), error.to_string()));
+    }
     let datacenter = given(raw.datacenter).unwrap_or_else(|| DATACENTER.to_owned());
     let is_name = |text: &str| {
         text.len() <= 63
@@ -81,6 +117,8 @@ pub(super) fn validate_connect(
         cluster_id,
         allows_by_default: checker.check(policy).unwrap_or_default(),
         files: raw.files.unwrap_or_else(|| FILES.into()),
+        ca_provider,
+        ca_config,
     }
 }
 

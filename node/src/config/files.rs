@@ -4,8 +4,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
+use conclave_x509::file;
 
 use super::error::{InvalidValue, invalid};
 
@@ -34,12 +33,9 @@ impl LoadPurpose {
 
 /// Checks that a PEM file has certificates.
 pub(super) fn check_certificates(key: &'static str, path: &Path) -> Result<(), InvalidValue> {
-    let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    let reason = match read {
-        Ok(certificates) if !certificates.is_empty() => return Ok(()),
-        Ok(_) => "it has none".to_owned(),
-        Err(error) => error.to_string(),
-    };
+    let read = std::fs::read(path).map(zeroize::Zeroizing::new);
+    let read = read.and_then(|bytes| file::certificates(&bytes).map_err(io::Error::other));
+    let Err(reason) = read else { return Ok(()) };
     let fix = format!("write the path of a readable PEM file with certificates ({reason})");
     Err(invalid(key, path.display(), fix))
 }

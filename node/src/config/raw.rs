@@ -161,6 +161,9 @@ pub(super) struct RawPolicy {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct RawConnect {
+    pub(super) enabled: Option<bool>,
+    pub(super) ca_provider: Option<String>,
+    pub(super) ca_config: serde_json::Map<String, serde_json::Value>,
     pub(super) account: Option<String>,
     pub(super) datacenter: Option<String>,
     pub(super) cluster_id: Option<String>,

@@ -69,7 +69,7 @@ pub async fn command(options: DevOptions) -> Result<ExitCode, Failure> {
 
     let started = monotonic();
     let reexec = Reexec::current(Vec::new());
-    let cluster_options = ClusterOptions {
+    let mut cluster_options = ClusterOptions {
         dir: options.data.clone(),
         console_files: options
             .console
@@ -79,6 +79,10 @@ pub async fn command(options: DevOptions) -> Result<ExitCode, Failure> {
             .context(Exit::Usage, "--console")?,
         ..ClusterOptions::loopback(options.voters, options.followers, reexec)
     };
+    if environment::ServerEnvironment::read().connect_account.is_none() {
+        let account = cluster_options.account.clone();
+        cluster_options.environment.push((environment::CONNECT_ACCOUNT.into(), account.into()));
+    }
     let cluster = tokio::select! {
         cluster = DevCluster::start(cluster_options) => cluster?,
         () = &mut stop => return Ok(ExitCode::from(130)),

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_x509::{ReadError, file, rustls_chain};
 use rustls::RootCertStore;
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -116,8 +116,7 @@ fn client_config(syslog: &SyslogConfig) -> io::Result<rustls::ClientConfig> {
     for certificate in certificates(&syslog.ca_file)? {
         roots.add(certificate).map_err(io::Error::other)?;
     }
-    let key = PrivateKeyDer::from_pem_file(&syslog.key_file)
-        .map_err(|error| io::Error::other(format!("{}: {error}", syslog.key_file.display())))?;
+    let key = read_file(&syslog.key_file, file::private_key)?.to_rustls();
     rustls::ClientConfig::builder()
         .with_root_certificates(roots)
         .with_client_auth_cert(certificates(&syslog.certificate_file)?, key)
@@ -137,9 +136,13 @@ async fn connect(syslog: &SyslogConfig) -> io::Result<TlsStream<TcpStream>> {
 }
 
 fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    CertificateDer::pem_file_iter(path)
-        .and_then(Iterator::collect)
-        .map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
+    Ok(rustls_chain(&read_file(path, file::certificates)?))
+}
+
+fn read_file<T>(path: &Path, parse: fn(&[u8]) -> Result<T, ReadError>) -> io::Result<T> {
+    let bytes = std::fs::read(path).map(zeroize::Zeroizing::new);
+    let parsed = bytes.and_then(|bytes| parse(&bytes).map_err(io::Error::other));
+    parsed.map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
 }
 
 fn timed_out(what: &str) -> io::Error {

@@ -155,7 +155,7 @@ fn load_once(node: &RunningNode) -> Result<(), Failure> {
     };
     let now = SystemClock.now();
     let (issued, roots_pem) = (&found.issued, &found.roots_pem);
-    check::verify_chain(roots_pem, &issued.certificate_pem, &[], now)
+    check::verify_chain(roots_pem, &issued.certificate_pem, now)
         .context(Exit::Fault, format_args!("certificate {}", found.own))?;
     let peers = peer_material(&node.identity.cluster_id, roots_pem, issued)?;
     let clients = server_certificates(issued, &found.others)?;

@@ -3,7 +3,7 @@
 //! ([`ship_audit`]) and from there to collectors ([`audit_outputs`]), and saves the addresses
 //! of voters ([`remember_addresses`]). The leader also watches the members ([`autopilot`]), updates
 //! Raft's membership ([`membership`]), deletes what has expired ([`sweep`]), rotates secrets
-//! (`rotation`), runs LDAP Sync (`ldap_sync`), looks after the service CA (`service_ca`), signs the audit chain ([`maintain_audit_chain`]) and
+//! (`rotation`), runs LDAP Sync (`ldap_sync`), maintains the CAs of services (`service_cas`), signs the audit chain ([`maintain_audit_chain`]) and
 //! reseals old values ([`reseal`]).
 
 mod addresses;
@@ -12,7 +12,6 @@ mod audit_outputs;
 mod audit_sink;
 mod autopilot;
 mod certificates;
-mod declared_cas;
 mod disk_space;
 mod ldap_sync;
 pub(crate) mod member_monitor;
@@ -20,7 +19,7 @@ mod membership;
 mod reseal;
 pub(crate) mod reseal_progress;
 pub(crate) mod rotation;
-mod service_ca;
+mod service_cas;
 mod sweep;
 mod vault;
 
@@ -32,7 +31,6 @@ pub use autopilot::autopilot;
 pub use certificates::{
     install as install_certificates, load as load_certificates, renew as renew_certificates,
 };
-pub(crate) use declared_cas::declared_cas;
 pub use disk_space::{cluster_disk_space, watch_disk_space};
 pub(crate) use ldap_sync::ldap_sync;
 pub use member_monitor::{MemberHealth, MemberMonitor};
@@ -41,6 +39,6 @@ pub use reseal::{reseal, rotate_keyring};
 pub use reseal_progress::ResealProgress;
 pub(crate) use rotation::rotation;
 pub use rotation::rotations::Rotations;
-pub(crate) use service_ca::service_ca;
+pub(crate) use service_cas::service_cas;
 pub use sweep::sweep;
 pub use vault::open_vault;

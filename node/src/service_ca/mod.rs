@@ -1,16 +1,18 @@
-//! Certificate authorities for services: [`service`] does what the HTTP API asks, with the keys in the
-//! state ([`signer`]) or a Vault ([`vault`]). [`settings`] are those of Consul's API, [`root`] makes and
-//! checks roots, [`x509`] writes certificates. [`crate::jobs`] creates the CA of the service mesh and
-//! looks after it. [`declared`] serves the CAs that policy declares.
+//! The certificate authorities of services: the one of the service mesh ([`mesh`]), and those that policy
+//! declares ([`declared`]). The two differ in how they get their keys. They share everything else:
+//! [`generation`] publishes a new key, [`authority`] opens and validates it, [`issuing`] signs with it, and
+//! [`revocation`] revokes. [`service`] offers all of this to the HTTP API, and [`schedule`] tells the leader's
+//! background job what is due.
 
-mod context;
+mod authority;
+pub(crate) mod cluster;
 pub(crate) mod declared;
-mod rate_limit;
-mod root;
-pub(crate) mod service;
-pub(crate) mod settings;
-mod signer;
-mod vault;
-mod x509;
+pub(crate) mod error;
+mod generation;
+mod issuing;
+pub(crate) mod mesh;
+pub(crate) mod revocation;
+pub(crate) mod schedule;
+mod service;
 
 pub(crate) use service::CaService;

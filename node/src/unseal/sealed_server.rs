@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use conclave_api::{SealedReason, ServerTls, sealed_router, serve, serve_plain};
+use conclave_domain::time::Clock;
 use conclave_storage::seal::Secret;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -67,7 +68,8 @@ impl SealedServer {
         let listener = TcpListener::bind(config.api.listen)
             .await
             .context(Exit::Configuration, format_args!("api.listen {}", config.api.listen))?;
-        let presented = self_signed(&config.node.name).context(Exit::Fault, "certificate")?;
+        let presented = self_signed(&config.node.name, SystemClock.now())
+            .context(Exit::Fault, "certificate")?;
         let tls = ServerTls::new(server_certificates(&presented, &[])?, None);
         let tls = Arc::new(tls.context(Exit::Fault, "TLS towards clients")?);
         tls.set_proxy_protocol(config.api.proxy_protocol.clone());

@@ -100,6 +100,14 @@ pub fn format_go(duration: Duration) -> String {
     }
 }
 
+/// A duration for people: in days if it is a whole number of them, otherwise as [`format_go`] writes it.
+pub fn describe(duration: Duration) -> String {
+    match (duration.as_secs() / 86_400, duration.as_secs() % 86_400) {
+        (days @ 2.., 0) => format!("{days} days"),
+        _ => format_go(duration),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

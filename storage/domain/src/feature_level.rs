@@ -15,7 +15,7 @@ use crate::command::{Actor, Command, Envelope};
 use crate::service_ca::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 8;
+pub const NEWEST: u32 = 9;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -51,6 +51,10 @@ pub const SERVICE_CAS: u32 = 7;
 
 /// Policies declare certificate authorities and certificates, and there is ACME.
 pub const CERTIFICATE_SERVICE: u32 = 8;
+
+/// A CA can have its own root, `-` and `_` are the same in the names of `ca/…` annotations, X509-SVIDs are for
+/// servers and clients by default, and an authorization of a completed ACME order can be deactivated.
+pub const CERTIFICATE_RULES: u32 = 9;
 
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.

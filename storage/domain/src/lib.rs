@@ -36,6 +36,7 @@ pub mod rbac;
 pub mod records;
 mod sealed;
 pub mod service_ca;
+pub mod spelling;
 pub mod state;
 pub mod text;
 pub mod time;

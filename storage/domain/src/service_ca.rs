@@ -8,8 +8,8 @@
 //! revoking, and `update` on the CA changing its configuration.
 //!
 //! Annotations of both webservices say what the CA signs ([`profile`]). The CA `connect` belongs to the
-//! service mesh, whose profiles are the names of services. Each account has a CA `root`, which signs
-//! those that policy declares.
+//! service mesh, whose profiles are the names of services. A CA that policy declares is signed by the
+//! account's CA `root`, or by its own root `NAME:root`.
 //!
 //! A generation is published first, so that everybody trusts it before it signs, then active, then
 //! retired until its last certificate has ended. Certificates are signed outside of the log; the log
@@ -20,6 +20,7 @@
 //! change a type there: add another one.
 
 pub mod acme;
+pub mod annotations;
 pub mod certificate_command;
 mod certificate_decide;
 mod certificate_evolve;
@@ -32,6 +33,7 @@ pub mod names;
 pub mod profile;
 pub mod records;
 pub mod reserved;
+pub mod review;
 pub mod rows;
 pub mod state;
 pub mod trust;

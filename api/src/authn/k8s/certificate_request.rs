@@ -1,21 +1,13 @@
 //! Parses the certificate request that a client in a pod sends to `authn-k8s`. Pure.
 
 use conclave_domain::id::{AccountName, RoleId};
-use rcgen::SubjectPublicKeyInfo;
-use rustls::pki_types::CertificateSigningRequestDer;
-use rustls::pki_types::pem::PemObject;
-use x509_parser::certification_request::X509CertificationRequest;
-use x509_parser::extensions::{GeneralName, ParsedExtension};
-use x509_parser::prelude::FromDer;
-use x509_parser::public_key::PublicKey;
-use x509_parser::x509::X509Name;
+use conclave_domain::service_ca::names::{SpiffeId, SubjectName};
+use conclave_domain::service_ca::profile::KeyType;
+use conclave_x509::{AlternativeNames, Csr, Name, PublicKey};
 
 use crate::authn::attempt::{Denied, host_from_login};
 use crate::authn::k8s::names::{is_dns_label, is_object_name};
 use crate::error::ApiError;
-
-/// Sizes of RSA keys that are accepted, in bits.
-const RSA_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
 
 /// A pod, by its SPIFFE id.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,17 +20,18 @@ impl PodName {
     /// Parses `spiffe://<any domain>/namespace/<namespace>/podname/<pod>`; `pod` may replace
     /// `podname`.
     pub(super) fn from_uri(uri: &str) -> Option<Self> {
-        let (_domain, path) = uri.strip_prefix("spiffe://")?.split_once('/')?;
-        let parts: Vec<&str> = path.split('/').collect();
+        let parts: Vec<&str> = SpiffeId::parse(uri)?.path.split('/').collect();
         let ["namespace", namespace, "podname" | "pod", pod] = parts[..] else { return None };
         let is_sound = is_dns_label(namespace) && is_object_name(pod);
         is_sound.then(|| Self { namespace: namespace.to_owned(), pod: pod.to_owned() })
     }
 
     /// The pod in the alternative names of a certificate, which must have no other name.
-    pub(super) fn from_alternative_names(names: &[GeneralName<'_>]) -> Option<(Self, String)> {
-        let [GeneralName::URI(uri)] = names else { return None };
-        Some((Self::from_uri(uri)?, (*uri).to_owned()))
+    pub(super) fn from_alternative_names(names: &AlternativeNames) -> Option<(Self, String)> {
+        let ([SubjectName::Uri(uri)], []) = (&names.names[..], &names.others[..]) else {
+            return None;
+        };
+        Some((Self::from_uri(uri)?, uri.clone()))
     }
 }
 
@@ -49,53 +42,32 @@ pub(super) struct CertificateRequest {
     pub(super) uri: String,
     /// The last part of the host's id, with dots for slashes.
     pub(super) common_name: String,
-    pub(super) key: SubjectPublicKeyInfo,
+    pub(super) key: PublicKey,
 }
 
 impl CertificateRequest {
     /// Parses a request in PEM.
     pub(super) fn parse(pem: &[u8]) -> Result<Self, Denied> {
-        let invalid = |reason: &'static str| Denied::new(format!("CONJ00022E {reason}"));
-        let unread = "The body is not a certificate request";
-        let der = CertificateSigningRequestDer::from_pem_slice(pem).map_err(|_| invalid(unread))?;
-        let (rest, request) =
-            X509CertificationRequest::from_der(&der).map_err(|_| invalid(unread))?;
-        if !rest.is_empty() {
-            return Err(invalid(unread));
+        let invalid = |reason: &str| Denied::new(format!("CONJ00022E {reason}"));
+        let csr =
+            Csr::read(pem).map_err(|error| invalid(&format!("The request is refused: {error}")))?;
+        if csr.key_type == KeyType::Ed25519 {
+            return Err(invalid("The request's key is not supported"));
         }
-        let info = &request.certification_request_info;
-        let is_accepted = match info.subject_pki.parsed() {
-            Ok(PublicKey::RSA(key)) => RSA_BITS.contains(&key.key_size()),
-            Ok(PublicKey::EC(_)) => true,
-            _ => false,
-        };
-        let key = SubjectPublicKeyInfo::from_der(info.subject_pki.raw).ok().filter(|_| is_accepted);
-        let key = key.ok_or_else(|| invalid("The request's key is not supported"))?;
-        // This proves that the client has the private key.
-        request
-            .verify_signature()
-            .map_err(|_| invalid("The request is not signed with the key in it"))?;
-        let mut names = Vec::new();
-        for extension in request.requested_extensions().into_iter().flatten() {
-            if let ParsedExtension::SubjectAlternativeName(found) = extension {
-                names.extend(found.general_names.iter().cloned());
-            }
-        }
-        let (pod, uri) = PodName::from_alternative_names(&names)
+        let (pod, uri) = PodName::from_alternative_names(&csr.alternative_names)
             .ok_or_else(|| invalid("The request needs the SPIFFE id of a pod and no other name"))?;
-        let common_name = common_name(&info.subject).ok_or_else(|| {
+        let common_name = common_name(&csr.subject).ok_or_else(|| {
             let refusal = ApiError::Empty(http::StatusCode::UNPROCESSABLE_ENTITY);
             Denied::with_refusal(refusal, "CONJ00058E The request has no common name, or several")
         })?;
-        Ok(Self { pod, uri, common_name, key })
+        Ok(Self { pod, uri, common_name, key: csr.public_key })
     }
 }
 
 /// The one common name of a subject.
-pub(super) fn common_name(subject: &X509Name<'_>) -> Option<String> {
-    let mut names = subject.iter_common_name();
-    let name = names.next()?.as_str().ok()?.to_owned();
-    (names.next().is_none() && !name.is_empty()).then_some(name)
+pub(super) fn common_name(subject: &Name) -> Option<String> {
+    let mut names = subject.common_names();
+    names.pop().filter(|_| names.is_empty())
 }
 
 /// The host with this common name: its login, with dots for slashes. Hosts with a dot in their id

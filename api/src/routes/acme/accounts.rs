@@ -29,7 +29,7 @@ const CONTACT_BYTES_MAX: usize = 300;
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
 struct NewAccount {
-    contact: Vec<String>,
+    contact: Option<Vec<String>>,
     only_return_existing: bool,
     external_account_binding: Option<Value>,
     /// This server has no terms, so there is nothing to agree to.
@@ -47,6 +47,7 @@ fn account_response(
         "status": if account.is_deactivated { "deactivated" } else { "valid" },
         "contact": account.contacts,
         "termsOfServiceAgreed": true,
+        "orders": directory.url(&format!("account/{id}/orders")),
     });
     let url = directory.url(&format!("account/{id}"));
     with_header(document(&shown).status(status), LOCATION, &url)
@@ -56,8 +57,24 @@ fn check_contacts(contacts: &[String]) -> Result<(), ApiError> {
     if contacts.len() > CONTACTS_MAX || contacts.iter().any(|one| one.len() > CONTACT_BYTES_MAX) {
         return Err(problem(400, "invalidContact", format!("at most {CONTACTS_MAX} contacts")));
     }
-    match contacts.iter().find(|one| !one.contains(':')) {
-        Some(bad) => Err(problem(400, "unsupportedContact", format!("{bad:?} is no URL"))),
+    if let Some(bad) = contacts.iter().find(|one| !one.contains(':')) {
+        return Err(problem(400, "unsupportedContact", format!("{bad:?} is not a valid URL")));
+    }
+    let is_one_address = |address: &str| {
+        !address.contains([',', '?'])
+            && address
+                .split_once('@')
+                .is_some_and(|(user, host)| !user.is_empty() && !host.is_empty())
+    };
+    match contacts
+        .iter()
+        .find(|one| one.strip_prefix("mailto:").is_some_and(|address| !is_one_address(address)))
+    {
+        Some(bad) => Err(problem(
+            400,
+            "invalidContact",
+            format!("{bad:?} must contain exactly one email address"),
+        )),
         None => Ok(()),
     }
 }
@@ -94,7 +111,8 @@ pub(crate) async fn create(
     if wanted.only_return_existing {
         return Err(problem(400, "accountDoesNotExist", "no account has this key"));
     }
-    check_contacts(&wanted.contact)?;
+    let contacts = wanted.contact.unwrap_or_default();
+    check_contacts(&contacts)?;
     let binding = wanted.external_account_binding.ok_or_else(|| {
         problem(
             403,
@@ -117,7 +135,7 @@ pub(crate) async fn create(
         jwk: key.stored.jwk.clone(),
         thumbprint: key.stored.thumbprint,
         key: key.stored.key,
-        contacts: wanted.contact,
+        contacts,
         is_deactivated: false,
         created_at: call.now,
     };

@@ -1,6 +1,7 @@
 //! `authorization/{order}/{place}` and `challenge/{order}/{place}/{type}`. A proof is looked for while the
 //! client waits, so that no node has to remember it.
 
+use conclave_domain::feature_level;
 use conclave_domain::service_ca::acme::command::AcmeCommand;
 use conclave_domain::service_ca::acme::records::{
     AcmeAuthorization, AcmeId, AcmeOrder, AuthorizationStatus, ChallengeError, OrderStatus,
@@ -39,10 +40,8 @@ fn challenges(
     place: usize,
 ) -> Result<Vec<ChallengeType>, ApiError> {
     let Ok(webservice) = order.ca.profile_resource(&order.profile) else { return Ok(Vec::new()) };
-    let profile = call.with_unauthenticated_view(|view| {
-        let annotations = view.state.annotations(&webservice);
-        Ok(Profile::parse(annotations.map(|(name, one)| (name, one.value.as_str()))).ok())
-    })?;
+    let profile =
+        call.with_unauthenticated_view(|view| Ok(Profile::read(view.state, &webservice).ok()))?;
     let name = order.identifiers[place].name();
     Ok(profile
         .zip(name)
@@ -77,6 +76,10 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let change: Change = request.document(call)?;
         if change.status.as_deref() != Some("deactivated") {
             return Err(malformed("an authorization can only become deactivated"));
+        }
+        let level = call.with_view(|view, _| Ok(view.state.feature_level()))?;
+        if order.certificate.is_some() && level < feature_level::CERTIFICATE_RULES {
+            return Err(ApiError::unavailable("not all members of the cluster support this yet"));
         }
         let subject = request.directory.ca.to_string();
         add_event(call, &account.host, "deactivate", &subject, "gave up a name in an order of");

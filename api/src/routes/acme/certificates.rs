@@ -1,17 +1,17 @@
 //! `certificate/{order}` and `revoke-cert`.
 
 use conclave_domain::outcome::Rejection;
-use conclave_domain::service_ca::records::{CertificateId, GenerationId, Serial};
+use conclave_domain::service_ca::records::{CertificateId, GenerationId};
+use conclave_x509::{Certificate, pem};
 use http::StatusCode;
 use serde::Deserialize;
-use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::documents::with_header;
 use super::orders::find_order;
 use super::signed::{Signer, add_event, caller_of, take, take_from_account};
 use crate::acme::problem::{malformed, problem, unauthorized};
-use crate::certificates::chain::{Chain, certificate_pem};
-use crate::connect::port::CaError;
+use crate::certificates::chain::Chain;
+use crate::certificates::port::CaError;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
@@ -39,10 +39,10 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let (material, der) = found;
     let chain = Chain::new(&material, call.now);
     let is_short = call.params.r#type.as_deref() == Some(SHORT);
-    let above = if is_short { chain.intermediates.concat() } else { chain.for_servers() };
-    let body = certificate_pem(&der) + &above;
+    let above = if is_short { chain.intermediates_pem() } else { chain.for_servers() };
+    let body = pem::encode("CERTIFICATE", &der) + &above;
     let mut response = with_type(body.into_bytes(), CHAIN_TYPE);
-    if !chain.cross_certificates.is_empty() && !is_short {
+    if !chain.cross_pem.is_empty() && !is_short {
         let url = request.directory.url(&format!("certificate/{}/{SHORT}", id.id));
         response = with_header(response, http::header::LINK, &format!("<{url}>;rel=\"alternate\""));
     }
@@ -61,10 +61,9 @@ pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, Api
     let sent: Revocation = request.document(call)?;
     let der = base64::decode_url(&sent.certificate);
     let der = der.ok_or_else(|| malformed("the certificate is not base64url"))?;
-    let (_, certificate) =
-        X509Certificate::from_der(&der).map_err(|_| malformed("the certificate cannot be read"))?;
-    let serial = Serial::from_bytes(certificate.raw_serial());
-    let serial = serial.ok_or_else(|| malformed("the serial number is too long"))?;
+    let certificate =
+        Certificate::from_der(&der).map_err(|_| malformed("the certificate cannot be read"))?;
+    let serial = certificate.serial().ok_or_else(|| malformed("the serial number is too long"))?;
     let id = CertificateId { ca: request.directory.ca.clone(), serial };
     let record = call
         .with_unauthenticated_view(|view| Ok(view.state.service_cas().certificate(&id).cloned()))?;
@@ -73,7 +72,7 @@ pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, Api
         Signer::Account(_, account) => Some(account.host),
         // Who has the key may revoke the certificate, also if policy declares it or a restored backup
         // does not know it.
-        Signer::Key(key) if key.der == certificate.public_key().raw => None,
+        Signer::Key(key) if key.der == certificate.public_key.der() => None,
         Signer::Key(_) => return Err(unauthorized("the request is signed with another key")),
     };
     let user = host.clone().or(owner);
@@ -89,7 +88,7 @@ pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, Api
     }
     let caller = host.map(|host| caller_of(call, &host));
     let issuer = call.certificate_issuer()?;
-    issuer.revoke(caller, id, Some(der.clone()), sent.reason).await.map_err(
+    issuer.revoke(caller, id, Some(certificate), sent.reason).await.map_err(
         |error| match error {
             CaError::BadRequest(text) | CaError::Rejected(Rejection::Invalid(text)) => {
                 malformed(text)

@@ -6,6 +6,7 @@ use http::{Method, Response, StatusCode};
 use serde_json::json;
 
 use crate::acme::nonce;
+use crate::acme::problem::problem;
 use crate::acme::urls::Directory;
 use crate::certificates::rules;
 use crate::error::ApiError;
@@ -41,6 +42,15 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 pub(crate) async fn nonce(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let is_head = call.method == Method::HEAD;
     Ok(ApiResponse::empty(if is_head { StatusCode::OK } else { StatusCode::NO_CONTENT }))
+}
+
+/// The response to an unknown path, or to a method that the path does not have (RFC 8555, section 6.3).
+pub(crate) async fn fallback(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    if call.params.other_methods.is_empty() {
+        return Err(ApiError::NOT_FOUND);
+    }
+    let text = format!("this resource accepts only {}", call.params.other_methods.join(" and "));
+    Err(problem(405, "malformed", text))
 }
 
 /// Adds a new nonce, and the link to the directory.

@@ -1,25 +1,24 @@
 //! `order/{id}/finalize`: issues the certificate for a signing request with the names of the order.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use conclave_domain::outcome::Rejection;
 use conclave_domain::service_ca::acme::command::COMPLETED;
 use conclave_domain::service_ca::acme::records::{AcmeIdentifier, OrderStatus};
 use conclave_domain::service_ca::issuance::Protocol;
 use conclave_domain::service_ca::names::SubjectName;
+use conclave_x509::Csr;
 use http::StatusCode;
 use serde::Deserialize;
 
 use super::documents::{order as order_document, order_response};
 use super::grants::check;
-use super::orders::{find_order, replaces_text};
+use super::orders::{check_not_after, find_order, replaces_text};
 use super::signed::{add_event, caller_of, rejected, take_from_account};
 use crate::acme::problem::{problem, unauthorized};
-use crate::certificates::csr;
-use crate::certificates::port::{IssueOrder, KeySource};
+use crate::certificates::port::CaError;
+use crate::certificates::port::{IssueOrder, KeySource, Lifetime};
 use crate::certificates::rules;
-use crate::connect::port::CaError;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
@@ -60,23 +59,17 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     }
     let sent: Finalization = request.document(call)?;
     let der = base64::decode_url(&sent.csr).ok_or_else(|| bad_csr("the CSR is not base64url"))?;
-    if der.len() > csr::REQUEST_BYTES_MAX {
-        return Err(bad_csr(format!("the CSR is longer than {} bytes", csr::REQUEST_BYTES_MAX)));
+    let asked = Csr::read(&der).map_err(|error| bad_csr(error.to_string()))?;
+    if asked.asks_for_ca {
+        return Err(bad_csr(rules::NO_CA));
     }
-    let asked = csr::read_der(&der).map_err(|error| bad_csr(error.to_string()))?;
-    let mut names: BTreeSet<SubjectName> = asked.names.into_iter().collect();
-    if let Some(name) = &asked.common_name {
-        let name = match name.parse() {
-            Ok(address) => SubjectName::Address(address),
-            Err(_) => SubjectName::Dns(name.to_ascii_lowercase()),
-        };
-        if name.is_valid() {
-            names.insert(name);
-        }
-    }
+    let mut names: BTreeSet<SubjectName> = asked.alternative_names.names.iter().cloned().collect();
+    let wanted_common_name = asked.subject.common_name();
+    names
+        .extend(wanted_common_name.as_deref().map(SubjectName::host).filter(SubjectName::is_valid));
     let ordered: BTreeSet<SubjectName> =
         order.identifiers.iter().filter_map(AcmeIdentifier::name).collect();
-    if names != ordered || asked.other_name.is_some() {
+    if names != ordered || !asked.alternative_names.others.is_empty() {
         return Err(bad_csr("the CSR has other names than the order"));
     }
     let names: Vec<SubjectName> = ordered.into_iter().collect();
@@ -87,9 +80,15 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             asked.key_type
         )));
     }
-    let left = order.not_after.map(|end| {
-        Duration::from_millis(u64::try_from(end.0 - call.now.0).unwrap_or(1000).max(1000))
-    });
+    if let Some(not_after) = order.not_after {
+        check_not_after(call, &directory, &grant, not_after)?;
+    }
+    let common_name = rules::common_name(wanted_common_name.as_deref(), &names);
+    if common_name.is_none() && wanted_common_name.is_some() {
+        call.warn(
+            "the common name was left out, because it is not a host name of at most 64 characters",
+        );
+    }
     let caller = caller_of(call, &account.host);
     call.check_certificate_quota(&directory.ca)?;
     let signer = call.certificate_issuer()?;
@@ -97,13 +96,14 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         caller,
         IssueOrder {
             ca: directory.ca.clone(),
-            protocol: Protocol::Acme,
+            protocol: Some(Protocol::Acme),
             profile: directory.profile.clone(),
-            common_name: rules::common_name(asked.common_name.as_deref(), &names),
+            common_name,
             names,
             usage: Some(grant.profile.usage),
-            key: KeySource::Client(asked.public_key),
-            life: grant.life(left).0,
+            subject_only_name: None,
+            key: KeySource::Client(Box::new(asked)),
+            lifetime: grant.lifetime(order.not_after.map(Lifetime::Until), call.now),
             replaces: order.replaces,
             order: Some((id.clone(), request.nonce)),
         },
@@ -124,7 +124,8 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         CaError::Rejected(rejection @ Rejection::Exists { .. }) => rejected(rejection),
         CaError::Rejected(_) => unauthorized("the host may no longer have this certificate"),
         CaError::Unavailable(text) => ApiError::unavailable(text),
-        other @ (CaError::BadRequest(_) | CaError::Failed(_) | CaError::RateLimited) => {
+        CaError::BadRequest(text) => bad_csr(text),
+        other @ (CaError::Failed(_) | CaError::RateLimited) => {
             problem(500, "serverInternal", other.to_string())
         }
     })?;

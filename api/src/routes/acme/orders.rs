@@ -4,24 +4,26 @@ use std::time::Duration;
 
 use conclave_domain::service_ca::acme::command::AcmeCommand;
 use conclave_domain::service_ca::acme::records::{
-    AcmeAuthorization, AcmeId, AcmeIdentifier, AcmeOrder, AuthorizationStatus,
+    AcmeAuthorization, AcmeId, AcmeIdentifier, AcmeOrder, AuthorizationStatus, OrderStatus,
 };
 use conclave_domain::service_ca::names::SubjectName;
 use conclave_domain::service_ca::records::{CertificateId, Serial};
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
 use serde::Deserialize;
+use serde_json::json;
 
-use super::documents::{order as order_document, order_response};
+use super::documents::{document, order as order_document, order_response, order_url};
 use super::grants::{challenges_for, check};
 use super::renewal::{find_by_text, text_of, window};
 use super::signed::{add_event, propose, random_id, take_from_account};
 use crate::acme::problem::{malformed, problem, unauthorized};
 use crate::acme::urls::Directory;
+use crate::certificates::rules::Grant;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
-use crate::wire::time::parse_iso8601;
+use crate::wire::time::{parse_iso8601, whole_seconds};
 
 /// How long an order is open.
 const ORDER_LIFE: Duration = Duration::from_hours(24);
@@ -46,10 +48,6 @@ struct NewOrder {
     replaces: Option<String>,
 }
 
-fn before(now: Timestamp, window: Duration) -> Timestamp {
-    Timestamp(now.0 - i64::try_from(window.as_millis()).unwrap_or(i64::MAX))
-}
-
 fn read_names(sent: Vec<Identifier>) -> Result<(Vec<AcmeIdentifier>, Vec<SubjectName>), ApiError> {
     let (mut identifiers, mut names) = (Vec::new(), Vec::new());
     for Identifier { r#type: kind, value } in sent {
@@ -59,7 +57,7 @@ fn read_names(sent: Vec<Identifier>) -> Result<(Vec<AcmeIdentifier>, Vec<Subject
         }
         let identifier = AcmeIdentifier { is_address: kind == "ip", value };
         let name = identifier.name().ok_or_else(|| {
-            let text = format!("{:?} is no name for a certificate", identifier.value);
+            let text = format!("{:?} is not a valid name for a certificate", identifier.value);
             problem(400, "rejectedIdentifier", text)
         })?;
         if !names.contains(&name) {
@@ -89,7 +87,7 @@ fn check_limits(call: &mut RequestContext, order: &AcmeOrder) -> Result<(), ApiE
     call.with_unauthenticated_view(|view| {
         let acme = view.state.service_cas().acme();
         let recent: Vec<Timestamp> = acme
-            .orders_since(&order.host, before(now, ORDERS_WINDOW))
+            .orders_since(&order.host, now.before(ORDERS_WINDOW))
             .map(|(_, one)| one.created_at)
             .collect();
         if recent.len() >= ORDERS_MAX {
@@ -103,7 +101,7 @@ fn check_limits(call: &mut RequestContext, order: &AcmeOrder) -> Result<(), ApiE
         };
         let wanted = names(order);
         let same: Vec<Timestamp> = acme
-            .orders_since(&order.host, before(now, SAME_NAMES_WINDOW))
+            .orders_since(&order.host, now.before(SAME_NAMES_WINDOW))
             .filter(|(_, one)| one.certificate.is_some() && names(one) == wanted)
             .map(|(_, one)| one.created_at)
             .collect();
@@ -124,14 +122,61 @@ fn find_replaced(
     call: &mut RequestContext,
     directory: &Directory,
     host: &conclave_domain::id::RoleId,
+    names: &[SubjectName],
     text: &str,
 ) -> Result<Option<(Serial, bool)>, ApiError> {
     let now = call.now;
     call.with_unauthenticated_view(|view| {
         let Some((id, record)) = find_by_text(view, &directory.ca, text)? else { return Ok(None) };
         let is_own = record.requested_by.as_ref() == Some(host);
+        if is_own && !names.iter().any(|name| record.names.contains(&name.to_string())) {
+            return Err(malformed(
+                "the order has no name in common with the certificate that it replaces",
+            ));
+        }
         Ok(is_own.then(|| (id.serial, window(&record, now).0 <= now)))
     })
+}
+
+/// Refuses an expiry that the certificate could not have (RFC 8555, section 7.4).
+pub(super) fn check_not_after(
+    call: &mut RequestContext,
+    directory: &Directory,
+    grant: &Grant,
+    not_after: Timestamp,
+) -> Result<(), ApiError> {
+    let of_ca = call.with_unauthenticated_view(|view| {
+        Ok(view
+            .state
+            .service_cas()
+            .active_generation(&directory.ca)
+            .map(|(_, one)| one.material.not_after))
+    })?;
+    let latest = of_ca.into_iter().fold(call.now.after(grant.max_ttl()), Timestamp::min);
+    if call.now < not_after && not_after <= latest {
+        return Ok(());
+    }
+    Err(malformed(format!(
+        "notAfter must be in the future and no later than {}, got {}",
+        whole_seconds(latest),
+        whole_seconds(not_after)
+    )))
+}
+
+/// The orders of an account that are not invalid (RFC 8555, section 7.1.2.1).
+pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let (request, id, account) = take_from_account(call)?;
+    if call.params.login.as_deref() != Some(id.id.as_str()) {
+        return Err(unauthorized("this is another account"));
+    }
+    let now = call.now;
+    let urls: Vec<String> = call.with_view(|view, _| {
+        let all = view.state.service_cas().acme().orders_since(&account.host, Timestamp(i64::MIN));
+        let own = all
+            .filter(|(_, order)| order.owner == id.id && order.status(now) != OrderStatus::Invalid);
+        Ok(own.map(|(id, _)| order_url(&request.directory, &id.id)).collect())
+    })?;
+    Ok(document(&json!({ "orders": urls })))
 }
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
@@ -143,14 +188,18 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         return Err(malformed("notBefore is not supported: certificates are valid from now on"));
     }
     let not_after = wanted.not_after.as_deref().map(|text| {
-        let parsed = parse_iso8601(text).filter(|at| *at > call.now);
-        parsed.ok_or_else(|| malformed(format!("notAfter is {text:?}: write a time to come")))
+        let parsed = parse_iso8601(text);
+        parsed
+            .ok_or_else(|| malformed(format!("notAfter must be a time in RFC 3339, got {text:?}")))
     });
     let not_after = not_after.transpose()?;
     let (identifiers, names) = read_names(wanted.identifiers)?;
     let grant = check(call, directory, &account.host, &names)?;
+    if let Some(not_after) = not_after {
+        check_not_after(call, directory, &grant, not_after)?;
+    }
     let replaced = wanted.replaces.as_deref();
-    let replaced = replaced.map(|text| find_replaced(call, directory, &account.host, text));
+    let replaced = replaced.map(|text| find_replaced(call, directory, &account.host, &names, text));
     let replaced = replaced.transpose()?.flatten();
     let now = call.now;
     let mut authorizations = Vec::new();
@@ -172,7 +221,6 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             changed_at: now,
         });
     }
-    let life = i64::try_from(ORDER_LIFE.as_millis()).unwrap_or(i64::MAX);
     let order = AcmeOrder {
         owner: id.id,
         host: account.host.clone(),
@@ -180,7 +228,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         profile: directory.profile.clone(),
         identifiers,
         authorizations,
-        expires_at: Timestamp(now.0 + life),
+        expires_at: now.after(ORDER_LIFE),
         not_after,
         replaces: replaced.map(|(serial, _)| serial),
         certificate: None,

@@ -3,10 +3,9 @@
 
 use conclave_domain::service_ca::records::{CaId, CertificateId, IssuedCertificate, Serial};
 use conclave_domain::time::Timestamp;
+use conclave_x509::Certificate;
 use http::header::{HeaderValue, RETRY_AFTER};
 use serde_json::json;
-use x509_parser::extensions::ParsedExtension;
-use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::documents::document;
 use crate::acme::urls::Directory;
@@ -25,14 +24,9 @@ pub(super) fn text_of(view: &View<'_>, id: &CertificateId) -> Result<Option<Stri
     let der = view.certificate_der(id);
     let der = der.map_err(|fault| ApiError::Internal(format!("a certificate: {fault}")))?;
     Ok(der.and_then(|der| {
-        let (_, certificate) = X509Certificate::from_der(&der).ok()?;
-        let key = certificate.extensions().iter().find_map(|extension| {
-            let ParsedExtension::AuthorityKeyIdentifier(id) = extension.parsed_extension() else {
-                return None;
-            };
-            id.key_identifier.as_ref().map(|id| base64::encode_url(id.0))
-        })?;
-        Some(format!("{key}.{}", base64::encode_url(certificate.raw_serial())))
+        let certificate = Certificate::from_der(&der).ok()?;
+        let key = base64::encode_url(certificate.authority_key_id.as_ref()?);
+        Some(format!("{key}.{}", base64::encode_url(&certificate.raw_serial)))
     }))
 }
 

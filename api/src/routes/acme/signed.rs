@@ -17,7 +17,7 @@ use crate::acme::jws::{Jws, PublicKey};
 use crate::acme::nonce;
 use crate::acme::problem::{bad_nonce, malformed, problem, unauthorized};
 use crate::acme::urls::{Directory, host};
-use crate::connect::port::CaCaller;
+use crate::certificates::port::CaCaller;
 use crate::credentials::random::fill_random;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;

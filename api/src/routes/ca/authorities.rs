@@ -1,17 +1,20 @@
 //! `GET /ca/{account}`: the CAs of an account that the caller may see, each generation with its chain from
 //! the root down.
 
+use std::collections::BTreeSet;
+
 use conclave_domain::id::ResourceKind;
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::service_ca::records::{CaId, GenerationStatus};
+use conclave_domain::service_ca::review;
+use conclave_domain::service_ca::trust::{declared_cas, deletion_time};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
+use conclave_x509::Certificate;
 use serde_json::{Value, json};
-use x509_parser::pem::parse_x509_pem;
-use x509_parser::time::ASN1Time;
 
 use crate::certificates::chain::Chain;
-use crate::digest::{hex, sha256};
+use crate::digest::hex;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
@@ -26,23 +29,36 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         format!("{user} listed the CAs of {account}"),
         format!("{user} failed to list the CAs of {account}"),
     );
-    let cas: Vec<Value> = call
-        .with_view(|view, caller| {
-            let state = view.state;
-            let all = state.service_cas().cas_in(&account);
-            let visible = all.filter(|(id, _)| is_visible(state, caller.as_subject(), id));
-            let documents = visible.map(|(id, ca)| {
-                let failure = ca.failure.as_ref().map(|failure| &failure.reason);
-                json!({ "name": id.name, "failure": failure, "generations": generations(state, id, now) })
-            });
-            Ok(documents.collect())
-        })?;
+    let cas: Vec<Value> = call.with_view(|view, caller| {
+        let state = view.state;
+        let with_keys = state.service_cas().cas_in(&account).map(|(id, _)| id.clone());
+        let all: BTreeSet<CaId> = with_keys.chain(declared_cas(state, &account)).collect();
+        let visible = all.iter().filter(|id| is_visible(state, caller.as_subject(), id));
+        Ok(visible.map(|id| document(state, caller.as_subject(), id, now)).collect())
+    })?;
     Ok(ApiResponse::json(&json!({ "cas": cas })))
 }
 
-/// Whether a role sees the CA's webservice or that of a profile.
+fn document(state: &State, subject: Subject<'_>, id: &CaId, now: Timestamp) -> Value {
+    let failure = state.service_cas().ca(id).and_then(|ca| ca.failure.as_ref());
+    let mistakes = review::mistakes_of_ca(state, id).into_iter();
+    let visible = mistakes.filter(|(webservice, _)| rbac::is_visible(state, subject, webservice));
+    json!({
+        "name": id.name,
+        "failure": failure.map(|failure| &failure.reason),
+        "warnings": visible.map(|(_, mistake)| mistake).collect::<Value>(),
+        "keys_deleted_at": deletion_time(state, id).map(whole_seconds),
+        "generations": generations(state, id, now),
+    })
+}
+
+/// Whether a role sees the CA's webservice or that of a profile. The root policy stands in for the
+/// webservice of a CA that is no longer declared.
 fn is_visible(state: &State, subject: Subject<'_>, ca: &CaId) -> bool {
     let Ok(webservice) = ca.resource() else { return false };
+    if state.resource(&webservice).is_none() {
+        return rbac::is_allowed(state, subject, "update", &rbac::root_policy(&ca.account));
+    }
     let prefix = format!("{}/", webservice.identifier());
     let profiles = state.resources_with_prefix(&ca.account, &prefix).map(|(id, _)| id);
     let mut ids = profiles.filter(|id| id.kind() == ResourceKind::Webservice).chain([&webservice]);
@@ -56,21 +72,18 @@ fn generations(state: &State, ca: &CaId, now: Timestamp) -> Vec<Value> {
             GenerationStatus::Active => "active",
             GenerationStatus::Retired { .. } => "retired",
         };
-        let chain = Chain::new(&generation.material, now).with_root();
-        let chain: Vec<Value> = chain.iter().rev().filter_map(|pem| describe(pem)).collect();
+        let chain = Chain::new(&generation.material, now).with_root;
+        let chain: Vec<Value> = chain.iter().rev().map(describe).collect();
         json!({ "generation": number, "status": status, "chain": chain })
     });
     documents.collect()
 }
 
-fn describe(pem: &str) -> Option<Value> {
-    let (_, block) = parse_x509_pem(pem.as_bytes()).ok()?;
-    let certificate = block.parse_x509().ok()?;
-    let time = |at: ASN1Time| whole_seconds(Timestamp(at.timestamp().saturating_mul(1000)));
-    Some(json!({
-        "subject": certificate.subject().to_string(),
-        "fingerprint": hex(&sha256(&block.contents)),
-        "not_before": time(certificate.validity().not_before),
-        "not_after": time(certificate.validity().not_after),
-    }))
+fn describe(certificate: &Certificate) -> Value {
+    json!({
+        "subject": certificate.subject.to_string(),
+        "fingerprint": hex(&certificate.fingerprint()),
+        "not_before": whole_seconds(certificate.not_before),
+        "not_after": whole_seconds(certificate.not_after),
+    })
 }

@@ -2,11 +2,12 @@
 //! that another one signs, and `PUT …/chain` what that has made of it. All need `update` on the CA.
 
 use conclave_domain::service_ca::records::CaId;
+use conclave_x509::file;
 use http::StatusCode;
 
 use super::ca_in_path;
 use super::lists::with_type;
-use crate::connect::port::CaCaller;
+use crate::certificates::port::{CaCaller, CaError};
 use crate::error::ApiError;
 use crate::request::authorize::require_privilege;
 use crate::request::context::RequestContext;
@@ -50,9 +51,8 @@ pub(crate) async fn request(call: &mut RequestContext) -> Result<ApiResponse, Ap
 pub(crate) async fn import(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (ca, caller) = require_update(call, "import", "imported the chain of").await?;
     let body = call.take_body(CHAIN_BYTES_MAX).await?;
-    let text = conclave_domain::text::decode(&body).map_err(|_not_text| {
-        ApiError::Unprocessable("the chain is no text: send PEM".to_owned())
-    })?;
-    call.certificate_issuer()?.import_chain(caller, ca, text.to_string()).await?;
+    let chain = file::certificates(&body)
+        .map_err(|error| CaError::BadRequest(format!("the chain cannot be read: {error}")))?;
+    call.certificate_issuer()?.import_chain(caller, ca, chain).await?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }

@@ -59,7 +59,7 @@ pub(crate) async fn show_list(call: &mut RequestContext) -> Result<ApiResponse, 
 pub(crate) async fn show_chain(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let ca = ca_in_path(call)?;
     let material = active_material(call, &ca)?;
-    let chain = Chain::new(&material, call.now).with_root().concat();
+    let chain = conclave_x509::to_pem(&Chain::new(&material, call.now).with_root);
     Ok(with_type(chain.into_bytes(), "application/pem-certificate-chain"))
 }
 

@@ -7,14 +7,13 @@ use conclave_domain::service_ca::issuance::Protocol;
 use conclave_domain::service_ca::names::SubjectName;
 use conclave_domain::service_ca::profile::{KeyType, conjur_names};
 use conclave_domain::service_ca::reserved::is_reserved;
+use conclave_x509::{Csr, CsrError};
 use http::StatusCode;
 use http::header::{ACCEPT, HeaderValue};
 use serde_json::json;
 
 use super::ca_in_path;
-use crate::certificates::chain::certificate_pem;
-use crate::certificates::csr::{self, CsrError};
-use crate::certificates::port::{IssueOrder, KeySource};
+use crate::certificates::port::{IssueOrder, KeySource, Lifetime};
 use crate::certificates::rules::{self, Refusal};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
@@ -50,9 +49,12 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         })
         .await?;
     let text = params.non_blank("csr").ok_or(ApiError::ParameterMissing { name: "csr" })?;
-    let request = csr::read_pem(text).map_err(|error| match error {
-        CsrError::WrongSignature => ApiError::FORBIDDEN,
-        CsrError::Invalid(message) => ApiError::InvalidField { field: "csr", message },
+    let request = Csr::read(text.as_bytes()).map_err(|error| {
+        if error == CsrError::WrongSignature {
+            ApiError::FORBIDDEN
+        } else {
+            ApiError::InvalidField { field: "csr", message: error.to_string() }
+        }
     })?;
     if request.key_type == KeyType::Ed25519 {
         let message = "has an Ed25519 key; use P-256, P-384 or RSA".to_owned();
@@ -63,6 +65,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         let message = format!("is {wanted:?}; write a duration such as P6M or PT1H");
         ApiError::InvalidField { field: "ttl", message }
     })?;
+    let wanted_end = call.now.after(life);
     let life = settings.max_ttl.map_or(life, |max| life.min(max));
     let caller = call.caller()?.clone();
     let (common_name, names) = conjur_names(&ca, &caller.role).map_err(ApiError::Unprocessable)?;
@@ -75,15 +78,17 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             Err(ApiError::Unprocessable(format!("the CA does not sign the host's name {name}")))
         })
     })?;
+    warn_of_ignored_parts(call, &request, common_name.as_deref(), &names);
     let order = IssueOrder {
         ca,
-        protocol: Protocol::Conjur,
+        protocol: Some(Protocol::Conjur),
         profile: String::new(),
         common_name,
         names,
+        subject_only_name: None,
         usage: None,
-        key: KeySource::Client(request.public_key),
-        life,
+        key: KeySource::Client(Box::new(request)),
+        lifetime: Lifetime::For(life),
         replaces: None,
         order: None,
     };
@@ -91,7 +96,8 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let caller = call.ca_caller()?;
     let issued = call.certificate_issuer()?.issue(caller, order).await?;
     call.log_index = call.log_index.max(issued.index);
-    let certificate = certificate_pem(&issued.der);
+    call.warn_if_capped(wanted_end, &issued.certificate);
+    let certificate = issued.certificate.to_pem();
     let wants_pem = call.headers.get_all(ACCEPT).iter().any(|value| {
         value.to_str().is_ok_and(|text| text.split(',').any(|one| one.trim().starts_with(PEM)))
     });
@@ -102,4 +108,25 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         ApiResponse::json(&json!({ "certificate": certificate }))
     };
     Ok(response.status(StatusCode::CREATED))
+}
+
+/// On this route, the names of a certificate come from the host and not from the CSR.
+fn warn_of_ignored_parts(
+    call: &mut RequestContext,
+    csr: &Csr,
+    common_name: Option<&str>,
+    names: &[SubjectName],
+) {
+    let requested = &csr.alternative_names;
+    let has_other_names = !requested.others.is_empty()
+        || requested.names.iter().any(|name| !names.contains(name))
+        || csr.subject.common_name().is_some_and(|name| Some(name.as_str()) != common_name);
+    if has_other_names {
+        call.warn(
+            "the names in the CSR were ignored, because this route derives the names from the host",
+        );
+    }
+    if csr.asks_for_ca {
+        call.warn(rules::NO_CA);
+    }
 }

@@ -7,8 +7,8 @@ use http::StatusCode;
 
 use super::show::find;
 use crate::certificates::inventory::Sight;
+use crate::certificates::port::CaError;
 use crate::certificates::rules::{check_revocation, has_privilege};
-use crate::connect::port::CaError;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;

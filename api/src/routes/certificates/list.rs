@@ -1,8 +1,10 @@
 //! `GET /certificates/{account}`: certificates by their end, with filters.
 
 use conclave_domain::duration;
+use conclave_domain::service_ca::profile::CertificateUsage;
 use conclave_domain::service_ca::records::Serial;
 use conclave_domain::time::Timestamp;
+use conclave_x509::Certificate;
 use serde_json::{Value, json};
 
 use super::update_fetches;
@@ -112,12 +114,9 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 
 /// What a certificate is for, as it says itself: policy may have changed since.
 fn usage(der: &[u8]) -> Option<&'static str> {
-    let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
-    let usages = certificate.extended_key_usage().ok()?;
-    match usages.map(|usages| (usages.value.client_auth, usages.value.server_auth)) {
-        None | Some((true, true)) => Some("both"),
-        Some((true, false)) => Some("client"),
-        Some((false, true)) => Some("server"),
-        Some((false, false)) => None,
-    }
+    Some(match Certificate::from_der(der).ok()?.usage()? {
+        CertificateUsage::Both => "both",
+        CertificateUsage::Client => "client",
+        CertificateUsage::Server => "server",
+    })
 }

@@ -8,7 +8,6 @@ use conclave_domain::state::State;
 use serde_json::{Value, json};
 
 use super::update_fetches;
-use crate::certificates::chain::certificate_pem;
 use crate::certificates::inventory::{Entry, Sight, declared_by, document};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
@@ -57,7 +56,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let entry = Entry { id: id.clone(), record };
         let declared = declared_by(state, &account).get(&id).copied();
         let mut row = document(state, &entry, declared, &fetches, caller.as_subject(), now);
-        row["certificate"] = der.map(|der| certificate_pem(&der)).into();
+        row["certificate"] = der.map(|der| conclave_x509::pem::encode("CERTIFICATE", &der)).into();
         let written = declared.and_then(|(_, one)| Some(one.current.as_ref()?.written.0));
         let members = state.cluster_members().values();
         let followers = members.filter(|member| member.role == MemberRole::Follower);

@@ -2,11 +2,13 @@
 
 use conclave_domain::service_ca::records::CertificateId;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 use super::blocking::document;
 use super::caller::{SERVICE_WRITE, add_event, bad_request, connect, require};
 use super::revoke::parse_serial;
 use crate::connect::intentions;
+use crate::connect::settings::find_name;
 use crate::connect::spiffe::{self, NotAService};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
@@ -30,11 +32,21 @@ struct Decision {
     reason: String,
 }
 
+/// Consul accepts the names of fields in any case.
+fn with_usual_names(body: &[u8]) -> serde_json::Result<Vec<u8>> {
+    const FIELDS: [&str; 3] = ["Target", "ClientCertURI", "ClientCertSerial"];
+    let fields: Map<String, Value> = serde_json::from_slice(body)?;
+    let renamed = fields
+        .into_iter()
+        .map(|(name, value)| (find_name(&FIELDS, &name).map_or(name, str::to_owned), value));
+    serde_json::to_vec(&renamed.collect::<Map<String, Value>>())
+}
+
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (settings, ca) = connect(call)?;
     let body = call.take_body(BODY_BYTES_MAX).await?;
-    let sent: AuthorizeRequest = call
-        .parse_json(&body)
+    let sent: AuthorizeRequest = with_usual_names(&body)
+        .and_then(|body| call.parse_json(&body))
         .map_err(|error| bad_request(format!("Request decode failed: {error}")))?;
     if sent.target.is_empty() {
         return Err(bad_request("Target service must be specified"));

@@ -57,6 +57,18 @@ impl Wait {
             if has_jitter { wait / 16 * u32::from(random_byte()) / 255 } else { Duration::ZERO };
         Ok(Self { index, until: Instant::now() + wait + jitter })
     }
+
+    /// Whether a resource with this index differs from what the client has. Its index can also be lower: the
+    /// client's is then from before a restore, unless this node has not applied that entry yet.
+    pub(super) fn is_answered_by(&self, call: &RequestContext, index: u64) -> bool {
+        let applied = || {
+            call.progress
+                .version
+                .as_ref()
+                .map_or_else(|| call.services.state.applied_index(), |one| one.view().applied.0)
+        };
+        index > self.index || index < self.index && self.index <= applied()
+    }
 }
 
 /// A random number for jitter. 0 if the system has no randomness, which does no harm.

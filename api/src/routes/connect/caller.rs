@@ -5,14 +5,11 @@ use conclave_domain::service_ca::records::CaId;
 use conclave_domain::state::State;
 use http::StatusCode;
 
-use crate::connect::port::{CaCaller, CaError};
+use crate::certificates::port::{CaCaller, CaError};
 use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::settings::ConnectSettings;
-
-/// The name of the mesh's CA.
-const CA_NAME: &str = "connect";
 
 /// What Consul calls the rights on one service.
 pub(super) const SERVICE_WRITE: &str = "service:write";
@@ -47,7 +44,7 @@ pub(crate) fn connect(call: &RequestContext) -> Result<(ConnectSettings, CaId), 
     let settings = call.services.settings().connect.clone();
     let settings =
         settings.ok_or_else(|| failed("Connect must be enabled in order to use this endpoint"))?;
-    let ca = CaId { account: settings.account.clone(), name: CA_NAME.to_owned() };
+    let ca = CaId::mesh(settings.account.clone());
     Ok((settings, ca))
 }
 

@@ -7,7 +7,8 @@ use serde_json::{Map, Value};
 
 use super::blocking::{Wait, document, with_index};
 use super::caller::{add_event, bad_request, connect, failed, require};
-use crate::connect::port::ConfigurationOrder;
+use crate::certificates::port::ConfigurationOrder;
+use crate::connect::settings::hide_accidental_secrets;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
@@ -22,7 +23,7 @@ const OPERATOR_WRITE: &str = "operator:write";
 #[serde(rename_all = "PascalCase")]
 struct ConfigurationDocument {
     provider: String,
-    config: Value,
+    config: Map<String, Value>,
     state: Value,
     force_without_cross_signing: bool,
     create_index: u64,
@@ -40,17 +41,21 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             let Some(ca) = view.state.service_cas().ca(&ca) else {
                 return Err(failed("CA has not finished initializing"));
             };
-            let parse = |text: &str| serde_json::from_str(text).unwrap_or(Value::Null);
+            let mut config = serde_json::from_str(&ca.config.settings).unwrap_or_default();
+            hide_accidental_secrets(&mut config);
             Ok(ConfigurationDocument {
                 provider: ca.config.provider.clone(),
-                config: parse(&ca.config.settings),
-                state: parse(&ca.config.provider_state),
+                config,
+                state: serde_json::from_str(&ca.config.provider_state).unwrap_or_default(),
                 force_without_cross_signing: ca.config.force_without_cross_signing,
                 create_index: ca.created.0,
                 modify_index: ca.modified.0,
             })
         })?;
-        if found.modify_index > wait.index || call.services.is_draining() || !call.may_wait() {
+        if wait.is_answered_by(call, found.modify_index)
+            || call.services.is_draining()
+            || !call.may_wait()
+        {
             return Ok(with_index(document(call, &found), found.modify_index));
         }
         if call.begin_waiting()? {
@@ -88,12 +93,12 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
     for (name, value) in fields {
         let wrong_type = |wanted: &str| decode_error(format!("{name} must be {wanted}"));
         match name.to_ascii_lowercase().replace('_', "").as_str() {
-            "provider" => {
+            "provider" | "caprovider" => {
                 let text = value.as_str().ok_or_else(|| wrong_type("a string"))?;
                 text.clone_into(&mut order.provider);
             }
-            "config" if value.is_null() => {}
-            "config" => {
+            "config" | "caconfig" if value.is_null() => {}
+            "config" | "caconfig" => {
                 let Value::Object(settings) = value else { return Err(wrong_type("an object")) };
                 order.settings = settings;
             }
@@ -109,7 +114,7 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
             _ => return Err(decode_error(format!("json: unknown field {name:?}"))),
         }
     }
-    let signer = call.ca_signer()?;
+    let signer = call.certificate_issuer()?;
     signer.configure(caller, order).await?;
     Ok(ApiResponse::empty(StatusCode::OK))
 }
@@ -119,6 +124,6 @@ pub(crate) async fn rotate(call: &mut RequestContext) -> Result<ApiResponse, Api
     let (_, ca) = connect(call)?;
     add_event(call, "rotate", "connect", "replaced the root of");
     let caller = require(call, "update", OPERATOR_WRITE, &ca, None)?;
-    call.ca_signer()?.rotate(caller, ca).await?;
+    call.certificate_issuer()?.rotate(caller, ca).await?;
     Ok(ApiResponse::empty(StatusCode::OK))
 }

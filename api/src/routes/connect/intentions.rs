@@ -44,7 +44,7 @@ fn authorize(
     call: &mut RequestContext,
     privilege: &str,
     name: &str,
-) -> Result<(crate::settings::ConnectSettings, crate::connect::port::CaCaller), ApiError> {
+) -> Result<(crate::settings::ConnectSettings, crate::certificates::port::CaCaller), ApiError> {
     let (settings, ca) = connect(call)?;
     let is_write = privilege == "update";
     let operation = if is_write { "change-intention" } else { "read-intentions" };

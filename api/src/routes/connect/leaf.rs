@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use conclave_domain::outcome::Rejection;
+use conclave_domain::service_ca::names::SubjectName;
+use conclave_domain::service_ca::profile::KeyType;
 use conclave_domain::service_ca::records::{LeafId, Serial};
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
@@ -11,10 +13,10 @@ use http::header::{HeaderName, HeaderValue};
 use tokio::time::{Instant, timeout_at};
 
 use super::blocking::{Wait, document, random_byte, with_index};
-use super::caller::{SERVICE_WRITE, add_event, authorize, connect, failed, require};
+use super::caller::{SERVICE_WRITE, add_event, authorize, bad_request, connect, failed, require};
+use crate::certificates::port::{CaCaller, CaError, IssueOrder, KeySource};
 use crate::connect::leaf::{CurrentLeaf, LeafDocument};
-use crate::connect::port::{CaCaller, CaError, CertificateOrder};
-use crate::connect::spiffe::service_id;
+use crate::connect::spiffe::{check_service_name, service_id};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
@@ -35,6 +37,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         return Err(failed("URI must be either service, agent, server, or kind"));
     }
     add_event(call, "leaf", &service, "got the certificate and key of");
+    check_service_name(&service).map_err(bad_request)?;
     let caller = require(call, "issue", SERVICE_WRITE, &ca, Some(&service))?;
     let wait = Wait::from_query(call, Some(WAIT_DEFAULT), false)?;
     let request = LeafRequest {
@@ -114,7 +117,9 @@ impl LeafRequest {
             let now = call.services.clock.now();
             let is_over = Instant::now() >= wait.until || call.services.is_draining();
             let current = self.current(call)?.filter(|current| {
-                current.is_valid(now) && current.leaf.modified.0 <= wait.index && !is_over
+                current.is_valid(now)
+                    && !wait.is_answered_by(call, current.leaf.modified.0)
+                    && !is_over
             });
             let Some(current) = current else { return Ok(has_waited) };
             if call.begin_waiting()? {
@@ -153,16 +158,13 @@ impl LeafRequest {
             let text = "cluster has no CA bootstrapped yet";
             CaError::Failed(text.to_owned())
         })?;
-        let order = CertificateOrder {
-            ca: self.id.ca.clone(),
-            profile: self.id.profile.clone(),
-            uri: service_id(&domain, &self.datacenter, &self.id.profile),
-            dns_names: Vec::new(),
-            addresses: Vec::new(),
-            request: None,
+        let LeafId { ca, profile } = self.id.clone();
+        let names = vec![SubjectName::Uri(service_id(&domain, &self.datacenter, &profile))];
+        let order = IssueOrder {
             replaces,
+            ..IssueOrder::of_service(ca, profile, names, KeySource::New(KeyType::EcP256))
         };
-        let signer = call.ca_signer().map_err(unavailable)?;
+        let signer = call.certificate_issuer().map_err(unavailable)?;
         let issued = signer.issue(self.caller.clone(), order).await?;
         call.log_index = call.log_index.max(issued.index);
         call.wait_for_index(issued.index).await.map_err(unavailable)

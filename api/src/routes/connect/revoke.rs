@@ -34,10 +34,10 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
     if call.principal.is_none() {
         return Err(plain(StatusCode::FORBIDDEN, "Permission denied: anonymous token"));
     }
-    let id = CertificateId { ca: ca.clone(), serial };
+    let id = CertificateId { ca, serial };
     call.with_view(|view, caller| rules::check_revocation(view.state, caller.as_subject(), &id))?;
     let caller = call.ca_caller()?;
-    call.ca_signer()?.revoke(caller, ca, serial, sent.reason).await?;
+    call.certificate_issuer()?.revoke(Some(caller), id, None, sent.reason).await?;
     Ok(ApiResponse::empty(StatusCode::OK))
 }
 
@@ -53,7 +53,9 @@ pub(crate) async fn show_list(call: &mut RequestContext) -> Result<ApiResponse, 
     let wanted = call.query.non_blank("generation").map(str::parse::<u32>).transpose();
     let wanted = wanted.map_err(|_| bad_request("generation must be a number"))?;
     let list = find_list(call, ca, wanted)?;
-    let list = list.ok_or_else(|| plain(StatusCode::NOT_FOUND, "this root has no list yet"))?;
+    let list = list.ok_or_else(|| {
+        plain(StatusCode::NOT_FOUND, "this root has no CRL yet, or its CRL is in Vault")
+    })?;
     let content_type = Some(HeaderValue::from_static("application/pkix-crl"));
     Ok(ApiResponse { content_type, ..ApiResponse::text(list) })
 }
@@ -68,7 +70,7 @@ fn find_list(
         let number = wanted.or_else(|| cas.active_generation(&ca).map(|(number, _)| number));
         Ok(number.and_then(|number| {
             let id = GenerationId { ca, number };
-            cas.revocation_list(&id).map(|list| list.der.clone())
+            cas.revocation_list(&id).map(|list| list.der.clone()).filter(|der| !der.is_empty())
         }))
     })
 }

@@ -48,11 +48,14 @@ pub(crate) async fn show_of_agent(call: &mut RequestContext) -> Result<ApiRespon
 async fn wait_for_roots(call: &mut RequestContext) -> Result<RootsDocument, ApiError> {
     let (_, ca) = connect(call)?;
     let wait = Wait::from_query(call, None, true)?;
+    if call.query.has("consistent") {
+        call.linearizable_barrier().await?;
+    }
     let mut changes = call.services.ca_changes.subscribe();
     loop {
         let found = read(call, &ca)?;
         let is_over = wait.index == 0 || !call.may_wait() || call.services.is_draining();
-        if found.index > wait.index || is_over {
+        if wait.is_answered_by(call, found.index) || is_over {
             return Ok(found);
         }
         if !call.begin_waiting()?

@@ -1,14 +1,16 @@
 //! `POST /v1/connect/ca/sign`: a certificate for a key that never leaves its service. The body has the
 //! field `CSR`, as PEM, with one URI: the SPIFFE id of the service.
 
+use conclave_domain::service_ca::names::SubjectName;
+use conclave_domain::service_ca::reserved::is_reserved;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 
 use super::blocking::{document, with_index};
 use super::caller::{SERVICE_WRITE, add_event, bad_request, connect, failed, plain, require};
+use crate::certificates::port::{IssueOrder, KeySource};
 use crate::connect::csr;
-use crate::connect::port::CertificateOrder;
-use crate::connect::roots::serial_text;
+use crate::connect::roots::{chain_after_leaf, serial_text};
 use crate::connect::spiffe;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
@@ -52,8 +54,9 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let Some(service) = service else {
         return Err(bad_request("ClientCertURI not a valid Service identifier"));
     };
+    spiffe::check_service_name(&name).map_err(bad_request)?;
     let caller = require(call, "sign", SERVICE_WRITE, &ca, Some(&name))?;
-    if !requested.dns_names.is_empty() || !requested.addresses.is_empty() {
+    if !requested.hosts.is_empty() {
         // They could be those of another service.
         require(call, "sign", SERVICE_WRITE, &ca, None).map_err(|_| {
             let text = "the CSR asks for DNS names or IP addresses; they need the privilege sign on \
@@ -81,25 +84,32 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         return Err(bad_request("SPIFFE ID in CSR is of a namespace other than default"));
     }
     let uri = spiffe::service_id(&domain, &settings.datacenter, &name);
-    let order = CertificateOrder {
-        ca,
-        profile: name.clone(),
-        uri: uri.clone(),
-        dns_names: requested.dns_names,
-        addresses: requested.addresses,
-        request: Some(requested.request),
-        replaces: None,
-    };
+    let reserved = call.with_view(|view, _| {
+        Ok(requested.hosts.iter().find(|name| is_reserved(view.state, name)).cloned())
+    })?;
+    if let Some(name) = reserved {
+        return Err(bad_request(format!(
+            "the name {} belongs to the cluster itself",
+            name.value()
+        )));
+    }
+    if requested.csr.subject.common_name().is_some() {
+        call.warn("the common name was left out, because certificates of the service mesh have no subject");
+    }
+    let names = [vec![SubjectName::Uri(uri.clone())], requested.hosts].concat();
+    let order =
+        IssueOrder::of_service(ca, name.clone(), names, KeySource::Client(Box::new(requested.csr)));
     call.check_certificate_quota(&order.ca)?;
-    let issued = call.ca_signer()?.issue(caller, order).await?;
+    let issued = call.certificate_issuer()?.issue(caller, order).await?;
     call.log_index = call.log_index.max(issued.index);
     let signed = SignedDocument {
         serial_number: serial_text(&issued.serial),
-        certificate_pem: issued.chain_pem,
+        certificate_pem: issued.certificate.to_pem()
+            + &chain_after_leaf(&issued.material.intermediate_pem, &issued.material, call.now),
         service: name,
         service_uri: uri,
-        valid_after: whole_seconds(issued.not_before),
-        valid_before: whole_seconds(issued.not_after),
+        valid_after: whole_seconds(issued.certificate.not_before),
+        valid_before: whole_seconds(issued.certificate.not_after),
         create_index: issued.index,
         modify_index: issued.index,
     };

@@ -4,9 +4,11 @@
 use conclave_domain::service_ca::records::{GenerationId, GenerationStatus};
 use conclave_domain::time::Timestamp;
 use serde::Serialize;
+use serde_json::{Map, Value};
 
 use super::blocking::document;
 use super::caller::{add_event, connect, failed, require};
+use crate::connect::settings::{known_name, unknown_setting};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
@@ -21,6 +23,8 @@ struct StatusDocument {
     failure: Option<FailureDocument>,
     generations: Vec<GenerationDocument>,
     services: Vec<ServiceDocument>,
+    /// Stored settings that have no effect.
+    warnings: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -94,7 +98,11 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
                 renewal_due: whole_seconds(leaf.renew_at),
             }
         });
+        let settings: Map<String, Value> =
+            serde_json::from_str(&record.config.settings).unwrap_or_default();
+        let unknown = settings.keys().filter(|name| known_name(name).is_none());
         Ok(StatusDocument {
+            warnings: unknown.map(|name| unknown_setting(name)).collect(),
             provider: record.config.provider.clone(),
             trust_domain: record.trust_domain.clone(),
             failure: record.failure.as_ref().map(|failure| FailureDocument {

@@ -25,11 +25,12 @@ use crate::wire::json;
 /// The body of the response to a dry run.
 pub(super) fn response(
     before: &State,
-    plan: Plan,
+    mut plan: Plan,
     wants_access: bool,
     actor: &VerifiedToken,
     budget: Budget<'_>,
 ) -> Result<Vec<u8>, ApiError> {
+    let warnings = std::mem::take(&mut plan.warnings);
     // Placeholder keys, since the clone is thrown away.
     let changes = plan
         .into_changes(|_role| NewApiKey { sealed: Sealed(Vec::new()), digest: Digest([0; 32]) });
@@ -67,7 +68,12 @@ pub(super) fn response(
     section(r#"},"deleted":{"items":"#, before, (true, false))?;
     section(r#"},"status":"Valid YAML","updated":{"after":{"items":"#, after, (true, true))?;
     section(r#"},"before":{"items":"#, before, (true, true))?;
-    body.extend_from_slice(b"}}}");
+    body.extend_from_slice(b"}}");
+    if !warnings.is_empty() {
+        body.extend_from_slice(b",\"warnings\":");
+        json::write(&mut body, &warnings);
+    }
+    body.push(b'}');
     Ok(body)
 }
 

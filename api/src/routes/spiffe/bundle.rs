@@ -3,10 +3,10 @@
 
 use conclave_domain::service_ca::profile::REFRESH_HINT;
 use conclave_domain::service_ca::trust::{root_of, trusted_roots};
+use conclave_x509::PublicKeyParts;
+use conclave_x509::file::stored_certificates;
 use http::header::HeaderValue;
 use serde_json::{Value, json};
-use x509_parser::pem::Pem;
-use x509_parser::public_key::PublicKey;
 
 use crate::certificates::rules::ca_settings;
 use crate::certificates::token_key_id;
@@ -17,38 +17,22 @@ use crate::routes::ca::ca_in_path;
 use crate::routes::ca::lists::active_material;
 use crate::wire::base64;
 
-fn of_point(curve: &str, point: &[u8]) -> Value {
-    let (x, y) = point[1..].split_at((point.len() - 1) / 2);
-    json!({ "kty": "EC", "crv": curve, "x": base64::encode_url(x), "y": base64::encode_url(y) })
+fn jwk(parts: &PublicKeyParts<'_>) -> Value {
+    let encode = base64::encode_url;
+    match parts {
+        PublicKeyParts::Ec { curve, x, y } => {
+            json!({ "kty": "EC", "crv": curve, "x": encode(x), "y": encode(y) })
+        }
+        PublicKeyParts::Rsa { n, e } => json!({ "kty": "RSA", "n": encode(n), "e": encode(e) }),
+    }
 }
 
 /// A root with its key.
-fn of_root(text: &str) -> Option<Value> {
-    let pem = Pem::iter_from_buffer(text.as_bytes()).next()?.ok()?;
-    let certificate = pem.parse_x509().ok()?;
-    let number = |bytes: &[u8]| {
-        let start = bytes.iter().position(|byte| *byte != 0).unwrap_or(0);
-        base64::encode_url(&bytes[start..])
-    };
-    let mut key = match certificate.public_key().parsed().ok()? {
-        PublicKey::EC(point) => {
-            let curve = match point.key_size() {
-                256 => "P-256",
-                384 => "P-384",
-                _ => "P-521",
-            };
-            of_point(curve, point.data())
-        }
-        PublicKey::RSA(key) => {
-            json!({ "kty": "RSA", "n": number(key.modulus), "e": number(key.exponent) })
-        }
-        PublicKey::DSA(_)
-        | PublicKey::GostR3410(_)
-        | PublicKey::GostR3410_2012(_)
-        | PublicKey::Unknown(_) => return None,
-    };
+fn of_root(pem: &str) -> Option<Value> {
+    let root = stored_certificates(pem).into_iter().next()?;
+    let mut key = jwk(&root.public_key.parts()?);
     key["use"] = "x509-svid".into();
-    key["x5c"] = json!([base64::encode(&pem.contents)]);
+    key["x5c"] = json!([base64::encode(root.der())]);
     Some(key)
 }
 
@@ -56,15 +40,18 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let ca = ca_in_path(call)?;
     // Says whether the CA is unknown, or has no key yet.
     active_material(call, &ca)?;
+    let now = call.now;
     let found = call.with_unauthenticated_view(|view| {
         let cas = view.state.service_cas();
         let record = cas.ca(&ca).ok_or(ApiError::NOT_FOUND)?;
-        let root = cas.ca(&root_of(&ca)).map_or(0, |root| root.generations_modified.0);
+        let root = root_of(view.state, &ca).and_then(|root| cas.ca(&root)).map_or(0, |root| root.generations_modified.0);
         let sequence = record.generations_modified.0.max(root);
         let mut keys: Vec<Value> =
-            trusted_roots(view.state, &ca).iter().filter_map(|root| of_root(root)).collect();
+            trusted_roots(view.state, &ca, now).iter().filter_map(|root| of_root(root)).collect();
         keys.extend(cas.jwt_keys(&ca).map(|(_, key)| {
-            let mut shown = of_point("P-256", &key.public_key);
+            // The first byte marks an uncompressed point.
+            let (x, y) = key.public_key[1..].split_at(key.public_key.len() / 2);
+            let mut shown = jwk(&PublicKeyParts::Ec { curve: "P-256", x, y });
             shown["use"] = "jwt-svid".into();
             shown["kid"] = token_key_id(&key.public_key).into();
             shown

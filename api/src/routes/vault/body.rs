@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use conclave_domain::duration;
+use http::header::CONTENT_TYPE;
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
@@ -10,8 +11,10 @@ use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::{ApiResponse, into_wiped_bytes};
 use crate::wire::json;
+use crate::wire::query::Query;
 use crate::wire::unread::UnreadFields;
 
+const FORM: &str = "application/x-www-form-urlencoded";
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// Asks for response wrapping, which is not supported.
 const WRAP_HEADER: &str = "X-Vault-Wrap-TTL";
@@ -30,7 +33,13 @@ impl Fields {
             Map::new()
         } else {
             let text = conclave_domain::text::decode(&body).ok();
-            let parsed = text.and_then(|text| serde_json::from_str(&text).ok());
+            let is_form =
+                call.header(CONTENT_TYPE.as_str()).is_some_and(|one| one.starts_with(FORM));
+            // curl labels JSON as a form unless it is told otherwise.
+            let parsed = text.and_then(|text| match text.trim_start() {
+                text if is_form && !text.starts_with(['{', '[']) => Some(form_fields(text)),
+                text => serde_json::from_str(text).ok(),
+            });
             parsed.ok_or_else(|| refused("failed to parse JSON input: send an object"))?
         };
         let unread = call.unread.clone();
@@ -71,21 +80,32 @@ impl Fields {
         self.text(name).is_some_and(|text| matches!(text.as_str(), "true" | "1"))
     }
 
-    /// A duration: seconds, or as Go writes them, or days.
+    /// A duration: seconds, or as Go writes them, or days. Zero stands for the default.
     pub(super) fn duration(&self, name: &str) -> Result<Option<Duration>, ApiError> {
-        let Some(text) = self.text(name).filter(|text| text.as_str() != "0") else {
-            return Ok(None);
-        };
+        let Some(text) = self.text(name) else { return Ok(None) };
         let seconds = text.parse().map(Duration::from_secs).ok();
         let days = || {
             let days: u64 = text.strip_suffix('d')?.parse().ok()?;
             days.checked_mul(86_400).map(Duration::from_secs)
         };
         let parsed = seconds.or_else(|| duration::parse_go(&text)).or_else(days);
-        parsed.map(Some).ok_or_else(|| {
+        parsed.map(|parsed| (!parsed.is_zero()).then_some(parsed)).ok_or_else(|| {
             refused(format!("{name} is {:?}: write seconds, or a duration such as 72h", &**text))
         })
     }
+}
+
+/// The fields of a form. Repeated ones become a list, as in Vault.
+fn form_fields(text: &str) -> Map<String, Value> {
+    let mut fields = Map::new();
+    for (name, value) in Query::parse(text.trim_end()).iter() {
+        if let Some(Value::String(earlier)) = fields.get_mut(name) {
+            earlier.extend([",", value]);
+        } else {
+            fields.insert(name.to_owned(), value.into());
+        }
+    }
+    fields
 }
 
 /// The request cannot be done.
@@ -94,17 +114,17 @@ pub(super) fn refused(text: impl Into<String>) -> ApiError {
 }
 
 /// An answer with data, which may have secrets.
-pub(super) fn answer(call: &RequestContext, data: &Value, warnings: &[String]) -> ApiResponse {
-    framed(call, data, &Value::Null, warnings)
+pub(super) fn answer(call: &RequestContext, data: &Value) -> ApiResponse {
+    framed(call, data, &Value::Null)
 }
 
 /// An answer to a login.
 pub(super) fn login_answer(call: &RequestContext, auth: &Value) -> ApiResponse {
-    framed(call, &Value::Null, auth, &[])
+    framed(call, &Value::Null, auth)
 }
 
-fn framed(call: &RequestContext, data: &Value, auth: &Value, warnings: &[String]) -> ApiResponse {
-    let warnings = [warnings, &call.warnings()].concat();
+fn framed(call: &RequestContext, data: &Value, auth: &Value) -> ApiResponse {
+    let warnings = call.warnings();
     let document = json!({
         "request_id": call.request_id,
         "lease_id": "",

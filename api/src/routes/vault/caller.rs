@@ -46,7 +46,9 @@ pub(super) fn denied(text: &str) -> ApiError {
 
 /// The CA that the path names as a mount.
 pub(super) fn ca_in_path(call: &mut RequestContext) -> Result<CaId, ApiError> {
-    let name = call.params.issuer.clone().ok_or(ApiError::NOT_FOUND)?;
+    let path = call.params.issuer.as_deref().ok_or(ApiError::NOT_FOUND)?;
+    // A CA has one issuer, which Vault calls `default`.
+    let name = path.strip_suffix("/issuer/default").unwrap_or(path).to_owned();
     Ok(CaId { account: account(call)?, name })
 }
 

@@ -1,27 +1,24 @@
 //! `POST /v1/{ca}/sign/{profile}` for the client's key, `…/issue/{profile}` with a new one.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::time::Duration;
 
+use conclave_domain::outcome::Rejection;
 use conclave_domain::service_ca::issuance::Protocol;
 use conclave_domain::service_ca::names::{NAMES_MAX, SubjectName};
-use conclave_domain::service_ca::profile::KeyType;
+use conclave_domain::service_ca::profile::{COMMON_NAME_CHARS_MAX, KeyType};
 use conclave_domain::service_ca::records::CaId;
-use serde_json::{Map, Value, json};
-use zeroize::Zeroizing;
+use conclave_x509::Csr;
 
 use super::body::{Fields, answer, refused};
 use super::caller::{add_event, ca_in_path, denied};
-use crate::certificates::chain::{Chain, certificate_pem};
-use crate::certificates::csr;
-use crate::certificates::key_format::private_key_text;
-use crate::certificates::port::{IssueOrder, IssuedCertificate, KeySource};
+use super::issued::{Format, document};
+use crate::certificates::port::{CaCaller, CaError, IssueOrder, KeySource, Lifetime};
 use crate::certificates::rules::{self, Grant, Refusal};
-use crate::connect::port::{CaCaller, CaError};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
+use crate::request::ignored::quoted;
 use crate::request::response::ApiResponse;
-use crate::wire::base64;
 use crate::wire::time::parse_iso8601;
 
 /// How a request is refused. Only what cannot become right by waiting may be a 4xx: clients wait an hour
@@ -41,214 +38,222 @@ fn refusal(refusal: Refusal, profile: &str) -> ApiError {
     }
 }
 
-/// What the caller may have by the profile in the path.
-fn grant(
-    call: &mut RequestContext,
-    caller: &CaCaller,
-    ca: &CaId,
-    profile: &str,
-    privilege: &str,
-    names: &[SubjectName],
-) -> Result<Grant, ApiError> {
-    if names.len() > NAMES_MAX {
-        return Err(refused(format!(
-            "the certificate would have {} names, and the limit is {NAMES_MAX}; request fewer",
-            names.len()
-        )));
-    }
-    call.with_view(|view, _| {
-        let grant = rules::check_profile(view.state, caller, ca, profile, privilege)
-            .map_err(|error| refusal(error, profile))?;
-        rules::check_names(view.state, &grant, &caller.role, names)
-            .map_err(|error| refusal(error, profile))?;
-        Ok(grant)
-    })
+/// A request for a certificate.
+struct Request {
+    ca: CaId,
+    profile: String,
+    caller: CaCaller,
+    fields: Fields,
 }
 
 pub(crate) async fn sign(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (ca, profile) = (ca_in_path(call)?, call.params.name.clone().unwrap_or_default());
-    let caller = call.ca_caller()?;
-    add_event(call, "sign", &ca, "got a certificate of");
-    let fields = Fields::take(call).await?;
-    let text = fields.text("csr").ok_or_else(|| refused("\"csr\" is empty"))?;
-    let request = csr::read_pem(&text).map_err(|error| refused(error.to_string()))?;
-    if let Some(name) = request.other_name {
-        return Err(refusal(Refusal::Name(name), &profile));
+    let request = Request::read(call, "sign", "got a certificate of").await?;
+    let text = request.fields.text("csr").ok_or_else(|| refused("\"csr\" is empty"))?;
+    let csr = Csr::read(text.as_bytes()).map_err(|error| refused(error.to_string()))?;
+    if let Some(name) = csr.alternative_names.others.first() {
+        return Err(refusal(Refusal::Name(name.clone()), &request.profile));
     }
-    let mut names = request.names;
-    // Old clients have their name only in the subject.
-    let subject =
-        request.common_name.as_ref().map(|name| SubjectName::Dns(name.to_ascii_lowercase()));
-    if let Some(subject) = subject.filter(|name| names.is_empty() && name.is_valid()) {
-        names.push(subject);
+    if csr.asks_for_ca {
+        call.warn(rules::NO_CA);
+    }
+    let in_field = request.fields.text("common_name").map(|name| name.to_string());
+    let common_name = csr.subject.common_name().or_else(|| in_field.clone());
+    if in_field.is_some() && in_field != common_name {
+        call.warn("the field 'common_name' was ignored, because the CSR has a common name");
+    }
+    let mut names = csr.alternative_names.names.clone();
+    if names.is_empty() {
+        names.extend(common_name.as_deref().map(host_name).filter(SubjectName::is_valid));
     }
     if names.is_empty() {
-        return Err(refused("the CSR has no names"));
+        return Err(refused(
+            "the CSR has no names; add a host name as its common name or as an alternative name",
+        ));
     }
-    let grant = grant(call, &caller, &ca, &profile, "sign", &names)?;
-    if !grant.profile.allows_key(request.key_type) {
-        let key = request.key_type;
-        return Err(refused(format!("role does not allow keys of the type {key}")));
+    let grant = request.grant(call, "sign", &names)?;
+    if !grant.profile.allows_key(csr.key_type) {
+        return Err(refused(format!("role does not allow keys of the type {}", csr.key_type)));
     }
-    let common_name = rules::common_name(request.common_name.as_deref(), &names);
-    let key = KeySource::Client(request.public_key);
-    issue(call, caller, ca, profile, &grant, &fields, (names, common_name, key)).await
+    request
+        .issue(call, &grant, names, common_name.as_deref(), KeySource::Client(Box::new(csr)))
+        .await
 }
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (ca, profile) = (ca_in_path(call)?, call.params.name.clone().unwrap_or_default());
-    let caller = call.ca_caller()?;
-    add_event(call, "issue", &ca, "got a certificate with its key of");
-    let fields = Fields::take(call).await?;
-    let wanted = fields.text("common_name").map(|name| name.to_string());
-    let mut names = Vec::new();
-    let as_name = |text: &str| match text.parse::<IpAddr>() {
-        Ok(address) => SubjectName::Address(address),
-        Err(_) => SubjectName::Dns(text.to_ascii_lowercase()),
-    };
-    if let Some(name) = wanted.as_deref().filter(|_| !fields.flag("exclude_cn_from_sans")) {
-        names.push(as_name(name));
-    }
-    names.extend(fields.list("alt_names").iter().map(|name| as_name(name)));
+    let request = Request::read(call, "issue", "got a certificate with its key of").await?;
+    let fields = &request.fields;
+    let common_name = fields.text("common_name");
+    let common_name = common_name.as_deref().map(String::as_str);
+    let mut names: Vec<SubjectName> =
+        fields.list("alt_names").iter().map(|name| host_name(name)).collect();
     for text in fields.list("ip_sans") {
-        let address: IpAddr = text
-            .parse()
-            .map_err(|_| refused(format!("the value {text:?} in ip_sans is no IP address")))?;
+        let address: IpAddr = text.parse().map_err(|_| {
+            refused(format!("the value {text:?} in ip_sans is not a valid IP address"))
+        })?;
         names.push(SubjectName::Address(address));
     }
     names.extend(fields.list("uri_sans").into_iter().map(SubjectName::Uri));
-    let mut seen = std::collections::BTreeSet::new();
+    if let Some(name) =
+        common_name.filter(|_| !fields.flag("exclude_cn_from_sans") || names.is_empty())
+    {
+        names.insert(0, host_name(name));
+    }
+    let mut seen = BTreeSet::new();
     names.retain(|name| seen.insert(name.clone()));
     if names.is_empty() {
         return Err(refused(
             "the common_name field is required, or alt_names, ip_sans or uri_sans",
         ));
     }
-    let grant = grant(call, &caller, &ca, &profile, "issue", &names)?;
-    let common_name = rules::common_name(wanted.as_deref(), &names);
+    let grant = request.grant(call, "issue", &names)?;
     let key = grant.profile.keys.first().copied().unwrap_or(KeyType::EcP256);
-    issue(call, caller, ca, profile, &grant, &fields, (names, common_name, KeySource::New(key)))
-        .await
+    request.issue(call, &grant, names, common_name, KeySource::New(key)).await
 }
 
-async fn issue(
-    call: &mut RequestContext,
-    caller: CaCaller,
-    ca: CaId,
-    profile: String,
-    grant: &Grant,
-    fields: &Fields,
-    (names, common_name, key): (Vec<SubjectName>, Option<String>, KeySource),
-) -> Result<ApiResponse, ApiError> {
-    read_format(fields)?;
-    let wanted = lifetime(call, fields)?;
-    call.check_certificate_quota(&ca)?;
-    let (life, is_cut) = grant.life(wanted);
-    let order = IssueOrder {
-        ca,
-        protocol: Protocol::Vault,
-        profile: profile.clone(),
-        common_name,
-        names,
-        usage: Some(grant.profile.usage),
-        key,
-        life,
-        replaces: None,
-        order: None,
-    };
-    let issued = call.certificate_issuer()?.issue(caller, order).await;
-    let issued = issued.map_err(|error| match error {
-        CaError::Rejected(conclave_domain::outcome::Rejection::Invalid(text)) => refused(text),
-        CaError::Rejected(_) => denied("permission denied"),
-        other @ (CaError::BadRequest(_)
-        | CaError::Failed(_)
-        | CaError::RateLimited
-        | CaError::Unavailable(_)) => other.into(),
-    })?;
-    call.log_index = call.log_index.max(issued.index);
-    let mut warnings = Vec::new();
-    if is_cut {
-        let (wanted, max) = (wanted.unwrap_or_default().as_secs(), life.as_secs());
-        warnings.push(format!(
-            "TTL {wanted}s is longer than the role allows: the certificate is valid for {max}s"
-        ));
-    }
-    let data = document(call, &issued, fields)?;
-    Ok(answer(call, &data, &warnings))
+/// An IP address or a DNS name. An international name is converted to ASCII, as Vault does.
+fn host_name(text: &str) -> SubjectName {
+    let converted = (!text.is_ascii()).then(|| idna::domain_to_ascii(text).ok()).flatten();
+    SubjectName::host(converted.as_deref().unwrap_or(text))
 }
 
-/// The lifetime that the request asks for, as `ttl` or as `not_after`.
-fn lifetime(call: &RequestContext, fields: &Fields) -> Result<Option<Duration>, ApiError> {
-    let ttl = fields.duration("ttl")?;
-    let Some(text) = fields.text("not_after") else { return Ok(ttl) };
-    if ttl.is_some() {
-        return Err(refused("both ttl and not_after are set; send only one of them"));
-    }
-    let left = parse_iso8601(&text).and_then(|end| u64::try_from(end.0 - call.now.0).ok());
-    left.filter(|left| *left > 0).map(|left| Some(Duration::from_millis(left))).ok_or_else(|| {
-        refused(format!(
-            "not_after must be a future time such as 2030-01-01T00:00:00Z, got {:?}",
-            &**text
-        ))
-    })
-}
-
-/// The form of the answer: `pem`, `pem_bundle` or `der`.
-fn read_format(fields: &Fields) -> Result<String, ApiError> {
-    let format = fields.text("format").map_or_else(|| "pem".to_owned(), |text| text.to_string());
-    match format.as_str() {
-        "pem" | "pem_bundle" | "der" => Ok(format),
-        other => Err(refused(format!("format is {other:?}: use pem, pem_bundle or der"))),
-    }
-}
-
-/// The certificate as clients know it. No other field may hold PEM, since some gather all texts.
-fn document(
-    call: &RequestContext,
-    issued: &IssuedCertificate,
-    fields: &Fields,
-) -> Result<Value, ApiError> {
-    let chain = Chain::new(&issued.material, call.now);
-    let format = read_format(fields)?;
-    let as_der = |pem: &str| {
-        let body: String = pem.lines().filter(|line| !line.starts_with("-----")).collect();
-        body
-    };
-    let (certificate, signer, above) = match format.as_str() {
-        "der" => (
-            base64::encode(&issued.der),
-            as_der(chain.issuer()),
-            chain.with_root().iter().map(|pem| as_der(pem)).collect(),
-        ),
-        _ => (
-            certificate_pem(&issued.der).trim_end().to_owned(),
-            chain.issuer().trim_end().to_owned(),
-            chain.with_root().iter().map(|pem| pem.trim_end().to_owned()).collect::<Vec<_>>(),
-        ),
-    };
-    let mut data = Map::new();
-    let mut certificate = Zeroizing::new(certificate);
-    if let Some(key) = &issued.private_key {
-        let wanted = fields.text("private_key_format");
-        let is_pkcs8 = wanted.is_some_and(|wanted| wanted.as_str() == "pkcs8");
-        let (text, kind) = private_key_text(key, is_pkcs8)
-            .ok_or_else(|| ApiError::Internal("a new key cannot be written".to_owned()))?;
-        if format == "pem_bundle" {
-            *certificate = format!("{}\n{}", text.trim_end(), certificate.as_str());
+impl Request {
+    async fn read(
+        call: &mut RequestContext,
+        operation: &'static str,
+        did: &str,
+    ) -> Result<Self, ApiError> {
+        let (ca, profile) = (ca_in_path(call)?, call.params.name.clone().unwrap_or_default());
+        let caller = call.ca_caller()?;
+        add_event(call, operation, &ca, did);
+        let fields = Fields::take(call).await?;
+        if let Some(name) = fields.list("other_sans").into_iter().next() {
+            return Err(refusal(Refusal::Name(name), &profile));
         }
-        let text = if format == "der" { as_der(&text) } else { text.trim_end().to_owned() };
-        data.insert("private_key".to_owned(), text.into());
-        data.insert("private_key_type".to_owned(), kind.into());
+        Ok(Self { ca, profile, caller, fields })
     }
-    if format == "pem_bundle" {
-        let all: Vec<String> = above.clone();
-        *certificate = format!("{}\n{}", certificate.as_str(), all.join("\n"));
+
+    /// Checks the caller's privilege on the profile, and the names.
+    fn grant(
+        &self,
+        call: &mut RequestContext,
+        privilege: &str,
+        names: &[SubjectName],
+    ) -> Result<Grant, ApiError> {
+        if names.len() > NAMES_MAX {
+            return Err(refused(format!(
+                "the certificate would have {} names, and the limit is {NAMES_MAX}; request fewer",
+                names.len()
+            )));
+        }
+        let Self { ca, profile, caller, .. } = self;
+        call.with_view(|view, _| {
+            let grant = rules::check_profile(view.state, caller, ca, profile, privilege);
+            let grant = grant.map_err(|error| refusal(error, profile))?;
+            rules::check_names(view.state, &grant, &caller.role, names)
+                .map_err(|error| refusal(error, profile))?;
+            Ok(grant)
+        })
     }
-    data.insert("certificate".to_owned(), certificate.to_string().into());
-    data.insert("issuing_ca".to_owned(), signer.into());
-    data.insert("ca_chain".to_owned(), json!(above));
-    data.insert("serial_number".to_owned(), issued.serial.to_string().into());
-    data.insert("expiration".to_owned(), issued.not_after.seconds().into());
-    data.insert("not_before".to_owned(), issued.not_before.seconds().into());
-    Ok(Value::Object(data))
+
+    /// Puts the common name into an order if the profile allows it, and warns otherwise.
+    fn add_common_name(
+        &self,
+        call: &mut RequestContext,
+        grant: &Grant,
+        order: &mut IssueOrder,
+        wanted: &str,
+    ) -> Result<(), ApiError> {
+        let name = host_name(wanted);
+        let is_excluded = self.fields.flag("exclude_cn_from_sans");
+        if !order.names.contains(&name) {
+            let is_allowed = call.with_view(|view, _| {
+                Ok(rules::check_names(
+                    view.state,
+                    grant,
+                    &self.caller.role,
+                    std::slice::from_ref(&name),
+                )
+                .is_ok())
+            })?;
+            if !is_allowed || order.names.len() >= NAMES_MAX {
+                call.warn(format!(
+                    "the common name {} was left out, because the profile does not allow it",
+                    quoted(wanted)
+                ));
+                return Ok(());
+            } else if is_excluded {
+                order.subject_only_name = Some(name.clone());
+            } else {
+                order.names.insert(0, name.clone());
+            }
+        }
+        order.common_name = Some(name.value()).filter(|name| name.len() <= COMMON_NAME_CHARS_MAX);
+        if order.common_name.is_none() {
+            order.subject_only_name = None;
+            call.warn(format!("the subject has no common name, because one can have at most {COMMON_NAME_CHARS_MAX} characters"));
+        }
+        Ok(())
+    }
+
+    async fn issue(
+        &self,
+        call: &mut RequestContext,
+        grant: &Grant,
+        names: Vec<SubjectName>,
+        common_name: Option<&str>,
+        key: KeySource,
+    ) -> Result<ApiResponse, ApiError> {
+        let format = Format::read(&self.fields, matches!(key, KeySource::New(_)))?;
+        let wanted = self.lifetime(call)?;
+        call.check_certificate_quota(&self.ca)?;
+        let mut order = IssueOrder {
+            ca: self.ca.clone(),
+            protocol: Some(Protocol::Vault),
+            profile: self.profile.clone(),
+            common_name: None,
+            names,
+            subject_only_name: None,
+            usage: Some(grant.profile.usage),
+            key,
+            lifetime: grant.lifetime(wanted, call.now),
+            replaces: None,
+            order: None,
+        };
+        if let Some(name) = common_name {
+            self.add_common_name(call, grant, &mut order, name)?;
+        }
+        let wanted_end = match wanted.unwrap_or(order.lifetime) {
+            Lifetime::Until(end) => end,
+            Lifetime::For(ttl) => call.now.after(ttl),
+            Lifetime::OfMesh => call.now,
+        };
+        let issued = call.certificate_issuer()?.issue(self.caller.clone(), order).await;
+        let issued = issued.map_err(|error| match error {
+            CaError::Rejected(Rejection::Invalid(text)) => refused(text),
+            CaError::Rejected(_) => denied("permission denied"),
+            other @ (CaError::BadRequest(_)
+            | CaError::Failed(_)
+            | CaError::RateLimited
+            | CaError::Unavailable(_)) => other.into(),
+        })?;
+        call.log_index = call.log_index.max(issued.index);
+        call.warn_if_capped(wanted_end, &issued.certificate);
+        Ok(answer(call, &document(&issued, format, call.now)?))
+    }
+
+    /// The lifetime that the request asks for, as `ttl` or as `not_after`.
+    fn lifetime(&self, call: &RequestContext) -> Result<Option<Lifetime>, ApiError> {
+        let ttl = self.fields.duration("ttl")?;
+        let Some(text) = self.fields.text("not_after") else { return Ok(ttl.map(Lifetime::For)) };
+        if ttl.is_some() {
+            return Err(refused("both ttl and not_after are set; send only one of them"));
+        }
+        let end = parse_iso8601(&text).filter(|end| *end > call.now);
+        end.map(|end| Some(Lifetime::Until(end))).ok_or_else(|| {
+            refused(format!(
+                "not_after must be a future time such as 2030-01-01T00:00:00Z, got {:?}",
+                &**text
+            ))
+        })
+    }
 }

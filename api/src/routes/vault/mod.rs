@@ -4,6 +4,7 @@
 mod body;
 pub(crate) mod caller;
 pub(crate) mod certificates;
+mod issued;
 pub(crate) mod login;
 pub(crate) mod read;
 pub(crate) mod revoke;

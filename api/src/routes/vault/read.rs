@@ -2,17 +2,17 @@
 
 use conclave_domain::rbac::{Subject, is_allowed};
 use conclave_domain::service_ca::records::{CaId, CertificateId};
+use conclave_x509::{pem, to_pem};
 use serde_json::json;
 
 use super::body::answer;
 use super::caller::{add_event, ca_in_path};
 use super::revoke::parse_serial;
-use crate::certificates::chain::{Chain, certificate_pem};
+use crate::certificates::chain::Chain;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
 use crate::routes::ca::lists::{active_material, find_list, with_type};
-use crate::wire::pem;
 
 const CERTIFICATE_TYPE: &str = "application/pkix-cert";
 /// Most serial numbers in one list.
@@ -23,23 +23,20 @@ fn chain(call: &mut RequestContext) -> Result<Chain, ApiError> {
     Ok(Chain::new(&active_material(call, &ca)?, call.now))
 }
 
-/// A block of PEM as DER.
-fn der(pem: &str) -> Vec<u8> {
-    let block = x509_parser::pem::Pem::iter_from_buffer(pem.as_bytes()).next();
-    block.and_then(Result::ok).map(|block| block.contents).unwrap_or_default()
-}
-
 pub(crate) async fn ca(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    Ok(with_type(der(chain(call)?.issuer()), CERTIFICATE_TYPE))
+    Ok(with_type(
+        chain(call)?.with_root.first().ok_or(ApiError::NOT_FOUND)?.der().to_vec(),
+        CERTIFICATE_TYPE,
+    ))
 }
 
 pub(crate) async fn ca_pem(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let issuer = chain(call)?.issuer().to_owned();
+    let issuer = chain(call)?.issuer_pem();
     Ok(with_type(issuer.into_bytes(), "application/pem-certificate-chain"))
 }
 
 pub(crate) async fn ca_chain(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    Ok(with_type(chain(call)?.with_root().concat().into_bytes(), CERTIFICATE_TYPE))
+    Ok(with_type(to_pem(&chain(call)?.with_root).into_bytes(), CERTIFICATE_TYPE))
 }
 
 pub(crate) async fn crl(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
@@ -58,9 +55,11 @@ pub(crate) async fn certificate(call: &mut RequestContext) -> Result<ApiResponse
     let which = call.params.name.clone().unwrap_or_default();
     let ca = ca_in_path(call)?;
     let data = match which.as_str() {
-        "ca" => json!({ "certificate": chain(call)?.issuer().trim_end(), "revocation_time": 0 }),
+        "ca" => {
+            json!({ "certificate": chain(call)?.issuer_pem().trim_end(), "revocation_time": 0 })
+        }
         "ca_chain" => {
-            let all = chain(call)?.with_root().concat();
+            let all = to_pem(&chain(call)?.with_root);
             json!({ "certificate": all.trim_end(), "ca_chain": all.trim_end(), "revocation_time": 0 })
         }
         "crl" => {
@@ -79,11 +78,11 @@ pub(crate) async fn certificate(call: &mut RequestContext) -> Result<ApiResponse
             })?;
             let (revocation, der) = found.ok_or(ApiError::NOT_FOUND)?;
             let revoked_at = revocation.map_or(0, |revocation| revocation.at.seconds());
-            let certificate = certificate_pem(&der);
+            let certificate = pem::encode("CERTIFICATE", &der);
             json!({ "certificate": certificate.trim_end(), "revocation_time": revoked_at })
         }
     };
-    Ok(answer(call, &data, &[]))
+    Ok(answer(call, &data))
 }
 
 /// The serial numbers of the certificates that the caller may see: its own or, with `read`, all.
@@ -103,5 +102,5 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     if keys.is_empty() {
         return Err(ApiError::NOT_FOUND);
     }
-    Ok(answer(call, &json!({ "keys": keys }), &[]))
+    Ok(answer(call, &json!({ "keys": keys })))
 }

@@ -3,13 +3,13 @@
 
 use conclave_domain::outcome::Rejection;
 use conclave_domain::service_ca::records::{CertificateId, Serial};
+use conclave_x509::file;
 use serde_json::json;
-use x509_parser::pem::Pem;
 
 use super::body::{Fields, answer, refused};
 use super::caller::{add_event, ca_in_path, denied};
+use crate::certificates::port::CaError;
 use crate::certificates::rules::check_revocation;
-use crate::connect::port::CaError;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
@@ -27,12 +27,14 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     add_event(call, "revoke", &ca, "revoked a certificate of");
     let fields = Fields::take(call).await?;
     let shown = fields.text("certificate").map(|text| {
-        let block = Pem::iter_from_buffer(text.as_bytes()).next().and_then(Result::ok);
-        block.map(|block| block.contents).ok_or_else(|| refused("certificate is not PEM"))
+        let chain = file::certificates(text.as_bytes());
+        chain
+            .map(|mut chain| chain.remove(0))
+            .map_err(|error| refused(format!("certificate cannot be read: {error}")))
     });
     let shown = shown.transpose()?;
     let serial = match (&shown, fields.text("serial_number")) {
-        (Some(der), _) => serial_of(der),
+        (Some(certificate), _) => certificate.serial(),
         (None, Some(text)) => parse_serial(&text),
         (None, None) => return Err(refused("the serial_number or certificate is missing")),
     };
@@ -66,13 +68,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         "revocation_time_rfc3339": whole_seconds(at),
         "state": "revoked",
     });
-    Ok(answer(call, &data, &[]))
-}
-
-fn serial_of(der: &[u8]) -> Option<Serial> {
-    use x509_parser::prelude::{FromDer as _, X509Certificate};
-    let (_, certificate) = X509Certificate::from_der(der).ok()?;
-    Serial::from_bytes(certificate.raw_serial())
+    Ok(answer(call, &data))
 }
 
 /// Pairs of hex digits, with colons or hyphens between them or nothing.

@@ -1,5 +1,6 @@
 //! `/v1/sys/…`: whether the server can sign, as load balancers and clients of Vault ask.
 
+use conclave_domain::feature_level;
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -30,7 +31,13 @@ fn state(call: &RequestContext) -> State {
         RaftRole::Leader | RaftRole::Standby => status.leader.is_some(),
         RaftRole::Candidate | RaftRole::Joining | RaftRole::Stopped => false,
     };
-    State { sealed, can_sign: can_write && !sealed, standby: status.role != RaftRole::Leader }
+    let has_cas = services.state.read(|view| view.state.feature_level())
+        >= feature_level::CERTIFICATE_SERVICE;
+    State {
+        sealed,
+        can_sign: can_write && has_cas && !sealed,
+        standby: status.role != RaftRole::Leader,
+    }
 }
 
 /// Codes that clients choose for the states of a node.
@@ -97,6 +104,17 @@ pub(crate) async fn init(_call: &mut RequestContext) -> Result<ApiResponse, ApiE
     Ok(ApiResponse::json(&json!({ "initialized": true })))
 }
 
+/// Every node that can sign serves all requests, so it is presented as a server without standbys.
+pub(crate) async fn leader(_call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    Ok(ApiResponse::json(&json!({
+        "ha_enabled": false,
+        "is_self": false,
+        "leader_address": "",
+        "leader_cluster_address": "",
+        "performance_standby": false,
+    })))
+}
+
 pub(crate) async fn seal_status(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let State { sealed, .. } = state(call);
     Ok(ApiResponse::json(&seal_document(sealed)))
@@ -105,7 +123,7 @@ pub(crate) async fn seal_status(call: &mut RequestContext) -> Result<ApiResponse
 /// Which engine is behind a path, as consul-template asks before it writes.
 pub(crate) async fn mount(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let path = call.params.identifier.clone().unwrap_or_default();
-    let above = ["/issue/", "/sign/", "/cert/", "/revoke", "/certs", "/ca", "/crl"];
+    let above = ["/issuer/", "/issue/", "/sign/", "/cert/", "/revoke", "/certs", "/ca", "/crl"];
     let end = above.iter().filter_map(|part| path.find(part)).min().unwrap_or(path.len());
     let data = json!({
         "path": format!("{}/", path[..end].trim_end_matches('/')),
@@ -116,5 +134,5 @@ pub(crate) async fn mount(call: &mut RequestContext) -> Result<ApiResponse, ApiE
         "description": "",
         "config": { "default_lease_ttl": 0, "max_lease_ttl": 0 },
     });
-    Ok(answer(call, &data, &[]))
+    Ok(answer(call, &data))
 }

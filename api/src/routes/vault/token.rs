@@ -45,7 +45,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         "ttl": left,
         "type": "batch",
     });
-    Ok(answer(call, &data, &[]))
+    Ok(answer(call, &data))
 }
 
 /// Answers what is left of the token's life.

@@ -1,39 +1,34 @@
 //! Certificates that policies declare: what they say, and how the leader gives it to them. Key,
 //! certificate and roots are written in one entry, with the same version number.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use conclave_api::audit::{Outcome, Record, Severity, with_audit};
-use conclave_api::certificates::port::{IssueOrder, KeySource};
-use conclave_api::connect::port::CaError;
-use conclave_domain::command::{Actor, Command};
-use conclave_domain::duration;
+use conclave_api::certificates::port::{CaError, IssueOrder, KeySource, Lifetime};
 use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::service_ca::annotations::{Annotations, invalid};
 use conclave_domain::service_ca::certificate_command::{
     CertificateCommand, DeclaredMaterial, DeclaredValue,
 };
-use conclave_domain::service_ca::command::CaCommand;
-use conclave_domain::service_ca::issuance::{DeclaredCertificate, Protocol};
+use conclave_domain::service_ca::issuance::{DeclaredCertificate, Issuance, Protocol};
 use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::{CertificateUsage, KeyType, Profile, ROOT};
-use conclave_domain::service_ca::records::CaId;
+use conclave_domain::service_ca::profile::{
+    COMMON_NAME_CHARS_MAX, CertificateUsage, KeyType, Profile,
+};
+use conclave_domain::service_ca::records::{CaId, GenerationStatus, Serial};
 use conclave_domain::service_ca::trust::trusted_roots;
 use conclave_domain::state::{CERTIFICATE_ANNOTATION, State};
 use conclave_domain::time::Timestamp;
 use conclave_storage::View;
 use conclave_storage::seal::{Secret, Vault};
-use rcgen::KeyPair;
 
-use super::context::DeclaredContext;
-use super::generation::generate_key;
-use super::service::{DeclaredCas, Signed, clock, sign};
-use crate::propose::{ProposalFailure, propose_at};
+use super::keys::DeclaredCas;
 use crate::running_node::RunningNode;
-use crate::service_ca::context::vault_of;
-use crate::service_ca::root::{certificate_pem, pem_text};
-use crate::service_ca::signer::failed;
+use crate::service_ca::authority::Authority;
+use crate::service_ca::cluster::{Action, clock, of_declared, submit_audited, vault_of};
+use crate::service_ca::error::failed;
+use crate::service_ca::generation::generate_key;
+use crate::service_ca::issuing::{Signed, Signing, Terms, issuance_of};
 
 /// The variables of a declaration, below its policy.
 const CERTIFICATE: &str = "tls.crt";
@@ -56,7 +51,7 @@ struct DeclaredSpec {
 
 /// What is due for a declaration.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum DeclarationStep {
+enum DeclarationStep {
     Issue,
     WriteRoots,
 }
@@ -74,14 +69,11 @@ fn variable(policy: &ResourceId, name: &str) -> Result<ResourceId, CaError> {
 
 impl DeclaredSpec {
     fn read(state: &State, policy: &ResourceId) -> Result<Self, String> {
-        let text = |name: &str| {
-            let found = state.annotation(policy, name).map(|found| found.value.trim());
-            found.filter(|value| !value.is_empty())
-        };
+        let annotations = Annotations::of(state, policy);
         let wrong = |name: &str, remedy: &str| {
-            format!("the annotation {name} is {:?}: {remedy}", text(name).unwrap_or_default())
+            invalid(name, annotations.text(name).unwrap_or_default(), remedy)
         };
-        let which = text(CERTIFICATE_ANNOTATION).unwrap_or_default();
+        let which = annotations.text(CERTIFICATE_ANNOTATION).unwrap_or_default();
         let (ca, profile) = which.rsplit_once('/').ok_or_else(|| {
             wrong(CERTIFICATE_ANNOTATION, "write CA/PROFILE, such as internal/web")
         })?;
@@ -92,39 +84,32 @@ impl DeclaredSpec {
                 "there is no profile {which}: declare the webservice {webservice}"
             ));
         }
-        let annotations = state.annotations(&webservice);
-        let found = Profile::parse(annotations.map(|(name, one)| (name, one.value.as_str())))?;
-        let names = text("certificate/names").unwrap_or_default();
-        let names: Vec<SubjectName> = names
-            .split([' ', ',', '\n', '\t'])
-            .filter(|word| !word.is_empty())
-            .map(|word| match word.parse::<IpAddr>() {
-                Ok(address) => SubjectName::Address(address),
-                Err(_) if word.contains("://") => SubjectName::Uri(word.to_owned()),
-                Err(_) => SubjectName::Dns(word.to_ascii_lowercase()),
-            })
-            .collect();
+        let found = Profile::read(state, &webservice)?;
+        let as_name = |word: &str| {
+            if word.contains("://") {
+                SubjectName::Uri(word.to_owned())
+            } else {
+                SubjectName::host(word)
+            }
+        };
+        let names: Vec<SubjectName> = annotations.words("certificate/names").map(as_name).collect();
         if names.is_empty() {
             return Err(wrong("certificate/names", "write the names, separated by spaces"));
         }
-        let usage = match text("certificate/usage") {
-            None => found.usage,
-            Some("server") => CertificateUsage::Server,
-            Some("client") => CertificateUsage::Client,
-            Some("both") => CertificateUsage::Both,
-            Some(_) => return Err(wrong("certificate/usage", "write server, client or both")),
-        };
-        let duration = |name: &str| match text(name) {
-            None => Ok(None),
-            Some(value) => duration::parse(value)
-                .filter(|parsed| !parsed.is_zero())
-                .map(Some)
-                .ok_or_else(|| wrong(name, "write a duration such as P90D")),
-        };
-        let life = duration("certificate/life")?.unwrap_or(found.ttl).min(found.max_ttl);
-        let renew = duration("certificate/renew")?.unwrap_or(life / 3);
+        let usage = annotations.choice(
+            "certificate/usage",
+            "write server, client or both",
+            CertificateUsage::parse,
+        )?;
+        let usage = usage.unwrap_or(found.usage);
+        // `certificate/ttl` may have been stored with any value while it had no effect.
+        let life = annotations
+            .duration("certificate/life")?
+            .or_else(|| annotations.duration("certificate/ttl").ok().flatten());
+        let life = life.unwrap_or(found.ttl).min(found.max_ttl);
+        let renew = annotations.duration("certificate/renew")?.unwrap_or(life / 3);
         if renew >= life {
-            return Err(wrong("certificate/renew", "write less than certificate/life"));
+            return Err(wrong("certificate/renew", "write less than certificate/ttl"));
         }
         let key = found.keys.first().copied().unwrap_or(KeyType::EcP256);
         let all = format!("{which} {usage:?} {names:?} {key} {life:?} {renew:?}");
@@ -166,23 +151,20 @@ fn due(
     {
         return Some(DeclarationStep::Issue);
     }
-    let roots = short_digest(&trusted_roots(view.state, &spec.ca).concat());
+    let roots = short_digest(&trusted_roots(view.state, &spec.ca, now).concat());
     let has_roots = variable(policy, ROOTS).is_ok_and(|id| view.state.resource(&id).is_some());
     let is_missing = has_roots && newest(ROOTS) != Some(current.version);
     (current.roots != roots || is_missing).then_some(DeclarationStep::WriteRoots)
 }
 
 impl DeclaredCas {
-    /// Does what is due for a declaration. Returns what was done.
-    ///
-    /// # Errors
-    /// Why the certificate cannot be issued.
-    pub(crate) async fn look_after(
+    /// Issues the certificate that a policy declares, or updates its roots, if that is due.
+    pub(crate) async fn maintain_declaration(
         &self,
+        node: &RunningNode,
         policy: &ResourceId,
-    ) -> Result<Option<DeclarationStep>, CaError> {
-        let node = self.node()?;
-        let now = clock(&node);
+    ) -> Result<(), CaError> {
+        let now = clock(node);
         let read = node.core.state.read(|view| {
             let spec = DeclaredSpec::read(view.state, policy)?;
             let declaration = view.state.service_cas().declaration(policy);
@@ -195,75 +177,84 @@ impl DeclaredCas {
             Ok((spec, current, step))
         });
         let (spec, current, step) = read.map_err(|error: String| failed(error))?;
-        let Some(step) = step else { return Ok(None) };
-        let context = self.working_context(&node, &spec.ca).await?;
-        let with_certificate = current.as_ref().filter(|_| step == DeclarationStep::WriteRoots);
-        let command = if let Some(current) = with_certificate {
-            write_roots(&node, policy, &spec, current)?
+        let Some(step) = step else { return Ok(()) };
+        let settings = self.prepare_to_issue(node, &spec.ca).await?;
+        let (command, did) = if let Some(current) =
+            current.as_ref().filter(|_| step == DeclarationStep::WriteRoots)
+        {
+            (write_roots(node, policy, &spec, current)?, "changed the roots of".to_owned())
         } else {
-            let key = generate_key(spec.key).await?;
-            issue_declared(&node, &context, policy, &spec, current.as_ref(), &key)?
+            let authority = self.authorities.get(node, &spec.ca, now)?;
+            let terms = Terms::Declared { public_url: settings.public_url.as_deref() };
+            let (command, serial) =
+                issue(node, (&authority, terms), policy, &spec, current.as_ref()).await?;
+            (command, format!("issued {serial} for"))
         };
-        submit_audited(&node, policy, command).await?;
-        Ok(Some(step))
+        let message = format!("conclave {did} {policy}");
+        let action =
+            Action { operation: "issue", subject: ("resource", policy.to_string()), message };
+        submit_audited(node, of_declared(command), action).await
     }
 }
 
-fn issue_declared(
+async fn issue(
     node: &RunningNode,
-    context: &DeclaredContext,
+    (authority, terms): (&Authority, Terms<'_>),
     policy: &ResourceId,
     spec: &DeclaredSpec,
     current: Option<&DeclaredCertificate>,
-    key: &KeyPair,
-) -> Result<CertificateCommand, CaError> {
+) -> Result<(CertificateCommand, Serial), CaError> {
     let common_name = spec.names.iter().find_map(|name| match name {
-        SubjectName::Dns(dns) if dns.len() <= 64 => Some(dns.clone()),
+        SubjectName::Dns(dns) if dns.len() <= COMMON_NAME_CHARS_MAX => Some(dns.clone()),
         SubjectName::Uri(_) | SubjectName::Dns(_) | SubjectName::Address(_) => None,
     });
     let order = IssueOrder {
         ca: spec.ca.clone(),
-        protocol: Protocol::Policy,
+        protocol: Some(Protocol::Policy),
         profile: spec.profile.clone(),
         common_name,
         names: spec.names.clone(),
+        subject_only_name: None,
         usage: Some(spec.usage),
         key: KeySource::New(spec.key),
-        life: spec.life,
+        lifetime: Lifetime::For(spec.life),
         replaces: current.map(|current| current.id.serial),
         order: None,
     };
-    let Signed { id, certificate, issuance, private_key } = sign(node, context, &order, Some(key))?;
-    let private_key = private_key.ok_or_else(|| failed("no key was made"))?;
-    let material = &context.material;
-    let now = clock(node);
-    let crosses = material.cross_certificates.iter().filter(|cross| now < cross.not_after);
-    let crosses: String = crosses.map(|cross| cross.pem.as_str()).collect();
-    let chain = [certificate_pem(&certificate.der), material.intermediate_pem.clone(), crosses];
-    let roots = node.core.state.read(|view| trusted_roots(view.state, &spec.ca)).concat();
-    let vault = vault_of(node)?;
-    let key = pem_text("PRIVATE KEY", &private_key);
-    let values = [(CERTIFICATE, chain.concat().into_bytes()), (KEY, key.as_bytes().to_vec())];
-    let mut values: Vec<DeclaredValue> = values
-        .into_iter()
-        .map(|(name, value)| seal(&vault, variable(policy, name)?, value))
-        .collect::<Result<_, CaError>>()?;
+    let key = generate_key(spec.key).await?;
+    let signing = Signing { node, authority, terms, order: &order, new_key: Some(&key) };
+    let Signed { id, certificate, record } = signing.sign().await?;
+    let (material, now, vault) = (&authority.generation.material, clock(node), vault_of(node)?);
+    let chain = certificate.to_pem()
+        + &material.intermediate_pem
+        + &material.cross_pems(now).collect::<String>();
+    let roots = node.core.state.read(|view| trusted_roots(view.state, &spec.ca, now)).concat();
+    let mut values = vec![
+        seal(&vault, variable(policy, CERTIFICATE)?, chain.into_bytes())?,
+        seal(&vault, variable(policy, KEY)?, key.to_pem().as_bytes().to_vec())?,
+    ];
     values.extend(seal_roots(node, &vault, policy, &roots)?);
-    // Certificates that are cut short by their CA are renewed in the same part of their life.
-    let life = certificate.not_after.0 - now.0;
-    let share =
-        spec.renew.as_millis() * u128::from(life.unsigned_abs()) / spec.life.as_millis().max(1);
-    let renew = i64::try_from(share).unwrap_or(life);
-    let renew_at = Timestamp(certificate.not_after.0 - renew);
-    let (settings, roots) = (spec.settings, short_digest(&roots));
-    Ok(CertificateCommand::IssueDeclared {
+    // A certificate that its CA cuts short is renewed after the same share of its lifetime.
+    let renew = certificate.not_after.since(now).mul_f64(spec.renew.div_duration_f64(spec.life));
+    let renew_at = certificate.not_after.before(renew);
+    let serial = id.serial;
+    let command = CertificateCommand::IssueDeclared {
         policy: policy.clone(),
         id,
-        certificate,
-        issuance,
+        certificate: record,
+        issuance: Issuance {
+            replaces: order.replaces,
+            ..issuance_of(&certificate, Protocol::Policy)
+        },
         usage: spec.usage,
-        material: DeclaredMaterial { values, settings, roots, renew_at },
-    })
+        material: DeclaredMaterial {
+            values,
+            settings: spec.settings,
+            roots: short_digest(&roots),
+            renew_at,
+        },
+    };
+    Ok((command, serial))
 }
 
 fn seal(vault: &Vault, variable: ResourceId, value: Vec<u8>) -> Result<DeclaredValue, CaError> {
@@ -308,7 +299,8 @@ fn write_roots(
             found.map_err(failed)?.ok_or_else(|| failed(format!("{id} has no value")))?;
         values.push(DeclaredValue { variable: id, value, fingerprint: fingerprint.0 });
     }
-    let roots = node.core.state.read(|view| trusted_roots(view.state, &spec.ca)).concat();
+    let roots =
+        node.core.state.read(|view| trusted_roots(view.state, &spec.ca, clock(node))).concat();
     values.extend(seal_roots(node, &*vault_of(node)?, policy, &roots)?);
     Ok(CertificateCommand::WriteRoots {
         policy: policy.clone(),
@@ -322,50 +314,13 @@ fn write_roots(
     })
 }
 
-async fn submit_audited(
-    node: &RunningNode,
-    policy: &ResourceId,
-    command: CertificateCommand,
-) -> Result<(), CaError> {
-    let did = if let CertificateCommand::IssueDeclared { id, .. } = &command {
-        format!("issued {} for", id.serial)
-    } else {
-        "changed the roots of".to_owned()
-    };
-    let record = Record {
-        at: clock(node),
-        request_id: String::new(),
-        message_id: "certificate",
-        operation: "issue".into(),
-        outcome: Outcome::Success,
-        severity: Severity::Info,
-        user: None,
-        authenticator: None,
-        service: None,
-        subject: vec![("resource".into(), policy.to_string())],
-        client_ip: String::new(),
-        policy: None,
-        message: format!("conclave {did} {policy}"),
-    };
-    let command = Command::ServiceCa(CaCommand::Certificate(Box::new(command)));
-    let (state, records) = (&node.core.state, [record]);
-    let (command, is_recorded) = with_audit(state, node.identity.node_id, &records, command);
-    match propose_at(&node.core.raft, state, Actor::Node, String::new(), command).await {
-        Ok(_) => {}
-        Err(ProposalFailure::Rejected(rejection)) => return Err(CaError::Rejected(rejection)),
-        Err(ProposalFailure::Failed(failure)) => return Err(CaError::Unavailable(failure.message)),
-    }
-    if !is_recorded && let Err(error) = node.spool.append(&records).await {
-        tracing::error!(%error, %policy, "certificate.audit");
-    }
-    Ok(())
-}
-
 /// The roots of an account that wait until everybody trusts them, and whether all declared certificates
 /// have them beside theirs. Returns the number of the generation and the entry that members must have.
-pub(crate) fn published_root(state: &State, root: &CaId) -> Option<(u32, Option<u64>)> {
-    use conclave_domain::service_ca::records::GenerationStatus;
-    debug_assert_eq!(root.name, ROOT);
+pub(crate) fn published_root(
+    state: &State,
+    root: &CaId,
+    now: Timestamp,
+) -> Option<(u32, Option<u64>)> {
     let cas = state.service_cas();
     let mut generations = cas.generations(root);
     let (number, generation) =
@@ -375,7 +330,7 @@ pub(crate) fn published_root(state: &State, root: &CaId) -> Option<(u32, Option<
         // One that cannot be written does not stop the others.
         let current = declaration.current.as_ref().filter(|_| declaration.failure.is_none());
         let Some(current) = current.filter(|_| policy.account() == &root.account) else { continue };
-        let roots = trusted_roots(state, &current.id.ca);
+        let roots = trusted_roots(state, &current.id.ca, now);
         if roots.contains(&generation.material.root_pem) {
             if current.roots != short_digest(&roots.concat()) {
                 return Some((number, None));

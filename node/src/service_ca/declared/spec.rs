@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use conclave_api::connect::port::CaError;
+use conclave_api::certificates::port::CaError;
 use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::service_ca::profile::{CaSettings, Profile, RESERVED_CAS};
+use conclave_domain::service_ca::profile::{CaSettings, Profile};
 use conclave_domain::service_ca::records::CaId;
-use conclave_domain::service_ca::trust::root_of;
 use conclave_domain::state::State;
 use serde_json::json;
 
-use crate::service_ca::signer::failed;
+use crate::service_ca::error::failed;
 
 /// Validity of certificates if neither the CA nor a profile limits it.
 const LIFE_MAX: Duration = Duration::from_hours(24 * 825);
@@ -18,8 +17,8 @@ const LIFE_MAX: Duration = Duration::from_hours(24 * 825);
 /// Where the key of a CA comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum KeyOrigin {
-    /// The cluster makes it, and the root of the account signs it.
-    Cluster,
+    /// The cluster makes it, and this root signs it.
+    Cluster(CaId),
     /// The cluster makes it, and another CA signs it.
     Outside,
     /// Variables have it.
@@ -49,12 +48,9 @@ impl CaSpec {
     /// Reads the annotations of a CA and the versions of its variables.
     pub(crate) fn read(state: &State, ca: &CaId) -> Result<Self, CaError> {
         let webservice = ca.resource().map_err(failed)?;
-        if state.resource(&webservice).is_none() || RESERVED_CAS.contains(&ca.name.as_str()) {
-            return Err(failed(format!("there is no CA {ca}")));
-        }
-        let annotations = state.annotations(&webservice);
-        let settings = CaSettings::parse(annotations.map(|(name, one)| (name, one.value.as_str())))
-            .map_err(failed)?;
+        let settings =
+            CaSettings::read(state, ca).ok_or_else(|| failed(format!("there is no CA {ca}")))?;
+        let settings = settings.map_err(failed)?;
         let variable = |name: &str| {
             ResourceId::new(ca.account.clone(), ResourceKind::Variable, name).map_err(failed)
         };
@@ -69,7 +65,8 @@ impl CaSpec {
                 chain: variable(chain)?,
             })),
             _ if settings.is_signed_outside => KeyOrigin::Outside,
-            _ => KeyOrigin::Cluster,
+            _ if settings.has_own_root => KeyOrigin::Cluster(ca.own_root()),
+            _ => KeyOrigin::Cluster(ca.shared_root()),
         };
         let text = match &origin {
             KeyOrigin::Variables(variables) => {
@@ -79,12 +76,13 @@ impl CaSpec {
                 json!({ "variables": all })
             }
             KeyOrigin::Outside => json!({ "signed-by": "outside" }),
-            KeyOrigin::Cluster => {
-                let root = state.service_cas().active_generation(&root_of(ca));
+            KeyOrigin::Cluster(root) => {
+                let root = state.service_cas().active_generation(root);
+                let field = if settings.has_own_root { "own-root" } else { "root" };
                 json!({
                     "key": settings.key.to_string(),
                     "names": settings.names,
-                    "root": root.map(|(number, _)| number),
+                    field: root.map(|(number, _)| number),
                 })
             }
         };
@@ -97,10 +95,7 @@ fn life_max(state: &State, webservice: &ResourceId, settings: &CaSettings) -> Du
     let prefix = format!("{}/", webservice.identifier());
     let below = state.resources_with_prefix(webservice.account(), &prefix);
     let profiles = below.filter(|(id, _)| id.kind() == ResourceKind::Webservice);
-    let lives = profiles.filter_map(|(id, _)| {
-        let annotations = state.annotations(id).map(|(name, one)| (name, one.value.as_str()));
-        Some(Profile::parse(annotations).ok()?.max_ttl)
-    });
+    let lives = profiles.filter_map(|(id, _)| Some(Profile::read(state, id).ok()?.max_ttl));
     let longest = lives.max().unwrap_or(LIFE_MAX);
     settings.max_ttl.map_or(longest, |max| max.min(longest.max(max)))
 }
@@ -110,15 +105,4 @@ pub(crate) fn has_workloads(state: &State, ca: &CaId) -> bool {
     let prefix = format!("conjur/{}/ca/", ca.name);
     let mut profiles = state.resources_with_prefix(&ca.account, &prefix);
     profiles.any(|(id, _)| state.annotation(id, "ca/uri").is_some())
-}
-
-/// The CAs that policies declare, in all accounts.
-pub(crate) fn declared_cas(state: &State) -> Vec<CaId> {
-    let webservices = state.resources(None, Some(ResourceKind::Webservice));
-    let found = webservices.filter_map(|(id, _)| {
-        let name = id.identifier().strip_prefix("conjur/")?.strip_suffix("/ca")?;
-        let is_taken = RESERVED_CAS.contains(&name) || name.is_empty();
-        (!is_taken).then(|| CaId { account: id.account().clone(), name: name.to_owned() })
-    });
-    found.collect()
 }

@@ -7,11 +7,10 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use conclave_api::certificates::port::CaError;
 use conclave_api::certificates::port::TokenOrder;
 use conclave_api::certificates::token_key_id;
-use conclave_api::connect::port::CaError;
 use conclave_domain::service_ca::certificate_command::CertificateCommand;
-use conclave_domain::service_ca::command::CaCommand;
 use conclave_domain::service_ca::issuance::{JwtKey, JwtKeyId};
 use conclave_domain::service_ca::records::CaId;
 use conclave_domain::state::State;
@@ -21,9 +20,8 @@ use serde_json::json;
 
 use super::spec::has_workloads;
 use crate::running_node::RunningNode;
-use crate::service_ca::context::vault_of;
-use crate::service_ca::service::{submit, wait_applied};
-use crate::service_ca::signer::{after, failed};
+use crate::service_ca::cluster::{commit, of_declared, vault_of};
+use crate::service_ca::error::failed;
 
 /// How long a key signs.
 const KEY_LIFE: Duration = Duration::from_hours(24 * 30);
@@ -52,14 +50,14 @@ pub(crate) fn next_step(state: &State, ca: &CaId, now: Timestamp) -> Option<KeyS
     let Some((number, newest)) = keys.last() else {
         return has_workloads(state, ca).then_some(KeyStep::Add(1));
     };
-    if after(newest.signs_since, KEY_LIFE) <= now {
+    if newest.signs_since.after(KEY_LIFE) <= now {
         return Some(KeyStep::Add(number + 1));
     }
-    let replaced = keys.windows(2).find(|pair| after(pair[1].1.signs_since, TOKEN_LIFE_MAX) < now);
+    let replaced = keys.windows(2).find(|pair| pair[1].1.signs_since.after(TOKEN_LIFE_MAX) < now);
     replaced.map(|pair| KeyStep::Remove(JwtKeyId { ca: ca.clone(), number: pair[0].0 }))
 }
 
-pub(super) fn has_key(node: &RunningNode, ca: &CaId) -> bool {
+pub(in crate::service_ca) fn has_key(node: &RunningNode, ca: &CaId) -> bool {
     node.core.state.read(|view| view.state.service_cas().jwt_keys(ca).next().is_some())
 }
 
@@ -78,16 +76,14 @@ pub(crate) async fn add_key(
     let key = JwtKey {
         public_key: pair.public_key().as_ref().to_vec(),
         key: vault_of(node)?.seal_labelled(&id.key_label(), &secret).map_err(failed)?,
-        signs_since: if number == 1 { now } else { after(now, PUBLISHED_BEFORE) },
+        signs_since: if number == 1 { now } else { now.after(PUBLISHED_BEFORE) },
         created: LogIndex(0),
     };
-    let command = CaCommand::Certificate(Box::new(CertificateCommand::AddJwtKey { id, key }));
-    let index = submit(node, None, command).await?;
-    wait_applied(node, index).await
+    commit(node, None, of_declared(CertificateCommand::AddJwtKey { id, key })).await.map(drop)
 }
 
 /// Signs a token.
-pub(super) fn sign(
+pub(in crate::service_ca) fn sign(
     node: &RunningNode,
     order: &TokenOrder,
     now: Timestamp,

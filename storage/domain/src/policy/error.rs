@@ -288,6 +288,9 @@ pub enum InvalidRecord {
          'federation-token'"
     )]
     DynamicMethod(String),
+    /// An annotation of a CA, a profile or a declared certificate is unknown or invalid.
+    #[error("In {0}")]
+    CertificateAnnotation(String),
     /// The lifetime of a dynamic secret is out of range.
     #[error(
         "The annotation 'dynamic/ttl' of variable '{variable}' must be an integer between {least} and {most}"

@@ -16,9 +16,7 @@ use super::issuance::{
     Declaration, DeclaredCertificate, Issuance, JwtKey, JwtKeyId, Protocol, SignedCertificate,
 };
 use super::names::SubjectName;
-use super::profile::{
-    CaSettings, CertificateUsage, OWN_NAMES, Profile, RESERVED_CAS, conjur_names,
-};
+use super::profile::{CaSettings, CertificateUsage, OWN_NAMES, Profile, conjur_names};
 use super::records::{CaFailure, CaId, CertificateId, GenerationId, IssuedCertificate, Serial};
 use super::reserved::is_reserved;
 use crate::command::Actor;
@@ -156,8 +154,11 @@ impl CaDecision<'_> {
             CertificateCommand::RemoveCa { ca } => {
                 self.require_node()?;
                 let is_declared = self.state.resource(&resource(ca.resource())?).is_some();
-                let is_used = self.cas().has_valid_certificate(ca, self.at);
-                if is_declared || is_used || ca.name == "connect" {
+                let is_used = match ca.owner() {
+                    Some(owner) => self.cas().ca(&owner).is_some(),
+                    None => self.cas().has_valid_certificate(ca, self.at),
+                };
+                if is_declared || is_used || ca.is_mesh() {
                     return invalid(format!("the CA {ca} is still used"));
                 }
                 single(CaEvent::Certificate(CertificateEvent::CaRemoved { ca: ca.clone() }))
@@ -283,22 +284,15 @@ impl CaDecision<'_> {
 
     fn ca_settings(&self, ca: &CaId) -> Result<CaSettings, Rejection> {
         let webservice = resource(ca.resource())?;
-        let is_there = self.state.resource(&webservice).is_some();
-        if !is_there || RESERVED_CAS.contains(&ca.name.as_str()) {
-            return Err(Rejection::NotFound { resource: webservice });
-        }
-        CaSettings::parse(self.annotations(&webservice)).map_err(Rejection::Invalid)
+        let settings = CaSettings::read(self.state, ca);
+        settings.ok_or(Rejection::NotFound { resource: webservice })?.map_err(Rejection::Invalid)
     }
 
     fn profile(&self, webservice: &ResourceId) -> Result<Profile, Rejection> {
         if self.state.resource(webservice).is_none() {
             return Err(Rejection::NotFound { resource: webservice.clone() });
         }
-        Profile::parse(self.annotations(webservice)).map_err(Rejection::Invalid)
-    }
-
-    fn annotations(&self, resource: &ResourceId) -> impl Iterator<Item = (&str, &str)> {
-        self.state.annotations(resource).map(|(name, one)| (name, one.value.as_str()))
+        Profile::read(self.state, webservice).map_err(Rejection::Invalid)
     }
 
     fn issued(

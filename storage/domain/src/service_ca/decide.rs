@@ -68,7 +68,7 @@ impl CaDecision<'_> {
                 single(CaEvent::CertificatesSwept { ca: ca.clone(), serials })
             }
             CaCommand::ChangeIntention { id, change } => {
-                let ca = CaId { account: id.account.clone(), name: "connect".to_owned() };
+                let ca = CaId::mesh(id.account.clone());
                 self.authorize("update", &ca)?;
                 let names = [&id.source, &id.destination];
                 if names

@@ -46,6 +46,11 @@ impl SubjectName {
         }
     }
 
+    /// An IP address, or else a DNS name.
+    pub fn host(text: &str) -> Self {
+        text.parse().map_or_else(|_| Self::Dns(text.to_ascii_lowercase()), Self::Address)
+    }
+
     /// The name without its kind.
     pub fn value(&self) -> String {
         match self {
@@ -58,7 +63,7 @@ impl SubjectName {
     /// label above at least two others, or a SPIFFE id.
     pub fn is_valid(&self) -> bool {
         match self {
-            Self::Uri(uri) => is_spiffe_id(uri),
+            Self::Uri(uri) => SpiffeId::parse(uri).is_some(),
             Self::Dns(name) => is_dns_name(name),
             Self::Address(_) => true,
         }
@@ -85,18 +90,34 @@ fn is_dns_name(name: &str) -> bool {
         && labels.split('.').all(is_label)
 }
 
-fn is_spiffe_id(uri: &str) -> bool {
-    let Some(rest) = uri.strip_prefix("spiffe://") else { return false };
-    let (domain, path) = rest.split_once('/').map_or((rest, None), |(one, path)| (one, Some(path)));
-    let is_domain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b"-_.".contains(&b);
-    let is_segment = |segment: &str| {
-        !matches!(segment, "" | "." | "..")
-            && segment.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b))
-    };
-    uri.len() <= SPIFFE_BYTES_MAX
-        && (1..=255).contains(&domain.len())
-        && domain.bytes().all(is_domain)
-        && path.is_none_or(|path| path.split('/').all(is_segment))
+/// A valid SPIFFE ID.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SpiffeId<'a> {
+    /// Its trust domain.
+    pub trust_domain: &'a str,
+    /// Its path without the leading slash; empty for the ID of a trust domain.
+    pub path: &'a str,
+}
+
+impl<'a> SpiffeId<'a> {
+    /// Parses a URI by the rules of the SPIFFE ID standard.
+    pub fn parse(uri: &'a str) -> Option<Self> {
+        let rest = uri.strip_prefix("spiffe://")?;
+        let (domain, path) =
+            rest.split_once('/').map_or((rest, None), |(one, path)| (one, Some(path)));
+        let is_domain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b"-_.".contains(&b);
+        let is_valid = uri.len() <= SPIFFE_BYTES_MAX
+            && (1..=255).contains(&domain.len())
+            && domain.bytes().all(is_domain)
+            && path.is_none_or(|path| path.split('/').all(Self::is_segment));
+        is_valid.then(|| Self { trust_domain: domain, path: path.unwrap_or_default() })
+    }
+
+    /// Whether a text is valid as one segment of the path.
+    pub fn is_segment(text: &str) -> bool {
+        !matches!(text, "" | "." | "..")
+            && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b))
+    }
 }
 
 /// Whether a pattern covers a DNS name: `db.example.com` itself, `.example.com` whatever is below.

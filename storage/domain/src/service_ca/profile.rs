@@ -8,18 +8,13 @@ use std::time::Duration;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use super::annotations::{Annotations, invalid};
 use super::names::{SubjectName, covers_dns};
 use super::records::CaId;
-use crate::duration;
-use crate::id::{ResourceKind, RoleId};
+pub use super::records::{RESERVED_CAS, ROOT};
+use crate::id::{ResourceId, ResourceKind, RoleId};
+use crate::state::State;
 
-/// Names of CAs that policies cannot declare: they are parts of Vault's paths, the service mesh and the
-/// Longest duration in an annotation.
-const DURATION_MAX: Duration = Duration::from_hours(24 * 36_525);
-/// root of the others.
-pub const RESERVED_CAS: [&str; 5] = ["sys", "auth", "agent", "connect", ROOT];
-/// The name of the CA that signs the others of an account.
-pub const ROOT: &str = "root";
 /// The annotation of a host with its own names.
 pub const OWN_NAMES: &str = "ca/names";
 
@@ -29,8 +24,8 @@ const TTL: Duration = Duration::from_hours(24 * 90);
 const WORKLOAD_TTL: Duration = Duration::from_hours(1);
 /// Longest validity if a CA or profile does not set it: what Apple's clients accept at most.
 const TTL_MAX: Duration = Duration::from_hours(24 * 825);
-/// How long certificates stay in the inventory after their end.
-const KEPT: Duration = Duration::from_hours(24 * 30);
+/// The default of `ca/keep`.
+pub const KEPT: Duration = Duration::from_hours(24 * 30);
 /// How often bundles should be fetched, unless a CA says otherwise.
 pub const REFRESH_HINT: Duration = Duration::from_mins(5);
 /// Where `ca/uri` has the id of the host.
@@ -48,6 +43,18 @@ pub enum CertificateUsage {
     Both,
 }
 
+impl CertificateUsage {
+    /// Reads the value of an annotation.
+    pub fn parse(text: &str) -> Option<Self> {
+        match text {
+            "server" => Some(Self::Server),
+            "client" => Some(Self::Client),
+            "both" => Some(Self::Both),
+            _ => None,
+        }
+    }
+}
+
 /// A kind of key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyType {
@@ -55,6 +62,8 @@ pub enum KeyType {
     EcP256,
     /// NIST P-384.
     EcP384,
+    /// NIST P-521.
+    EcP521,
     /// RSA with so many bits.
     Rsa(u16),
     /// Ed25519.
@@ -80,6 +89,7 @@ impl fmt::Display for KeyType {
         match self {
             Self::EcP256 => f.write_str("ec-p256"),
             Self::EcP384 => f.write_str("ec-p384"),
+            Self::EcP521 => f.write_str("ec-p521"),
             Self::Rsa(bits) => write!(f, "rsa-{bits}"),
             Self::Ed25519 => f.write_str("ed25519"),
         }
@@ -128,9 +138,11 @@ pub struct CaSettings {
     pub certificate_chain: Option<String>,
     /// Whether another CA signs its certificate.
     pub is_signed_outside: bool,
+    /// Whether it has a root of its own instead of the account's.
+    pub has_own_root: bool,
     /// The URL at which clients find its revocation lists, if certificates shall name one.
     pub public_url: Option<String>,
-    /// How long certificates stay in the inventory after their end.
+    /// How long expired certificates stay in the inventory, and how long its keys outlive its declaration.
     pub keep: Duration,
     /// How often other trust domains should fetch its bundle, and so how long a new root waits.
     pub refresh_hint: Duration,
@@ -161,52 +173,6 @@ pub struct Profile {
     pub own_names: bool,
 }
 
-/// Reads annotations. The first error counts.
-struct Annotations<'a>(Vec<(&'a str, &'a str)>);
-
-impl<'a> Annotations<'a> {
-    fn text(&self, name: &str) -> Option<&'a str> {
-        let found = self.0.iter().find(|(known, _)| *known == name)?;
-        Some(found.1.trim()).filter(|text| !text.is_empty())
-    }
-
-    fn words(&self, name: &str) -> Vec<&'a str> {
-        let text = self.text(name).unwrap_or_default();
-        text.split([' ', ',', '\n', '\t']).filter(|word| !word.is_empty()).collect()
-    }
-
-    fn each<T>(
-        &self,
-        name: &str,
-        remedy: &str,
-        parse: impl Fn(&str) -> Option<T>,
-    ) -> Result<Vec<T>, String> {
-        let words = self.words(name).into_iter();
-        words.map(|word| parse(word).ok_or_else(|| invalid(name, word, remedy))).collect()
-    }
-
-    fn duration(&self, name: &str) -> Result<Option<Duration>, String> {
-        let Some(text) = self.text(name) else { return Ok(None) };
-        let parsed = duration::parse(text);
-        let parsed = parsed.filter(|parsed| !parsed.is_zero() && *parsed <= DURATION_MAX);
-        parsed.map(Some).ok_or_else(|| {
-            invalid(name, text, "write a duration such as P90D or PT1H, 100 years at most")
-        })
-    }
-
-    fn flag(&self, name: &str) -> Result<bool, String> {
-        match self.text(name) {
-            None | Some("false") => Ok(false),
-            Some("true") => Ok(true),
-            Some(text) => Err(invalid(name, text, "write true or false")),
-        }
-    }
-}
-
-fn invalid(name: &str, value: &str, remedy: &str) -> String {
-    format!("the annotation {name} is {value:?}: {remedy}")
-}
-
 const DNS_REMEDY: &str = "write a name such as db.example.com, or .example.com for all below it";
 
 fn dns_pattern(word: &str) -> Option<String> {
@@ -216,14 +182,21 @@ fn dns_pattern(word: &str) -> Option<String> {
 }
 
 impl CaSettings {
-    /// From the annotations of the CA's webservice.
+    /// Reads the annotations of a CA's webservice; `None` if no policy declares the CA.
     ///
-    /// # Errors
-    /// A text that names the annotation, its value and the remedy.
-    pub fn parse<'a>(
-        annotations: impl Iterator<Item = (&'a str, &'a str)>,
-    ) -> Result<Self, String> {
-        let found = Annotations(annotations.collect());
+    /// The error names the annotation, its value and the remedy.
+    pub fn read(state: &State, ca: &CaId) -> Option<Result<Self, String>> {
+        let webservice =
+            ca.resource().ok().filter(|id| !ca.is_reserved() && state.resource(id).is_some())?;
+        Some(Annotations::of(state, &webservice).parse(Self::parse))
+    }
+
+    /// Whether a root of the cluster signs it.
+    pub fn is_signed_by_cluster(&self) -> bool {
+        self.private_key.is_none() && !self.is_signed_outside
+    }
+
+    pub(super) fn parse(found: &Annotations<'_>) -> Result<Self, String> {
         let variable = |name: &str| found.text(name).map(str::to_owned);
         let keys = found.each("ca/key", "write ec-p256, ec-p384 or rsa-3072", KeyType::parse)?;
         if let Some(KeyType::Ed25519) = keys.first() {
@@ -243,6 +216,11 @@ impl CaSettings {
                     return Err(invalid("ca/signed-by", text, "write outside, or omit it"));
                 }
             },
+            has_own_root: match found.text("ca/root").filter(|_| found.has_current_rules()) {
+                None | Some("shared") => false,
+                Some("own") => true,
+                Some(text) => return Err(invalid("ca/root", text, "write own or shared")),
+            },
             public_url: match found.text("ca/public-url") {
                 Some(text) if !text.starts_with("http://") => {
                     return Err(invalid("ca/public-url", text, "write a URL with http://"));
@@ -252,6 +230,10 @@ impl CaSettings {
             keep: found.duration("ca/keep")?.unwrap_or(KEPT),
             refresh_hint: found.duration("ca/refresh-hint")?.unwrap_or(REFRESH_HINT),
         };
+        if settings.has_own_root && !settings.is_signed_by_cluster() {
+            let remedy = "remove it, because this CA is signed by a CA outside the cluster";
+            return Err(invalid("ca/root", "own", remedy));
+        }
         let missing = match (&settings.private_key, &settings.certificate_chain) {
             (Some(_), None) => "ca/certificate-chain",
             (None, Some(_)) => "ca/private-key",
@@ -278,20 +260,17 @@ impl CaSettings {
 }
 
 impl Profile {
-    /// From the annotations of the profile's webservice.
+    /// Reads the annotations of a profile's webservice.
     ///
     /// # Errors
     /// A text that names the annotation, its value and the remedy.
-    pub fn parse<'a>(
-        annotations: impl Iterator<Item = (&'a str, &'a str)>,
-    ) -> Result<Self, String> {
-        let found = Annotations(annotations.collect());
-        let usage = match found.text("ca/usage") {
-            None | Some("server") => CertificateUsage::Server,
-            Some("client") => CertificateUsage::Client,
-            Some("both") => CertificateUsage::Both,
-            Some(text) => return Err(invalid("ca/usage", text, "write server, client or both")),
-        };
+    pub fn read(state: &State, webservice: &ResourceId) -> Result<Self, String> {
+        Annotations::of(state, webservice).parse(Self::parse)
+    }
+
+    pub(super) fn parse(found: &Annotations<'_>) -> Result<Self, String> {
+        let usage =
+            found.choice("ca/usage", "write server, client or both", CertificateUsage::parse)?;
         let network = |word: &str| {
             word.parse::<IpNet>().ok().or_else(|| word.parse::<IpAddr>().ok().map(IpNet::from))
         };
@@ -317,8 +296,14 @@ impl Profile {
         let is_for_workloads = dns.is_empty() && ip.is_empty() && !uri.is_empty();
         let max_ttl = found.duration("ca/max_ttl")?.unwrap_or(TTL_MAX);
         let usual = if is_for_workloads { WORKLOAD_TTL } else { TTL };
+        // The X509-SVID standard requires both usages.
+        let is_svid = is_for_workloads && found.has_current_rules();
         Ok(Self {
-            usage,
+            usage: usage.unwrap_or(if is_svid {
+                CertificateUsage::Both
+            } else {
+                CertificateUsage::Server
+            }),
             dns,
             ip,
             uri,
@@ -404,7 +389,7 @@ impl Profile {
                 .keys
                 .iter()
                 .any(|known| matches!(known, KeyType::Rsa(bits_min) if bits >= *bits_min)),
-            KeyType::EcP256 | KeyType::EcP384 => self.keys.contains(&key),
+            KeyType::EcP256 | KeyType::EcP384 | KeyType::EcP521 => self.keys.contains(&key),
         }
     }
 }
@@ -464,7 +449,7 @@ mod tests {
     use super::*;
 
     fn profile(annotations: &[(&'static str, &'static str)]) -> Result<Profile, String> {
-        Profile::parse(annotations.iter().copied())
+        Profile::parse(&Annotations::new(annotations.to_vec(), true))
     }
 
     fn host(id: &str) -> RoleId {
@@ -498,7 +483,8 @@ mod tests {
                 "{error}"
             );
         }
-        let half = CaSettings::parse([("ca/private-key", "ca/key")].into_iter()).unwrap_err();
+        let half = CaSettings::parse(&Annotations::new(vec![("ca/private-key", "ca/key")], true))
+            .unwrap_err();
         assert!(half.contains("ca/certificate-chain is missing"), "{half}");
     }
 
@@ -559,7 +545,8 @@ mod tests {
 
     #[test]
     fn constrained_ca_signs_only_for_its_domains() {
-        let settings = CaSettings::parse([("ca/names", "corp.example")].into_iter()).unwrap();
+        let settings =
+            CaSettings::parse(&Annotations::new(vec![("ca/names", "corp.example")], true)).unwrap();
         assert!(settings.allows(&dns("corp.example")) && settings.allows(&dns("a.corp.example")));
         assert!(!settings.allows(&dns("bacon")) && settings.allows(&uri("spiffe://x/a")));
         assert!(!settings.allows(&SubjectName::Address([10, 0, 0, 1].into())));

@@ -6,6 +6,15 @@ use crate::id::{AccountName, IdError, ResourceId, ResourceKind, RoleId};
 use crate::sealed::{self, Sealed};
 use crate::time::{LogIndex, Timestamp};
 
+/// The name of the root that the CAs of an account share.
+pub const ROOT: &str = "root";
+/// The name of the CA of the service mesh.
+const MESH: &str = "connect";
+/// Names that policy cannot give to a CA, because they are in use or are parts of Vault's paths.
+pub const RESERVED_CAS: [&str; 5] = ["sys", "auth", "agent", MESH, ROOT];
+/// Follows the name of a CA in the name of its own root.
+const OWN_ROOT_SUFFIX: &str = ":root";
+
 /// Identifies a CA.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CaId {
@@ -21,7 +30,8 @@ impl CaId {
     /// # Errors
     /// When the name is too long for an id.
     pub fn resource(&self) -> Result<ResourceId, IdError> {
-        let id = format!("conjur/{}/ca", self.name);
+        let name = self.name.strip_suffix(OWN_ROOT_SUFFIX).unwrap_or(&self.name);
+        let id = format!("conjur/{name}/ca");
         ResourceId::new(self.account.clone(), ResourceKind::Webservice, &id)
     }
 
@@ -32,6 +42,51 @@ impl CaId {
     pub fn profile_resource(&self, profile: &str) -> Result<ResourceId, IdError> {
         let id = format!("conjur/{}/ca/{profile}", self.name);
         ResourceId::new(self.account.clone(), ResourceKind::Webservice, &id)
+    }
+
+    /// The CA whose webservice this is, or would be.
+    pub fn of_webservice(id: &ResourceId) -> Option<Self> {
+        let name = id.identifier().strip_prefix("conjur/")?.strip_suffix("/ca")?;
+        let is_ca = id.kind() == ResourceKind::Webservice && !name.is_empty();
+        is_ca.then(|| Self { account: id.account().clone(), name: name.to_owned() })
+    }
+
+    /// The CA of the service mesh in an account.
+    pub fn mesh(account: AccountName) -> Self {
+        Self { account, name: MESH.to_owned() }
+    }
+
+    /// The root that the CAs of its account share.
+    #[must_use]
+    pub fn shared_root(&self) -> Self {
+        Self { account: self.account.clone(), name: ROOT.to_owned() }
+    }
+
+    /// The root that it has with `ca/root: own`. The privileges on a CA also apply to this root.
+    #[must_use]
+    pub fn own_root(&self) -> Self {
+        Self { account: self.account.clone(), name: format!("{}{OWN_ROOT_SUFFIX}", self.name) }
+    }
+
+    /// If this is the own root of a CA, that CA.
+    pub fn owner(&self) -> Option<Self> {
+        let name = self.name.strip_suffix(OWN_ROOT_SUFFIX)?;
+        Some(Self { account: self.account.clone(), name: name.to_owned() })
+    }
+
+    /// Whether it is the CA of the service mesh.
+    pub fn is_mesh(&self) -> bool {
+        self.name == MESH
+    }
+
+    /// Whether it is a shared or own root, which signs only other CAs.
+    pub fn is_root(&self) -> bool {
+        self.name == ROOT || self.name.ends_with(OWN_ROOT_SUFFIX)
+    }
+
+    /// Whether policy cannot declare a CA with its name.
+    pub fn is_reserved(&self) -> bool {
+        self.is_root() || RESERVED_CAS.contains(&self.name.as_str())
     }
 
     /// The label with which its secret settings are sealed.
@@ -140,7 +195,7 @@ pub struct CaConfig {
     pub force_without_cross_signing: bool,
 }
 
-/// Why a CA cannot sign at the moment.
+/// Why a CA cannot sign, or why a change to it cannot be completed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaFailure {
     /// The error message.
@@ -162,7 +217,7 @@ pub struct ServiceCa {
     pub modified: LogIndex,
     /// Log index of the last change of any of its generations.
     pub generations_modified: LogIndex,
-    /// Why it cannot sign at the moment.
+    /// Why it cannot sign, or why a change to it cannot be completed.
     pub failure: Option<CaFailure>,
 }
 
@@ -191,6 +246,19 @@ pub struct SigningMaterial {
     pub key: Sealed,
     /// End of validity of the certificate that signs.
     pub not_after: Timestamp,
+}
+
+impl SigningMaterial {
+    /// The certificate that signs, followed by its chain and the root.
+    pub fn chain_pem(&self) -> String {
+        [&*self.intermediate_pem, &*self.root_pem].concat()
+    }
+
+    /// The cross-signed certificates that have not expired.
+    pub fn cross_pems(&self, now: Timestamp) -> impl Iterator<Item = &str> {
+        let valid = self.cross_certificates.iter().filter(move |cross| now < cross.not_after);
+        valid.map(|cross| cross.pem.as_str())
+    }
 }
 
 /// Whether a generation signs.
@@ -276,7 +344,7 @@ pub struct Leaf {
 pub struct RevocationList {
     /// Its number, which only grows.
     pub number: u64,
-    /// The signed list, as DER.
+    /// The signed list, as DER; empty if a Vault has the key.
     pub der: Vec<u8>,
     /// When the next one is due at the latest.
     pub next_update: Timestamp,

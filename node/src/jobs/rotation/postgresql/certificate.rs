@@ -6,6 +6,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use conclave_domain::service_ca::names::SubjectName;
+use conclave_domain::service_ca::profile::CertificateUsage;
+use conclave_domain::time::Timestamp;
+use conclave_x509::{Certificate, PathError, Trust};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
@@ -14,16 +18,6 @@ use rustls::{
     SignatureScheme,
 };
 use rustls_pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
-use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::GeneralName;
-use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};
-use x509_parser::prelude::{FromDer, X509Version};
-use x509_parser::time::ASN1Time;
-
-use crate::certificates::check::has_signed;
-
-/// Maximum number of intermediates between the server's certificate and one in `ca-cert`.
-const INTERMEDIATES_MAX: usize = 8;
 
 /// What is wrong with a certificate, and what to do. Contains no names: they are values of
 /// variables.
@@ -116,10 +110,11 @@ impl DatabaseCertVerifier {
         host: &ServerName<'_>,
         now: UnixTime,
     ) -> Result<(), InvalidServerCertificate> {
-        let now = i64::try_from(now.as_secs()).map_err(|_| InvalidServerCertificate::Expired)?;
-        let now = ASN1Time::from_timestamp(now).map_err(|_| InvalidServerCertificate::Expired)?;
+        let seconds =
+            i64::try_from(now.as_secs()).map_err(|_| InvalidServerCertificate::Expired)?;
+        let now = Timestamp(seconds.saturating_mul(1000));
         let leaf = parse_certificate(own).ok_or(InvalidServerCertificate::Malformed)?;
-        if !leaf.validity().is_valid_at(now) {
+        if !(leaf.not_before..=leaf.not_after).contains(&now) {
             return Err(InvalidServerCertificate::Expired);
         }
         if !is_for_servers(&leaf) {
@@ -133,95 +128,46 @@ impl DatabaseCertVerifier {
         }
         let pinned: Vec<_> = self.pinned.iter().filter_map(parse_certificate).collect();
         let sent: Vec<_> = sent.iter().filter_map(parse_certificate).collect();
-        let mut certificate = &leaf;
-        for between in 0..=INTERMEDIATES_MAX {
-            let signs = |signer: &&X509Certificate<'_>| {
-                may_sign(signer, between)
-                    && is_strong(certificate)
-                    && has_signed(signer, certificate)
-            };
-            if let Some(root) = pinned.iter().find(signs) {
-                let alive = root.validity().is_valid_at(now);
-                return if alive { Ok(()) } else { Err(InvalidServerCertificate::Expired) };
+        match Trust::new(&pinned, &sent, now).validate_leaf(&leaf) {
+            Ok(path) if path.certificates().iter().all(is_for_servers) => Ok(()),
+            Err(PathError::Expired { .. } | PathError::NotYetValid { .. }) => {
+                Err(InvalidServerCertificate::Expired)
             }
-            // A certificate without extensions does not say that it may sign, so it must be in
-            // ca-cert.
-            let says_so = |signer: &&X509Certificate<'_>| signer.version() == X509Version::V3;
-            let next = sent
-                .iter()
-                .filter(says_so)
-                .find(signs)
-                .ok_or(InvalidServerCertificate::UnknownIssuer)?;
-            if !next.validity().is_valid_at(now) {
-                return Err(InvalidServerCertificate::Expired);
-            }
-            certificate = next;
+            Ok(_) | Err(_) => Err(InvalidServerCertificate::UnknownIssuer),
         }
-        Err(InvalidServerCertificate::UnknownIssuer)
     }
 }
 
-fn parse_certificate<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
-    X509Certificate::from_der(certificate).ok().map(|(_, certificate)| certificate)
+fn parse_certificate(certificate: &CertificateDer<'_>) -> Option<Certificate> {
+    Certificate::from_der(certificate).ok()
 }
 
-/// Whether it may sign a certificate with so many others between them.
-fn may_sign(signer: &X509Certificate<'_>, between: usize) -> bool {
-    if signer.version() == X509Version::V1 {
-        return signer.subject() == signer.issuer();
-    }
-    let is_authority = signer.basic_constraints().ok().flatten().is_some_and(|extension| {
-        let depth = extension.value.path_len_constraint;
-        extension.value.ca && depth.is_none_or(|most| between <= most as usize)
-    });
-    let usage = signer.key_usage();
-    let signs = usage.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
-    // Name constraints are not checked here, so certificates that have them are not accepted as
-    // signers.
-    let is_free = signer.name_constraints().is_ok_and(|constraints| constraints.is_none());
-    is_authority && signs && is_free && is_for_servers(signer)
-}
-
-fn is_for_servers(certificate: &X509Certificate<'_>) -> bool {
-    certificate
-        .extended_key_usage()
-        .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.any || usage.value.server_auth))
-}
-
-fn is_strong(certificate: &X509Certificate<'_>) -> bool {
-    let algorithm = &certificate.signature_algorithm.algorithm;
-    *algorithm != OID_PKCS1_SHA1WITHRSA && *algorithm != OID_SHA1_WITH_RSA
+fn is_for_servers(certificate: &Certificate) -> bool {
+    matches!(certificate.usage(), Some(CertificateUsage::Server | CertificateUsage::Both))
 }
 
 /// The common name counts only if there is no alternative name of the same type (DNS or IP
 /// address).
-fn is_for_host(certificate: &X509Certificate<'_>, host: &ServerName<'_>) -> bool {
+fn is_for_host(certificate: &Certificate, host: &ServerName<'_>) -> bool {
     let host = host.to_str();
     let address = host.parse::<IpAddr>().ok();
-    let Ok(names) = certificate.subject_alternative_name() else { return false };
-    let mut by_subject = true;
-    for name in names.iter().flat_map(|names| &names.value.general_names) {
-        let fits = match (name, address) {
-            (GeneralName::DNSName(pattern), None) => matches_host(pattern, &host),
-            (GeneralName::IPAddress(bytes), Some(IpAddr::V4(address))) => {
-                address.octets().as_slice() == *bytes
-            }
-            (GeneralName::IPAddress(bytes), Some(IpAddr::V6(address))) => {
-                address.octets().as_slice() == *bytes
-            }
-            _ => continue,
-        };
-        if fits {
-            return true;
-        }
-        by_subject = false;
-    }
-    let common = certificate.subject().iter_common_name().next();
-    let common = common.and_then(|name| name.as_str().ok());
-    by_subject
-        && common.is_some_and(|name| {
-            if address.is_some() { name == host } else { matches_host(name, &host) }
+    let matches: Vec<bool> = certificate
+        .alternative_names
+        .names
+        .iter()
+        .filter_map(|name| match (name, address) {
+            (SubjectName::Dns(pattern), None) => Some(matches_host(pattern, &host)),
+            (SubjectName::Address(own), Some(address)) => Some(*own == address),
+            _ => None,
         })
+        .collect();
+    if !matches.is_empty() {
+        return matches.contains(&true);
+    }
+    let common_names = certificate.subject.common_names();
+    common_names.first().is_some_and(|name| {
+        if address.is_some() { *name == host } else { matches_host(name, &host) }
+    })
 }
 
 /// `*.example.com` matches exactly one label.
@@ -269,7 +215,7 @@ impl ServerCertVerifier for DatabaseCertVerifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let certificate = parse_certificate(certificate).ok_or(CertificateError::BadEncoding)?;
-        let key = &certificate.public_key().subject_public_key.data;
+        let key = certificate.public_key.bits();
         let known = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
         let (_, known) = known.ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
         // TLS 1.2 does not say which curve is used, so try all.
@@ -287,7 +233,7 @@ impl ServerCertVerifier for DatabaseCertVerifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let certificate = parse_certificate(certificate).ok_or(CertificateError::BadEncoding)?;
-        let key = SubjectPublicKeyInfoDer::from(certificate.public_key().raw);
+        let key = SubjectPublicKeyInfoDer::from(certificate.public_key.der());
         verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
     }
 

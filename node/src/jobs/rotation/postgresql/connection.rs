@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use aws_lc_rs::digest;
 use bytes::BytesMut;
+use conclave_x509::{file, rustls_chain};
 use postgres_protocol::message::backend::Message;
 use rustls::ClientConfig;
-use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::config::SslNegotiation;
@@ -151,14 +151,12 @@ async fn client_config(
     checks_name: bool,
 ) -> Result<ClientConfig, RotationError> {
     let (roots, pinned) = if let Some(pem) = authorities {
-        let invalid_pem = || {
-            RotationError::new(
-                "the variable ca-cert contains no certificate: set it to PEM text, from BEGIN \
-                 CERTIFICATE to END CERTIFICATE",
-            )
-        };
-        let pinned: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-        let pinned = pinned.ok().filter(|pinned| !pinned.is_empty()).ok_or_else(invalid_pem)?;
+        let pinned = file::certificates(pem).map_err(|error| {
+            RotationError::new(format_args!(
+                "the variable ca-cert contains no certificate: {error}"
+            ))
+        })?;
+        let pinned = rustls_chain(&pinned);
         let mut roots = rustls::RootCertStore::empty();
         roots.add_parsable_certificates(pinned.iter().cloned());
         (roots, pinned)

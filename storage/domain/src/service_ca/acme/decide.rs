@@ -2,9 +2,12 @@
 //! hold at one moment: nonces and bindings are used once, and keys belong to one account.
 
 use super::command::{ACCOUNT_KEY, AcmeCommand, AcmeEvent, NONCE, Nonce, REPLACEMENT};
-use super::records::{AcmeAccount, AcmeBinding, AcmeId, AcmeOrder, OrderStatus, SpentId};
+use super::records::{
+    AcmeAccount, AcmeBinding, AcmeId, AcmeOrder, AuthorizationStatus, OrderStatus, SpentId,
+};
 use crate::command::Actor;
 use crate::event::Event;
+use crate::feature_level;
 use crate::id::{AccountName, RoleId};
 use crate::outcome::Rejection;
 use crate::service_ca::command::CaEvent;
@@ -69,7 +72,9 @@ impl CaDecision<'_> {
                 self.acme_account(&owner)?;
                 let spent = self.spend(&id.account, *nonce)?;
                 let place = usize::from(*place);
-                let is_open = order.status(self.at) != OrderStatus::Valid;
+                let is_open = order.status(self.at) != OrderStatus::Valid
+                    || authorization.status == AuthorizationStatus::Deactivated
+                        && self.state.feature_level() >= feature_level::CERTIFICATE_RULES;
                 if !is_open || place >= order.authorizations.len() {
                     return Ok(vec![spent]);
                 }

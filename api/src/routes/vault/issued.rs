@@ -1,0 +1,92 @@
+//! An issued certificate in the format of Vault's responses.
+
+use conclave_domain::service_ca::profile::KeyType;
+use conclave_domain::time::Timestamp;
+use serde_json::{Map, Value};
+use zeroize::Zeroizing;
+
+use super::body::{Fields, refused};
+use crate::certificates::chain::Chain;
+use crate::certificates::port::IssuedCertificate;
+use crate::error::ApiError;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Encoding {
+    Pem,
+    PemBundle,
+    Der,
+}
+
+/// The fields `format` and `private_key_format` of a request.
+#[derive(Clone, Copy)]
+pub(super) struct Format {
+    encoding: Encoding,
+    is_pkcs8: bool,
+}
+
+impl Format {
+    pub(super) fn read(fields: &Fields, has_private_key: bool) -> Result<Self, ApiError> {
+        let encoding = match fields.text("format").as_deref().map(String::as_str) {
+            None | Some("pem") => Encoding::Pem,
+            Some("pem_bundle") => Encoding::PemBundle,
+            Some("der") => Encoding::Der,
+            Some(other) => {
+                return Err(refused(format!("format is {other:?}: use pem, pem_bundle or der")));
+            }
+        };
+        let of_key = has_private_key.then(|| fields.text("private_key_format")).flatten();
+        let is_pkcs8 = match of_key.as_deref().map(String::as_str) {
+            None | Some("der" | "pem") => false,
+            Some("pkcs8") => true,
+            Some(other) => {
+                return Err(refused(format!(
+                    "private_key_format is {other:?}: use der, pem or pkcs8"
+                )));
+            }
+        };
+        Ok(Self { encoding, is_pkcs8 })
+    }
+
+    fn encode(self, pem: &str) -> String {
+        if self.encoding == Encoding::Der {
+            pem.lines().filter(|line| !line.starts_with("-----")).collect()
+        } else {
+            pem.trim_end().to_owned()
+        }
+    }
+}
+
+/// The `data` of the response. No other field may contain PEM, because some clients collect all of it.
+pub(super) fn document(
+    issued: &IssuedCertificate,
+    format: Format,
+    now: Timestamp,
+) -> Result<Value, ApiError> {
+    let chain = Chain::new(&issued.material, now);
+    let above: Vec<String> =
+        chain.with_root.iter().map(|one| format.encode(&one.to_pem())).collect();
+    let is_bundle = format.encoding == Encoding::PemBundle;
+    let mut bundle = Zeroizing::new(Vec::new());
+    let mut data = Map::new();
+    if let Some(key) = &issued.private_key {
+        let pem = if format.is_pkcs8 { Ok(key.to_pem()) } else { key.to_traditional_pem() };
+        let pem = pem.map_err(|_| ApiError::Internal("a new key cannot be encoded".to_owned()))?;
+        let kind = match key.key_type() {
+            KeyType::EcP256 | KeyType::EcP384 | KeyType::EcP521 => "ec",
+            KeyType::Rsa(_) => "rsa",
+            KeyType::Ed25519 => "ed25519",
+        };
+        bundle.extend(is_bundle.then(|| format.encode(&pem)));
+        data.insert("private_key".to_owned(), format.encode(&pem).into());
+        data.insert("private_key_type".to_owned(), kind.into());
+    }
+    bundle.push(format.encode(&issued.certificate.to_pem()));
+    bundle.extend(above.iter().filter(|_| is_bundle).cloned());
+    data.insert("certificate".to_owned(), bundle.join("\n").into());
+    data.insert("issuing_ca".to_owned(), above.first().cloned().into());
+    data.insert("ca_chain".to_owned(), above.into());
+    data.insert("serial_number".to_owned(), issued.serial.to_string().into());
+    data.insert("expiration".to_owned(), issued.certificate.not_after.seconds().into());
+    data.insert("not_before".to_owned(), issued.certificate.not_before.seconds().into());
+    Ok(Value::Object(data))
+}

@@ -1,0 +1,47 @@
+//! Chooses the name by which the nodes of a cluster verify each other, within the name constraints of its CA.
+
+use conclave_domain::certificates::{CLUSTER_CA, CLUSTER_CERT};
+use conclave_domain::state::State;
+use conclave_domain::time::Timestamp;
+use conclave_x509::Path;
+
+use super::check::{check_host, parse_chain, path_of_ca};
+use super::error::CertificateError;
+use super::plan::roots_pem;
+use super::template::{is_peer_name_of, nested_peer_name, peer_name, peer_name_in};
+
+/// A cluster keeps its peer name, because a node accepts only the name in its own certificate. A new one
+/// is chosen when a restore or a recovery has changed the cluster's ID.
+pub(super) fn choose_peer_name(
+    state: &State,
+    cluster_id: &str,
+    path: &Path,
+) -> Result<String, CertificateError> {
+    let standard = peer_name(cluster_id);
+    let Some((_, record)) = state.newest_certificate(CLUSTER_CERT) else { return Ok(standard) };
+    let Some(present) = peer_name_in(&parse_chain(&record.certificate.chain_pem)?[0]) else {
+        return Ok(standard);
+    };
+    if is_peer_name_of(cluster_id, &present) {
+        return Ok(present);
+    }
+    let nested = nested_peer_name(cluster_id, &present);
+    let needs_nesting = check_host(path, &standard).is_err() && check_host(path, &nested).is_ok();
+    Ok(if needs_nesting { nested } else { standard })
+}
+
+/// Checks that the CA in `state` can issue the certificate for the first node of a new cluster.
+///
+/// # Errors
+/// If the CA has expired, or does not permit one of the names.
+pub fn check_new_cluster(
+    state: &State,
+    cluster_id: &str,
+    hosts: &[String],
+    now: Timestamp,
+) -> Result<(), CertificateError> {
+    let Some((_, ca)) = state.newest_certificate(CLUSTER_CA) else { return Ok(()) };
+    let path = path_of_ca(&roots_pem(state), &ca.certificate.chain_pem, now)?;
+    let peer_name = choose_peer_name(state, cluster_id, &path)?;
+    hosts.iter().chain([&peer_name]).try_for_each(|host| check_host(&path, host))
+}

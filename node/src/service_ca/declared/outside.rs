@@ -1,0 +1,105 @@
+//! CAs with `ca/signed-by: outside`: their CSRs, and the certificates that another CA issues for them.
+
+use std::sync::Arc;
+
+use conclave_api::certificates::port::{CaCaller, CaError};
+use conclave_domain::service_ca::certificate_command::CertificateCommand;
+use conclave_domain::service_ca::issuance::SigningRequest;
+use conclave_domain::service_ca::records::{CaId, GenerationId};
+use conclave_domain::service_ca::rows::CaSecret;
+use conclave_x509::{Certificate, Name, write_csr};
+
+use super::material::{BY_OUTSIDE, from_chain};
+use super::spec::{CaSpec, KeyOrigin};
+use crate::running_node::RunningNode;
+use crate::service_ca::cluster::{check_level, clock, commit, of_declared, open_key, seal_key};
+use crate::service_ca::error::failed;
+use crate::service_ca::generation::{NewGeneration, generate_key, random_name};
+
+fn pending_request(node: &RunningNode, ca: &CaId) -> Option<SigningRequest> {
+    node.core.state.read(|view| view.state.service_cas().signing_request(ca).cloned())
+}
+
+/// Replaces or removes the pending CSR of a CA. The log checks that the caller may update the CA.
+pub(super) async fn set_request(
+    node: &RunningNode,
+    caller: Option<&CaCaller>,
+    ca: &CaId,
+    request: Option<SigningRequest>,
+) -> Result<(), CaError> {
+    commit(
+        node,
+        caller,
+        of_declared(CertificateCommand::SetSigningRequest { ca: ca.clone(), request }),
+    )
+    .await
+    .map(drop)
+}
+
+/// The CSR of a CA, as PEM. Its key waits in the state. The API has checked the caller's privilege.
+pub(in crate::service_ca) async fn signing_request(
+    node: &RunningNode,
+    caller: &CaCaller,
+    ca: &CaId,
+) -> Result<String, CaError> {
+    check_level(node)?;
+    let spec = node.core.state.read(|view| CaSpec::read(view.state, ca))?;
+    if spec.origin != KeyOrigin::Outside {
+        return Err(CaError::BadRequest(format!(
+            "the CA {ca} has no annotation ca/signed-by: outside"
+        )));
+    }
+    if let Some(pending) = pending_request(node, ca) {
+        // Someone may be about to sign it, and another key would make that certificate useless.
+        return Ok(pending.pem);
+    }
+    let key = generate_key(spec.settings.key).await?;
+    let subject =
+        Name::with_common_name(&format!("{} of {} {}", ca.name, ca.account, random_name()?));
+    let pem = write_csr(&key, &subject, &[], true).map_err(failed)?;
+    let key = seal_key(node, &CaSecret::RequestKey(ca.clone()).seal_label(), &key.to_pem())?;
+    set_request(
+        node,
+        Some(caller),
+        ca,
+        Some(SigningRequest { pem: pem.clone(), key, created_at: clock(node) }),
+    )
+    .await?;
+    Ok(pem)
+}
+
+/// The generation for a chain that was issued for the pending CSR.
+pub(super) fn imported(
+    node: &RunningNode,
+    ca: &CaId,
+    chain: &[Certificate],
+) -> Result<NewGeneration, CaError> {
+    let request = pending_request(node, ca).ok_or_else(|| {
+        CaError::BadRequest(format!(
+            "the CA {ca} has made no signing request; create one with `conclave cert ca-request`"
+        ))
+    })?;
+    let key = open_key(node, &CaSecret::RequestKey(ca.clone()).seal_label(), &request.key)?;
+    from_chain(BY_OUTSIDE, chain, key, clock(node))
+        .map_err(|reason| CaError::BadRequest(format!("the chain is refused: {reason}")))
+}
+
+/// The newest generation that was imported earlier, for a CA that is signed outside again.
+pub(super) fn earlier(node: &RunningNode, ca: &CaId) -> Result<NewGeneration, CaError> {
+    let now = clock(node);
+    let found = node.core.state.read(|view| {
+        let all =
+            view.state.service_cas().generations(ca).map(|(number, one)| (number, &one.material));
+        let usable =
+            all.filter(|(_, material)| material.provider == BY_OUTSIDE && now < material.not_after);
+        usable.last().map(|(number, material)| (number, material.clone()))
+    });
+    let (number, material) = found.ok_or_else(|| {
+        failed(format!(
+            "the CA {ca} waits for its certificate: have the request of `conclave cert ca-request` signed, and import the chain"
+        ))
+    })?;
+    let key = open_key(node, &GenerationId { ca: ca.clone(), number }.key_label(), &material.key)?;
+    let root = NewGeneration::of_root(BY_OUTSIDE, material.root_pem, Arc::new(key));
+    Ok(NewGeneration { intermediate_pem: material.intermediate_pem, ..root })
+}
