@@ -96,9 +96,9 @@ async fn node_that_does_not_apply_committed_entries_is_unhealthy_and_exits() {
 async fn long_write_and_slow_disk_do_not_trigger_the_watchdog() {
     let _alone = ALONE.lock().await;
     for fail_point in ["state.apply.write", "log.sync.before"] {
-        let busy = HangingNode::start(fail_point).await;
         // A second watchdog, whose requests never run, counts the checks that make a node step aside.
         let (_folder, other) = start_single_node("", |_| {}).await;
+        let busy = HangingNode::start(fail_point).await;
         let idle = Builder::new_current_thread().build().unwrap();
         let (_watchdog, message) = watch(&other, idle.handle().clone());
         wait_until("the other node to exit", || message.get().is_some()).await;

@@ -106,6 +106,7 @@ export function Editor({ name, versions, privileges, reload }) {
       <p>${line && html`<strong>Line ${line}: </strong>`}${message}</p>
       ${line && html`<pre>${draft.text.split('\n')[line - 1]}</pre><button type="button" onClick=${() => select(line)}>Go to line ${line}</button>`}
     </div>`)}
+    ${result?.warnings?.map((warning) => html`<p class="refused" role="alert">${warning}</p>`)}
     <div aria-live="polite">${result?.access && html`<h3>Who gains and who loses access</h3>`}</div>
     ${result?.access &&
     html`${h(GainsAndLosses, { access: result.access })}

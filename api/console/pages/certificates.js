@@ -80,7 +80,7 @@ function Authorities({ generations, depth }) {
           <div>${h(Life, { of: certificate })}</div>
           <div>${own?.ca.failure ? h(State, { state: 'Failed', reason: own.ca.failure }) : own && h(Tag, { tone: own.status === 'active' ? 'good' : 'plain' }, own.status)}</div>
         </div>
-        ${own && own.ca.name !== 'root' && h(Leaves, { issuer: own.ca.name, generations: signers.map((one) => one.generation) })}
+        ${own && !/(^|:)root$/.test(own.ca.name) && h(Leaves, { issuer: own.ca.name, generations: signers.map((one) => one.generation) })}
         ${h(Authorities, { generations: group, depth: depth + 1 })}
       </li>`;
     })}

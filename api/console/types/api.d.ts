@@ -82,6 +82,7 @@ interface AccessChanges {
 
 /** `POST /policies/…?dryRun=true&access=true` */
 interface DryRun {
+  warnings?: string[];
   created?: { items: { identifier: string }[] };
   updated?: { after: { items: { identifier: string }[] } };
   deleted?: { items: { identifier: string }[] };

@@ -52,14 +52,13 @@ pub(crate) fn parse_bundle(document: &[u8]) -> Result<TrustBundle, &'static str>
 /// The path of a SPIFFE id, which must be in a trust domain.
 pub(crate) fn path_in_trust_domain<'a>(id: &'a str, trust_domain: &str) -> Result<&'a str, Denied> {
     let refused = |reason: &'static str| Err(Denied::new(reason));
-    match SpiffeId::parse(id) {
-        _ if !id.starts_with("spiffe://") => refused("CONJ00081E It is not a SPIFFE id"),
-        None => refused("CONJ00082E The SPIFFE id is not valid"),
-        Some(SpiffeId { path: "", .. }) => refused("CONJ00081E It is not a SPIFFE id"),
-        Some(id) if id.trust_domain != trust_domain => {
+    match id.strip_prefix("spiffe://").and_then(|rest| rest.split_once('/')) {
+        None => refused("CONJ00081E It is not a SPIFFE id"),
+        Some((named, _)) if named != trust_domain => {
             refused("CONJ00082E The SPIFFE id is in another trust domain")
         }
-        Some(id) => Ok(id.path),
+        Some((_, path)) if SpiffeId::parse(id).is_some() => Ok(path),
+        Some(_) => refused("CONJ00082E The SPIFFE id is not valid"),
     }
 }
 
@@ -113,12 +112,10 @@ mod tests {
             let text = format!(r#"{{"keys": [], "spiffe_refresh_hint": {hint}}}"#);
             assert_eq!(parse_bundle(text.as_bytes()).unwrap().refresh, refresh, "{hint}");
         }
-        for bad in [
-            "",
-            "{}",
-            r#"{"keys": [{"use": "x509-svid"}]}"#,
-            r#"{"keys": [{"use": "x509-svid", "x5c": ["MIIB", "MIIB"]}]}"#,
-        ] {
+        let odd =
+            r#"{"keys": [{"use": "x509-svid"}, {"use": "x509-svid", "x5c": ["MIIB", "MIIC"]}]}"#;
+        assert_eq!(parse_bundle(odd.as_bytes()).unwrap().authorities, [[0x30, 0x82, 0x01]]);
+        for bad in ["", "{}", r#"{"keys": [{"use": "x509-svid", "x5c": ["?"]}]}"#] {
             assert!(parse_bundle(bad.as_bytes()).is_err(), "{bad}");
         }
     }

@@ -106,7 +106,7 @@ impl Certificate {
     fn add_extension(&mut self, extension: &X509Extension<'_>) {
         match extension.parsed_extension() {
             ParsedExtension::SubjectAlternativeName(names) => {
-                self.alternative_names.extend(&names.general_names)
+                self.alternative_names.extend(&names.general_names);
             }
             ParsedExtension::SubjectKeyIdentifier(id) => self.subject_key_id = Some(id.0.to_vec()),
             ParsedExtension::AuthorityKeyIdentifier(id) => {
@@ -124,7 +124,7 @@ impl Certificate {
                     Some((usage.any || usage.server_auth, usage.any || usage.client_auth));
             }
             ParsedExtension::NameConstraints(constraints) => {
-                self.name_constraints = NameConstraints::of(constraints)
+                self.name_constraints = NameConstraints::of(constraints);
             }
             ParsedExtension::UnsupportedExtension { .. } | ParsedExtension::ParseError { .. }
                 if extension.critical =>

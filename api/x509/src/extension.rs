@@ -168,7 +168,9 @@ impl Extension {
 
     pub(crate) fn write_all(writer: DERWriter<'_>, extensions: &[Self]) {
         writer.write_sequence(|writer| {
-            extensions.iter().for_each(|extension| extension.write(writer.next()))
+            for extension in extensions {
+                extension.write(writer.next());
+            }
         });
     }
 

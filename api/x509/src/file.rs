@@ -228,10 +228,10 @@ impl Contents {
             Ok(certificate) if self.certificates.contains(&certificate) => {}
             Ok(certificate) => self.certificates.push(certificate),
             Err(_) if X509CertificationRequest::from_der(der).is_ok() => {
-                self.csrs.push(der.to_vec())
+                self.csrs.push(der.to_vec());
             }
             Err(_) if CertificateRevocationList::from_der(der).is_ok() => {
-                self.crls.push(der.to_vec())
+                self.crls.push(der.to_vec());
             }
             Err(error) => return Err(error),
         }

@@ -107,9 +107,9 @@ impl<'a> Trust<'a> {
         let mut search =
             Search { trust: self, chain: vec![ca], starts_with_ca: true, signatures: 0 };
         if self.roots.contains(ca) {
-            search.check()?
+            search.check()?;
         } else {
-            search.extend()?
+            search.extend()?;
         }
         Ok(self.path(&search.chain))
     }
@@ -146,7 +146,7 @@ impl<'a> Search<'a, '_> {
                 Ok(()) => return Ok(()),
                 Err(PathError::TooComplex) => return Err(PathError::TooComplex),
                 Err(error) if failure.as_ref().map(relevance) < Some(relevance(&error)) => {
-                    failure = Some(error)
+                    failure = Some(error);
                 }
                 Err(_) => {}
             }

@@ -138,7 +138,7 @@ impl Template<'_> {
                 writer.next().write_der(self.subject.der());
                 writer.next().write_der(self.public_key.der());
                 writer.next().write_tagged(Tag::context(3), |writer| {
-                    Extension::write_all(writer, extensions)
+                    Extension::write_all(writer, extensions);
                 });
             });
         })?;
@@ -270,7 +270,7 @@ impl Signer {
                     });
                 }
                 writer.next().write_tagged(Tag::context(0), |writer| {
-                    Extension::write_all(writer, &extensions)
+                    Extension::write_all(writer, &extensions);
                 });
             });
         })

@@ -5,11 +5,13 @@
 # A second site needs only its pods: its followers have each version as soon as it is written, and the old
 # certificate stays valid until its own end.
 
-# The CAs. `internal` says what may be declared.
+# Each subsystem has a CA with its own root, so the certificates of one are not accepted in another. The profile
+# `internal` says what may be declared.
 - !policy
   id: conjur/analytics/ca
   body:
   - !webservice
+    annotations: {ca/root: own}
   - !webservice
     id: internal
     annotations: {ca/dns: .analytics.svc, ca/usage: both, ca/max_ttl: P90D}
@@ -17,6 +19,7 @@
   id: conjur/management/ca
   body:
   - !webservice
+    annotations: {ca/root: own}
   - !webservice
     id: internal
     annotations: {ca/dns: .management.svc apicuser pgbouncer postgres replicator, ca/usage: both, ca/max_ttl: P90D}
@@ -24,6 +27,7 @@
   id: conjur/portal/ca
   body:
   - !webservice
+    annotations: {ca/root: own}
   - !webservice
     id: internal
     annotations: {ca/dns: .portal.svc, ca/usage: both, ca/max_ttl: P90D}

@@ -233,7 +233,7 @@ impl CertificateIssuer<'_> {
         let requirements = self.requirements(name, &certificate, configured)?;
         if requirements.configured.iter().any(is_host) {
             return refused(format!(
-                "{host} is in tls.names; remove it there on every voter, run conclave reload, and try again"
+                "{host} is in tls.names; remove it there on every voter, run conclave config reload, and try again"
             ));
         }
         if requirements.names.iter().any(is_host) {

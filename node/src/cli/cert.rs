@@ -45,8 +45,8 @@ only prepares it. Give it to all clients (`conclave cert export-ca`), and run th
     RotateCa(RotateArgs),
     /// Remove a host name or an IP address from the certificate of the voters or of a follower group.
     #[command(after_help = "\
-First remove the name from tls.names on every voter and run `conclave reload` there. Otherwise the leader
-adds it again.")]
+First remove the name from tls.names on every voter and run `conclave config reload` there. Otherwise the
+leader adds it again.")]
     RemoveName(RemoveNameArgs),
     /// Create a signing request for the cluster's intermediate CA, to have it signed by your own CA.
     #[command(after_help = "\

@@ -10,7 +10,6 @@ use serde::Serialize;
 use serde_json::Value;
 use zeroize::Zeroizing;
 
-use crate::client::api::parse_response;
 use crate::config::environment;
 use crate::exit::{Context, Exit, Failure};
 use crate::text::Text;
@@ -137,7 +136,8 @@ pub fn show_document<T: Into<Text>>(
     output: OutputFormat,
     text: impl FnOnce(&Value) -> T,
 ) -> Result<(), Failure> {
-    let document: Value = parse_response(bytes)?;
+    let document: Value =
+        serde_json::from_slice(bytes).context(Exit::Failed, "invalid response from the server")?;
     output.show(&document, || text(&document))
 }
 

@@ -191,7 +191,7 @@ fn keys(config: &Config) -> Vec<ConfigKey> {
         live("connect.files", connect.files.display().to_string()),
         live("connect.enabled", connect.account.is_some().to_string()),
         live("connect.ca_provider", text(connect.ca_provider)),
-        live("connect.ca_config", text(&connect.ca_config.names())),
+        live("connect.ca_config", connect.ca_config.names()),
         live("vault.account", optional(certificates.vault_account.as_ref())),
         live("acme.dns_server", optional(certificates.dns_server)),
         live("console.enabled", console.enabled.to_string()),

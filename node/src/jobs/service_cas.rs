@@ -345,7 +345,7 @@ impl Leader<'_> {
                 ),
                 Step::PublishCrl(id) => publish_crl(node, id).await?,
                 Step::ReplaceKey if ca.is_mesh() => {
-                    self.service.mesh.replace_root(node, None, ca).await?
+                    self.service.mesh.replace_root(node, None, ca).await?;
                 }
                 Step::ReplaceKey => self.service.declared.replace_key(node, ca).await?,
                 Step::RecordRetention => record_retention(node, ca).await?,

@@ -121,7 +121,12 @@ fn rejection(
     let roots = Path::highest(&stored_certificates(trusted_pem));
     let all = stored_certificates(&[sent_pem, trusted_pem].concat());
     let trust = Trust { roots: &roots, intermediates: &all, now, accepts_legacy_roots: true };
-    Ok(trust.validate_ca(&first_certificate(sent_pem)?).err())
+    // A client may take any certificate with the CA's name and key as the issuer, such as a cross-signed one.
+    let ca = first_certificate(sent_pem)?;
+    let copies =
+        all.iter().filter(|one| one.subject == ca.subject && one.public_key == ca.public_key);
+    let errors: Option<Vec<PathError>> = copies.map(|one| trust.validate_ca(one).err()).collect();
+    Ok(errors.and_then(|mut errors| errors.pop()))
 }
 
 /// The error for a root change that would cut off the clients of the present root.

@@ -126,7 +126,7 @@ async fn retry<T, F: Future<Output = Result<T, CaError>>>(
     loop {
         match attempt().await {
             Err(error) if may_retry(&error) && Instant::now() + pause < deadline => {
-                sleep(pause).await
+                sleep(pause).await;
             }
             Err(error) if may_retry(&error) && is_stale(&error) => {
                 return Err(CaError::Unavailable(

@@ -30,12 +30,14 @@ def run(script, folder, client=admin):
 def chain_of_a_declared_ca_is_public_and_a_host_gets_a_certificate_with_curl():
     shop = admin.load(blocks("issuing.md", "yaml")[0])["shop"]
     admin.load("- !permit {role: !host shop, privileges: [sign], resource: !webservice conjur/internal/ca}")
-    show_chain, list_issued, _, sign, _ = blocks("issuing.md", "sh")
+    show_chain, list_issued, _, sign = blocks("issuing.md", "sh")
     with tempfile.TemporaryDirectory() as folder:
         wait("the CA", lambda: run(show_chain, folder).count("BEGIN CERTIFICATE") == 2)
         leaf = certificates(run(sign, folder, shop))[0]
         assert sans(leaf) == ["shop", f"spiffe://conjur/{ACCOUNT}/internal/host/shop"]
         assert "shop" in run(list_issued, folder)
+        list_cas, rotate, _ = blocks("issuing/cas.md", "sh")
+        assert "internal:root" in run(rotate + list_cas, folder)
 
 
 def certbot_registers_with_a_binding():

@@ -1,5 +1,7 @@
 """The Vault provider deletes only keys that the cluster has generated. The argument is the program of OpenBao."""
 
+import select
+import socket
 import sys
 import urllib.request
 
@@ -100,9 +102,39 @@ def own_intermediate_is_deleted_only_after_its_successor_is_active():
     # Without `sudo`, the old root cannot cross-sign the next one, so the change is refused.
     limited = bao.token_with('path "*" { capabilities = ["create", "read", "update", "delete", "list"] }')
     assert configure("second", "mesh", limited).status == 200
+    before = contents("mesh"), mesh.roots()
     assert configure("third", "mesh", limited).status == 500
-    assert second in keys("mesh")
+    assert (contents("mesh"), mesh.roots()) == before
     assert_signs("after-the-refusal")
+
+
+def clients_of_the_old_root_connect_after_a_change_of_the_root_path():
+    assert configure("root-a", "issuing-a").status == 200
+    old_root = mesh.active_root()["RootCert"]
+    bao.call("POST", "issuing-a/root/generate/internal", {"common_name": "foreign", "issuer_name": "foreign", **EC})
+    foreign = bao.call("GET", "issuing-a/issuer/foreign")["data"]
+
+    assert configure("root-b", "issuing-a").status == 200
+    new_root = mesh.active_root()["RootCert"]
+    assert new_root != old_root
+    for root in (old_root, new_root):
+        assert verify(mesh.leaf("after-the-change")["CertPEM"], [root], strict=False) is None
+    assert configure("root-b", "issuing-a", "wrong-token").status == 500
+    assert bao.call("GET", "issuing-a/issuer/foreign")["data"] == foreign and foreign["key_id"] in keys("issuing-a")
+
+
+def stored_token_is_not_sent_to_another_address():
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        other.setblocking(False)
+        config = {**mesh.configuration()["Config"], "Address": f"http://127.0.0.1:{other.getsockname()[1]}"}
+        assert config["Token"] == "hidden" and mesh.configure(config, "vault").status == 400
+        assert select.select([other], [], [], 0)[0] == []
+
+
+def revoked_leaf_is_replaced():
+    stolen = mesh.leaf("stolen")
+    assert mesh.call("PUT", "/v1/connect/ca/revoke", {"SerialNumber": stolen["SerialNumber"]}).status == 200
+    assert mesh.leaf("stolen")["PrivateKeyPEM"] != stolen["PrivateKeyPEM"]
 
 
 try:
@@ -110,6 +142,9 @@ try:
         engine_with_a_foreign_ca_is_refused_and_unchanged,
         intermediate_of_the_operator_is_replaced_but_not_deleted,
         own_intermediate_is_deleted_only_after_its_successor_is_active,
+        clients_of_the_old_root_connect_after_a_change_of_the_root_path,
+        stored_token_is_not_sent_to_another_address,
+        revoked_leaf_is_replaced,
     ])
 finally:
     bao.stop()

@@ -376,8 +376,12 @@ fn cluster_switches_to_external_root_ca_and_back() {
         $conclave cert renew --config $cfg cluster-ca 2> why && exit 1; grep -q 'is external' why
         cat list
         $conclave cert rotate-ca --config $cfg
+        $conclave cert export-ca --config $cfg --out both.pem
+        load & sleep 0.5
+        $conclave cert rotate-ca --config $cfg --activate
         gone_over 3
         settled
+        calm
         $conclave cert export-ca --config $cfg --out again.pem
         openssl x509 -in again.pem -noout -subject | grep -q 'Conclave root 3'
         for port in $(ports); do verify $port again.pem; done

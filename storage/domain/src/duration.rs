@@ -64,7 +64,7 @@ pub fn parse_go(text: &str) -> Option<Duration> {
         total = total.checked_add(Duration::from_nanos(all))?;
         rest = next;
     }
-    (total > Duration::ZERO).then_some(total)
+    (!text.trim().is_empty()).then_some(total)
 }
 
 const GO_UNITS: [(&str, u64); 7] = [

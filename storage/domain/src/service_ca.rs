@@ -29,6 +29,7 @@ pub(crate) mod decide;
 pub(crate) mod decision;
 pub(crate) mod evolve;
 pub mod issuance;
+mod kinds;
 pub mod names;
 pub mod profile;
 pub mod records;

@@ -10,6 +10,7 @@ use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::effect::{Effect, Row, RowKey};
 use conclave_domain::event::Event;
 use conclave_domain::evolve::execute;
+use conclave_domain::feature_level;
 use conclave_domain::id::RoleId;
 use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::policy::LoadMode;
@@ -23,10 +24,11 @@ use conclave_domain::service_ca::certificate_command::{
 };
 use conclave_domain::service_ca::command::CaCommand;
 use conclave_domain::service_ca::issuance::{Issuance, KeyDigest, Protocol, SignedCertificate};
-use conclave_domain::service_ca::profile::CertificateUsage;
+use conclave_domain::service_ca::profile::{CertificateUsage, Profile};
 use conclave_domain::service_ca::records::{
     CaConfig, CaId, CertificateId, GenerationId, RevocationList, Serial,
 };
+use conclave_domain::service_ca::review;
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 use support::service_ca::signing_material;
@@ -373,4 +375,17 @@ fn binding_and_nonce_register_one_account_once() {
     cluster.run(Actor::Role(id("user:admin")), load).unwrap();
     let acme = cluster.state.service_cas().acme();
     assert!(acme.account(&acme_id("one")).is_none() && acme.binding(&acme_id("kid")).is_none());
+}
+
+#[test]
+fn stored_annotation_that_is_unknown_keeps_its_profile_working_and_is_reported() {
+    let mut cluster = Cluster::new();
+    cluster.state.apply(&Effect::put(Row::Level(feature_level::CERTIFICATE_RULES)));
+    let before = Profile::read(&cluster.state, &id(PROFILE)).unwrap();
+    assert_eq!(review::mistakes_of_ca(&cluster.state, &ca()), []);
+
+    cluster.annotate(PROFILE, "ca/challenges", "dns-01");
+    cluster.annotate(PROFILE, "ca/own_names", "yes");
+    assert_eq!(Profile::read(&cluster.state, &id(PROFILE)), Ok(before));
+    assert_eq!(review::mistakes_of_ca(&cluster.state, &ca()).len(), 2);
 }

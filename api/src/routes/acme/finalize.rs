@@ -120,11 +120,10 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         return Ok(order_response(&directory, &id.id, &document, StatusCode::OK));
     }
     let issued = issued.map_err(|error| match error {
-        CaError::Rejected(Rejection::Invalid(text)) => bad_csr(text),
+        CaError::Rejected(Rejection::Invalid(text)) | CaError::BadRequest(text) => bad_csr(text),
         CaError::Rejected(rejection @ Rejection::Exists { .. }) => rejected(rejection),
         CaError::Rejected(_) => unauthorized("the host may no longer have this certificate"),
         CaError::Unavailable(text) => ApiError::unavailable(text),
-        CaError::BadRequest(text) => bad_csr(text),
         other @ (CaError::Failed(_) | CaError::RateLimited) => {
             problem(500, "serverInternal", other.to_string())
         }

@@ -40,8 +40,8 @@ async fn issued_certificate_holds_only_checked_names_and_expires_after_three_day
     assert_eq!(names.value.general_names.len(), 1);
     assert_eq!(names.value.general_names[0].to_string(), uri);
     let usage = certificate.key_usage().unwrap().unwrap();
-    assert!(usage.critical && usage.value.digital_signature() && usage.value.key_encipherment());
-    assert_eq!(usage.value.flags, 0b101);
+    assert!(usage.critical && usage.value.digital_signature());
+    assert_eq!(usage.value.flags, 1, "RFC 8813 forbids keyEncipherment for EC keys");
     assert!(certificate.extended_key_usage().unwrap().is_none());
     assert!(!certificate.is_ca());
     assert_eq!(certificate.raw_serial().len(), 20);

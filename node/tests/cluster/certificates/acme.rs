@@ -1,7 +1,9 @@
 //! Tests of certificates through ACME, for names that policy grants without a challenge.
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use reqwest::{Method, StatusCode};
-use serde_json::Value;
+use serde_json::{Value, json};
 use time::OffsetDateTime;
 
 use super::acme_client::{AcmeClient, certificate_id};
@@ -106,6 +108,57 @@ async fn orders_beyond_policy_are_refused() {
     update.body(deny).send().await.assert_status(StatusCode::CREATED);
     assert_problem(&acme.finalize(&order, &csr).await, "unauthorized");
     assert_eq!(ca.issued_count().await, 0);
+}
+
+#[tokio::test]
+async fn order_that_cannot_be_fulfilled_as_asked_is_refused() {
+    let ca = InternalCa::start().await;
+    let acme = account(&ca, "host/shop").await;
+    let too_long = json!({ "identifiers": [{ "type": "dns", "value": NAME }], "notAfter": "2100-01-01T00:00:00Z" });
+    assert_problem(&acme.post(acme.endpoint("newOrder"), &too_long.to_string()).await, "malformed");
+
+    let order = ready_order(&acme.order(NAME, None).await);
+    let chain = acme.complete(&order, &Csr::new(&[NAME])).await;
+    assert_problem(&acme.order("other.corp.example", Some(&chain)).await, "malformed");
+    ready_order(&acme.order(NAME, Some(&chain)).await);
+
+    let authorization = order["authorizations"][0].as_str().unwrap();
+    acme.post(authorization, r#"{"status": "deactivated"}"#).await.assert_status(StatusCode::OK);
+    assert_eq!(acme.post_as_get(authorization).await.json()["status"], "deactivated");
+}
+
+#[tokio::test]
+async fn accounts_and_methods_follow_rfc_8555() {
+    let ca = InternalCa::start().await;
+    let acme = account(&ca, "host/shop").await;
+    let (url, new_nonce) = (acme.account_url(), acme.endpoint("newNonce"));
+    assert!(acme.post_as_get(new_nonce).await.status.is_success());
+    acme.post_as_get(&new_nonce.replace("new-nonce", "directory"))
+        .await
+        .assert_status(StatusCode::OK);
+    ca.client.get(acme.path(url)).send().await.assert_status(StatusCode::METHOD_NOT_ALLOWED);
+
+    let order = acme.order(NAME, None).await;
+    let orders =
+        acme.post_as_get(acme.post_as_get(url).await.json()["orders"].as_str().unwrap()).await;
+    assert_eq!(orders.json()["orders"], json!([order.header("location")]));
+    for contact in ["mailto:", "mailto:a@corp.example,b@corp.example"] {
+        assert_problem(
+            &acme.post(url, &json!({ "contact": [contact] }).to_string()).await,
+            "invalidContact",
+        );
+    }
+
+    let fresh = ca.client.get(acme.path(new_nonce)).send().await;
+    let header =
+        json!({ "alg": "HS256", "kid": url, "nonce": fresh.header("replay-nonce"), "url": url })
+            .to_string();
+    let jws =
+        json!({ "protected": URL_SAFE_NO_PAD.encode(header), "payload": "", "signature": "AA" });
+    let request = ca.client.post(acme.path(url)).body(&jws.to_string());
+    let refused = request.header("content-type", "application/jose+json").send().await;
+    assert_problem(&refused, "badSignatureAlgorithm");
+    assert!(refused.json()["algorithms"].as_array().unwrap().contains(&json!("ES256")));
 }
 
 fn bindings_path() -> String {

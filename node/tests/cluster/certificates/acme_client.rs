@@ -35,6 +35,10 @@ impl AcmeClient {
         }
     }
 
+    pub(super) fn account_url(&self) -> &str {
+        self.account_url.as_deref().unwrap()
+    }
+
     /// Signs with the key of a certificate, which is sufficient to revoke that certificate.
     pub(super) fn with_certificate_key(self, key_pem: &str) -> Self {
         let der = PrivatePkcs8KeyDer::from_pem_slice(key_pem.as_bytes()).unwrap();
@@ -101,7 +105,7 @@ impl AcmeClient {
         self.post(url, "").await
     }
 
-    async fn post(&self, url: &str, payload: &str) -> Response {
+    pub(super) async fn post(&self, url: &str, payload: &str) -> Response {
         let new_nonce = self.path(self.endpoint("newNonce"));
         let response = self.client.request(Method::HEAD, new_nonce).send().await;
         let nonce = response.header("replay-nonce");
@@ -116,11 +120,11 @@ impl AcmeClient {
         request.header("content-type", "application/jose+json").send().await
     }
 
-    fn endpoint(&self, name: &str) -> &str {
+    pub(super) fn endpoint(&self, name: &str) -> &str {
         self.directory[name].as_str().unwrap()
     }
 
-    fn path<'a>(&self, url: &'a str) -> &'a str {
+    pub(super) fn path<'a>(&self, url: &'a str) -> &'a str {
         url.strip_prefix(self.client.url()).unwrap_or_else(|| panic!("{url} is on another server"))
     }
 

@@ -1,24 +1,12 @@
 //! Tests of service certificates through the routes of Consul Connect.
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use reqwest::StatusCode;
-use serde_json::{Value, json};
+use serde_json::json;
 use time::{Duration, OffsetDateTime};
 
-use super::pki::{Chain, Csr, Rejected, Verifier};
-use crate::fixture::{ACCOUNT, Client, DevCluster, Response, wait_for};
-
-const POLICY: &str = "
-- !host web
-- !webservice conjur/connect/ca/web
-- !permit {role: !host web, privileges: [issue], resource: !webservice conjur/connect/ca/web}
-- !host db
-- !webservice conjur/connect/ca/db
-- !permit {role: !host db, privileges: [sign], resource: !webservice conjur/connect/ca/db}
-- !permit {role: !host db, privileges: [read], resource: !webservice conjur/connect/ca/web}
-";
-const ROOTS: &str = "/v1/connect/ca/roots";
+use super::mesh::{Mesh, ROOTS, leaf, leaf_response, revoke, sign, signed_chain};
+use super::pki::{Csr, Rejected, Verifier};
+use crate::fixture::{ACCOUNT, DevCluster, wait_for};
 
 #[tokio::test]
 async fn revoked_leaf_is_replaced_and_no_longer_authorized() {
@@ -173,99 +161,40 @@ async fn length_of_service_names_in_intentions_is_limited() {
     }
 }
 
-/// A cluster with Connect enabled, and Consul clients for the roles in [`POLICY`].
-struct Mesh {
-    cluster: DevCluster,
-    trust_domain: String,
-    anonymous: Client,
-    admin: Client,
-    web: Client,
-    db: Client,
+#[tokio::test]
+async fn service_name_that_makes_no_spiffe_id_gets_no_certificate() {
+    let mesh = Mesh::start().await;
+    for service in ["my%20web", "a%0Ab", "*"] {
+        leaf_response(&mesh.admin, service).await.assert_status(StatusCode::BAD_REQUEST);
+    }
+    sign(&mesh.admin, &Csr::new(&[&mesh.spiffe_id("..")]))
+        .await
+        .assert_status(StatusCode::BAD_REQUEST);
 }
 
-impl Mesh {
-    async fn start() -> Self {
-        let cluster = DevCluster::builder().env("CONCLAVE_CONNECT_ACCOUNT", ACCOUNT).start().await;
-        let anonymous = cluster.leader().await.client().clone();
-        anonymous.get(ROOTS).wait_for_status(StatusCode::OK).await;
-        let roots = anonymous.get(ROOTS).send().await.json();
-        let keys = cluster.admin().await.load_policy(POLICY).await;
-        let with_token = |login: &str, api_key: &str| {
-            let token = format!("key.{}", URL_SAFE_NO_PAD.encode(format!("{login}:{api_key}")));
-            anonymous.with_header("x-consul-token", &token)
-        };
-        Self {
-            trust_domain: roots["TrustDomain"].as_str().unwrap().to_owned(),
-            admin: with_token("admin", cluster.admin_key()),
-            web: with_token("host/web", &keys["host/web"]),
-            db: with_token("host/db", &keys["host/db"]),
-            anonymous,
-            cluster,
-        }
-    }
-
-    fn spiffe_id(&self, service: &str) -> String {
-        format!("spiffe://{}/ns/default/dc/dc1/svc/{service}", self.trust_domain)
-    }
-
-    async fn roots(&self) -> Vec<Value> {
-        let response = self.anonymous.get(ROOTS).send().await;
-        response.assert_status(StatusCode::OK).json()["Roots"].as_array().unwrap().clone()
-    }
-
-    async fn active_root(&self) -> String {
-        let roots = self.roots().await;
-        let active = roots.iter().find(|root| root["Active"] == true).unwrap();
-        active["RootCert"].as_str().unwrap().to_owned()
-    }
-
-    /// A peer that trusts all published roots.
-    async fn verifier(&self) -> Verifier {
-        let roots = self.roots().await;
-        let pem: String = roots.iter().map(|root| root["RootCert"].as_str().unwrap()).collect();
-        Verifier::new(&pem)
-    }
-
-    async fn crl(&self) -> Vec<u8> {
-        let response = self.anonymous.get("/v1/connect/ca/crl").send().await;
-        response.assert_status(StatusCode::OK).body.clone()
-    }
-
-    /// Asks what the proxy of the service `db` asks for each connection.
-    async fn may_call_db(&self, caller: &Chain) -> bool {
-        let request = self.admin.post("/v1/agent/connect/authorize").json(&json!({
-            "Target": "db",
-            "ClientCertURI": caller.names()[0],
-            "ClientCertSerial": caller.serial(),
-        }));
-        request.send().await.assert_status(StatusCode::OK).json()["Authorized"].as_bool().unwrap()
-    }
+#[tokio::test]
+async fn names_of_the_cluster_are_never_signed() {
+    let mesh = Mesh::start().await;
+    let csr = Csr::new(&[&mesh.spiffe_id("db"), "any.conclave.internal"]);
+    sign(&mesh.admin, &csr).await.assert_status(StatusCode::BAD_REQUEST);
 }
 
-async fn leaf_response(client: &Client, service: &str) -> Response {
-    client.get(&format!("/v1/agent/connect/ca/leaf/{service}")).send().await
+#[tokio::test]
+async fn field_names_are_read_in_any_case() {
+    let mesh = Mesh::start().await;
+    let body =
+        json!({ "target": "db", "clientcerturi": mesh.spiffe_id("web"), "clientcertserial": "01" });
+    let response = mesh.admin.post("/v1/agent/connect/authorize").json(&body).send().await;
+    assert_eq!(response.assert_status(StatusCode::OK).json()["Authorized"], false);
 }
 
-async fn leaf(client: &Client, service: &str) -> Chain {
-    let document = leaf_response(client, service).await.assert_status(StatusCode::OK).json();
-    chain(&document, document["PrivateKeyPEM"].as_str().unwrap())
-}
-
-async fn sign(client: &Client, csr: &Csr) -> Response {
-    client.post("/v1/connect/ca/sign").json(&json!({ "CSR": csr.pem() })).send().await
-}
-
-async fn signed_chain(client: &Client, csr: &Csr) -> Chain {
-    chain(&sign(client, csr).await.assert_status(StatusCode::OK).json(), &csr.key_pem)
-}
-
-async fn revoke(client: &Client, chain: &Chain) -> Response {
-    let revocation = json!({ "SerialNumber": chain.serial(), "Reason": 1 });
-    client.put("/v1/connect/ca/revoke").json(&revocation).send().await
-}
-
-fn chain(document: &Value, key_pem: &str) -> Chain {
-    let chain = Chain::new(document["CertPEM"].as_str().unwrap(), key_pem);
-    assert_eq!(document["SerialNumber"], chain.serial());
-    chain
+#[tokio::test]
+async fn consistent_roots_need_a_leader() {
+    let cluster = DevCluster::builder().followers(1).start().await;
+    let follower = cluster.follower().client();
+    follower.get(ROOTS).wait_for_status(StatusCode::OK).await;
+    cluster.leader().await.kill().await;
+    let consistent = follower.get(&format!("{ROOTS}?consistent")).send_once().await.unwrap();
+    assert!(consistent.status.is_server_error(), "{consistent:?}");
+    follower.get(ROOTS).send().await.assert_status(StatusCode::OK);
 }

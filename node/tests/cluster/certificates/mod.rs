@@ -2,9 +2,14 @@
 
 mod acme;
 mod acme_client;
+mod ca_policy;
+mod cluster_ca;
+mod company;
 mod conjur;
 mod connect;
 mod declared;
 mod internal_ca;
+mod mesh;
+mod mesh_root;
 mod pki;
 mod vault;

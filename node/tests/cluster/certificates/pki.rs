@@ -26,6 +26,16 @@ pub(super) struct Csr {
 impl Csr {
     /// `names` are DNS names or SPIFFE IDs. The subject is empty.
     pub(super) fn new(names: &[&str]) -> Self {
+        Self::with(names, |_| {})
+    }
+
+    pub(super) fn with_common_name(common_name: &str, names: &[&str]) -> Self {
+        Self::with(names, |params| {
+            params.distinguished_name.push(rcgen::DnType::CommonName, common_name);
+        })
+    }
+
+    pub(super) fn with(names: &[&str], change: impl FnOnce(&mut CertificateParams)) -> Self {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
@@ -33,6 +43,7 @@ impl Csr {
             let kind = if name.starts_with("spiffe://") { SanType::URI } else { SanType::DnsName };
             params.subject_alt_names.push(kind(name.try_into().unwrap()));
         }
+        change(&mut params);
         Self { key_pem: key.serialize_pem(), request: params.serialize_request(&key).unwrap() }
     }
 

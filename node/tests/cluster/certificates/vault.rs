@@ -2,10 +2,12 @@
 
 use reqwest::StatusCode;
 use serde_json::{Value, json};
+use time::format_description::well_known::Rfc3339;
+use time::{Duration, OffsetDateTime};
 
 use super::internal_ca::{InternalCa, NAME};
 use super::pki::{Chain, Csr, Rejected, Verifier};
-use crate::fixture::{ACCOUNT, Client, Response};
+use crate::fixture::{ACCOUNT, Client, LOOPBACK_NAMES, Machine, Response};
 
 const ISSUE: &str = "/v1/internal/issue/web";
 const SIGN: &str = "/v1/internal/sign/web";
@@ -158,13 +160,138 @@ async fn length_of_the_audience_of_a_jwt_svid_is_limited() {
     }
 }
 
+#[tokio::test]
+async fn common_name_is_in_the_certificate_or_a_warning_says_why_not() {
+    const ALIAS: &str = "alias.corp.example";
+    let ca = InternalCa::start().await;
+    let shop = login(&ca, "host/shop").await;
+    let sign = async |csr: Csr, mut request: Value| {
+        request["csr"] = csr.pem().into();
+        let response = post(&shop, SIGN, &request).await;
+        let chain = chain(&data(&response), &csr.key_pem);
+        (
+            chain.leaf().subject().to_string(),
+            chain.names(),
+            response.json()["warnings"][0].is_string(),
+        )
+    };
+    let (subject, names) =
+        (format!("CN={NAME}"), |names: &[&str]| names.iter().map(ToString::to_string).collect());
+
+    assert_eq!(
+        sign(Csr::with_common_name(NAME, &[ALIAS]), json!({})).await,
+        (subject.clone(), names(&[ALIAS, NAME]), false)
+    );
+    let excluded = json!({ "exclude_cn_from_sans": true });
+    assert_eq!(
+        sign(Csr::with_common_name(NAME, &[ALIAS]), excluded).await,
+        (subject.clone(), names(&[ALIAS]), false)
+    );
+    assert_eq!(
+        sign(Csr::new(&[]), json!({ "common_name": NAME })).await,
+        (subject, names(&[NAME]), false)
+    );
+    assert_eq!(
+        sign(Csr::with_common_name("a.other.example", &[ALIAS]), json!({})).await,
+        (String::new(), names(&[ALIAS]), true)
+    );
+    let for_ca = Csr::with(&[ALIAS], |params| {
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    });
+    assert!(sign(for_ca, json!({})).await.2, "CA:TRUE is not granted");
+}
+
+#[tokio::test]
+async fn every_field_is_obeyed_refused_or_named_in_a_warning() {
+    let ca = InternalCa::start().await;
+    let shop = login(&ca, "host/shop").await;
+    let with = async |field: &str, value: &str| {
+        post(&shop, ISSUE, &json!({ "common_name": NAME, field: value })).await
+    };
+
+    let expiry = (OffsetDateTime::now_utc() + Duration::hours(2)).replace_nanosecond(0).unwrap();
+    assert_eq!(
+        data(&with("not_after", &expiry.format(&Rfc3339).unwrap()).await)["expiration"],
+        expiry.unix_timestamp()
+    );
+    for (field, value) in
+        [("not_after", "2100-01-01T00:00:00Z"), ("altnames", "b.corp.example"), ("csr", "x")]
+    {
+        let response = with(field, value).await;
+        assert!(
+            response.assert_status(StatusCode::OK).json()["warnings"][0].is_string(),
+            "{field}"
+        );
+    }
+    with("other_sans", "1.3.6.1.4.1.311.20.2.3;UTF8:a@corp.example")
+        .await
+        .assert_status(StatusCode::BAD_REQUEST);
+    let wrapped =
+        shop.post(ISSUE).header("x-vault-wrap-ttl", "60s").json(&json!({ "common_name": NAME }));
+    wrapped.send().await.assert_status(StatusCode::BAD_REQUEST);
+}
+
+#[tokio::test]
+async fn other_spellings_of_a_request_are_accepted_as_by_vault() {
+    let ca = InternalCa::start().await;
+    let shop = login(&ca, "host/shop").await;
+    let issued = |response: &Response| chain(&data(response), text(&data(response)["private_key"]));
+
+    assert_eq!(
+        issued(&post(&shop, ISSUE, &json!({ "common_name": NAME, "ttl": "0s" })).await)
+            .hours_left(),
+        2 * 24
+    );
+    let international = post(&shop, ISSUE, &json!({ "common_name": "bücher.corp.example" })).await;
+    assert_eq!(issued(&international).names(), ["xn--bcher-kva.corp.example"]);
+    let as_form = shop.post("/v1/internal/issuer/default/issue/web").form(&[("common_name", NAME)]);
+    assert_eq!(issued(&as_form.send().await).names(), [NAME]);
+    ca.client.get("/v1/sys/leader").send().await.assert_status(StatusCode::OK);
+}
+
+#[tokio::test]
+async fn x509_svid_has_one_spiffe_id_and_both_usages() {
+    const PATH: &str = "/v1/internal/issue/any";
+    let ca = InternalCa::start().await;
+    let profile = "- !webservice {id: conjur/internal/ca/any, annotations: {ca/uri: 'spiffe://corp.example/*'}}
+- !permit {role: !host shop, privileges: [issue], resource: !webservice conjur/internal/ca/any}";
+    ca.admin.load_policy(profile).await;
+    let shop = login(&ca, "host/shop").await;
+
+    let two = json!({ "uri_sans": "spiffe://corp.example/a,spiffe://corp.example/b" });
+    post(&shop, PATH, &two).await.assert_status(StatusCode::BAD_REQUEST);
+    let issued = data(&post(&shop, PATH, &json!({ "uri_sans": "spiffe://corp.example/a" })).await);
+    let svid = chain(&issued, text(&issued["private_key"]));
+    let usage = svid
+        .leaf()
+        .extended_key_usage()
+        .unwrap()
+        .map(|usage| (usage.value.server_auth, usage.value.client_auth));
+    assert_eq!(usage, Some((true, true)));
+}
+
+#[tokio::test]
+async fn health_is_unavailable_while_the_feature_level_allows_no_signing() {
+    let machine = Machine::new(&format!("{LOOPBACK_NAMES}\n[cluster]\nfeature_level_max = 7"));
+    machine.cli(&["cluster", "init", "--account", ACCOUNT]).await.assert_success();
+    let _server = machine.start();
+    let client = machine.client(&machine.path("data/tls/root.pem"));
+    client.get("/health/ready").wait_for_status(StatusCode::OK).await;
+    client
+        .get("/v1/sys/health")
+        .send_once()
+        .await
+        .unwrap()
+        .assert_status(StatusCode::SERVICE_UNAVAILABLE);
+}
+
 async fn login_response(ca: &InternalCa, role_id: &str, secret_id: &str) -> Response {
     let credentials = json!({ "role_id": role_id, "secret_id": secret_id });
     post(&ca.client, "/v1/auth/approle/login", &credentials).await
 }
 
 /// A client with the Vault token of a host.
-async fn login(ca: &InternalCa, host: &str) -> Client {
+pub(super) async fn login(ca: &InternalCa, host: &str) -> Client {
     let response = login_response(ca, host, ca.api_key(host)).await;
     let document = response.assert_status(StatusCode::OK).json();
     ca.client.with_header("x-vault-token", text(&document["auth"]["client_token"]))

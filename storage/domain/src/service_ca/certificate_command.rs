@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::acme::command::Nonce;
 use super::acme::records::AcmeId;
 use super::issuance::{Declaration, Issuance, JwtKey, JwtKeyId, SignedCertificate, SigningRequest};
-use super::profile::CertificateUsage;
+use super::kinds::CertificateUsage;
 use super::records::{CaId, CertificateId, IssuedCertificate, Serial};
 use crate::id::ResourceId;
 use crate::sealed::{self, Sealed};

@@ -20,7 +20,7 @@ pub(super) struct SettingsFiles(pub(super) PathBuf);
 /// Whether a path leads to one of the files that Kubernetes gives a pod.
 pub(super) fn is_pod_file(path: &str) -> bool {
     let real = |path: &str| std::fs::canonicalize(path).unwrap_or_else(|_| path.into());
-    real(path).starts_with(real(POD_FILES))
+    Path::new(path).starts_with(POD_FILES) || real(path).starts_with(real(POD_FILES))
 }
 
 impl SettingsFiles {

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::id::{AccountName, RoleId};
 use crate::sealed::{self, Sealed};
 use crate::service_ca::issuance::KeyDigest;
+use crate::service_ca::kinds::ChallengeType;
 use crate::service_ca::names::SubjectName;
-use crate::service_ca::profile::ChallengeType;
 use crate::service_ca::records::{CaId, Serial};
 use crate::time::Timestamp;
 

@@ -1,0 +1,175 @@
+//! Tests of the cluster's own certificates under a company's CA.
+
+use std::fs;
+
+use reqwest::StatusCode;
+use serde_json::Value;
+
+use super::company::{Company, permit};
+use crate::fixture::{Client, DevCluster, LOOPBACK_NAMES, Machine, Node, wait_for};
+
+const EXIT_NEEDS_ATTENTION: i32 = 2;
+
+#[tokio::test]
+async fn name_outside_the_constraints_is_reported_and_names_can_be_removed() {
+    let cluster = CompanyCluster::start(|_| "conclave.internal".to_owned()).await;
+    let (node, client) = (cluster.node(), cluster.client(&cluster.company_root));
+    let names = async || entry(node, "cluster").await["names"].to_string();
+
+    let original = cluster.add_name("lb.corp.example").await;
+    wait_for("the name is added", async || {
+        names().await.contains("lb.corp").then_some(()).ok_or(())
+    })
+    .await;
+    let removal = ["cert", "remove-name", "lb.corp.example"];
+    assert!(node.operator_cli(&removal).await.stderr.contains("tls.names"));
+    cluster.configure(&original).await;
+    node.operator_cli(&removal).await.assert_success();
+    assert!(!names().await.contains("lb.corp"));
+
+    cluster.add_name("lb.other.example").await;
+    let failed = wait_for_state(node, "cluster", "Failed").await;
+    assert!(failed["reason"].as_str().unwrap().contains("lb.other.example"), "{failed}");
+    node.operator_cli(&["cert", "list"]).await.assert_exit_code(EXIT_NEEDS_ATTENTION);
+    client.get("/health/ready").wait_for_status(StatusCode::OK).await;
+
+    cluster.configure(&original).await;
+    node.operator_cli(&["cert", "renew"]).await.assert_success();
+    node.operator_cli(&["cert", "list"]).await.assert_success();
+}
+
+#[tokio::test]
+async fn restore_works_when_the_ca_permits_only_the_name_of_the_old_cluster() {
+    let cluster = CompanyCluster::start(|id| format!("{id}.conclave.internal")).await;
+    cluster.dev.back_up().await;
+
+    let outside = Machine::new(r#"names = ["lb.other.example"]"#);
+    let refused = outside.restore(&cluster.dev).await;
+    assert!(refused.stderr.contains("lb.other.example"), "{}", refused.stderr);
+    assert!(!outside.path("data/node.json").exists());
+
+    let (first, second) = (Machine::new(LOOPBACK_NAMES), Machine::new(LOOPBACK_NAMES));
+    first.restore(&cluster.dev).await.assert_success();
+    let _first = first.start();
+    let roots = cluster.dev.path("company.pem");
+    first.client(&roots).get("/health/ready").wait_for_status(StatusCode::OK).await;
+
+    let seed = cluster.dev.path("second.seed");
+    let seed = seed.to_str().unwrap();
+    first
+        .cli(&[
+            "cluster",
+            "seed",
+            "--name",
+            &second.name(),
+            "--role",
+            "follower",
+            "--names",
+            "127.0.0.1",
+            "--out",
+            seed,
+        ])
+        .await
+        .assert_success();
+    second.cli(&["cluster", "join", "--seed", seed]).await.assert_success();
+    let _second = second.start();
+    second.client(&roots).get("/health/ready").wait_for_status(StatusCode::OK).await;
+}
+
+#[tokio::test]
+async fn root_that_cannot_be_cross_signed_is_not_used_until_it_is_activated() {
+    let cluster = CompanyCluster::start(|_| "conclave.internal".to_owned()).await;
+    let node = cluster.node();
+    for _ in 0..2 {
+        node.operator_cli(&["cert", "rotate-ca"]).await.assert_success();
+        assert_eq!(wait_for_state(node, "root", "Prepared").await["revision"], 3);
+    }
+    // The leader acts on this request only after any step of the rotation that is due.
+    node.operator_cli(&["cert", "renew"]).await.assert_success();
+    wait_for_state(node, "cluster", "Ready").await;
+    cluster
+        .client(&cluster.company_root)
+        .get("/health/ready")
+        .wait_for_status(StatusCode::OK)
+        .await;
+
+    let new_root = entry(node, "root").await["pem"].as_str().unwrap().to_owned();
+    let exported = node.operator_cli(&["cert", "export-ca"]).await;
+    assert!(
+        exported.assert_success().contains(&new_root)
+            && exported.stdout.contains(&cluster.company_root)
+    );
+    node.operator_cli(&["cert", "rotate-ca", "--activate"]).await.assert_success();
+    cluster.client(&new_root).get("/health/ready").wait_for_status(StatusCode::OK).await;
+}
+
+/// A cluster of one voter whose CA may issue only for `corp.example`, `localhost` and one name for its peers.
+struct CompanyCluster {
+    dev: DevCluster,
+    company_root: String,
+}
+
+impl CompanyCluster {
+    async fn start(peer_domain: impl Fn(&str) -> String) -> Self {
+        let (dev, company) = (DevCluster::start().await, Company::new());
+        let node = &dev.nodes()[0];
+        let identity: Value =
+            serde_json::from_slice(&fs::read(node.path("data/node.json")).unwrap()).unwrap();
+        let peers = peer_domain(identity["cluster_id"].as_str().unwrap());
+        let csr = node.operator_cli(&["cert", "request"]).await.assert_success().to_owned();
+        let import = async |domains: &[&str]| {
+            let chain =
+                dev.write("chain.pem", company.sign(&csr, |params| permit(params, domains)));
+            node.operator_cli(&["cert", "import", "cluster-ca", "--chain", &chain]).await
+        };
+        assert!(import(&["corp.example", "localhost"]).await.stderr.contains("conclave.internal"));
+        import(&["corp.example", "localhost", &peers]).await.assert_success();
+        wait_for("the old root is retired", async || {
+            let roots = node.operator_cli(&["cert", "export-ca"]).await.stdout;
+            (roots.trim() == company.root.pem().trim()).then_some(()).ok_or(roots)
+        })
+        .await;
+        dev.write("company.pem", company.root.pem());
+        Self { company_root: company.root.pem(), dev }
+    }
+
+    fn node(&self) -> &Node {
+        &self.dev.nodes()[0]
+    }
+
+    fn client(&self, root: &str) -> Client {
+        Client::new(self.node().client().url(), self.dev.write("trusted.pem", root).as_ref())
+    }
+
+    /// Adds a name to `tls.names`, and returns the previous configuration.
+    async fn add_name(&self, name: &str) -> String {
+        let original = fs::read_to_string(self.node().path("conclave.toml")).unwrap();
+        self.configure(&original.replace("names = [", &format!("names = [\"{name}\","))).await;
+        original
+    }
+
+    async fn configure(&self, config: &str) {
+        fs::write(self.node().path("conclave.toml"), config).unwrap();
+        self.node().operator_cli(&["config", "reload"]).await.assert_success();
+    }
+}
+
+async fn entry(node: &Node, name: &str) -> Value {
+    serde_json::from_str(
+        node.operator_cli(&["cert", "show", name, "--output", "json"]).await.assert_success(),
+    )
+    .unwrap()
+}
+
+/// Waits until a certificate is in this state, and the node has loaded it.
+async fn wait_for_state(node: &Node, name: &str, state: &str) -> Value {
+    wait_for(state, async || {
+        let entry = entry(node, name).await;
+        if entry["state"] == state && entry["consumers"][0]["loaded"] == true {
+            Ok(entry)
+        } else {
+            Err(entry)
+        }
+    })
+    .await
+}
