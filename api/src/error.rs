@@ -302,7 +302,9 @@ impl ApiError {
             Self::ReadOnly { .. } => READ_ONLY.into(),
             Self::Acme { detail, .. } => detail.into(),
             Self::NotUtf8 => NOT_UTF8.into(),
-            Self::BodyTooLarge { bytes_max } => format!("body is over {bytes_max} bytes").into(),
+            Self::BodyTooLarge { bytes_max } => {
+                format!("the request body exceeds the limit of {bytes_max} bytes").into()
+            }
             Self::UriTooLong { bytes, bytes_max } => format!(
                 "path and query have {bytes} bytes; the limit is {bytes_max}: request fewer items"
             )
@@ -323,7 +325,6 @@ impl ApiError {
             | Self::Credential { .. }
             | Self::Text(..)
             | Self::Plain(..)
-            | Self::BodyTooLarge { .. }
             | Self::TooManyFailures { .. }
             | Self::Unavailable { .. }
             | Self::Internal(_) => return None,
@@ -387,6 +388,7 @@ impl ApiError {
             Self::MethodNotAllowed(_) => plain("method_not_allowed"),
             Self::ReadOnly { .. } => json!({"error": {"code": 405, "message": READ_ONLY}}),
             Self::NotUtf8 => plain("not_acceptable"),
+            Self::BodyTooLarge { .. } => plain("payload_too_large"),
             Self::UriTooLong { .. } => plain("uri_too_long"),
             Self::Directory { .. } => plain("directory"),
             Self::ConfirmationRequired(_) => plain("guarded"),

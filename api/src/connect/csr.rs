@@ -4,8 +4,6 @@ use conclave_domain::service_ca::names::SubjectName;
 use conclave_domain::service_ca::profile::KeyType;
 use conclave_x509::Csr;
 
-use crate::certificates::rules::NO_CA;
-
 /// What a CSR asks for.
 #[derive(Debug)]
 pub(crate) struct RequestedCertificate {
@@ -24,9 +22,6 @@ pub(crate) fn check(text: &str) -> Result<RequestedCertificate, String> {
             "the CSR has an Ed25519 key, which proxies do not support; use an EC or RSA key"
                 .to_owned(),
         );
-    }
-    if csr.asks_for_ca {
-        return Err(NO_CA.to_owned());
     }
     let requested = &csr.alternative_names;
     if let Some(name) = requested.others.first() {

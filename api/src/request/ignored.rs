@@ -10,7 +10,7 @@ use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
 
 /// Fields that restrict a change or a credential, in lower case without separators.
-const PROTECTIONS: [&str; 16] = [
+const PROTECTIONS: [&str; 17] = [
     "cas",
     "cidr",
     "cidrs",
@@ -19,6 +19,7 @@ const PROTECTIONS: [&str; 16] = [
     "expiration",
     "expiresat",
     "maxttl",
+    "maxuses",
     "notafter",
     "numuses",
     "permissions",

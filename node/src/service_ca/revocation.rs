@@ -14,12 +14,13 @@ use conclave_x509::{Certificate, Crl, RevokedEntry};
 
 use super::authority::{first_certificate, open_signer};
 use super::cluster::{clock, commit, of_declared};
-use super::error::failed;
+use super::error::{failed, is_stale};
 use super::issuing::{issuance_of, record_of};
 use crate::running_node::RunningNode;
 
 /// How long a CRL is valid.
 pub(super) const CRL_LIFETIME: Duration = Duration::from_hours(7 * 24);
+const CRL_ATTEMPTS: usize = 5;
 
 /// Revokes a certificate. `shown` is the certificate itself, which the inventory may not know.
 pub(super) async fn revoke(
@@ -90,6 +91,13 @@ async fn record_shown(
 
 /// Publishes the next CRL of a generation.
 pub(crate) async fn publish_crl(node: &RunningNode, id: &GenerationId) -> Result<(), CaError> {
+    // A revocation publishes several CRLs, and cannot be repeated as a whole if the background job is faster with one.
+    for _ in 1..CRL_ATTEMPTS {
+        match publish(node, None, id, None).await {
+            Err(error) if is_stale(&error) => {}
+            result => return result,
+        }
+    }
     publish(node, None, id, None).await
 }
 

@@ -72,6 +72,7 @@ def table_becomes_certificates_with_the_right_usage():
         annotation = {one["name"]: one["value"] for one in annotation["annotations"]}
         assert usage == wanted[annotation["certificate/usage"]], policy
         assert sans(leaf) == sorted(annotation["certificate/names"].split()), policy
+    assert verify(files("apic/portal-client")[0], files("apic/db-server")[2]) is not None, "subsystems are separate"
 
 
 def pod_of_the_second_site_gets_the_same_certificate_from_its_follower() -> None:
@@ -179,7 +180,7 @@ def consumer_is_behind_until_it_fetches() -> None:
 def new_root_is_trusted_before_it_signs_and_both_sides_verify():
     policy = next(iter(declared()))
     old, _, old_roots = files(policy)
-    assert admin.call("POST", f"/ca/{ACCOUNT}/root/rotate").status == 204
+    assert admin.call("POST", f"/ca/{ACCOUNT}/{declared()[policy]['issuer']}:root/rotate").status == 204
 
     def changed():
         certificate, _, roots = files(policy)

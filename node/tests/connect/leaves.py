@@ -172,7 +172,7 @@ def request_for_a_key_of_ones_own_is_signed():
 
     answer = sign(id_of("db"), more=[x509.DNSName("db.example.com")])
     assert answer.status == 200, answer.text
-    assert "PrivateKeyPEM" not in answer.json
+    assert "PrivateKeyPEM" not in answer.json and "CA:TRUE" in answer.headers["Warning"]
     certificate = certificates(answer.json["CertPEM"])[0]
     assert certificate.public_key() == key.public_key()
     assert not certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca

@@ -106,6 +106,7 @@ def own_intermediate_is_deleted_only_after_its_successor_is_active():
     assert configure("third", "mesh", limited).status == 500
     assert (contents("mesh"), mesh.roots()) == before
     assert_signs("after-the-refusal")
+    assert configure("second", "mesh").status == 200
 
 
 def clients_of_the_old_root_connect_after_a_change_of_the_root_path():

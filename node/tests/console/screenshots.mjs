@@ -12,7 +12,7 @@ const folder = process.env.BLESS ? `${docs}/images` : tmpdir();
 const MINUTES = process.env.BLESS ? 4 : 1;
 
 const platform = readFileSync(`${docs}/examples/api-platform.yml`, 'utf8');
-const pods = await load(platform.replaceAll('certificate/profile: portal/internal,', '$& certificate/life: P14D,'));
+const pods = await load(platform.replaceAll('certificate/profile: portal/internal,', '$& certificate/ttl: P14D,'));
 await load('- !grant {role: !group app/secrets-managers, member: !user alice}');
 await certificatesIssued(14);
 await api('POST', secretPath('app/db/password'), 'second value');

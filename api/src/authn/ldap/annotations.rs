@@ -40,11 +40,13 @@ pub(super) fn parse_recheck(text: &str) -> Result<Duration, String> {
 
 /// Why the status of a service reports its annotations as invalid; `None` if they are valid.
 pub(super) fn validate_annotations(state: &State, webservice: &ResourceId) -> Option<String> {
-    let names = state.annotations(webservice).map(|(name, _)| name);
-    let mut names = names.filter_map(|name| name.strip_prefix("ldap-authn/"));
+    let set = state.annotations(webservice).filter(|(_, one)| !one.value.trim().is_empty());
+    let mut names = set.filter_map(|(name, _)| name.strip_prefix("ldap-authn/"));
     if let Some(name) = names.find(|name| !SETTINGS.contains(name)) {
         let known = SETTINGS.join(", ");
-        return Some(format!("the setting {name:?} is unknown and ignored; use one of {known}"));
+        return Some(format!(
+            "the setting {name:?} is unknown and ignored; set it to an empty value, and use one of {known}"
+        ));
     }
     let annotation = |name| state.annotation(webservice, name).map(|one| one.value.trim());
     if let Some(Err(reason)) = annotation(RECHECK_ANNOTATION).map(parse_recheck) {

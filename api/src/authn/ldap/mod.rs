@@ -143,7 +143,7 @@ impl Authenticator for LdapAuthenticator {
     ) -> BoxFuture<'a, Option<()>> {
         Box::pin(async move {
             let webservice = report.record("service", attempt.webservice())?;
-            let status = self.check_status(call, &webservice).await;
+            let status = self.check_servers(call, &webservice).await;
             report.record("directory", status.map_err(|error| Denied::new(error.message)))?;
             let role = report.record(
                 "password",
@@ -164,7 +164,6 @@ impl Authenticator for LdapAuthenticator {
 }
 
 impl LdapAuthenticator {
-    /// Checks each server by itself, so that a broken one is found before it is needed.
     async fn check_status(
         &self,
         call: &mut RequestContext,
@@ -176,6 +175,15 @@ impl LdapAuthenticator {
         {
             return Err(Denied::new(format!("{INVALID_CONFIG}: {reason}")).into());
         }
+        self.check_servers(call, webservice).await
+    }
+
+    /// Checks each server by itself, so that a broken one is found before it is needed.
+    async fn check_servers(
+        &self,
+        call: &mut RequestContext,
+        webservice: &ResourceId,
+    ) -> Result<(), StatusError> {
         let mut directory = read_client(call, webservice)?;
         let groups =
             call.with_unauthenticated_view(|view| Ok(group_base_dn(view.state, webservice)));

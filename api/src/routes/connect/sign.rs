@@ -1,6 +1,7 @@
 //! `POST /v1/connect/ca/sign`: a certificate for a key that never leaves its service. The body has the
 //! field `CSR`, as PEM, with one URI: the SPIFFE id of the service.
 
+use crate::certificates::rules::NO_CA;
 use conclave_domain::service_ca::names::SubjectName;
 use conclave_domain::service_ca::reserved::is_reserved;
 use http::StatusCode;
@@ -55,6 +56,9 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         return Err(bad_request("ClientCertURI not a valid Service identifier"));
     };
     spiffe::check_service_name(&name).map_err(bad_request)?;
+    if requested.csr.asks_for_ca {
+        call.warn(NO_CA);
+    }
     let caller = require(call, "sign", SERVICE_WRITE, &ca, Some(&name))?;
     if !requested.hosts.is_empty() {
         // They could be those of another service.

@@ -89,6 +89,8 @@ pub(crate) async fn certificate(call: &mut RequestContext) -> Result<ApiResponse
 pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let ca: CaId = ca_in_path(call)?;
     let caller = call.ca_caller()?;
+    // Vault's clients send this with GET in place of the method LIST.
+    let _is_list = call.query.has("list");
     add_event(call, "list", &ca, "listed the certificates of");
     let webservice = ca.resource().map_err(|_too_long| ApiError::NOT_FOUND)?;
     let keys: Vec<String> = call.with_unauthenticated_view(|view| {

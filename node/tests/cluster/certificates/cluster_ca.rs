@@ -64,7 +64,7 @@ async fn restore_works_when_the_ca_permits_only_the_name_of_the_old_cluster() {
             &second.name(),
             "--role",
             "follower",
-            "--names",
+            "--group",
             "127.0.0.1",
             "--out",
             seed,
