@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::certificates::node_names::check_new_member;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_api::audit::Spool;
@@ -315,6 +316,9 @@ impl JoinService {
             peer_address: request.peer_address,
             api_url: request.api_url,
         };
+        let permitted =
+            self.state.read(|view| check_new_member(view.state, &member, SystemClock.now()));
+        permitted.map_err(|error| refuse(error.to_string()))?;
         let admit = Command::AdmitMember { token: Some(digest), member };
         let outcome = propose_from(&self.raft, from.to_owned(), admit)
             .await

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use crate::audit_events::ClusterAuditEvent;
 use crate::certificates::issuer::{CertificateIssuer, NewCertificate};
-use crate::certificates::peer_name::check_new_cluster;
+use crate::certificates::node_names::check_new_cluster;
 use crate::certificates::plan;
 use crate::clock::SystemClock;
 use crate::config::Config;

@@ -42,7 +42,10 @@ impl fmt::Display for OutboundError {
                 f.write_str(why)
             }
             Self::Forbidden(address) => {
-                write!(f, "{address} is not among the addresses that may be called")
+                write!(
+                    f,
+                    "{address} is not among the addresses that may be called; see the setting api.outbound_networks"
+                )
             }
             Self::Unreachable(why) => f.write_str(why),
             Self::Timeout(limit) => write!(f, "no answer within {limit:?}"),

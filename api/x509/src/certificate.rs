@@ -41,6 +41,8 @@ pub struct Certificate {
     pub is_ca: bool,
     /// Whether its key usage includes `keyCertSign`; `None` if it has no key usage.
     pub signs_certificates: Option<bool>,
+    /// Whether its key usage includes `cRLSign`; `None` if it has no key usage.
+    pub signs_crls: Option<bool>,
     /// Whether its key usage includes `digitalSignature`; `None` if it has no key usage.
     pub signs_data: Option<bool>,
     pub(crate) subject_key_id: Option<Vec<u8>>,
@@ -87,6 +89,7 @@ impl Certificate {
             authority_key_id: None,
             is_ca: false,
             signs_certificates: None,
+            signs_crls: None,
             signs_data: None,
             subject_key_id: None,
             path_length: None,
@@ -117,6 +120,7 @@ impl Certificate {
             }
             ParsedExtension::KeyUsage(usage) => {
                 self.signs_certificates = Some(usage.key_cert_sign());
+                self.signs_crls = Some(usage.crl_sign());
                 self.signs_data = Some(usage.digital_signature());
             }
             ParsedExtension::ExtendedKeyUsage(usage) => {

@@ -5,7 +5,7 @@
 //! towards the path length here as they do in Go. Certificate policies are not evaluated.
 
 use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::KeyType;
+use conclave_domain::service_ca::profile::{CertificateUsage, KeyType};
 use conclave_domain::time::Timestamp;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -282,23 +282,30 @@ fn check_names(ca: &Certificate, below: &Certificate, is_leaf: bool) -> Result<(
     // Clients fall back to the common name of a certificate without DNS names.
     let uses_common_name =
         is_leaf && !names.names.iter().any(|name| matches!(name, SubjectName::Dns(_)));
+    // OpenSSL takes an IP address for a DNS name here, too.
+    let is_host_name = |name: &String| {
+        name.contains('.')
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+    };
     let common_name =
-        below.subject.common_name().filter(|name| uses_common_name && name.contains('.'));
-    let common_name = common_name
-        .map(|name| SubjectName::Dns(name.to_ascii_lowercase()))
-        .filter(SubjectName::is_valid);
+        below.subject.common_name().filter(|name| uses_common_name && is_host_name(name));
+    if let Some(name) = common_name
+        && !ca
+            .name_constraints
+            .allows(Candidate::Alternative(&SubjectName::Dns(name.to_ascii_lowercase())))
+    {
+        let name = format!(
+            "the common name {name}, which clients treat as a DNS name if there is no other"
+        );
+        return Err(PathError::NameConstraint { subject: ca.subject.clone(), name });
+    }
     let in_subject = below.subject.email_addresses();
     let addresses =
         names.email_addresses.iter().chain(&in_subject).map(|address| Candidate::Email(address));
     let has_own_subject = !below.subject.is_empty() && (is_leaf || below.subject != below.issuer);
     let subject = has_own_subject.then_some(Candidate::Directory(&below.subject));
-    let mut candidates = names
-        .names
-        .iter()
-        .chain(&common_name)
-        .map(Candidate::Alternative)
-        .chain(addresses)
-        .chain(subject);
+    let mut candidates =
+        names.names.iter().map(Candidate::Alternative).chain(addresses).chain(subject);
     candidates.try_for_each(|name| check_name(ca, name))
 }
 
@@ -390,12 +397,13 @@ impl Path {
         self.certificates.iter().try_for_each(|ca| check_name(ca, Candidate::Alternative(name)))
     }
 
-    /// Checks that the CA may issue certificates for both TLS servers and TLS clients.
+    /// Checks that the CA may issue certificates with this usage.
     ///
     /// # Errors
     /// [`PathError::ExtendedKeyUsage`].
-    pub fn check_tls_peers(&self) -> Result<(), PathError> {
-        self.certificates.iter().try_for_each(|ca| check_usage(ca, Some((true, true))))
+    pub fn check_usage(&self, usage: CertificateUsage) -> Result<(), PathError> {
+        let peers = (usage != CertificateUsage::Client, usage != CertificateUsage::Server);
+        self.certificates.iter().try_for_each(|ca| check_usage(ca, Some(peers)))
     }
 
     /// Checks that this many CAs may follow below the CA.

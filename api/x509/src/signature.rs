@@ -69,7 +69,11 @@ pub(crate) fn verify(der: &[u8], key: &PublicKey) -> Result<(), SignatureError> 
         let name = oid2sn(&oid, oid_registry()).map_or_else(|_| oid.to_id_string(), str::to_owned);
         // The only parameters in use are those of RSASSA-PSS, whose salt must be as long as the hash.
         let has_parameters = algorithm.len() > oid.as_bytes().len() + 4;
-        let suffix = if has_parameters { " with unusual parameters" } else { "" };
+        let suffix = if has_parameters {
+            " with a salt length other than that of the hash (rsa_pss_saltlen:digest)"
+        } else {
+            ""
+        };
         return Err(SignatureError::Unsupported(format!("the algorithm {name}{suffix}")));
     }
     if let KeyType::Rsa(bits) = key_type

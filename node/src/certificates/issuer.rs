@@ -18,7 +18,7 @@ use crate::certificates::check::{check_host, parse_chain, path_of_ca};
 use crate::certificates::error::{CertificateError, refused};
 use crate::certificates::import;
 use crate::certificates::import::ImportedCertificate;
-use crate::certificates::peer_name::choose_peer_name;
+use crate::certificates::node_names::choose_peer_name;
 use crate::certificates::plan;
 use crate::certificates::plan::LeafRequirements;
 use crate::certificates::template::{LeafNames, LeafRole, Validity, ca_subject, peer_name};
@@ -238,7 +238,7 @@ impl CertificateIssuer<'_> {
         }
         if requirements.names.iter().any(is_host) {
             return refused(format!(
-                "{host} is the address of a member; change its api.url and peer.advertise, or remove the member"
+                "{host} is the address of a member; remove that member, and join it again with another address"
             ));
         }
         if requirements.names.is_empty() {

@@ -10,7 +10,7 @@ mod error;
 pub mod import;
 pub mod inventory;
 pub mod issuer;
-pub mod peer_name;
+pub mod node_names;
 pub mod plan;
 pub mod report_schedule;
 pub mod template;

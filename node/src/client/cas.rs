@@ -72,8 +72,12 @@ fn table(cas: &Value) -> Text {
         let deletion = ca["keys_deleted_at"]
             .as_str()
             .map(|at| format!("no policy declares it; its keys will be deleted at {at}"));
-        let problems =
-            [&ca["failure"]].into_iter().chain(items(&ca["warnings"])).filter_map(Value::as_str);
+        let problems = deletion
+            .is_none()
+            .then_some(&ca["failure"])
+            .into_iter()
+            .chain(items(&ca["warnings"]))
+            .filter_map(Value::as_str);
         notes.extend(
             problems.chain(deletion.as_deref()).map(|problem| format!("{name}: {problem}")),
         );

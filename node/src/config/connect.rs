@@ -90,14 +90,10 @@ pub(super) fn validate_connect(
         checker.refuse(&invalid("connect.enabled", true, fix));
     }
     let account = account.filter(|_| raw.enabled != Some(false));
-    let ca_provider = parse_name(
-        "connect.ca_provider",
-        raw.ca_provider.as_deref().or(Some(BUILT_IN)),
-        &PROVIDERS,
-    );
+    let ca_provider = parse_name("connect.ca_provider", raw.ca_provider.as_deref(), &PROVIDERS);
     let ca_provider = checker.check(ca_provider).unwrap_or(BUILT_IN);
     let ca_config = CaConfig(raw.ca_config);
-    if let Err(error) = initial_settings(ca_config.0.clone()) {
+    if let Err(error) = initial_settings(ca_provider, ca_config.0.clone()) {
         checker.refuse(&invalid("connect.ca_config", ca_config.names(), error.to_string()));
     }
     let datacenter = given(raw.datacenter).unwrap_or_else(|| DATACENTER.to_owned());

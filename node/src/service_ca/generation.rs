@@ -44,7 +44,7 @@ impl NewGeneration {
         }
     }
 
-    fn chain_pem(&self) -> String {
+    pub(super) fn chain_pem(&self) -> String {
         [&*self.intermediate_pem, &*self.root_pem].concat()
     }
 
@@ -133,7 +133,7 @@ fn rejection(
 pub(super) fn cannot_cross_sign(error: &PathError) -> CaError {
     failed(format!(
         "clients that trust only an earlier root would reject the new certificates: {error}; distribute the \
-         new root to all clients, then set ForceWithoutCrossSigning"
+         new root to all clients, then use -force-without-cross-signing (ForceWithoutCrossSigning)"
     ))
 }
 

@@ -2,7 +2,7 @@
 //! that another one signs, and `PUT …/chain` what that has made of it. All need `update` on the CA.
 
 use conclave_domain::service_ca::records::CaId;
-use conclave_x509::file;
+use conclave_x509::{Certificate, file};
 use http::StatusCode;
 
 use super::ca_in_path;
@@ -53,6 +53,16 @@ pub(crate) async fn import(call: &mut RequestContext) -> Result<ApiResponse, Api
     let body = call.take_body(CHAIN_BYTES_MAX).await?;
     let chain = file::certificates(&body)
         .map_err(|error| CaError::BadRequest(format!("the chain cannot be read: {error}")))?;
+    if !chain.iter().any(Certificate::is_self_signed) {
+        call.warn(
+            "the chain has no root certificate, so clients must get the root from your company",
+        );
+    }
+    let is_lowest =
+        |one: &&Certificate| !chain.iter().any(|other| other != *one && other.names_issuer(one));
+    if chain.iter().filter(is_lowest).any(|ca| ca.signs_crls == Some(false)) {
+        call.warn("the key usage of the CA lacks cRLSign, so clients will reject its CRLs");
+    }
     call.certificate_issuer()?.import_chain(caller, ca, chain).await?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }

@@ -1,12 +1,12 @@
 //! `POST /v1/agent/connect/authorize`: whether a client's certificate may call a service.
 
+use crate::routes::vault::revoke::parse_serial;
 use conclave_domain::service_ca::records::CertificateId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::blocking::document;
 use super::caller::{SERVICE_WRITE, add_event, bad_request, connect, require};
-use super::revoke::parse_serial;
 use crate::connect::intentions;
 use crate::connect::settings::find_name;
 use crate::connect::spiffe::{self, NotAService};

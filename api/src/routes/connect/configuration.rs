@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use super::blocking::{Wait, document, with_index};
 use super::caller::{add_event, bad_request, connect, failed, require};
 use crate::certificates::port::ConfigurationOrder;
-use crate::connect::settings::hide_accidental_secrets;
+use crate::connect::settings::{hide_accidental_secrets, known_name};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
@@ -114,8 +114,26 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
             _ => return Err(decode_error(format!("json: unknown field {name:?}"))),
         }
     }
+    let has_key = |settings: &Map<String, Value>| {
+        settings.iter().any(|(name, value)| {
+            known_name(name) == Some("PrivateKey")
+                && value.as_str().is_some_and(|key| !key.is_empty())
+        })
+    };
+    let keeps_key = order.provider != "consul" || has_key(&order.settings);
+    let is_own_root = call.with_view(|view, _| {
+        let stored = view
+            .state
+            .service_cas()
+            .ca(&order.ca)
+            .and_then(|ca| serde_json::from_str(&ca.config.settings).ok());
+        Ok(stored.is_some_and(|stored| has_key(&stored)))
+    })?;
     let signer = call.certificate_issuer()?;
     signer.configure(caller, order).await?;
+    if is_own_root && !keeps_key {
+        call.warn("without RootCert and PrivateKey, a changed configuration replaces your root with a generated one");
+    }
     Ok(ApiResponse::empty(StatusCode::OK))
 }
 

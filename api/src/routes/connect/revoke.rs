@@ -1,6 +1,7 @@
 //! `PUT /v1/connect/ca/revoke` revokes a certificate, `GET /v1/connect/ca/crl` is the list of revoked ones.
 
-use conclave_domain::service_ca::records::{CaId, CertificateId, GenerationId, Serial};
+use crate::routes::vault::revoke::parse_serial;
+use conclave_domain::service_ca::records::{CaId, CertificateId, GenerationId};
 use http::StatusCode;
 use http::header::HeaderValue;
 use serde::Deserialize;
@@ -39,12 +40,6 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
     let caller = call.ca_caller()?;
     call.certificate_issuer()?.revoke(Some(caller), id, None, sent.reason).await?;
     Ok(ApiResponse::empty(StatusCode::OK))
-}
-
-pub(super) fn parse_serial(text: &str) -> Option<Serial> {
-    let bytes: Option<Vec<u8>> =
-        text.split(':').map(|pair| u8::from_str_radix(pair, 16).ok()).collect();
-    Serial::from_bytes(&bytes?)
 }
 
 /// The list of the active root, or of the one whose number is in `generation`.

@@ -112,6 +112,9 @@ fn issuer_refuses_to_return_a_certificate_that_its_path_forbids() {
         issue("a.other.example", leaf),
         Err(WriteError::Rejected(PathError::NameConstraint { .. }))
     ));
+    let (subject, names) = (Name::with_common_name("10.0.0.1"), [SubjectName::host("10.0.0.1")]);
+    let address_as_common_name = Template { subject, names: &names, purpose: leaf, ..root.clone() };
+    assert!(issuer.issue(address_as_common_name, now).is_err(), "OpenSSL checks it as a DNS name");
     assert!(matches!(
         issue("a.corp.example", root.purpose),
         Err(WriteError::Rejected(PathError::PathLength { .. }))

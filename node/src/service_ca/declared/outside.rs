@@ -10,8 +10,9 @@ use conclave_domain::service_ca::rows::CaSecret;
 use conclave_x509::{Certificate, Name, write_csr};
 
 use super::material::{BY_OUTSIDE, from_chain};
-use super::spec::{CaSpec, KeyOrigin};
+use super::spec::{CaSpec, KeyOrigin, usages_of_profiles};
 use crate::running_node::RunningNode;
+use crate::service_ca::authority::validate_chain;
 use crate::service_ca::cluster::{check_level, clock, commit, of_declared, open_key, seal_key};
 use crate::service_ca::error::failed;
 use crate::service_ca::generation::{NewGeneration, generate_key, random_name};
@@ -80,8 +81,14 @@ pub(super) fn imported(
         ))
     })?;
     let key = open_key(node, &CaSecret::RequestKey(ca.clone()).seal_label(), &request.key)?;
-    from_chain(BY_OUTSIDE, chain, key, clock(node))
-        .map_err(|reason| CaError::BadRequest(format!("the chain is refused: {reason}")))
+    let refused = |reason: String| CaError::BadRequest(format!("the chain is refused: {reason}"));
+    let new = from_chain(BY_OUTSIDE, chain, key, clock(node)).map_err(refused)?;
+    let path = validate_chain(ca, &new.chain_pem(), clock(node))?;
+    for (name, usage) in node.core.state.read(|view| usages_of_profiles(view.state, ca)) {
+        path.check_usage(usage)
+            .map_err(|error| refused(format!("{error}, which the profile {name} issues")))?;
+    }
+    Ok(new)
 }
 
 /// The newest generation that was imported earlier, for a CA that is signed outside again.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use conclave_api::certificates::port::CaError;
 use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::service_ca::profile::{CaSettings, Profile};
+use conclave_domain::service_ca::profile::{CaSettings, CertificateUsage, Profile};
 use conclave_domain::service_ca::records::CaId;
 use conclave_domain::state::State;
 use serde_json::json;
@@ -105,4 +105,16 @@ pub(crate) fn has_workloads(state: &State, ca: &CaId) -> bool {
     let prefix = format!("conjur/{}/ca/", ca.name);
     let mut profiles = state.resources_with_prefix(&ca.account, &prefix);
     profiles.any(|(id, _)| state.annotation(id, "ca/uri").is_some())
+}
+
+/// The names of a CA's valid profiles, each with the usage of its certificates.
+pub(super) fn usages_of_profiles(state: &State, ca: &CaId) -> Vec<(String, CertificateUsage)> {
+    let prefix = format!("conjur/{}/ca/", ca.name);
+    let below = state.resources_with_prefix(&ca.account, &prefix).map(|(id, _)| id);
+    let profiles = below.filter(|id| id.kind() == ResourceKind::Webservice);
+    profiles
+        .filter_map(|id| {
+            Some((id.identifier()[prefix.len()..].to_owned(), Profile::read(state, id).ok()?.usage))
+        })
+        .collect()
 }

@@ -74,7 +74,7 @@ impl Mesh {
     pub(crate) async fn create(&self, node: &RunningNode, ca: &CaId) -> Result<(), CaError> {
         let _turn = self.changing.lock().await;
         let connect = node.config().connect.clone();
-        let raw = settings::initial_settings(connect.ca_config.0)?;
+        let raw = settings::initial_settings(connect.ca_provider, connect.ca_config.0)?;
         let trust_domain = match connect.cluster_id {
             Some(id) => format!("{id}.consul"),
             None => trust_domain_of_root(&raw).map_or_else(random_trust_domain, Ok)?,

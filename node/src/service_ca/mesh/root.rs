@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conclave_api::certificates::port::CaError;
 use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::KeyType;
+use conclave_domain::service_ca::profile::{CertificateUsage, KeyType};
 use conclave_domain::service_ca::records::Serial;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{Certificate, Name, Path, PrivateKey, Purpose, Template, file, to_pem};
@@ -77,7 +77,7 @@ pub(super) fn import(
     let path = Path::find(root, chain, now, settings.accepts_legacy_root).and_then(|path| {
         path.check_uses_all(chain)?;
         path.check_name(&SubjectName::Uri(format!("spiffe://{trust_domain}")))?;
-        path.check_tls_peers()?;
+        path.check_usage(CertificateUsage::Both)?;
         Ok(path)
     });
     let path =

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use conclave_api::certificates::port::CaError;
-use conclave_api::connect::settings::{HIDDEN, known_name, unknown_setting};
+use conclave_api::connect::settings::{HIDDEN, find_name, known_name, unknown_setting};
 use conclave_domain::duration::{format_go, parse_go};
 use conclave_domain::service_ca::profile::KeyType;
 use conclave_x509::file::{self, stored_certificates};
@@ -22,6 +22,9 @@ pub(crate) const VAULT: &str = "vault";
 const SECRETS: [&str; 3] = ["PrivateKey", "Token", "KeyFile"];
 /// Settings that decide which server receives the secrets.
 const DESTINATION: [&str; 5] = ["Address", "CAFile", "CAPath", "TLSServerName", "TLSSkipVerify"];
+/// Settings that only the provider `vault` has.
+const VAULT_PATHS: [&str; 2] = ["RootPKIPath", "IntermediatePKIPath"];
+const AUTH_METHOD_FIELDS: [&str; 3] = ["Type", "MountPath", "Params"];
 const HOUR: Duration = Duration::from_hours(1);
 
 /// Settings by name, as they are sent and stored.
@@ -58,12 +61,34 @@ pub(crate) fn defaults() -> RawSettings {
     settings.as_object().cloned().unwrap_or_default()
 }
 
-/// Checks `connect.ca_config`, and completes it with the defaults.
-pub(crate) fn initial_settings(configured: RawSettings) -> Result<RawSettings, CaError> {
+/// Checks `connect.ca_config`, and completes it with the defaults. Settings that are incomplete, or meant for
+/// another provider, are refused, because they would lead to a generated root.
+pub(crate) fn initial_settings(
+    provider: &str,
+    configured: RawSettings,
+) -> Result<RawSettings, CaError> {
     let mut settings = defaults();
     settings.extend(read(configured, &Map::new())?);
     CaSettings::parse(&settings)?;
-    Ok(settings)
+    let has = |name: &str| settings.contains_key(name);
+    let (required, foreign): (&[&str], &[&str]) = match provider {
+        VAULT => (&["Address", "RootPKIPath", "IntermediatePKIPath"], &["RootCert", "PrivateKey"]),
+        _ if has("RootCert") => (&["RootCert", "PrivateKey"], &VAULT_PATHS),
+        _ if has("PrivateKey") => (&["PrivateKey"], &VAULT_PATHS),
+        _ => (&[], &VAULT_PATHS),
+    };
+    if let Some(name) = foreign.iter().find(|name| has(name)) {
+        return Err(refused_setting(format!(
+            "the provider {provider} has no setting {name}; correct connect.ca_provider"
+        )));
+    }
+    let is_blank = |name: &&&str| {
+        settings.get(**name).and_then(Value::as_str).is_none_or(|text| text.trim().is_empty())
+    };
+    match required.iter().find(is_blank) {
+        Some(name) => Err(refused_setting(format!("{name} is missing or empty; provide it"))),
+        None => Ok(settings),
+    }
 }
 
 /// The settings with their usual names, without those that are null.
@@ -103,6 +128,23 @@ pub(crate) fn read(sent: RawSettings, stored: &RawSettings) -> Result<RawSetting
         return Err(refused_setting(unknown_setting(name)));
     }
     check_types(&sent)?;
+    let fields = |settings: &RawSettings| -> Vec<String> {
+        settings
+            .get("AuthMethod")
+            .and_then(Value::as_object)
+            .into_iter()
+            .flat_map(Map::keys)
+            .cloned()
+            .collect()
+    };
+    let is_unknown = |name: &String| {
+        find_name(&AUTH_METHOD_FIELDS, name).is_none() && !fields(stored).contains(name)
+    };
+    if let Some(name) = fields(&sent).into_iter().find(is_unknown) {
+        return Err(refused_setting(format!(
+            "the field {name:?} of AuthMethod is unknown; use Type, MountPath or Params"
+        )));
+    }
     if let Some(Value::String(root)) = sent.get_mut("RootCert") {
         let chain = if root.trim().is_empty() {
             Ok(Vec::new())
@@ -439,6 +481,30 @@ mod tests {
                     "{secret} {name}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn initial_settings_that_would_generate_a_root_by_mistake_are_refused() {
+        let vault =
+            json!({"address": "https://a", "root_pki_path": "r", "intermediate_pki_path": "i"});
+        assert!(
+            initial_settings(VAULT, map(&vault)).is_ok()
+                && initial_settings(BUILT_IN, Map::new()).is_ok()
+        );
+        let mut misspelled = vault.clone();
+        misspelled["auth_method"] = json!({"type": "approle", "mountpth": "x"});
+        for (provider, settings) in [
+            (BUILT_IN, vault),
+            (BUILT_IN, json!({"root_cert": "", "private_key": ""})),
+            (BUILT_IN, json!({"private_key": " "})),
+            (VAULT, json!({})),
+            (VAULT, misspelled),
+        ] {
+            assert!(
+                matches!(initial_settings(provider, map(&settings)), Err(CaError::BadRequest(_))),
+                "{settings}"
+            );
         }
     }
 

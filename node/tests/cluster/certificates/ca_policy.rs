@@ -198,6 +198,10 @@ async fn imported_chain_is_validated_before_it_replaces_a_working_one() {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     });
     assert!(import(&unusable).await.stderr.contains("keyCertSign"));
+    let for_clients = company.sign(&request().await, |params| {
+        params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
+    });
+    assert!(import(&for_clients).await.stderr.contains("extended key usage"));
     let (chain, root) = issue(&ca, "team").await;
     assert_eq!(root, company.root.pem().trim_end());
     Verifier::new(&root).assert_valid_server(&chain, NAME);

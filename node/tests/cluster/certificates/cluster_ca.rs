@@ -71,6 +71,16 @@ async fn restore_works_when_the_ca_permits_only_the_name_of_the_old_cluster() {
         ])
         .await
         .assert_success();
+    let config = fs::read_to_string(second.path("conclave.toml")).unwrap();
+    fs::write(
+        second.path("conclave.toml"),
+        config.replace("[api]", "[api]\nurl = 'https://a.other.example'"),
+    )
+    .unwrap();
+    assert!(
+        second.cli(&["cluster", "join", "--seed", seed]).await.stderr.contains("a.other.example")
+    );
+    fs::write(second.path("conclave.toml"), config).unwrap();
     second.cli(&["cluster", "join", "--seed", seed]).await.assert_success();
     let _second = second.start();
     second.client(&roots).get("/health/ready").wait_for_status(StatusCode::OK).await;

@@ -73,7 +73,8 @@ async fn change_that_exceeds_the_path_length_of_a_trusted_root_is_refused() {
     let mesh = Mesh::start().await;
     let company = company_root(&mesh.trust_domain, BasicConstraints::Constrained(1));
     set_root(&mesh, company.root.pem(), company.key.serialize_pem()).await.assert_success();
-    configure(&mesh, json!({})).await.assert_status(StatusCode::OK);
+    let generated = configure(&mesh, json!({})).await;
+    assert!(generated.assert_status(StatusCode::OK).header("warning").contains("PrivateKey"));
     let before = mesh.roots().await;
 
     mesh.cluster.admin_cli(&["connect", "ca", "rotate"]).await.assert_exit_code(1);

@@ -1,13 +1,14 @@
-//! Chooses the name by which the nodes of a cluster verify each other, within the name constraints of its CA.
+//! Keeps the names of nodes within the name constraints of the cluster's CA.
 
 use conclave_domain::certificates::{CLUSTER_CA, CLUSTER_CERT};
+use conclave_domain::records::ClusterMember;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_x509::Path;
 
 use super::check::{check_host, parse_chain, path_of_ca};
 use super::error::CertificateError;
-use super::plan::roots_pem;
+use super::plan::{hosts, roots_pem};
 use super::template::{is_peer_name_of, nested_peer_name, peer_name, peer_name_in};
 
 /// A cluster keeps its peer name, because a node accepts only the name in its own certificate. A new one
@@ -44,4 +45,21 @@ pub fn check_new_cluster(
     let path = path_of_ca(&roots_pem(state), &ca.certificate.chain_pem, now)?;
     let peer_name = choose_peer_name(state, cluster_id, &path)?;
     hosts.iter().chain([&peer_name]).try_for_each(|host| check_host(&path, host))
+}
+
+/// Checks that the name constraints of the CA permit the addresses of a new member. Otherwise the certificate
+/// that it shares with others could no longer be renewed.
+///
+/// # Errors
+/// [`CertificateError::NameNotPermitted`].
+pub fn check_new_member(
+    state: &State,
+    member: &ClusterMember,
+    now: Timestamp,
+) -> Result<(), CertificateError> {
+    let ca = state.newest_certificate(CLUSTER_CA);
+    let path =
+        ca.and_then(|(_, ca)| path_of_ca(&roots_pem(state), &ca.certificate.chain_pem, now).ok());
+    let Some(path) = path else { return Ok(()) };
+    hosts(&member.api_url, &member.peer_address).iter().try_for_each(|host| check_host(&path, host))
 }
