@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_domain::id::{ResourceId, RoleId};
-use conclave_domain::service_ca::records::{CertificateId, Serial};
+use conclave_domain::service_ca::records::CertificateId;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{Certificate, file, rustls_chain};
 use futures::future::BoxFuture;
@@ -288,8 +288,8 @@ fn check_revocation(
     shown: &CertificateDer<'_>,
 ) -> Result<(), Denied> {
     let account = attempt.account()?;
-    let Ok((_, certificate)) = X509Certificate::from_der(shown) else { return Ok(()) };
-    let Some(serial) = Serial::from_bytes(certificate.raw_serial()) else { return Ok(()) };
+    let Ok(shown) = Certificate::from_der(shown) else { return Ok(()) };
+    let Some(serial) = shown.serial() else { return Ok(()) };
     let is_revoked = call.with_unauthenticated_view(|view| {
         let cas = view.state.service_cas();
         let ids = cas.cas_in(account).map(|(ca, _)| CertificateId { ca: ca.clone(), serial });
@@ -299,9 +299,8 @@ fn check_revocation(
                 let der = view.certificate_der(&id);
                 let der =
                     der.map_err(|fault| ApiError::Internal(format!("a certificate: {fault}")))?;
-                let parse = |der: &[u8]| Certificate::from_der(der).ok();
-                let both = der.and_then(|der| parse(&der)).zip(parse(shown));
-                if both.is_some_and(|(issued, shown)| issued.has_same_content(&shown)) {
+                let issued = der.and_then(|der| Certificate::from_der(&der).ok());
+                if issued.is_some_and(|issued| issued.has_same_content(&shown)) {
                     return Ok(true);
                 }
             }

@@ -142,6 +142,8 @@ pub struct IssuedCertificate {
     pub certificate: Certificate,
     /// The certificates above it.
     pub material: SigningMaterial,
+    /// Each certificate from its issuer to the root, as PEM.
+    pub chain: Arc<[String]>,
     /// Its key, if the node has generated one.
     pub private_key: Option<Arc<PrivateKey>>,
 }

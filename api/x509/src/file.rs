@@ -77,8 +77,8 @@ impl Contents {
         if text.trim_ascii().is_empty() {
             return Err(ReadError::Empty);
         }
-        if let Some(der) = pem::decode(&text).filter(|der| is_der(der) && split_item(der).is_some())
-        {
+        let as_base64 = (!text.contains(&b'-')).then(|| pem::decode(&text)).flatten();
+        if let Some(der) = as_base64.filter(|der| is_der(der) && split_item(der).is_some()) {
             contents.add_all(&der)?;
             return Ok(contents);
         }

@@ -77,11 +77,12 @@ pub(crate) struct Block {
 
 /// A copy of the text without [`NOISE`].
 pub(crate) fn without_noise(mut bytes: &[u8]) -> Zeroizing<Vec<u8>> {
+    if bytes.is_ascii() && !bytes.contains(&0) {
+        return Zeroizing::new(bytes.to_vec());
+    }
     let mut text = Zeroizing::new(Vec::with_capacity(bytes.len()));
     while let Some((first, rest)) = bytes.split_first() {
-        let is_plain = first.is_ascii() && *first != 0;
-        let skipped =
-            NOISE.iter().filter(|_| !is_plain).find_map(|noise| bytes.strip_prefix(*noise));
+        let skipped = NOISE.iter().find_map(|noise| bytes.strip_prefix(*noise));
         if skipped.is_none() {
             text.push(*first);
         }

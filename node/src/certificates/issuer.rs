@@ -1,4 +1,4 @@
-//! Issues certificates with the keys in the cluster's state, and seals and opens private keys.
+//! Issues certificates with the keys in the cluster's state, and opens private keys.
 
 use conclave_domain::certificates::{
     CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, Certificate, CertificateKey, CertificateOrigin,
@@ -7,8 +7,8 @@ use conclave_domain::certificates::{
 use conclave_domain::records::{FIRST_NODE_ID, MemberRole};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
-use conclave_storage::seal::{Secret, Vault};
-use conclave_x509::{WriteError, to_pem};
+use conclave_storage::seal::Vault;
+use conclave_x509::to_pem;
 use zeroize::Zeroizing;
 
 use crate::certificates::authority::{
@@ -18,6 +18,7 @@ use crate::certificates::check::{check_host, parse_chain, path_of_ca};
 use crate::certificates::error::{CertificateError, refused};
 use crate::certificates::import;
 use crate::certificates::import::ImportedCertificate;
+pub use crate::certificates::new_certificate::NewCertificate;
 use crate::certificates::node_names::choose_peer_name;
 use crate::certificates::plan;
 use crate::certificates::plan::LeafRequirements;
@@ -25,77 +26,6 @@ use crate::certificates::template::{LeafNames, LeafRole, Validity, ca_subject, p
 
 /// The intermediates, by purpose: certificates of nodes, edge certificates, workloads.
 const INTERMEDIATES: [&str; 3] = [CLUSTER_CA, "edge-ca", "workload-ca"];
-
-/// A certificate that was just created, its key in plaintext.
-pub struct NewCertificate {
-    key: CertificateKey,
-    origin: CertificateOrigin,
-    issuer: Option<CertificateKey>,
-    issued: IssuedCertificate,
-    life: Validity,
-    names: Vec<String>,
-    configured: Vec<String>,
-    nodes: Vec<String>,
-    holders: Vec<u64>,
-}
-
-impl NewCertificate {
-    fn authority(
-        key: CertificateKey,
-        signer: Option<CertificateKey>,
-        issued: IssuedCertificate,
-        life: Validity,
-    ) -> Self {
-        Self {
-            key,
-            origin: CertificateOrigin::Internal,
-            issuer: signer,
-            issued,
-            life,
-            names: Vec::new(),
-            configured: Vec::new(),
-            nodes: Vec::new(),
-            holders: Vec::new(),
-        }
-    }
-
-    /// Its name and generation.
-    pub fn key(&self) -> &CertificateKey {
-        &self.key
-    }
-
-    /// The certificate with its key.
-    pub fn issued(&self) -> &IssuedCertificate {
-        &self.issued
-    }
-
-    /// The certificate as the state stores it, its key sealed.
-    ///
-    /// # Errors
-    /// When the key cannot be sealed, or the system has no randomness.
-    pub fn seal(&self, vault: &Vault) -> Result<(CertificateKey, Certificate), CertificateError> {
-        let private = Secret::new(self.issued.key_pem.as_bytes().to_vec());
-        let mut chance = [0; 2];
-        aws_lc_rs::rand::fill(&mut chance).map_err(WriteError::from)?;
-        let certificate = Certificate {
-            origin: self.origin,
-            issuer: self.issuer.clone(),
-            chain_pem: self.issued.certificate_pem.clone(),
-            key: vault.seal_labelled(&self.key.seal_label(), &private)?,
-            names: self.names.clone(),
-            configured_names: self.configured.clone(),
-            nodes: self.nodes.clone(),
-            key_holders: self.holders.clone(),
-            not_before: self.life.not_before,
-            not_after: self.life.not_after,
-            renew_at: match self.origin {
-                CertificateOrigin::Internal => self.life.renew_at(u16::from_be_bytes(chance)),
-                CertificateOrigin::Imported => self.life.replace_at(),
-            },
-        };
-        Ok((self.key.clone(), certificate))
-    }
-}
 
 fn first_generation(name: &str) -> CertificateKey {
     CertificateKey { name: name.to_owned(), generation: 1 }

@@ -10,6 +10,7 @@ mod error;
 pub mod import;
 pub mod inventory;
 pub mod issuer;
+mod new_certificate;
 pub mod node_names;
 pub mod plan;
 pub mod report_schedule;

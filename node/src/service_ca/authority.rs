@@ -23,6 +23,8 @@ pub(super) struct Authority {
     changed: LogIndex,
     pub(super) number: u32,
     pub(super) generation: CaGeneration,
+    /// Each certificate from its own to the root, as PEM.
+    pub(super) chain: Arc<[String]>,
     pub(super) backend: Backend,
 }
 
@@ -85,8 +87,10 @@ impl Authorities {
             )?;
             Backend::Key(Box::new(Issuer::new(path, key).map_err(failed)?))
         };
+        let chain =
+            stored_certificates(&material.chain_pem()).iter().map(Certificate::to_pem).collect();
         let authority =
-            Arc::new(Authority { changed, number, generation: generation.clone(), backend });
+            Arc::new(Authority { changed, number, generation: generation.clone(), chain, backend });
         let mut all = lock();
         if all.len() >= AUTHORITIES_MAX {
             all.clear();

@@ -106,6 +106,7 @@ impl CaService {
             serial: id.serial,
             certificate,
             material,
+            chain: Arc::clone(&authority.chain),
             private_key: key.cloned(),
         })
     }

@@ -310,6 +310,24 @@ impl<T: Copy + Eq> HashIndex<T> {
         }
     }
 
+    /// Inserts a value, and removes obsolete ones if its shard would otherwise grow. Removing each of them
+    /// separately would copy another shard.
+    pub(crate) fn insert_and_prune(
+        &mut self,
+        hash: KeyHash,
+        value: T,
+        is_obsolete: impl Fn(T) -> bool,
+    ) {
+        let shard = self.shard_mut(hash);
+        if shard.len() == shard.capacity() {
+            let kept: Vec<_> = shard.drain().filter(|(_, value)| !is_obsolete(*value)).collect();
+            for (hash, value) in kept {
+                shard.insert_unique(hash.widened(), (hash, value), |(hash, _)| hash.widened());
+            }
+        }
+        self.insert(hash, value);
+    }
+
     fn shard_mut(&mut self, hash: KeyHash) -> &mut Shard<T> {
         let (group, shard) = hash.position();
         Arc::make_mut(&mut Arc::make_mut(&mut Arc::make_mut(&mut self.groups)[group])[shard])
@@ -355,6 +373,18 @@ mod tests {
                 prop_assert!(map.range(..=from).rev().eq(model.range(..=from).rev()));
             }
         }
+    }
+
+    #[test]
+    fn pruned_index_keeps_current_values_and_stays_small() {
+        const KEPT: u32 = 20_000;
+        let mut index = HashIndex::default();
+        for value in 0..10 * KEPT {
+            index.insert_and_prune(index.hash(&value), value, |one| one + KEPT <= value);
+        }
+        let is_found = |value: &u32| index.candidates(index.hash(value)).any(|one| one == *value);
+        assert!((9 * KEPT..10 * KEPT).all(|value| is_found(&value)));
+        assert!((0..9 * KEPT).filter(is_found).count() < 3 * KEPT as usize);
     }
 
     #[test]

@@ -238,7 +238,7 @@ impl Request {
         })?;
         call.log_index = call.log_index.max(issued.index);
         call.warn_if_capped(wanted_end, &issued.certificate);
-        Ok(answer(call, &document(&issued, format, call.now)?))
+        Ok(answer(call, &document(&issued, format)?))
     }
 
     /// The lifetime that the request asks for, as `ttl` or as `not_after`.

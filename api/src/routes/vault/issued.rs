@@ -1,12 +1,10 @@
 //! An issued certificate in the format of Vault's responses.
 
 use conclave_domain::service_ca::profile::KeyType;
-use conclave_domain::time::Timestamp;
 use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
 use super::body::{Fields, refused};
-use crate::certificates::chain::Chain;
 use crate::certificates::port::IssuedCertificate;
 use crate::error::ApiError;
 
@@ -57,14 +55,8 @@ impl Format {
 }
 
 /// The `data` of the response. No other field may contain PEM, because some clients collect all of it.
-pub(super) fn document(
-    issued: &IssuedCertificate,
-    format: Format,
-    now: Timestamp,
-) -> Result<Value, ApiError> {
-    let chain = Chain::new(&issued.material, now);
-    let above: Vec<String> =
-        chain.with_root.iter().map(|one| format.encode(&one.to_pem())).collect();
+pub(super) fn document(issued: &IssuedCertificate, format: Format) -> Result<Value, ApiError> {
+    let above: Vec<String> = issued.chain.iter().map(|pem| format.encode(pem)).collect();
     let is_bundle = format.encoding == Encoding::PemBundle;
     let mut bundle = Zeroizing::new(Vec::new());
     let mut data = Map::new();

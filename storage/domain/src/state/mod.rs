@@ -153,7 +153,7 @@ impl State {
 
     /// The versions of a secret; `None` if it has never had a value.
     pub fn secret(&self, resource: &ResourceId) -> Option<&Secret> {
-        self.slots.slot(resource)?.secret.as_ref()
+        self.slots.secret(self.slots.find(resource)?)
     }
 
     /// Annotations, by name.
@@ -540,7 +540,7 @@ impl State {
         rows.extend((slot.annotations.iter()).map(|(name, annotation)| {
             Row::Annotation(id.clone(), name.to_string(), annotation.clone())
         }));
-        for (version, record) in slot.secret.iter().flat_map(|secret| secret.versions.iter()) {
+        for (version, record) in self.secret(id).iter().flat_map(|secret| secret.versions.iter()) {
             rows.push(Row::SecretVersion(id.clone(), *version, record.clone()));
         }
         rows.extend(self.members(id).into_iter().map(|(key, one)| Row::Membership(key, one)));

@@ -3,6 +3,8 @@
 //! Request ids are random, so a tree sorted by them would copy another path for every write. The tree is
 //! sorted by log index instead, which changes only at its ends, and a hash index finds a request in it.
 
+use std::cell::LazyCell;
+
 use crate::persistent::{HashIndex, Map};
 use crate::records::{RequestId, StoredReply};
 use crate::time::LogIndex;
@@ -10,6 +12,7 @@ use crate::time::LogIndex;
 #[derive(Debug, Default, Clone)]
 pub(super) struct StoredReplies {
     oldest_first: Map<(LogIndex, RequestId), StoredReply>,
+    /// May still have the log indexes of removed replies.
     by_request: HashIndex<LogIndex>,
 }
 
@@ -31,13 +34,16 @@ impl StoredReplies {
         if let Some(earlier) = self.get(&request) {
             self.remove(request, earlier.index);
         }
-        self.by_request.insert(self.by_request.hash(&request), reply.index);
-        self.oldest_first.insert((reply.index, request), reply);
+        let index = reply.index;
+        self.oldest_first.insert((index, request), reply);
+        let oldest = LazyCell::new(|| {
+            self.oldest_first.iter().next().map_or(index, |((oldest, _), _)| *oldest)
+        });
+        self.by_request
+            .insert_and_prune(self.by_request.hash(&request), index, |one| one < *oldest);
     }
 
     pub(super) fn remove(&mut self, request: RequestId, index: LogIndex) {
-        if self.oldest_first.remove(&(index, request)).is_some() {
-            self.by_request.remove(self.by_request.hash(&request), index);
-        }
+        self.oldest_first.remove(&(index, request));
     }
 }

@@ -31,7 +31,6 @@ pub(crate) struct Slot {
     pub(crate) permissions: Vec<PermissionEntry>,
     /// By name, sorted.
     pub(crate) annotations: Vec<(Box<str>, Annotation)>,
-    pub(crate) secret: Option<Secret>,
     pub(crate) role_data: Option<Box<RoleData>>,
     pub(crate) policy_data: Option<Box<PolicyData>>,
 }
@@ -136,7 +135,6 @@ impl Slot {
             resource: None,
             permissions: Vec::new(),
             annotations: Vec::new(),
-            secret: None,
             role_data: None,
             policy_data: None,
         }
@@ -173,6 +171,8 @@ impl Slot {
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Slots {
     pages: Vector<triomphe::Arc<[Slot; PAGE_SLOTS]>>,
+    /// The secret of each slot. It changes far more often than the rest, which is then not copied.
+    secrets: Vector<triomphe::Arc<[Option<Secret>; PAGE_SLOTS]>>,
     /// How many slots have ever been allocated; the rest of the last page is unused.
     allocated: usize,
     free: HandleSet,
@@ -201,6 +201,15 @@ impl Slots {
         near.find(|handle| self[*handle].reference_count > 0 && self[*handle].id == *id)
     }
 
+    pub(crate) fn secret(&self, handle: Handle) -> Option<&Secret> {
+        self.secrets[handle.index() / PAGE_SLOTS][handle.index() % PAGE_SLOTS].as_ref()
+    }
+
+    pub(crate) fn secret_mut(&mut self, handle: Handle) -> &mut Option<Secret> {
+        let page = triomphe::Arc::make_mut(&mut self.secrets[handle.index() / PAGE_SLOTS]);
+        &mut page[handle.index() % PAGE_SLOTS]
+    }
+
     /// The slot of an id that some row refers to.
     pub(crate) fn slot(&self, id: &Id) -> Option<&Slot> {
         self.find(id).map(|handle| &self[handle])
@@ -213,12 +222,26 @@ impl Slots {
 
     /// Adds a reference to an id and allocates a slot if needed.
     pub(crate) fn acquire(&mut self, id: &Id) -> Handle {
+        let handle = self.find_or_allocate(id);
+        self[handle].reference_count += 1;
+        handle
+    }
+
+    /// The secret of an id, which is created if there is none. All its versions share one reference.
+    pub(crate) fn acquire_secret(&mut self, id: &Id) -> &mut Secret {
+        let handle = self.find_or_allocate(id);
+        if self.secret(handle).is_none() {
+            self[handle].reference_count += 1;
+        }
+        self.secret_mut(handle).get_or_insert_default()
+    }
+
+    fn find_or_allocate(&mut self, id: &Id) -> Handle {
         let handle = self.find_near_recent(id).unwrap_or_else(|| {
             let hash = self.by_id.hash(id);
             self.find_hashed(id, hash).unwrap_or_else(|| self.allocate(id, hash))
         });
         self.recent[id.kind() as usize] = Some(handle);
-        self[handle].reference_count += 1;
         handle
     }
 
@@ -255,6 +278,7 @@ impl Slots {
         } else {
             if self.allocated.is_multiple_of(PAGE_SLOTS) {
                 self.pages.push(triomphe::Arc::new(std::array::from_fn(|_| slot.clone())));
+                self.secrets.push(triomphe::Arc::default());
             }
             self.allocated += 1;
             Handle::from_index(self.allocated - 1)

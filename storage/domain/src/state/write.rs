@@ -338,21 +338,15 @@ impl State {
     }
 
     fn put_secret_version(&mut self, id: &ResourceId, version: Version, record: &SecretVersion) {
-        let handle = self.slots.acquire(id);
-        if self.slots[handle].secret.is_some() {
-            // All versions share one reference.
-            self.slots.release(handle);
-        }
-        let secret = self.slots[handle].secret.get_or_insert_default();
-        secret.versions.insert(version, record.clone());
+        self.slots.acquire_secret(id).versions.insert(version, record.clone());
     }
 
     fn delete_secret_version(&mut self, id: &ResourceId, version: Version) {
         let Some(handle) = self.slots.find(id) else { return };
-        let Some(secret) = self.slots[handle].secret.as_mut() else { return };
+        let Some(secret) = self.slots.secret_mut(handle) else { return };
         secret.versions.remove(version);
         if secret.versions.is_empty() {
-            self.slots[handle].secret = None;
+            *self.slots.secret_mut(handle) = None;
             self.slots.release(handle);
         }
     }

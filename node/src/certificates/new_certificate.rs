@@ -1,0 +1,80 @@
+//! A certificate of the cluster between its creation and its installation in the state.
+
+use conclave_domain::certificates::{Certificate, CertificateKey, CertificateOrigin};
+use conclave_storage::seal::{Secret, Vault};
+use conclave_x509::WriteError;
+
+use super::authority::IssuedCertificate;
+use super::error::CertificateError;
+use super::template::Validity;
+
+/// A certificate that was just created, its key in plaintext.
+pub struct NewCertificate {
+    pub(super) key: CertificateKey,
+    pub(super) origin: CertificateOrigin,
+    pub(super) issuer: Option<CertificateKey>,
+    pub(super) issued: IssuedCertificate,
+    pub(super) life: Validity,
+    pub(super) names: Vec<String>,
+    pub(super) configured: Vec<String>,
+    pub(super) nodes: Vec<String>,
+    pub(super) holders: Vec<u64>,
+}
+
+impl NewCertificate {
+    pub(super) fn authority(
+        key: CertificateKey,
+        signer: Option<CertificateKey>,
+        issued: IssuedCertificate,
+        life: Validity,
+    ) -> Self {
+        Self {
+            key,
+            origin: CertificateOrigin::Internal,
+            issuer: signer,
+            issued,
+            life,
+            names: Vec::new(),
+            configured: Vec::new(),
+            nodes: Vec::new(),
+            holders: Vec::new(),
+        }
+    }
+
+    /// Its name and generation.
+    pub fn key(&self) -> &CertificateKey {
+        &self.key
+    }
+
+    /// The certificate with its key.
+    pub fn issued(&self) -> &IssuedCertificate {
+        &self.issued
+    }
+
+    /// The certificate as the state stores it, its key sealed.
+    ///
+    /// # Errors
+    /// When the key cannot be sealed, or the system has no randomness.
+    pub fn seal(&self, vault: &Vault) -> Result<(CertificateKey, Certificate), CertificateError> {
+        let private = Secret::new(self.issued.key_pem.as_bytes().to_vec());
+        let mut chance = [0; 2];
+        aws_lc_rs::rand::fill(&mut chance).map_err(WriteError::from)?;
+        let certificate = Certificate {
+            origin: self.origin,
+            issuer: self.issuer.clone(),
+            chain_pem: self.issued.certificate_pem.clone(),
+            key: vault.seal_labelled(&self.key.seal_label(), &private)?,
+            names: self.names.clone(),
+            configured_names: self.configured.clone(),
+            nodes: self.nodes.clone(),
+            key_holders: self.holders.clone(),
+            not_before: self.life.not_before,
+            not_after: self.life.not_after,
+            renew_at: match self.origin {
+                CertificateOrigin::Internal => self.life.renew_at(u16::from_be_bytes(chance)),
+                CertificateOrigin::Imported => self.life.replace_at(),
+            },
+        };
+        Ok((self.key.clone(), certificate))
+    }
+}
