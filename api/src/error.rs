@@ -325,6 +325,7 @@ impl ApiError {
             | Self::Credential { .. }
             | Self::Text(..)
             | Self::Plain(..)
+            | Self::BodyTooLarge { .. }
             | Self::TooManyFailures { .. }
             | Self::Unavailable { .. }
             | Self::Internal(_) => return None,
@@ -388,7 +389,6 @@ impl ApiError {
             Self::MethodNotAllowed(_) => plain("method_not_allowed"),
             Self::ReadOnly { .. } => json!({"error": {"code": 405, "message": READ_ONLY}}),
             Self::NotUtf8 => plain("not_acceptable"),
-            Self::BodyTooLarge { .. } => plain("payload_too_large"),
             Self::UriTooLong { .. } => plain("uri_too_long"),
             Self::Directory { .. } => plain("directory"),
             Self::ConfirmationRequired(_) => plain("guarded"),

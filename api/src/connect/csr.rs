@@ -19,8 +19,7 @@ pub(crate) fn check(text: &str) -> Result<RequestedCertificate, String> {
     let csr = Csr::read(text.as_bytes()).map_err(|error| error.to_string())?;
     if csr.key_type == KeyType::Ed25519 {
         return Err(
-            "the CSR has an Ed25519 key, which proxies do not support; use an EC or RSA key"
-                .to_owned(),
+            "the CSR has an Ed25519 key, which proxies do not support; use P-256 or RSA".to_owned()
         );
     }
     let requested = &csr.alternative_names;

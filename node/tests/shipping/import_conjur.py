@@ -80,7 +80,8 @@ def interrupted_import_continues(target: dict[str, str]) -> None:
         assert process.stderr and any(line.startswith(b"[2 of") for line in process.stderr)
         process.kill()
     report = json.loads(run(*IMPORT, env=target, input=SOURCE_KEY))
-    assert report["differences"] == [] and len(report["not_copied"]) == 2, report
+    # One entry is the webservice of the mesh, which `conclave dev` enables.
+    assert report["differences"] == [] and len(report["not_copied"]) == 3, report
     assert "rotation/rotator of variable:shop/rotated" in report["not_copied"][1]
     assert "rotator" not in str(conclave(target, "resource", "show", "variable:shop/rotated"))
     expected, copied = documents(SOURCE), documents(target)

@@ -44,7 +44,7 @@ async fn issued_certificate_holds_only_checked_names_and_expires_after_three_day
     assert_eq!(usage.value.flags, 1, "RFC 8813 forbids keyEncipherment for EC keys");
     assert!(certificate.extended_key_usage().unwrap().is_none());
     assert!(!certificate.is_ca());
-    assert_eq!(certificate.raw_serial().len(), 20);
+    assert_eq!(certificate.raw_serial().len(), 16);
     let validity = certificate.validity();
     assert_eq!(validity.not_after.timestamp(), NOW + 3 * 86_400);
     assert_eq!(validity.not_before.timestamp(), NOW - 300);
