@@ -50,7 +50,11 @@ fn vault() -> Vec<Operation> {
             .query("sealedcode", ParameterType::Number, "The status of a sealed node")
             .responds(200, Json("VaultStatus"), "It can")
             .responds(503, Json("VaultStatus"), "It cannot now"),
-        status("vault.leader", "High availability status, for `vault status`"),
+        operation("vault.leader", "High availability status, for `vault status`").responds(
+            200,
+            Json("VaultLeader"),
+            "The status",
+        ),
         status("vault.init", "Whether there is a cluster"),
         status("vault.seal_status", "Whether this node is sealed"),
         answers(with_token("vault.mount", "Which engine is behind a path")),
@@ -219,6 +223,7 @@ pub(super) fn schemas() -> Value {
     json!({
         "VaultErrors": object(&["errors"]),
         "VaultAnswer": object(&["request_id", "data", "auth", "warnings"]),
+        "VaultLeader": object(&["ha_enabled"]),
         "VaultStatus": object(&["initialized"]),
         "Certificate": object(&["certificate"]),
         "AcmeBinding": object(&["kid", "hmac_key", "expires"]),

@@ -82,7 +82,7 @@ def interrupted_import_continues(target: dict[str, str]) -> None:
     report = json.loads(run(*IMPORT, env=target, input=SOURCE_KEY))
     # One entry is the webservice of the mesh, which `conclave dev` enables.
     assert report["differences"] == [] and len(report["not_copied"]) == 3, report
-    assert "rotation/rotator of variable:shop/rotated" in report["not_copied"][1]
+    assert "rotation/rotator of variable:shop/rotated" in report["not_copied"][2]
     assert "rotator" not in str(conclave(target, "resource", "show", "variable:shop/rotated"))
     expected, copied = documents(SOURCE), documents(target)
     assert copied == expected, [(one, copied.get(id)) for id, one in expected.items() if one != copied.get(id)]
