@@ -37,6 +37,8 @@ CHANGED_IN_THE_COPY = """
 MANY = "".join(f"- !variable many/{number}\n" for number in range(510))
 BINARY = bytes(range(256))
 
+# The source stands in for Conjur, which has no service mesh.
+os.environ["CONCLAVE_CONNECT_ACCOUNT"] = "unused"
 inside_dev_cluster(voters=1, followers=0)
 if "SOURCE" not in os.environ:
     os.environ["SOURCE"] = json.dumps({name: value for name, value in os.environ.items() if name.startswith("CONJUR_")})
@@ -80,9 +82,8 @@ def interrupted_import_continues(target: dict[str, str]) -> None:
         assert process.stderr and any(line.startswith(b"[2 of") for line in process.stderr)
         process.kill()
     report = json.loads(run(*IMPORT, env=target, input=SOURCE_KEY))
-    # One entry is the webservice of the mesh, which `conclave dev` enables.
-    assert report["differences"] == [] and len(report["not_copied"]) == 3, report
-    assert "rotation/rotator of variable:shop/rotated" in report["not_copied"][2]
+    assert report["differences"] == [] and len(report["not_copied"]) == 2, report
+    assert "rotation/rotator of variable:shop/rotated" in report["not_copied"][1]
     assert "rotator" not in str(conclave(target, "resource", "show", "variable:shop/rotated"))
     expected, copied = documents(SOURCE), documents(target)
     assert copied == expected, [(one, copied.get(id)) for id, one in expected.items() if one != copied.get(id)]
