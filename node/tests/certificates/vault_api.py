@@ -124,7 +124,7 @@ def long_lives_are_cut_with_a_warning():
     answer = sign(login(), ttl="8760h")
     leaf, = certificates(answer["data"]["certificate"])
     left = leaf.not_valid_after_utc - datetime.datetime.now(datetime.UTC)
-    assert 29 <= left.days <= 30 and "TTL" in answer["warnings"][0], answer["warnings"]
+    assert 29 <= left.days <= 30 and "longer than the profile" in answer["warnings"][0], answer["warnings"]
     short, = certificates(sign(login(), ttl=600)["data"]["certificate"])
     assert short.not_valid_after_utc - datetime.datetime.now(datetime.UTC) <= datetime.timedelta(minutes=10)
 
