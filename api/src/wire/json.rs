@@ -16,6 +16,11 @@ impl Formatter for HtmlSafe {
         W: ?Sized + io::Write,
     {
         let bytes = fragment.as_bytes();
+        // Most text needs no escape, and this scan without an early exit is vectorized.
+        let is_special = |byte: &u8| matches!(byte, b'<' | b'>' | b'&' | 0xE2);
+        if !bytes.iter().fold(false, |found, byte| found | is_special(byte)) {
+            return writer.write_all(bytes);
+        }
         let mut written = 0;
         for (at, byte) in bytes.iter().enumerate() {
             let (escape, length): (&[u8], usize) = match byte {

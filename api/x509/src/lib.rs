@@ -32,5 +32,5 @@ pub use public_key::{PublicKey, PublicKeyParts};
 pub use signature::SignatureError;
 pub use tls::{rustls_chain, verify_tls_server};
 pub use write::{
-    Crl, Issuer, Purpose, RevokedEntry, Signer, Template, WriteError, random_serial, write_csr,
+    Crl, Issuer, Purpose, RevokedEntry, Signer, Template, WriteError, new_serial, write_csr,
 };

@@ -128,7 +128,7 @@ pub(crate) fn readable_blocks(text: &str, label: &str) -> Vec<Zeroizing<Vec<u8>>
 /// Decodes base64 with any white space.
 pub(crate) fn decode(text: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let mut compact = Zeroizing::new(Vec::with_capacity(text.len()));
-    compact.extend(text.iter().filter(|byte| !byte.is_ascii_whitespace()));
+    text.split(u8::is_ascii_whitespace).for_each(|line| compact.extend_from_slice(line));
     let mut der = Zeroizing::new(Vec::with_capacity(compact.len() + 3));
     DECODER.decode_vec(&*compact, &mut der).ok().map(|()| der)
 }

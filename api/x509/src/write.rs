@@ -70,7 +70,7 @@ pub enum Purpose<'a> {
 /// The contents of a certificate. Times are rounded down to whole seconds.
 #[derive(Debug, Clone)]
 pub struct Template<'a> {
-    /// Its serial number; see [`random_serial`].
+    /// Its serial number; see [`new_serial`].
     pub serial: Serial,
     /// Its subject.
     pub subject: Name,
@@ -86,15 +86,19 @@ pub struct Template<'a> {
     pub purpose: Purpose<'a>,
 }
 
-/// A random serial number of 16 bytes.
+/// A new serial number of 16 bytes: the time in milliseconds, followed by 80 random bits.
+///
+/// The inventory is sorted by serial number. With the time in front, new certificates are added at its
+/// end, which is much cheaper in memory and on disk than at random positions.
 ///
 /// # Errors
 /// If the system provides no randomness.
-pub fn random_serial() -> Result<Serial, WriteError> {
+pub fn new_serial(now: Timestamp) -> Result<Serial, WriteError> {
     let mut bytes = [0; 16];
-    aws_lc_rs::rand::fill(&mut bytes)?;
+    bytes[..6].copy_from_slice(&now.0.to_be_bytes()[2..]);
+    aws_lc_rs::rand::fill(&mut bytes[6..])?;
     // Positive, and always of the same length.
-    bytes[0] = bytes[0] & 0x7f | 0x01;
+    bytes[0] = bytes[0] & 0x3f | 0x40;
     Serial::from_bytes(&bytes).ok_or(WriteError::Crypto)
 }
 
@@ -231,7 +235,7 @@ impl Signer {
         required.retain(|one| extensions.iter().all(|known| known.oid != one.oid));
         extensions.append(&mut required);
         let template = Template {
-            serial: random_serial()?,
+            serial: new_serial(not_before)?,
             subject: root.subject.clone(),
             names: &[],
             public_key: &root.public_key,

@@ -6,7 +6,7 @@ use conclave_domain::service_ca::profile::{CertificateUsage, KeyType};
 use conclave_domain::time::Timestamp;
 use conclave_x509::{
     Certificate, Issuer, Name, Path, PrivateKey, Purpose, Signer, Template, WriteError, file,
-    random_serial, verify_tls_server, write_csr,
+    new_serial, verify_tls_server, write_csr,
 };
 use zeroize::Zeroizing;
 
@@ -116,7 +116,7 @@ fn template<'a>(
     purpose: Purpose<'a>,
 ) -> Result<Template<'a>, WriteError> {
     Ok(Template {
-        serial: random_serial()?,
+        serial: new_serial(not_before)?,
         subject,
         names,
         public_key: key.public_key(),

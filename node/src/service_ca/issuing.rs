@@ -13,7 +13,7 @@ use conclave_domain::service_ca::records::{CertificateId, LeafId};
 use conclave_domain::time::Timestamp;
 use conclave_x509::{
     Certificate, Issuer, Name, Path, PathError, PrivateKey, PublicKey, Purpose, Template,
-    WriteError, random_serial, write_csr,
+    WriteError, new_serial, write_csr,
 };
 
 use super::authority::{Authority, Backend};
@@ -107,7 +107,7 @@ impl Signing<'_> {
             Terms::Declared { public_url: None } | Terms::Mesh(_) => None,
         };
         let template = Template {
-            serial: random_serial().map_err(failed)?,
+            serial: new_serial(now).map_err(failed)?,
             subject: order.common_name.as_deref().map_or_else(Name::empty, Name::with_common_name),
             names: &order.names,
             public_key: self.public_key()?,

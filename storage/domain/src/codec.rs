@@ -117,6 +117,20 @@ pub(crate) fn decode_body<T: DeserializeOwned>(
 }
 
 /// A byte string that is encoded in one piece instead of byte by byte.
+/// For `#[serde(with)]` on a `Vec<u8>`. The encoding is the same, but it is copied at once instead of
+/// byte by byte.
+pub(crate) mod bytes {
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(crate) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(bytes)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+        super::Bytes::deserialize(from).map(|bytes| bytes.0)
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Bytes(pub(crate) Vec<u8>);
 

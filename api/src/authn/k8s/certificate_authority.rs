@@ -7,7 +7,7 @@ use conclave_domain::service_ca::names::SubjectName;
 use conclave_domain::service_ca::profile::CertificateUsage;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{
-    Certificate, Issuer, Name, PathError, Purpose, Template, Trust, file, random_serial,
+    Certificate, Issuer, Name, PathError, Purpose, Template, Trust, file, new_serial,
 };
 use rustls::pki_types::CertificateDer;
 
@@ -115,7 +115,7 @@ impl PodCertificateSigner {
     /// Returns PEM.
     pub(super) fn sign(&self, request: &CertificateRequest, name: &str) -> Result<String, Denied> {
         let template = Template {
-            serial: random_serial().map_err(|error| ApiError::Internal(error.to_string()))?,
+            serial: new_serial(self.now).map_err(|error| ApiError::Internal(error.to_string()))?,
             subject: Name::with_common_name(name),
             names: &[SubjectName::Uri(request.uri.clone())],
             public_key: &request.key,

@@ -4,11 +4,19 @@ use conclave_domain::service_ca::names::SubjectName;
 use conclave_domain::service_ca::profile::KeyType;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{
-    Issuer, Name, PathError, PrivateKey, Purpose, Template, Trust, WriteError, file, random_serial,
+    Issuer, Name, PathError, PrivateKey, Purpose, Template, Trust, WriteError, file, new_serial,
 };
 
 use crate::chains::{NOW, Recipe, Variation};
 use crate::data::data;
+
+#[test]
+fn serial_numbers_are_unique_and_sorted_by_time() {
+    let serial = |millis| new_serial(Timestamp(NOW * 1000 + millis)).unwrap();
+    assert_ne!(serial(0), serial(0));
+    assert!((0..300).map(serial).is_sorted());
+    assert_eq!(new_serial(Timestamp(0)).unwrap().significant().len(), 16);
+}
 
 /// Validates a leaf (0), two intermediates (1 and 2) and a root (3).
 fn validate(position: usize, variation: Variation) -> Result<(), PathError> {
@@ -87,7 +95,7 @@ fn issuer_refuses_to_return_a_certificate_that_its_path_forbids() {
     let (key, now) = (PrivateKey::generate(KeyType::EcP256).unwrap(), Timestamp(NOW * 1000));
     let (public_key, domains) = (key.public_key().clone(), ["corp.example".to_owned()]);
     let root = Template {
-        serial: random_serial().unwrap(),
+        serial: new_serial(now).unwrap(),
         subject: Name::with_common_name("root"),
         names: &[],
         public_key: &public_key,

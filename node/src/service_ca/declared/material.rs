@@ -15,7 +15,7 @@ use conclave_domain::time::Timestamp;
 use conclave_storage::seal::Secret;
 use conclave_x509::file::{self, Contents};
 use conclave_x509::{
-    Certificate, Name, Path, PrivateKey, Purpose, ReadError, Template, random_serial, to_pem,
+    Certificate, Name, Path, PrivateKey, Purpose, ReadError, Template, new_serial, to_pem,
 };
 
 use super::spec::{CaSpec, KeyVariables};
@@ -49,7 +49,7 @@ pub(super) async fn new_root(node: &RunningNode, root: &CaId) -> Result<NewGener
     let (key, now) = (generate_key(KeyType::EcP384).await?, clock(node));
     let of = root.owner().map_or_else(|| short(root.account.as_str()), |ca| short(&ca.name));
     let template = Template {
-        serial: random_serial().map_err(failed)?,
+        serial: new_serial(now).map_err(failed)?,
         subject: Name::with_common_name(&format!("Conclave root of {of} {}", random_name()?)),
         names: &[],
         public_key: key.public_key(),
@@ -86,7 +86,7 @@ pub(super) async fn new_ca(
     };
     let (key, now) = (generate_key(spec.settings.key).await?, clock(node));
     let name = format!("{} of {} {}", short(&ca.name), short(ca.account.as_str()), random_name()?);
-    let serial = random_serial().map_err(failed)?;
+    let serial = new_serial(now).map_err(failed)?;
     let template = Template {
         serial,
         subject: Name::with_common_name(&name),

@@ -87,6 +87,20 @@ async fn restore_works_when_the_ca_permits_only_the_name_of_the_old_cluster() {
 }
 
 #[tokio::test]
+async fn recovery_works_when_the_ca_permits_only_the_name_of_the_old_cluster() {
+    let dev = DevCluster::builder().voters(3).start().await;
+    let cluster = CompanyCluster::adopt(dev, |id| format!("{id}.conclave.internal")).await;
+    let survivor = cluster.node();
+    for node in cluster.dev.nodes() {
+        node.kill().await;
+    }
+    survivor.recover(&cluster_id(survivor)).await.assert_success();
+    survivor.enable();
+    let client = cluster.client(&cluster.company_root);
+    client.get("/health/ready").wait_for_status(StatusCode::OK).await;
+}
+
+#[tokio::test]
 async fn root_that_cannot_be_cross_signed_is_not_used_until_it_is_activated() {
     let cluster = CompanyCluster::start(|_| "conclave.internal".to_owned()).await;
     let node = cluster.node();
@@ -113,7 +127,7 @@ async fn root_that_cannot_be_cross_signed_is_not_used_until_it_is_activated() {
     cluster.client(&new_root).get("/health/ready").wait_for_status(StatusCode::OK).await;
 }
 
-/// A cluster of one voter whose CA may issue only for `corp.example`, `localhost` and one name for its peers.
+/// A cluster whose CA may issue only for `corp.example`, `localhost` and one name for its peers.
 struct CompanyCluster {
     dev: DevCluster,
     company_root: String,
@@ -121,11 +135,12 @@ struct CompanyCluster {
 
 impl CompanyCluster {
     async fn start(peer_domain: impl Fn(&str) -> String) -> Self {
-        let (dev, company) = (DevCluster::start().await, Company::new());
-        let node = &dev.nodes()[0];
-        let identity: Value =
-            serde_json::from_slice(&fs::read(node.path("data/node.json")).unwrap()).unwrap();
-        let peers = peer_domain(identity["cluster_id"].as_str().unwrap());
+        Self::adopt(DevCluster::start().await, peer_domain).await
+    }
+
+    async fn adopt(dev: DevCluster, peer_domain: impl Fn(&str) -> String) -> Self {
+        let (node, company) = (&dev.nodes()[0], Company::new());
+        let peers = peer_domain(&cluster_id(node));
         let csr = node.operator_cli(&["cert", "request"]).await.assert_success().to_owned();
         let import = async |domains: &[&str]| {
             let chain =
@@ -162,6 +177,12 @@ impl CompanyCluster {
         fs::write(self.node().path("conclave.toml"), config).unwrap();
         self.node().operator_cli(&["config", "reload"]).await.assert_success();
     }
+}
+
+fn cluster_id(node: &Node) -> String {
+    let identity: Value =
+        serde_json::from_slice(&fs::read(node.path("data/node.json")).unwrap()).unwrap();
+    identity["cluster_id"].as_str().unwrap().to_owned()
 }
 
 async fn entry(node: &Node, name: &str) -> Value {

@@ -64,6 +64,7 @@ pub struct SignedCertificate {
     /// End of its validity.
     pub not_after: Timestamp,
     /// The certificate.
+    #[serde(with = "crate::codec::bytes")]
     pub der: Vec<u8>,
 }
 
