@@ -1,15 +1,91 @@
-"""Tests that today's program takes over what an earlier release made: data directories and configuration files,
-node after node, a seed, a backup and an audit export; and that the earlier client works with today's servers. Run by
-hand before a release: python3 earlier_release.py NEW DIRECTORY EARLIER, the first and last being programs."""
+"""Tests that the current program takes over what an earlier release created: a running cluster, which is upgraded node
+by node under load, with its configuration files, CAs, a seed, a backup and an audit export. It also tests that the
+earlier client works with the current server.
 
+Run it before a release: python3 earlier_release.py CURRENT_PROGRAM DIRECTORY EARLIER_PROGRAM"""
+
+import base64
+import json
 import os
 import subprocess
 import sys
+import threading
 
 import machines
 from machines import ACCOUNT, WORK, Machine, found, intact, leads, level, run, until
 
 TODAY, EARLIER = sys.argv[1], sys.argv[3]
+
+
+CA_POLICY = b"""
+- !policy
+  id: conjur/internal/ca
+  body:
+  - !webservice
+  - !webservice {id: web, annotations: {ca/dns: .corp.example, ca/ttl: P2D}}
+- !variable counter
+"""
+COUNTER = f"/secrets/{ACCOUNT}/variable/counter"
+
+
+class Counting:
+    """Writes rising numbers through each node in turn, and reads every acknowledged one from the next node."""
+
+    def __init__(self, admin, members):
+        self.admin, self.urls = admin, [machine.url for machine in members]
+        self.done, self.checked, self.stale = threading.Event(), 0, []
+        self.thread = threading.Thread(target=self.count, daemon=True)
+        self.thread.start()
+
+    def count(self):
+        token, number = self.admin.token(self.urls[0]), 0
+        while not self.done.is_set():
+            number += 1
+            writer, reader = (self.urls[(number + step) % len(self.urls)] for step in (0, 1))
+            try:
+                self.admin.ask(writer, COUNTER, str(number).encode(), token)
+                read = int(self.admin.ask(reader, COUNTER, token=token))
+            except OSError:
+                # The node is restarting.
+                continue
+            self.checked += 1
+            if read != number:
+                self.stale.append((number, read))
+
+    def wait_for_progress(self):
+        goal = self.checked + 100
+        until("100 more writes", lambda: self.checked >= goal)
+
+    def end(self):
+        self.done.set()
+        self.thread.join()
+        assert not self.stale, self.stale
+        return self.checked
+
+
+def lead(machine):
+    if not leads(machine):
+        machine.run("cluster", "transfer-leader", machine.name)
+    until(f"the leadership of {machine.name}", lambda: leads(machine))
+
+
+def pki(admin, machine, path, body=None):
+    """Calls one of Vault's or Consul's routes."""
+    token = base64.b64encode(admin.token(machine.url)).decode()
+    command = ["curl", "-fsS", "--cacert", WORK / "root.pem", "-H", f"Authorization: Bearer {token}"]
+    command += [f"{machine.url}/v1/{path}", *(["--json", json.dumps(body)] if body else [])]
+
+    def response():
+        return subprocess.run(command, capture_output=True, check=False).stdout
+
+    return json.loads(until(f"a response of {path}", response))
+
+
+def issue(admin, machine):
+    """Returns a certificate of the declared CA, and the roots of both CAs."""
+    issued = pki(admin, machine, "internal/issue/web", {"common_name": "shop.corp.example"})["data"]
+    assert pki(admin, machine, "agent/connect/ca/leaf/web")["CertPEM"]
+    return issued, (issued["ca_chain"], pki(admin, machine, "connect/ca/roots")["ActiveRootID"])
 
 
 def client(program, server, admin, *words):
@@ -24,11 +100,14 @@ def main():
     if EARLIER != TODAY:
         # The first release does not know the setting.
         machines.DISK_RESERVE = ""
+    os.environ["CONCLAVE_CONNECT_ACCOUNT"] = ACCOUNT
     n1, admin, host = found("n1")
     n2, n3 = n1.bring_in("n2"), n1.bring_in("n3")
     level([n1, n2, n3])
     admin.write(n1.url, b"first")
     admin.write(n1.url, b"second")
+    admin.ask(n1.url, f"/policies/{ACCOUNT}/policy/root", CA_POLICY, admin.token(n1.url))
+    certificate, roots = issue(admin, n1)
     backup, export = WORK / "earlier.backup", WORK / "earlier.jsonl"
     n1.run("backup", "create", "--out", backup)
     subprocess.run([EARLIER, "audit", "export", "--config", n1.config, "--out", export], check=True)
@@ -36,12 +115,22 @@ def main():
     seed = n1.seed(n4)
 
     machines.CONCLAVE = TODAY
+    load = Counting(admin, [n1, n2, n3])
     for machine in (n3, n2, n1):
         subprocess.run([TODAY, "config", "check", machine.config], check=True)
         machine.end()
         machine.start()
         assert host.read(machine.url) == b"second"
+        # The node n1 is upgraded last, so both versions lead in turn.
+        for leader in (machine, n1):
+            lead(leader)
+            load.wait_for_progress()
+            assert issue(admin, leader)[1] == roots
+    print(f"{load.end()} writes were acknowledged and read back during the upgrade")
     level([n1, n2, n3])
+    until("the newest feature level", lambda: n1.status()["level"] == n1.status()["level_max"])
+    assert issue(admin, n2)[1] == roots
+    assert pki(admin, n1, "internal/revoke", {"serial_number": certificate["serial_number"]})["data"]["revocation_time"]
     admin.write(n2.url, b"third")
     assert client(EARLIER, n1, admin, "variable", "get", "-i", "app/password").strip() == "third"
     n4.run("cluster", "join", "--seed", seed)
@@ -58,7 +147,8 @@ def main():
     restored.start()
     until("leadership", lambda: leads(restored))
     assert host.read(restored.url) == b"second"
-    print("today's program takes over everything")
+    assert issue(admin, restored)[1] == roots
+    print("the current program takes over everything")
 
 
 run(main)
