@@ -87,7 +87,12 @@ async fn start_fixture_behind_proxy(
         let (authority, certificate) = ca_and_server_certificate();
         let mut names = ResolvesServerCertUsingSni::new();
         names.add("localhost", (*certificate).clone()).unwrap();
-        let config = ServerConfig::builder().with_no_client_auth();
+        let config = ServerConfig::builder_with_provider(
+            rustls::crypto::aws_lc_rs::default_provider().into(),
+        )
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth();
         let config = config.with_cert_resolver(Arc::new(names));
         (Some(TlsAcceptor::from(Arc::new(config))), Some(authority), "https")
     } else {

@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use rustls::client::WantsClientCert;
+use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ConfigBuilder, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, ServerName};
@@ -34,5 +35,8 @@ pub(super) fn client_config_builder(
     for certificate in CertificateDer::pem_slice_iter(root_pem.as_bytes()) {
         roots.add(certificate.map_err(|error| fail(&error))?).map_err(|error| fail(&error))?;
     }
-    Ok(rustls::ClientConfig::builder().with_root_certificates(roots))
+    let builder = rustls::ClientConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| fail(&error))?;
+    Ok(builder.with_root_certificates(roots))
 }

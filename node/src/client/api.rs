@@ -12,6 +12,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::WARNING;
 use reqwest::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE};
 use reqwest::{Method, StatusCode, Url};
+use rustls::crypto::aws_lc_rs::default_provider;
 use zeroize::Zeroizing;
 
 use crate::exit::{Context, Exit, Failure, error_chain};
@@ -516,7 +517,10 @@ fn tls_config(trusted: &TrustedRoots) -> Result<rustls::ClientConfig, Failure> {
     if roots.is_empty() {
         return Err(unusable(&"it contains no certificate"));
     }
-    Ok(rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
+    let builder = rustls::ClientConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| unusable(&error))?;
+    Ok(builder.with_root_certificates(roots).with_no_client_auth())
 }
 
 /// The quoted text of a `Warning` header.

@@ -353,7 +353,12 @@ mod tests {
                 key_file: write("leaf.key", &key.serialize_pem()),
                 framing: SyslogFraming::OctetCounting,
             };
-            let server = rustls::ServerConfig::builder().with_no_client_auth();
+            let server = rustls::ServerConfig::builder_with_provider(
+                rustls::crypto::aws_lc_rs::default_provider().into(),
+            )
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth();
             let key = PrivateKeyDer::from_pem_file(&syslog.key_file).unwrap();
             let server = server.with_single_cert(vec![leaf.der().clone()], key).unwrap();
             (AuditOutput::Syslog(syslog), TlsAcceptor::from(Arc::new(server)))

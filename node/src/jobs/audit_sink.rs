@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use conclave_x509::{ReadError, file, rustls_chain};
 use rustls::RootCertStore;
+use rustls::crypto::aws_lc_rs::default_provider;
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -117,7 +118,9 @@ fn client_config(syslog: &SyslogConfig) -> io::Result<rustls::ClientConfig> {
         roots.add(certificate).map_err(io::Error::other)?;
     }
     let key = read_file(&syslog.key_file, file::private_key)?.to_rustls();
-    rustls::ClientConfig::builder()
+    rustls::ClientConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()
+        .map_err(io::Error::other)?
         .with_root_certificates(roots)
         .with_client_auth_cert(certificates(&syslog.certificate_file)?, key)
         .map_err(io::Error::other)

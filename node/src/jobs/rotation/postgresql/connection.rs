@@ -13,6 +13,7 @@ use bytes::BytesMut;
 use conclave_x509::{file, rustls_chain};
 use postgres_protocol::message::backend::Message;
 use rustls::ClientConfig;
+use rustls::crypto::aws_lc_rs::default_provider;
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::config::SslNegotiation;
@@ -168,7 +169,11 @@ async fn client_config(
         (roots, Vec::new())
     };
     let verifier = Arc::new(DatabaseCertVerifier::new(roots, pinned, checks_name));
-    let config = ClientConfig::builder().dangerous().with_custom_certificate_verifier(verifier);
+    let config = ClientConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()
+        .map_err(RotationError::new)?
+        .dangerous()
+        .with_custom_certificate_verifier(verifier);
     Ok(config.with_no_client_auth())
 }
 
