@@ -59,7 +59,7 @@ impl HealthReport {
             has_recent_leader,
             is_removed: services.proposer.is_removed(),
             stuck: services.stuck_reason(),
-            sealed: services.vaults.vault().is_none(),
+            sealed: services.ciphers.cipher().is_none(),
             audit: spool.failure.map_or(Ok(()), Err),
             audit_waiting: spool.last.saturating_sub(spool.written),
             draining: services.is_draining(),

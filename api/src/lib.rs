@@ -11,7 +11,7 @@
 //! routes                            one handler each
 //! authn, ldap_sync, policy_load     who the caller is, and the larger pieces of work
 //! health, request                   what a handler uses: context, permission, consistency, proposing
-//! services                          what all requests share: state, consensus, vault, tokens, metrics
+//! services                          what all requests share: state, consensus, cipher, tokens, metrics
 //! settings                          what operators can change
 //! credentials, ldap, outbound       tokens and passwords, and calls to other servers
 //! connect                           documents and rules of the service mesh
@@ -20,7 +20,7 @@
 //! The rules themselves, such as permissions and policies, are in the crate `conclave_domain`.
 //!
 //! Invariants: no response is sent before its audit record is written; token, permission and value
-//! of a read come from one view; a secret is in plain text only between the vault and the response
+//! of a read come from one view; a secret is in plain text only between the cipher and the response
 //! body, never in an error, log or record; checks here are repeated when the log applies the
 //! command; a resource that the caller may not see gets the same response, byte for byte, as one
 //! that does not exist.

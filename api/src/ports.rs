@@ -1,4 +1,4 @@
-//! Traits for what the API needs from outside (consensus, seeds, the vault), with their real
+//! Traits for what the API needs from outside (consensus, seeds, the cipher), with their real
 //! implementations. Tests use their own.
 //!
 //! The clock is the domain's [`Clock`]. State is read directly from storage's [`StateStore`], which
@@ -18,7 +18,7 @@ use conclave_domain::outcome::Rejection;
 pub use conclave_domain::time::Clock;
 pub use conclave_raft::{Leadership, NodeState as RaftRole};
 use conclave_raft::{NodeRole, RaftHandle};
-pub use conclave_storage::seal::{Secret, Vault};
+pub use conclave_storage::seal::{Secret, Cipher};
 pub use conclave_storage::{StateStore, StateVersion, View};
 
 /// A member that the leader has not heard from for this long counts as silent.
@@ -272,14 +272,14 @@ pub enum HealthError {
     Unreachable(String),
 }
 
-/// Provides the vault once the node is unsealed.
-pub trait VaultSource: Send + Sync + 'static {
-    /// The vault; `None` while this node is sealed.
-    fn vault(&self) -> Option<Arc<Vault>>;
+/// Provides the cipher once the node is unsealed.
+pub trait CipherSource: Send + Sync + 'static {
+    /// The cipher; `None` while this node is sealed.
+    fn cipher(&self) -> Option<Arc<Cipher>>;
 }
 
-impl VaultSource for ArcSwapOption<Vault> {
-    fn vault(&self) -> Option<Arc<Vault>> {
+impl CipherSource for ArcSwapOption<Cipher> {
+    fn cipher(&self) -> Option<Arc<Cipher>> {
         self.load_full()
     }
 }

@@ -25,7 +25,7 @@ use crate::http::limits::FailureLimiter;
 use crate::metrics::{ApiMetrics, RequestCounts};
 use crate::outbound::OutboundClient;
 use crate::ports::{
-    Clock, ClusterReporter, Proposer, RaftRole, SeedIssuer, StateStore, Vault, VaultSource,
+    Clock, ClusterReporter, Proposer, RaftRole, SeedIssuer, StateStore, Cipher, CipherSource,
 };
 use crate::settings::{Settings, SettingsError};
 
@@ -39,7 +39,7 @@ pub struct Dependencies {
     /// Proposes commands to the cluster.
     pub proposer: Arc<dyn Proposer>,
     /// Opens and seals values; unavailable until the node is unsealed.
-    pub vaults: Arc<dyn VaultSource>,
+    pub ciphers: Arc<dyn CipherSource>,
     /// The wall clock.
     pub clock: Arc<dyn Clock>,
     /// Stores audit records.
@@ -68,7 +68,7 @@ pub enum AppError {
 pub struct Services {
     pub(crate) state: StateStore,
     pub(crate) proposer: Arc<dyn Proposer>,
-    pub(crate) vaults: Arc<dyn VaultSource>,
+    pub(crate) ciphers: Arc<dyn CipherSource>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) spool: Arc<Spool>,
     pub(crate) metrics_text: Option<Arc<MetricsText>>,
@@ -111,7 +111,7 @@ impl Services {
         routes: Vec<&'static str>,
         openapi: fn() -> Bytes,
     ) -> Result<Arc<Self>, AppError> {
-        let Dependencies { state, proposer, vaults, clock, spool, metrics_text, settings } = parts;
+        let Dependencies { state, proposer, ciphers, clock, spool, metrics_text, settings } = parts;
         settings.check()?;
         Ok(Arc::new(Self {
             tokens: TokenService::new(settings.signing_parallel_max, settings.signing_queue_max)?,
@@ -139,7 +139,7 @@ impl Services {
             ca_changes: watch::Sender::default(),
             state,
             proposer,
-            vaults,
+            ciphers,
             clock,
             spool,
             metrics_text,
@@ -260,8 +260,8 @@ impl Services {
         self.seed_issuer.get().cloned()
     }
 
-    /// The vault, or an error while this node is sealed.
-    pub(crate) fn vault(&self) -> Result<Arc<Vault>, ApiError> {
-        self.vaults.vault().ok_or(ApiError::unavailable("this node is sealed"))
+    /// The cipher, or an error while this node is sealed.
+    pub(crate) fn cipher(&self) -> Result<Arc<Cipher>, ApiError> {
+        self.ciphers.cipher().ok_or(ApiError::unavailable("this node is sealed"))
     }
 }

@@ -8,14 +8,14 @@ use conclave_domain::records::{Digest, NewApiKey, RequestId, Sealed, SigningKey}
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_storage::StorageError;
-use conclave_storage::seal::{Keyring, RootKey, Secret, Vault};
+use conclave_storage::seal::{Keyring, RootKey, Secret, Cipher};
 
 /// The account.
 pub(crate) const ACCOUNT: &str = "bench";
 
-/// A vault with new keys.
-pub(crate) fn new_vault() -> Result<Vault, StorageError> {
-    Ok(Vault::new(&RootKey::generate()?, &Keyring::generate()?))
+/// A cipher with new keys.
+pub(crate) fn new_cipher() -> Result<Cipher, StorageError> {
+    Ok(Cipher::new(&RootKey::generate()?, &Keyring::generate()?))
 }
 
 /// The command that creates the account, with keys of realistic size.
@@ -59,13 +59,13 @@ pub(crate) fn load_policy(plan: Plan, policy: Id, text: &str) -> Command {
 
 /// The command that sets a secret.
 pub(crate) fn set_secret(
-    vault: &Vault,
+    cipher: &Cipher,
     resource: ResourceId,
     value: Vec<u8>,
 ) -> Result<Command, StorageError> {
     let secret = Secret::new(value);
-    let value = vault.seal(&resource, &secret)?;
-    let fingerprint = vault.fingerprint(&resource, &secret);
+    let value = cipher.seal(&resource, &secret)?;
+    let fingerprint = cipher.fingerprint(&resource, &secret);
     Ok(Command::SetSecret { resource, value, fingerprint })
 }
 

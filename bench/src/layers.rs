@@ -14,7 +14,7 @@ use conclave_domain::id::{AccountName, ResourceId, RoleId};
 use conclave_domain::rbac;
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
-use conclave_storage::seal::{Secret, Vault};
+use conclave_storage::seal::{Secret, Cipher};
 use conclave_storage::{
     CommittedEntry, Datadir, EntryKind, FailPoints, LogRecord, LogStore, StateStore,
 };
@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use crate::BenchError;
 use crate::fixture::{
-    ACCOUNT, app_policy, create_account, envelope, load_policy, new_vault, plan_policy, set_secret,
+    ACCOUNT, app_policy, create_account, envelope, load_policy, new_cipher, plan_policy, set_secret,
 };
 
 const VARIABLES: usize = 256;
@@ -87,7 +87,7 @@ fn layer_error(what: impl std::fmt::Display) -> BenchError {
 /// A small account and the means to create commands for it.
 struct Bench {
     account: AccountName,
-    vault: Vault,
+    cipher: Cipher,
     state: State,
     /// The commands that made the state, encoded.
     setup_commands: Vec<Bytes>,
@@ -98,7 +98,7 @@ impl Bench {
     fn new() -> Result<Self, BenchError> {
         let mut bench = Self {
             account: AccountName::new(ACCOUNT).map_err(layer_error)?,
-            vault: new_vault().map_err(layer_error)?,
+            cipher: new_cipher().map_err(layer_error)?,
             state: State::new(),
             setup_commands: Vec::new(),
             issued: 0,
@@ -139,7 +139,7 @@ impl Bench {
 
     fn set_secret(&mut self, number: u64) -> Result<Envelope, BenchError> {
         let resource = Self::variable(number)?;
-        let command = set_secret(&self.vault, resource, value(number)).map_err(layer_error)?;
+        let command = set_secret(&self.cipher, resource, value(number)).map_err(layer_error)?;
         let actor = Actor::Role(self.host(number)?);
         Ok(self.envelope(actor, command))
     }
@@ -207,16 +207,16 @@ impl Bench {
     fn measure_sealing(&mut self) -> Result<Vec<LayerResult>, BenchError> {
         let variable = Self::variable(3)?;
         let secret = Secret::new(value(3));
-        let sealed = self.vault.seal(&variable, &secret).map_err(layer_error)?;
+        let sealed = self.cipher.seal(&variable, &secret).map_err(layer_error)?;
         Ok(vec![
             measure("seal 256 bytes", 1, |_| {
-                self.vault.seal(&variable, &secret).map(drop).map_err(layer_error)
+                self.cipher.seal(&variable, &secret).map(drop).map_err(layer_error)
             })?,
             measure("open 256 bytes", 1, |_| {
-                self.vault.open(&variable, &sealed).map(drop).map_err(layer_error)
+                self.cipher.open(&variable, &sealed).map(drop).map_err(layer_error)
             })?,
             measure("fingerprint 256 bytes", 1, |_| {
-                std::hint::black_box(self.vault.fingerprint(&variable, &secret));
+                std::hint::black_box(self.cipher.fingerprint(&variable, &secret));
                 Ok(())
             })?,
         ])

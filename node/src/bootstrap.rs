@@ -12,7 +12,7 @@ use conclave_domain::id::AccountName;
 use conclave_domain::records::FIRST_NODE_ID;
 use conclave_domain::time::Clock;
 use conclave_raft::NodeKey;
-use conclave_storage::seal::{Keyring, RootKey, Secret, Vault};
+use conclave_storage::seal::{Keyring, RootKey, Secret, Cipher};
 use conclave_storage::{Datadir, FailPoints};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -118,13 +118,13 @@ pub async fn init(
         let keyring = Keyring::generate().context(Exit::Fault, "keyring")?;
         let wrapped = keyring.wrap(&root_key).context(Exit::Fault, "keyring")?;
         propose(&core.raft, Command::InstallKeyring { keyring: wrapped }).await?;
-        let vault = Vault::new(&root_key, &keyring);
-        let sealed = authority.iter().map(|certificate| certificate.seal(&vault));
+        let cipher = Cipher::new(&root_key, &keyring);
+        let sealed = authority.iter().map(|certificate| certificate.seal(&cipher));
         let certificates = sealed.collect::<Result<_, _>>().context(Exit::Fault, "authority")?;
         propose(&core.raft, Command::InstallCertificates { certificates }).await?;
         match account {
             None => Ok(None),
-            Some(name) => create_account(&core.raft, &vault, name).await.map(Some),
+            Some(name) => create_account(&core.raft, &cipher, name).await.map(Some),
         }
     };
     let account = timeout(DEADLINE, founding).await.unwrap_or_else(|_| {
@@ -151,12 +151,12 @@ pub async fn init(
 /// When the account exists already, or there is no leader.
 pub async fn create_account(
     raft: &conclave_raft::RaftHandle,
-    vault: &Vault,
+    cipher: &Cipher,
     name: AccountName,
 ) -> Result<CreatedAccount, Failure> {
     // Generating an RSA key takes about 100 ms and would block other tasks of this thread.
     let (command, key) = tokio::task::block_in_place(|| {
-        conclave_api::credentials::api_keys::new_account(vault, &name)
+        conclave_api::credentials::api_keys::new_account(cipher, &name)
     })
     .context(Exit::Fault, "account")?;
     propose(raft, command).await?;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! config, node.json, master key
-//!   └─ Core: data directory → log, state → QUIC → Raft; root key → vault; join service
+//!   └─ Core: data directory → log, state → QUIC → Raft; root key → cipher; join service
 //!        └─ RunningNode: Core + audit spool → HTTP API → HTTPS; admin socket; jobs
 //! ```
 
@@ -123,19 +123,19 @@ impl Core {
         let peers =
             PeerService::new(raft.clone(), state.clone(), root_key.clone(), spool, reports.clone());
         raft.set_service(peers.clone());
-        let vault = Arc::new(ArcSwapOption::empty());
+        let cipher = Arc::new(ArcSwapOption::empty());
         let core = Self {
             raft,
             log,
             state,
             root_key,
-            vault,
+            cipher,
             fault,
             peer_service: peers,
             peer_tls: tls,
             certificate_reports: reports,
         };
-        core.open_vault()?;
+        core.open_cipher()?;
         Ok(core)
     }
 }
@@ -232,7 +232,7 @@ impl RunningNode {
         let parts = Dependencies {
             state: core.state.clone(),
             proposer: Arc::new(RaftProposer::new(core.raft.clone())),
-            vaults: core.vault.clone(),
+            ciphers: core.cipher.clone(),
             clock: Arc::new(SystemClock),
             spool: spool.clone(),
             metrics_text,

@@ -26,7 +26,7 @@ use zeroize::{Zeroize, Zeroizing};
 
 use crate::audit_events;
 use crate::audit_events::ClusterAuditEvent;
-use crate::certificates::{IssuedCertificate, check};
+use crate::certificates::{CertificateWithKey, check};
 use crate::clock::SystemClock;
 use crate::config::Config;
 use crate::exit::{Context, Exit, Failure};
@@ -114,7 +114,7 @@ pub async fn join(
     let _datadir = Datadir::open(data, FailPoints::new()).context(Exit::Fault, "data directory")?;
     let (master, sealing) = create_master_key(config, passphrase).await?;
 
-    let issued = IssuedCertificate {
+    let issued = CertificateWithKey {
         certificate_pem: seed.certificate_pem.clone(),
         key_pem: Zeroizing::new(seed.key_pem.clone()),
     };

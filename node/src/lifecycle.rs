@@ -108,7 +108,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     last_jobs.spawn(jobs::ship_audit(node.clone()));
     last_jobs.spawn(jobs::audit_outputs(node.clone()));
     last_jobs.spawn(jobs::watch_disk_space(node.clone()));
-    let unseal = jobs::open_vault(node.clone());
+    let unseal = jobs::open_cipher(node.clone());
     let _watchdog = Watchdog::start(&node, Handle::current(), CHECK_INTERVAL, exit_process)
         .context(Exit::Failed, "cannot start the watchdog")?;
     systemd::notify_running();

@@ -26,7 +26,7 @@ use conclave_storage::seal::{MasterKey, RootKey, Secret};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::certificates::IssuedCertificate;
+use crate::certificates::CertificateWithKey;
 use crate::exit::{Context, Exit, Failure};
 use crate::members::KnownMemberRecord;
 use crate::seed::SeedRole;
@@ -332,7 +332,7 @@ impl NodeDir {
         node_key_pkcs8: Vec<u8>,
         root_key: &RootKey,
         root_pem: &str,
-        cluster: &IssuedCertificate,
+        cluster: &CertificateWithKey,
     ) -> Result<(), Failure> {
         let sealed = master
             .seal(NODE_KEY_LABEL, &Secret::new(node_key_pkcs8))
@@ -359,7 +359,7 @@ impl NodeDir {
         &self,
         master: &MasterKey,
         roots_pem: &str,
-        cluster: &IssuedCertificate,
+        cluster: &CertificateWithKey,
     ) -> Result<(), Failure> {
         let both = Zeroizing::new([cluster.key_pem.as_str(), &cluster.certificate_pem].concat());
         let sealed = master
@@ -448,7 +448,7 @@ impl NodeDir {
     ///
     /// # Errors
     /// When it is missing, or sealed with another master key.
-    pub fn cluster_certificate(&self, master: &MasterKey) -> Result<IssuedCertificate, Failure> {
+    pub fn cluster_certificate(&self, master: &MasterKey) -> Result<CertificateWithKey, Failure> {
         let path = self.tls_path("cluster.key");
         let sealed = std::fs::read(&path).context(Exit::Fault, path.display())?;
         let opened =
@@ -459,7 +459,7 @@ impl NodeDir {
             Failure::new(Exit::Fault, format!("{} contains no certificate", path.display()))
         })?;
         let (key_pem, certificate_pem) = both.split_at(start);
-        Ok(IssuedCertificate {
+        Ok(CertificateWithKey {
             certificate_pem: certificate_pem.to_owned(),
             key_pem: Zeroizing::new(key_pem.to_owned()),
         })

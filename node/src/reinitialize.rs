@@ -18,7 +18,7 @@ use conclave_storage::seal::MasterKey;
 use tokio::time::timeout;
 
 use crate::audit_events::ClusterAuditEvent;
-use crate::certificates::issuer::{CertificateIssuer, NewCertificate};
+use crate::certificates::issuer::{ClusterIssuer, NewCertificate};
 use crate::certificates::node_names::check_new_cluster;
 use crate::certificates::plan;
 use crate::clock::SystemClock;
@@ -104,19 +104,19 @@ async fn issue_cluster_certificate(
     core: &Core,
     cluster_id: &str,
 ) -> Result<NewCertificate, Failure> {
-    core.open_vault()?;
-    let vault = core.vault.load_full();
-    let vault = vault.ok_or_else(|| {
+    core.open_cipher()?;
+    let cipher = core.cipher.load_full();
+    let cipher = cipher.ok_or_else(|| {
         Failure::new(Exit::Fault, "the state has no keyring, so it cannot be opened")
     })?;
     let certificate = core.state.read(|view| {
         let now = SystemClock.now();
-        CertificateIssuer { cluster_id, state: view.state, vault: &vault, now }
+        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }
             .next_generation(CLUSTER_CERT, &config.tls.names)
     });
     let certificate = certificate.context(Exit::Failed, "certificate of the new cluster")?;
     let sealed =
-        certificate.seal(&vault).context(Exit::Failed, "certificate of the new cluster")?;
+        certificate.seal(&cipher).context(Exit::Failed, "certificate of the new cluster")?;
     propose(&core.raft, Command::InstallCertificates { certificates: vec![sealed] }).await?;
     Ok(certificate)
 }

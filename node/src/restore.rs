@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 
 use conclave_domain::certificates::CLUSTER_CERT;
 use conclave_raft::{NodeKey, reinitialize as refound_disk};
-use conclave_storage::seal::{Keyring, MasterKey, RootKey, Secret, Vault};
+use conclave_storage::seal::{Keyring, MasterKey, RootKey, Secret, Cipher};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use serde::Serialize;
 
 use crate::audit_events::ClusterAuditEvent;
 use crate::backup::{self, BackupInfo, OpenBackup};
-use crate::certificates::{CertificateError, IssuedCertificate, issuer, plan};
+use crate::certificates::{CertificateError, CertificateWithKey, issuer, plan};
 use crate::config::Config;
 use crate::exit::{Context, Exit, Failure};
 use crate::members::voter_info;
@@ -133,16 +133,16 @@ fn install_backup(
 fn certificates_in_backup(
     state: &StateStore,
     root_key: &RootKey,
-) -> Result<(String, IssuedCertificate), Failure> {
+) -> Result<(String, CertificateWithKey), Failure> {
     let keyring = state.read(|view| view.state.keyring().cloned());
     let keyring = keyring.ok_or_else(|| Failure::new(Exit::Fault, "the backup has no keyring"))?;
     let keyring = Keyring::unwrap(&keyring, root_key).context(Exit::Fault, "keyring")?;
-    let vault = Vault::new(root_key, &keyring);
+    let cipher = Cipher::new(root_key, &keyring);
     let found: Result<_, CertificateError> = state.read(|view| {
         let (key, record) = view.state.newest_certificate(CLUSTER_CERT).ok_or_else(|| {
             CertificateError::Refused(format!("the backup has no certificate {CLUSTER_CERT}"))
         })?;
-        Ok((plan::roots_pem(view.state), issuer::open(&vault, key, &record.certificate)?))
+        Ok((plan::roots_pem(view.state), issuer::open(&cipher, key, &record.certificate)?))
     });
     found.context(Exit::Fault, "certificates in the backup")
 }

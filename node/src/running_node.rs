@@ -10,7 +10,7 @@ use conclave_api::http::server::ServerTls;
 use conclave_raft::RaftHandle;
 use conclave_raft::status::NodeState;
 use conclave_raft::transport::Tls;
-use conclave_storage::seal::{Keyring, MasterKey, RootKey, Vault};
+use conclave_storage::seal::{Keyring, MasterKey, RootKey, Cipher};
 use conclave_storage::{LogStore, StateStore};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -37,7 +37,7 @@ pub struct Core {
     /// The cluster's root key.
     pub root_key: Arc<RootKey>,
     /// Set once the keyring has been read from the state.
-    pub vault: Arc<ArcSwapOption<Vault>>,
+    pub cipher: Arc<ArcSwapOption<Cipher>>,
     /// Why the storage has failed, if it has. The process must then end.
     pub fault: watch::Receiver<Option<String>>,
     /// Handles calls of other nodes.
@@ -49,22 +49,22 @@ pub struct Core {
 }
 
 impl Core {
-    /// Opens the vault with the active keyring, if the state has one that is not open yet. Returns
-    /// whether the vault is open.
+    /// Opens the cipher with the active keyring, if the state has one that is not open yet. Returns
+    /// whether the cipher is open.
     ///
     /// # Errors
     /// When this node's root key does not open the keyring.
-    pub fn open_vault(&self) -> Result<bool, Failure> {
+    pub fn open_cipher(&self) -> Result<bool, Failure> {
         let in_force = self.state.read(|view| view.state.keyring().cloned());
         let Some(wrapped) = in_force else { return Ok(false) };
-        let open = self.vault.load().as_ref().map(|vault| vault.generation());
+        let open = self.cipher.load().as_ref().map(|cipher| cipher.generation());
         if open != Some(wrapped.generation) {
             let keyring =
                 Keyring::unwrap(&wrapped, &self.root_key).context(Exit::Fault, "keyring")?;
             let (state, root_key) = (self.state.clone(), self.root_key.clone());
-            let vault = Vault::new(&self.root_key, &keyring)
+            let cipher = Cipher::new(&self.root_key, &keyring)
                 .with_keyring_source(Box::new(move || active_keyring(&state, &root_key)));
-            self.vault.store(Some(Arc::new(vault)));
+            self.cipher.store(Some(Arc::new(cipher)));
             tracing::info!(generation = wrapped.generation, "vault.open");
         }
         Ok(true)
@@ -79,7 +79,7 @@ impl Core {
     }
 }
 
-/// The keyring in the state, for a vault that needs it during a read.
+/// The keyring in the state, for a cipher that needs it during a read.
 fn active_keyring(state: &StateStore, root_key: &RootKey) -> Option<Keyring> {
     state.read(|view| Keyring::unwrap(view.state.keyring()?, root_key).ok())
 }

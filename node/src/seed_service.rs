@@ -16,8 +16,8 @@ use ipnet::IpNet;
 use zeroize::Zeroizing;
 
 use crate::certificates::issuer;
-use crate::certificates::issuer::CertificateIssuer;
-use crate::certificates::{CertificateError, IssuedCertificate, plan};
+use crate::certificates::issuer::ClusterIssuer;
+use crate::certificates::{CertificateError, CertificateWithKey, plan};
 use crate::clock::SystemClock;
 use crate::config::validate_node_name;
 use crate::exit::{Context, Exit, Failure};
@@ -98,8 +98,8 @@ async fn initial_certificate(
     name: &str,
     group: Option<String>,
     names: &[String],
-) -> Result<(String, IssuedCertificate), Failure> {
-    let vault = node.core.vault.load_full().ok_or_else(|| {
+) -> Result<(String, CertificateWithKey), Failure> {
+    let cipher = node.core.cipher.load_full().ok_or_else(|| {
         Failure::new(Exit::Unavailable, "this node is sealed: it has no keyring yet")
     })?;
     if role == SeedRole::Voter && (group.is_some() || !names.is_empty()) {
@@ -114,13 +114,13 @@ async fn initial_certificate(
             let cluster_id = &node.identity.cluster_id;
             let now = SystemClock.now();
             let certificate_issuer =
-                CertificateIssuer { cluster_id, state: view.state, vault: &vault, now };
+                ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now };
             certificate_issuer.follower_certificate(name, &group, names)
         });
         if let Some(certificate) =
             certificate.context(Exit::Failed, "certificate of the follower")?
         {
-            jobs::install_certificates(node, &vault, std::slice::from_ref(&certificate)).await?;
+            jobs::install_certificates(node, &cipher, std::slice::from_ref(&certificate)).await?;
             let roots_pem = node.core.state.read(|view| plan::roots_pem(view.state));
             return Ok((roots_pem, certificate.issued().clone()));
         }
@@ -130,7 +130,7 @@ async fn initial_certificate(
         let (key, record) = presented.ok_or_else(|| {
             CertificateError::Refused(format!("the cluster has no certificate {CLUSTER_CERT}"))
         })?;
-        let issued = issuer::open(&vault, key, &record.certificate)?;
+        let issued = issuer::open(&cipher, key, &record.certificate)?;
         Ok((plan::roots_pem(view.state), issued))
     });
     found.context(Exit::Fault, "certificates in the state")

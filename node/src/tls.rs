@@ -9,7 +9,7 @@ use conclave_x509::rustls_chain;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::certificates::IssuedCertificate;
+use crate::certificates::CertificateWithKey;
 use crate::certificates::check::parse_chain;
 use crate::certificates::template::{is_peer_name_of, peer_name, peer_name_in};
 use crate::exit::{Context, Exit, Failure};
@@ -25,7 +25,7 @@ const DAMAGED: &str = "a certificate in tls/ is damaged; copy it from another me
 pub(crate) fn peer_material(
     cluster_id: &str,
     roots_pem: &str,
-    issued: &IssuedCertificate,
+    issued: &CertificateWithKey,
 ) -> Result<TlsMaterial, Failure> {
     let (chain, key) = chain_and_key(issued)?;
     let roots = parse_certificates(roots_pem)?;
@@ -41,8 +41,8 @@ pub(crate) fn peer_material(
 /// # Errors
 /// When a certificate and its key do not match.
 pub(crate) fn server_certificates(
-    own: &IssuedCertificate,
-    others: &[(Vec<String>, IssuedCertificate)],
+    own: &CertificateWithKey,
+    others: &[(Vec<String>, CertificateWithKey)],
 ) -> Result<Certificates, Failure> {
     let mut certificates =
         Certificates { default: Some(Arc::new(certified_key(own)?)), ..Certificates::default() };
@@ -55,7 +55,7 @@ pub(crate) fn server_certificates(
     Ok(certificates)
 }
 
-fn certified_key(issued: &IssuedCertificate) -> Result<CertifiedKey, Failure> {
+fn certified_key(issued: &CertificateWithKey) -> Result<CertifiedKey, Failure> {
     let (chain, key) = chain_and_key(issued)?;
     let provider = rustls::crypto::aws_lc_rs::default_provider();
     CertifiedKey::from_der(chain, key, &provider).context(Exit::Fault, DAMAGED)
@@ -66,7 +66,7 @@ fn parse_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, Failure
 }
 
 fn chain_and_key(
-    issued: &IssuedCertificate,
+    issued: &CertificateWithKey,
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Failure> {
     let key = issued.private_key().context(Exit::Fault, DAMAGED)?.to_rustls();
     Ok((parse_certificates(&issued.certificate_pem)?, key))

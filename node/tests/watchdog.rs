@@ -135,7 +135,7 @@ async fn leader_that_serves_no_requests_hands_over_and_stays_if_it_recovers() {
         join(&config, &issue_seed(&first, name, SeedRole::Voter).await, None).await.unwrap();
         let node = Arc::new(RunningNode::build(&config, None).await.unwrap());
         // Only a healthy member gets a vote, and it is not healthy without its keys.
-        jobs.spawn(jobs::open_vault(node.clone()).map(drop));
+        jobs.spawn(jobs::open_cipher(node.clone()).map(drop));
         others.push((node, folder));
     }
     let voters = || first.core.raft.status().members.iter().filter(|one| one.voter).count();

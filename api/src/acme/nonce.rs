@@ -6,7 +6,7 @@ use conclave_domain::time::Timestamp;
 
 use crate::credentials::random::fill_random;
 use crate::error::ApiError;
-use crate::ports::Vault;
+use crate::ports::Cipher;
 use crate::wire::base64;
 
 /// How long a nonce is good.
@@ -15,21 +15,21 @@ const PURPOSE: &str = "acme nonce";
 const MAC_BYTES: usize = 16;
 
 /// A new nonce.
-pub(crate) fn create(vault: &Vault, now: Timestamp) -> Result<String, ApiError> {
+pub(crate) fn create(cipher: &Cipher, now: Timestamp) -> Result<String, ApiError> {
     let mut value = [0; 16];
     fill_random(&mut value)?;
     let end = u32::try_from(now.seconds() + LIFE_SECONDS).unwrap_or(u32::MAX);
     value[12..].copy_from_slice(&end.to_be_bytes());
-    let mac = vault.hmac_tag(PURPOSE, &[&value]);
+    let mac = cipher.hmac_tag(PURPOSE, &[&value]);
     Ok(base64::encode_url(&[&value[..], &mac[..MAC_BYTES]].concat()))
 }
 
 /// Reads a nonce of any node; `None` if it is invalid or has ended.
-pub(crate) fn check(vault: &Vault, text: &str, now: Timestamp) -> Option<Nonce> {
+pub(crate) fn check(cipher: &Cipher, text: &str, now: Timestamp) -> Option<Nonce> {
     let bytes = base64::decode_url(text)?;
     let (value, mac) = bytes.split_at_checked(16)?;
     let value: [u8; 16] = value.try_into().ok()?;
-    let expected = vault.hmac_tag(PURPOSE, &[&value]);
+    let expected = cipher.hmac_tag(PURPOSE, &[&value]);
     let is_right = mac.len() == MAC_BYTES
         && aws_lc_rs::constant_time::verify_slices_are_equal(mac, &expected[..MAC_BYTES]).is_ok();
     let end = u32::from_be_bytes([value[12], value[13], value[14], value[15]]);

@@ -139,10 +139,10 @@ impl Services {
             .ok_or_else(|| {
                 LocalTokenError::InvalidRequest(format!("account {account} not found"))
             })?;
-        let vault = self.vault()?;
+        let cipher = self.cipher()?;
         let (life, bounds) =
             ((now, expires_at), TokenRestrictions { cidr: &cidr, groups: &[], audience: None });
-        let token = self.tokens.mint_restricted(&vault, role, &key, life, &bounds).await?;
+        let token = self.tokens.mint_restricted(&cipher, role, &key, life, &bounds).await?;
         Ok(token.envelope)
     }
 }

@@ -27,13 +27,13 @@ impl Variables {
     ) -> Result<Self, Denied> {
         let account = webservice.account();
         let base = webservice.identifier();
-        let (version, vault) = (call.version(), call.services.vault()?);
+        let (version, cipher) = (call.version(), call.services.cipher()?);
         let view = version.view();
         let mut values = BTreeMap::new();
         for name in names {
             let id = Id::new(account.clone(), ResourceKind::Variable, &format!("{base}/{name}"));
             if let Some(id) = id.ok().filter(|id| view.state.resource(id).is_some()) {
-                let value = open_setting(&view, &vault, &id, None)?.map(|value| {
+                let value = open_setting(&view, &cipher, &id, None)?.map(|value| {
                     text::setting(value.expose_secret()).ok_or_else(|| {
                         Denied::new(format!("CONJ00037E Variable '{id}' is not UTF-8 text"))
                     })

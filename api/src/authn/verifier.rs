@@ -115,8 +115,8 @@ impl Verifier {
         if session.seconds_left(call.now) <= 0 {
             return Err(refused("the session has expired"));
         }
-        let vault = call.services.vault()?;
-        let stored = state.credential(&role).filter(|stored| session.is_based_on(&vault, stored));
+        let cipher = call.services.cipher()?;
+        let stored = state.credential(&role).filter(|stored| session.is_based_on(&cipher, stored));
         let stored = stored.ok_or_else(|| refused(REPLACED))?;
         if !self.is_login_method_open(call, state, &role, session) {
             return Err(refused("the session's login method is no longer available to the role"));

@@ -133,7 +133,7 @@ impl IssueOrder {
 
 /// An issued certificate, which is in the inventory.
 #[derive(Debug)]
-pub struct IssuedCertificate {
+pub struct IssueResult {
     /// The log index at which it was recorded.
     pub index: u64,
     /// Its serial number.
@@ -164,7 +164,7 @@ pub trait CertificateIssuer: Send + Sync + 'static {
         &self,
         caller: CaCaller,
         order: IssueOrder,
-    ) -> BoxFuture<'_, Result<IssuedCertificate, CaError>>;
+    ) -> BoxFuture<'_, Result<IssueResult, CaError>>;
 
     /// Changes the configuration of the service mesh. When it returns, the new root signs, if there is one.
     fn configure(

@@ -16,7 +16,7 @@ use crate::credentials::access_token::VerifiedToken;
 use crate::credentials::random::fill_random;
 use crate::digest::hex;
 use crate::error::ApiError;
-use crate::ports::Vault;
+use crate::ports::Cipher;
 use crate::wire::base64;
 
 /// A header that only the console's own pages send, since other sites may not.
@@ -58,51 +58,51 @@ pub(crate) fn is_from_page(headers: &HeaderMap) -> bool {
 }
 
 /// The names of cookies differ between clusters, which may share a host.
-fn cookie_name(vault: &Vault, what: &str) -> String {
-    let tag = vault.hmac_tag("console cookie", &[what.as_bytes()]);
+fn cookie_name(cipher: &Cipher, what: &str) -> String {
+    let tag = cipher.hmac_tag("console cookie", &[what.as_bytes()]);
     format!("__Host-conclave-{}", hex(&tag[..4]))
 }
 
 /// A value that only the cluster can have written.
-pub(crate) fn signed(vault: &Vault, what: &str, value: &impl Serialize) -> String {
+pub(crate) fn signed(cipher: &Cipher, what: &str, value: &impl Serialize) -> String {
     let text = serde_json::to_vec(value).unwrap_or_default();
-    let tag = vault.hmac_tag(PURPOSE, &[what.as_bytes(), &text]);
+    let tag = cipher.hmac_tag(PURPOSE, &[what.as_bytes(), &text]);
     format!("{}.{}", base64::encode_url(&text), base64::encode_url(&*tag))
 }
 
-fn verified(vault: &Vault, what: &str, value: &str) -> Option<Value> {
+fn verified(cipher: &Cipher, what: &str, value: &str) -> Option<Value> {
     let (text, tag) = value.split_once('.')?;
     let (text, tag) = (base64::decode_url(text)?, base64::decode_url(tag)?);
-    let expected = vault.hmac_tag(PURPOSE, &[what.as_bytes(), &text]);
+    let expected = cipher.hmac_tag(PURPOSE, &[what.as_bytes(), &text]);
     aws_lc_rs::constant_time::verify_slices_are_equal(&tag, &*expected).ok()?;
     serde_json::from_slice(&text).ok()
 }
 
 /// The header that sets a cookie for so many seconds; 0 removes it.
 pub(crate) fn set_cookie(
-    vault: &Vault,
+    cipher: &Cipher,
     what: &str,
     value: &str,
     seconds: i64,
 ) -> Option<HeaderValue> {
-    let name = cookie_name(vault, what);
+    let name = cookie_name(cipher, what);
     let text =
         format!("{name}={value}; Path=/; Max-Age={seconds}; Secure; HttpOnly; SameSite=Strict");
     HeaderValue::try_from(text).ok()
 }
 
 /// Reads a cookie that the cluster has written.
-pub(crate) fn read_cookie(vault: &Vault, what: &str, headers: &HeaderMap) -> Option<Value> {
-    let name = cookie_name(vault, what);
+pub(crate) fn read_cookie(cipher: &Cipher, what: &str, headers: &HeaderMap) -> Option<Value> {
+    let name = cookie_name(cipher, what);
     let texts = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
     let mut pairs = texts.flat_map(|text| text.split(';')).filter_map(|one| one.split_once('='));
     let (_, value) = pairs.find(|(known, _)| known.trim() == name)?;
-    verified(vault, what, value.trim())
+    verified(cipher, what, value.trim())
 }
 
-fn credentials_digest(vault: &Vault, credential: &Credential) -> String {
+fn credentials_digest(cipher: &Cipher, credential: &Credential) -> String {
     let password = credential.password_hash.as_deref().unwrap_or_default();
-    let tag = vault.hmac_tag(PURPOSE, &[&credential.api_key_digest.0, password.as_bytes()]);
+    let tag = cipher.hmac_tag(PURPOSE, &[&credential.api_key_digest.0, password.as_bytes()]);
     hex(&tag[..16])
 }
 
@@ -112,7 +112,7 @@ impl Session {
 
     /// A session that begins now. The role has just logged in.
     pub(crate) fn begin(
-        vault: &Vault,
+        cipher: &Cipher,
         state: &State,
         role: &RoleId,
         groups: &[RoleId],
@@ -127,15 +127,15 @@ impl Session {
             role: role.to_string(),
             groups: groups.iter().map(ToString::to_string).collect(),
             way,
-            credentials: credentials_digest(vault, credential),
+            credentials: credentials_digest(cipher, credential),
             began: now.seconds(),
             used: now.seconds(),
         })
     }
 
     /// The session of a request, if it has not ended.
-    pub(crate) fn read(vault: &Vault, headers: &HeaderMap, now: Timestamp) -> Option<Self> {
-        let value = read_cookie(vault, Self::COOKIE, headers)?;
+    pub(crate) fn read(cipher: &Cipher, headers: &HeaderMap, now: Timestamp) -> Option<Self> {
+        let value = read_cookie(cipher, Self::COOKIE, headers)?;
         let session: Self = serde_json::from_value(value).ok()?;
         (session.seconds_left(now) > 0).then_some(session)
     }
@@ -163,8 +163,8 @@ impl Session {
     }
 
     /// Whether the role had this API key and password when the session began.
-    pub(crate) fn is_based_on(&self, vault: &Vault, credential: &Credential) -> bool {
-        credentials_digest(vault, credential) == self.credentials
+    pub(crate) fn is_based_on(&self, cipher: &Cipher, credential: &Credential) -> bool {
+        credentials_digest(cipher, credential) == self.credentials
     }
 
     /// The caller that the session stands for.
@@ -181,7 +181,7 @@ impl Session {
     /// The cookie to send back: a new one after a while of use.
     pub(crate) fn renewed(
         &self,
-        vault: &Vault,
+        cipher: &Cipher,
         headers: &HeaderMap,
         now: Timestamp,
     ) -> Option<HeaderValue> {
@@ -189,11 +189,11 @@ impl Session {
         if is_refresh || now.seconds() < self.used + RENEWAL_SECONDS {
             return None;
         }
-        Self { used: now.seconds(), ..self.clone() }.cookie(vault, now)
+        Self { used: now.seconds(), ..self.clone() }.cookie(cipher, now)
     }
 
     /// The header that gives a browser this session.
-    pub(crate) fn cookie(&self, vault: &Vault, now: Timestamp) -> Option<HeaderValue> {
-        set_cookie(vault, Self::COOKIE, &signed(vault, Self::COOKIE, self), self.seconds_left(now))
+    pub(crate) fn cookie(&self, cipher: &Cipher, now: Timestamp) -> Option<HeaderValue> {
+        set_cookie(cipher, Self::COOKIE, &signed(cipher, Self::COOKIE, self), self.seconds_left(now))
     }
 }

@@ -10,7 +10,7 @@ use crate::credentials::random::fill_random;
 use crate::credentials::signing_keys::new_signing_key;
 use crate::digest::sha256;
 use crate::error::ApiError;
-use crate::ports::{Secret, Vault};
+use crate::ports::{Secret, Cipher};
 
 /// Crockford's base 32 alphabet, in lower case.
 const CROCKFORD: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
@@ -57,8 +57,8 @@ pub(crate) fn matches_digest(presented: &[u8], digest: &Digest) -> bool {
 ///
 /// # Errors
 /// [`CredentialError::Seal`].
-pub fn seal_api_key(vault: &Vault, role: &RoleId, key: &str) -> Result<NewApiKey, CredentialError> {
-    let sealed = vault
+pub fn seal_api_key(cipher: &Cipher, role: &RoleId, key: &str) -> Result<NewApiKey, CredentialError> {
+    let sealed = cipher
         .seal(role, &Secret::new(key.as_bytes().to_vec()))
         .map_err(|fault| CredentialError::Seal(fault.to_string()))?;
     Ok(NewApiKey { sealed, digest: api_key_digest(key.as_bytes()) })
@@ -67,9 +67,9 @@ pub fn seal_api_key(vault: &Vault, role: &RoleId, key: &str) -> Result<NewApiKey
 /// Opens a role's sealed API key.
 ///
 /// # Errors
-/// [`ApiError::Internal`], when the vault cannot open it.
+/// [`ApiError::Internal`], when the cipher cannot open it.
 pub(crate) fn open_api_key(
-    vault: &Vault,
+    cipher: &Cipher,
     role: &RoleId,
     sealed: &Sealed,
 ) -> Result<Zeroizing<String>, ApiError> {
@@ -77,7 +77,7 @@ pub(crate) fn open_api_key(
         clippy::disallowed_methods,
         reason = "a role's key is governed by proof, not by a permit"
     )]
-    let opened = vault
+    let opened = cipher
         .open(role, sealed)
         .map_err(|fault| ApiError::Internal(format!("API key of {role}: {fault}")))?;
     Ok(Zeroizing::new(String::from_utf8_lossy(opened.expose_secret()).into_owned()))
@@ -89,15 +89,15 @@ pub(crate) fn open_api_key(
 /// # Errors
 /// [`CredentialError`].
 pub fn new_account(
-    vault: &Vault,
+    cipher: &Cipher,
     account: &AccountName,
 ) -> Result<(Command, Zeroizing<String>), CredentialError> {
     let key = new_api_key()?;
     let admin = conclave_domain::rbac::admin_role(account);
     let command = Command::CreateAccount {
         account: account.clone(),
-        signing_key: new_signing_key(vault, account)?,
-        admin_key: seal_api_key(vault, &admin, &key)?,
+        signing_key: new_signing_key(cipher, account)?,
+        admin_key: seal_api_key(cipher, &admin, &key)?,
     };
     Ok((command, key))
 }

@@ -6,21 +6,21 @@ use conclave_domain::state::State;
 use conclave_storage::StorageError;
 
 use crate::credentials::seal_labels::{host_factory_token_label, issuer_label, signing_key_label};
-use crate::ports::Vault;
+use crate::ports::Cipher;
 
 /// Seals one value again; `None` when it no longer exists.
 ///
 /// # Errors
 /// [`StorageError`], when the value cannot be opened.
 pub fn reseal_value(
-    vault: &Vault,
+    cipher: &Cipher,
     state: &State,
     at: SealedLocation,
     sealed: &Sealed,
 ) -> Result<Option<ResealedValue>, StorageError> {
     let label = match &at {
         SealedLocation::ApiKey(id, _) | SealedLocation::Secret(id, ..) => {
-            let sealed = vault.seal(id, &vault.open(id, sealed)?)?;
+            let sealed = cipher.seal(id, &cipher.open(id, sealed)?)?;
             return Ok(Some(ResealedValue { location: at, sealed }));
         }
         SealedLocation::SigningKey(account, _) => signing_key_label(account),
@@ -32,6 +32,6 @@ pub fn reseal_value(
         SealedLocation::Certificate(key, _) => key.seal_label(),
         SealedLocation::ServiceCa(secret, _) => secret.seal_label(),
     };
-    let sealed = vault.seal_labelled(&label, &vault.open_labelled(&label, sealed)?)?;
+    let sealed = cipher.seal_labelled(&label, &cipher.open_labelled(&label, sealed)?)?;
     Ok(Some(ResealedValue { location: at, sealed }))
 }

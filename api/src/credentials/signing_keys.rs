@@ -9,7 +9,7 @@ use conclave_domain::records::SigningKey;
 use crate::credentials::error::CredentialError;
 use crate::credentials::seal_labels::signing_key_label;
 use crate::digest::{hex, sha256};
-use crate::ports::{Secret, Vault};
+use crate::ports::{Secret, Cipher};
 
 /// A new RSA-2048 token-signing key with its private half sealed. Takes 0.1 s or more: call it on
 /// the blocking pool.
@@ -17,7 +17,7 @@ use crate::ports::{Secret, Vault};
 /// # Errors
 /// [`CredentialError`].
 pub(crate) fn new_signing_key(
-    vault: &Vault,
+    cipher: &Cipher,
     account: &AccountName,
 ) -> Result<SigningKey, CredentialError> {
     let pair =
@@ -25,7 +25,7 @@ pub(crate) fn new_signing_key(
     let private: Pkcs8V1Der<'_> = pair.as_der().map_err(|_unspecified| CredentialError::KeyPair)?;
     let public: PublicKeyX509Der<'_> =
         pair.public_key().as_der().map_err(|_unspecified| CredentialError::KeyPair)?;
-    let sealed = vault
+    let sealed = cipher
         .seal_labelled(&signing_key_label(account), &Secret::new(private.as_ref().to_vec()))
         .map_err(|fault| CredentialError::Seal(fault.to_string()))?;
     Ok(SigningKey {

@@ -26,7 +26,7 @@ use crate::credentials::seal_labels::signing_key_label;
 use crate::credentials::work_queue::QueueSlot;
 use crate::digest::sha256;
 use crate::error::ApiError;
-use crate::ports::Vault;
+use crate::ports::Cipher;
 use crate::wire::base64;
 
 /// Longest token accepted, in bytes.
@@ -182,7 +182,7 @@ impl TokenService {
     /// Issues a token for a role, valid from this second on for `life` seconds.
     pub(crate) async fn mint(
         &self,
-        vault: &Vault,
+        cipher: &Cipher,
         role: &RoleId,
         key: &SigningKey,
         now: Timestamp,
@@ -191,7 +191,7 @@ impl TokenService {
         let second = now.seconds();
         let cell = self.cached_token(role, &key.id, second);
         let token = cell.get_or_try_init(|| async {
-            let signer = self.signing_key(vault, role.account(), key)?;
+            let signer = self.signing_key(cipher, role.account(), key)?;
             let expires_at = second + i64::from(life);
             let life = (second, expires_at);
             let (protected, payload) =
@@ -205,13 +205,13 @@ impl TokenService {
     /// with other logins. `life` is the seconds of issue and expiry.
     pub(crate) async fn mint_restricted(
         &self,
-        vault: &Vault,
+        cipher: &Cipher,
         role: &RoleId,
         key: &SigningKey,
         life: (i64, i64),
         bounds: &TokenRestrictions<'_>,
     ) -> Result<IssuedToken, ApiError> {
-        let signer = self.signing_key(vault, role.account(), key)?;
+        let signer = self.signing_key(cipher, role.account(), key)?;
         let (protected, payload) = header_and_payload(&key.id, &role.to_login(), life, bounds);
         self.sign(signer, protected, payload).await
     }
@@ -235,7 +235,7 @@ impl TokenService {
 
     fn signing_key(
         &self,
-        vault: &Vault,
+        cipher: &Cipher,
         account: &AccountName,
         key: &SigningKey,
     ) -> Result<Arc<RsaKeyPair>, ApiError> {
@@ -243,7 +243,7 @@ impl TokenService {
             return Ok(known.clone());
         }
         #[expect(clippy::disallowed_methods, reason = "the key only signs, and never leaves")]
-        let private = vault
+        let private = cipher
             .open_labelled(&signing_key_label(account), &key.private)
             .map_err(|fault| ApiError::Internal(format!("token key of {account}: {fault}")))?;
         let pair = RsaKeyPair::from_pkcs8(private.expose_secret()).map_err(|rejected| {

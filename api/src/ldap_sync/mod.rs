@@ -340,7 +340,7 @@ async fn apply_changes(
 ) -> Result<(), LdapSyncError> {
     let FetchedDirectory { profile, snapshot } = found;
     let deadline = order.deadline.max(Instant::now() + LOAD_TIME_MIN);
-    let vault = services.vault()?;
+    let cipher = services.cipher()?;
     for _ in 0..ATTEMPTS_MAX {
         let barrier = tokio::time::timeout_at(deadline, services.proposer.read_barrier()).await;
         barrier
@@ -366,7 +366,7 @@ async fn apply_changes(
             return Ok(());
         };
         let based_on = plan.based_on;
-        let (changes, _keys) = complete_plan(services, &vault, plan).await?;
+        let (changes, _keys) = complete_plan(services, &cipher, plan).await?;
         let newest = services.state.read(|view| {
             let versions = view.state.policy_versions(&profile.branch)?;
             versions.last_key_value().map(|(version, _)| *version)

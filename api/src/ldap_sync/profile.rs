@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use super::error::LdapSyncError;
 use crate::ldap::client::{LdapClient, compact_filter, is_valid_filter, servers_from_annotations};
 use crate::outbound::parse_ca_certs;
-use crate::ports::{Vault, View};
+use crate::ports::{Cipher, View};
 use crate::request::secret_value::open_setting;
 use crate::services::Services;
 
@@ -140,7 +140,7 @@ impl SyncProfile {
         webservice: &ResourceId,
     ) -> Result<Self, LdapSyncError> {
         let name = webservice.identifier().rsplit('/').next().unwrap_or_default().to_owned();
-        let vault = services.vault().map_err(LdapSyncError::Refused)?;
+        let cipher = services.cipher().map_err(LdapSyncError::Refused)?;
         let read = services.state.read(|view| {
             let resource = view.state.resource(webservice).ok_or(LdapSyncError::ProfileNotFound)?;
             let annotations = view.state.annotations(webservice).filter_map(|(name, row)| {
@@ -150,8 +150,8 @@ impl SyncProfile {
             Ok::<_, LdapSyncError>((
                 resource.owner.clone(),
                 annotations.filter(|(_, value)| !value.is_empty()).collect::<HashMap<_, _>>(),
-                read_variable(view, &vault, webservice, &name, "bind-password")?,
-                read_variable(view, &vault, webservice, &name, "tls-ca-cert")?,
+                read_variable(view, &cipher, webservice, &name, "bind-password")?,
+                read_variable(view, &cipher, webservice, &name, "tls-ca-cert")?,
             ))
         });
         let (owner, annotations, password, authorities) = read?;
@@ -164,7 +164,7 @@ impl SyncProfile {
 /// A variable of a profile: next to its webservice, or below the path of all profiles.
 fn read_variable(
     view: &View<'_>,
-    vault: &Vault,
+    cipher: &Cipher,
     webservice: &ResourceId,
     profile: &str,
     name: &str,
@@ -174,7 +174,7 @@ fn read_variable(
     {
         let id = Id::new(webservice.account().clone(), ResourceKind::Variable, &text);
         let Ok(id) = id else { continue };
-        if let Some(value) = open_setting(view, vault, &id, None).map_err(LdapSyncError::Refused)? {
+        if let Some(value) = open_setting(view, cipher, &id, None).map_err(LdapSyncError::Refused)? {
             let value = conclave_domain::text::setting(value.expose_secret()).ok_or_else(|| {
                 LdapSyncError::Invalid(format!("the value of {id} is not UTF-8 text"))
             })?;

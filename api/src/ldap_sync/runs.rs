@@ -121,10 +121,10 @@ async fn try_save_run(
         Some((runs_variable(view.state, &order.webservice)?, owner))
     });
     let Some((runs, owner)) = found else { return Ok(()) };
-    let vault = services.vault()?;
+    let cipher = services.cipher()?;
     let text = serde_json::to_vec(run).map_err(|error| ApiError::Internal(error.to_string()))?;
     let secret = Secret::new(text);
-    let (value, fingerprint) = seal_value(&vault, &runs, &secret)?;
+    let (value, fingerprint) = seal_value(&cipher, &runs, &secret)?;
     let mut id = [0_u8; 16];
     fill_random(&mut id).map_err(ApiError::from)?;
     let envelope = Envelope {
@@ -149,7 +149,7 @@ pub(crate) fn past_runs(
     services: &Services,
     webservice: &ResourceId,
 ) -> Result<Vec<SyncRun>, LdapSyncError> {
-    let vault = services.vault()?;
+    let cipher = services.cipher()?;
     services.state.read(|view| {
         if view.state.resource(webservice).is_none() {
             return Err(LdapSyncError::ProfileNotFound);
@@ -162,7 +162,7 @@ pub(crate) fn past_runs(
         let versions = view.state.secret(&runs).into_iter().flat_map(|one| one.versions.iter());
         let mut all = Vec::new();
         for (version, _) in versions {
-            let value = open_setting(view, &vault, &runs, Some(*version))?;
+            let value = open_setting(view, &cipher, &runs, Some(*version))?;
             all.extend(
                 value.and_then(|value| {
                     serde_json::from_slice::<SyncRun>(value.expose_secret()).ok()

@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 
 use crate::credentials::api_keys::{new_api_key, seal_api_key};
 use crate::error::ApiError;
-use crate::ports::{Secret, Vault};
+use crate::ports::{Secret, Cipher};
 use crate::request::secret_value::seal_value;
 use crate::services::Services;
 
@@ -19,14 +19,14 @@ pub(crate) type FreshKey = (RoleId, Zeroizing<String>);
 /// of public keys.
 pub(crate) async fn complete_plan(
     services: &Services,
-    vault: &Vault,
+    cipher: &Cipher,
     mut plan: Plan,
 ) -> Result<(Vec<Event>, Vec<FreshKey>), ApiError> {
     let mut fresh = Vec::with_capacity(plan.credentials.len());
     let mut sealed = Vec::<NewApiKey>::with_capacity(plan.credentials.len());
     for (role, _) in &plan.credentials {
         let key = new_api_key()?;
-        sealed.push(seal_api_key(vault, role, &key)?);
+        sealed.push(seal_api_key(cipher, role, &key)?);
         fresh.push((role.clone(), key));
     }
     let public_keys = std::mem::take(&mut plan.public_keys);
@@ -57,7 +57,7 @@ pub(crate) async fn complete_plan(
     }
     for (resource, value) in public_keys {
         let secret = Secret::new(value.into_bytes());
-        let (value, fingerprint) = seal_value(vault, &resource, &secret)?;
+        let (value, fingerprint) = seal_value(cipher, &resource, &secret)?;
         changes.push(Event::SecretVersionAdded {
             resource,
             // Placeholder: the log assigns the next version.

@@ -90,12 +90,12 @@ fn take_session(call: &mut RequestContext) -> Result<Credential, ApiError> {
             "the request is not from the console",
         ));
     }
-    let vault = call.services.vault()?;
-    let session = Session::read(&vault, &call.headers, call.now).ok_or_else(|| {
+    let cipher = call.services.cipher()?;
+    let session = Session::read(&cipher, &call.headers, call.now).ok_or_else(|| {
         let reason = "the session cookie is missing, invalid or expired";
         ApiError::credential(ApiError::UNAUTHENTICATED, reason)
     })?;
-    if let Some(cookie) = session.renewed(&vault, &call.headers, call.now) {
+    if let Some(cookie) = session.renewed(&cipher, &call.headers, call.now) {
         call.extensions.insert(RenewedCookie(cookie));
     }
     call.headers.remove(AUTHORIZATION);

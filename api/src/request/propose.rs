@@ -15,7 +15,7 @@ use crate::credentials::api_keys::{api_key_digest, open_api_key};
 use crate::credentials::random::unique_id;
 use crate::digest::sha256;
 use crate::error::ApiError;
-use crate::ports::{ProposeError, Vault};
+use crate::ports::{ProposeError, Cipher};
 use crate::request::context::RequestContext;
 use crate::request::run_to_end::Cancellation;
 use crate::services::Services;
@@ -37,7 +37,7 @@ impl RequestContext {
     /// request. In that case it is the key from the first attempt.
     pub(crate) async fn active_api_key(
         &mut self,
-        vault: &Vault,
+        cipher: &Cipher,
         role: &RoleId,
         fresh: Zeroizing<String>,
     ) -> Result<Zeroizing<String>, ApiError> {
@@ -51,7 +51,7 @@ impl RequestContext {
         let Some(stored) = stored.filter(|stored| stored.api_key_digest != digest) else {
             return Ok(fresh);
         };
-        open_api_key(vault, role, &stored.api_key)
+        open_api_key(cipher, role, &stored.api_key)
     }
 
     /// The reply to an earlier attempt of this request, if this node's state has it; `None` without

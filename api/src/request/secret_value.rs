@@ -12,7 +12,7 @@ use conclave_domain::service_ca::records::LeafId;
 use crate::credentials::api_keys::matches_digest;
 use crate::credentials::seal_labels::host_factory_token_label;
 use crate::error::ApiError;
-use crate::ports::{Secret, Vault, View};
+use crate::ports::{Secret, Cipher, View};
 
 /// The branch whose variables configure authenticators and LDAP Sync.
 const SETTINGS_BRANCH: &str = "conjur/";
@@ -20,18 +20,18 @@ const SETTINGS_BRANCH: &str = "conjur/";
 /// A version of the permitted variable, or its newest; `None` when it does not exist.
 pub(crate) fn open_value(
     view: &View<'_>,
-    vault: &Vault,
+    cipher: &Cipher,
     permit: &Permit,
     version: Option<Version>,
 ) -> Result<Option<Secret>, ApiError> {
     require(permit.privilege() == "execute", permit.resource())?;
-    open(view, vault, permit.resource(), version)
+    open(view, cipher, permit.resource(), version)
 }
 
 /// The private key of a service's certificate.
 pub(crate) fn open_leaf_key(
     view: &View<'_>,
-    vault: &Vault,
+    cipher: &Cipher,
     permit: &Permit,
     id: &LeafId,
 ) -> Result<Secret, ApiError> {
@@ -39,21 +39,21 @@ pub(crate) fn open_leaf_key(
     let is_covered = covering.iter().flatten().any(|resource| resource == permit.resource());
     require(permit.privilege() == "issue" && is_covered, permit.resource())?;
     let leaf = view.state.service_cas().leaf(id).ok_or(ApiError::NOT_FOUND)?;
-    let key = vault.open_labelled(&id.key_label(), &leaf.key);
+    let key = cipher.open_labelled(&id.key_label(), &leaf.key);
     key.map_err(|fault| ApiError::Internal(format!("the key of {}: {fault}", id.profile)))
 }
 
 /// A token of the permitted host factory; `None` when it does not exist or cannot be opened.
 pub(crate) fn open_host_factory_token(
     view: &View<'_>,
-    vault: &Vault,
+    cipher: &Cipher,
     permit: &Permit,
     digest: &Digest,
 ) -> Option<Secret> {
     let factory = permit.resource();
     let token = view.state.host_factory_token(digest).filter(|token| token.factory == *factory)?;
     require(matches!(permit.privilege(), "execute" | "update"), factory).ok()?;
-    match vault.open_labelled(&host_factory_token_label(factory), &token.sealed) {
+    match cipher.open_labelled(&host_factory_token_label(factory), &token.sealed) {
         Ok(token) => Some(token).filter(|token| matches_digest(token.expose_secret(), digest)),
         Err(error) => {
             tracing::error!(%factory, %error, "host_factory.token cannot be opened");
@@ -65,22 +65,22 @@ pub(crate) fn open_host_factory_token(
 /// A version of a variable that the server itself uses, or its newest.
 pub(crate) fn open_setting(
     view: &View<'_>,
-    vault: &Vault,
+    cipher: &Cipher,
     variable: &ResourceId,
     version: Option<Version>,
 ) -> Result<Option<Secret>, ApiError> {
     require(variable.identifier().starts_with(SETTINGS_BRANCH), variable)?;
-    open(view, vault, variable, version)
+    open(view, cipher, variable, version)
 }
 
 /// An SSH public key, which anyone may read.
 pub(crate) fn open_public_key(
     view: &View<'_>,
-    vault: &Vault,
+    cipher: &Cipher,
     key: &ResourceId,
 ) -> Result<Option<Secret>, ApiError> {
     require(key.kind() == ResourceKind::PublicKey, key)?;
-    open(view, vault, key, None)
+    open(view, cipher, key, None)
 }
 
 fn require(is_allowed: bool, resource: &ResourceId) -> Result<(), ApiError> {
@@ -93,7 +93,7 @@ fn require(is_allowed: bool, resource: &ResourceId) -> Result<(), ApiError> {
 
 fn open(
     view: &View<'_>,
-    vault: &Vault,
+    cipher: &Cipher,
     resource: &ResourceId,
     version: Option<Version>,
 ) -> Result<Option<Secret>, ApiError> {
@@ -107,17 +107,17 @@ fn open(
     let failed =
         |fault: &dyn std::fmt::Display| ApiError::Internal(format!("value of {resource}: {fault}"));
     let sealed = view.secret_value(resource, version).map_err(|fault| failed(&fault))?;
-    sealed.map(|sealed| vault.open(resource, &sealed).map_err(|fault| failed(&fault))).transpose()
+    sealed.map(|sealed| cipher.open(resource, &sealed).map_err(|fault| failed(&fault))).transpose()
 }
 
 /// Seals a new value of a resource. The fingerprint tells whether the value changes.
 pub(crate) fn seal_value(
-    vault: &Vault,
+    cipher: &Cipher,
     resource: &ResourceId,
     secret: &Secret,
 ) -> Result<(Sealed, Fingerprint), ApiError> {
-    let sealed = vault
+    let sealed = cipher
         .seal(resource, secret)
         .map_err(|fault| ApiError::Internal(format!("sealing {resource}: {fault}")))?;
-    Ok((sealed, vault.fingerprint(resource, secret)))
+    Ok((sealed, cipher.fingerprint(resource, secret)))
 }

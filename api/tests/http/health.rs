@@ -115,7 +115,7 @@ async fn sealed_node_refuses_writes_and_reports_it_in_health() {
     let server = TestServer::new();
     server.load_policy("demo", POLICY).await;
     let token = server.auth_header("demo/admin").await;
-    server.vault.store(None);
+    server.cipher.store(None);
     let headers = [("authorization", token.as_str())];
     let reply = server.send(&Method::POST, "/secrets/demo/variable/x", &headers, "one").await;
     assert_eq!(reply.status, StatusCode::SERVICE_UNAVAILABLE);

@@ -10,7 +10,7 @@ use conclave_domain::outcome;
 use conclave_domain::policy::Plan;
 use conclave_domain::rbac;
 use conclave_domain::records::Version;
-use conclave_storage::seal::Vault;
+use conclave_storage::seal::Cipher;
 use conclave_storage::{CommittedEntry, Datadir, EntryKind, FailPoints, StateStore};
 use tokio::time::Instant;
 
@@ -21,7 +21,7 @@ use super::policies::{
 use super::steps::{ScalePoint, StepResult, StepResults, resident_bytes, scale_error};
 use crate::BenchError;
 use crate::fixture::{
-    ACCOUNT, create_account, envelope, load_policy, new_vault, plan_policy, set_secret,
+    ACCOUNT, create_account, envelope, load_policy, new_cipher, plan_policy, set_secret,
 };
 use crate::report::median;
 
@@ -64,7 +64,7 @@ pub(super) fn run(
 
 struct TestStore {
     account: AccountName,
-    vault: Vault,
+    cipher: Cipher,
     store: StateStore,
     last_index: u64,
     appended: usize,
@@ -75,7 +75,7 @@ impl TestStore {
         let datadir = Datadir::open(folder, FailPoints::new()).map_err(scale_error)?;
         let mut test_store = Self {
             account: AccountName::new(ACCOUNT).map_err(scale_error)?,
-            vault: new_vault().map_err(scale_error)?,
+            cipher: new_cipher().map_err(scale_error)?,
             store: StateStore::open(&datadir).map_err(scale_error)?,
             last_index: 0,
             appended: 0,
@@ -127,7 +127,7 @@ impl TestStore {
         let mut commands = Vec::with_capacity(BATCH);
         for at in 0..VARIABLES {
             let resource = self.id("variable", &format!("app{policy}/v{at}"))?;
-            let command = set_secret(&self.vault, resource, vec![b'v'; VALUE_BYTES]);
+            let command = set_secret(&self.cipher, resource, vec![b'v'; VALUE_BYTES]);
             commands.push((actor.clone(), command.map_err(scale_error)?));
             if commands.len() == BATCH || at + 1 == VARIABLES {
                 self.apply(std::mem::take(&mut commands))?;
@@ -165,7 +165,7 @@ impl TestStore {
                 view.secret_value(variable, Version(1)).map_err(scale_error)
             })?;
             let sealed = sealed.ok_or_else(|| scale_error("a value is missing"))?;
-            self.vault.open(variable, &sealed).map(drop).map_err(scale_error)
+            self.cipher.open(variable, &sealed).map(drop).map_err(scale_error)
         })?;
         lines.add("check, fetch and open a value", "us", point(read));
         let (deep, far) = (self.id("host", "deep/h")?, self.id("variable", "deep/v")?);

@@ -10,7 +10,7 @@ const NEW_KEY: [&str; 7] =
 
 /// Files with a certificate and its key. They are deleted with the authority.
 #[derive(Debug, Clone)]
-pub struct IssuedCertificate {
+pub struct CertificateWithKey {
     /// The certificate, as PEM.
     pub certificate: PathBuf,
     /// Its key, as PEM.
@@ -21,7 +21,7 @@ pub struct IssuedCertificate {
 #[derive(Debug)]
 pub struct CertificateAuthority {
     folder: tempfile::TempDir,
-    root: IssuedCertificate,
+    root: CertificateWithKey,
 }
 
 impl CertificateAuthority {
@@ -52,7 +52,7 @@ impl CertificateAuthority {
         &self,
         name: &str,
         extensions: &[&str],
-    ) -> Result<IssuedCertificate, HarnessError> {
+    ) -> Result<CertificateWithKey, HarnessError> {
         let issued = certificate_files(&self.folder, name);
         let (certificate, key) = (path_string(&self.root.certificate), path_string(&self.root.key));
         let by = ["-CA", &certificate, "-CAkey", &key];
@@ -63,9 +63,9 @@ impl CertificateAuthority {
     }
 }
 
-fn certificate_files(folder: &tempfile::TempDir, name: &str) -> IssuedCertificate {
+fn certificate_files(folder: &tempfile::TempDir, name: &str) -> CertificateWithKey {
     let file = |ending: &str| folder.path().join(format!("{name}.{ending}"));
-    IssuedCertificate { certificate: file("pem"), key: file("key") }
+    CertificateWithKey { certificate: file("pem"), key: file("key") }
 }
 
 fn path_string(path: &Path) -> String {
@@ -74,7 +74,7 @@ fn path_string(path: &Path) -> String {
 
 fn create_certificate(
     name: &str,
-    into: &IssuedCertificate,
+    into: &CertificateWithKey,
     by: &[&str],
     extensions: &[&str],
 ) -> Result<(), HarnessError> {

@@ -18,7 +18,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::balancer::{Balancer, BalancerConfig};
-use super::ca::IssuedCertificate;
+use super::ca::CertificateWithKey;
 use super::client_tls::{client_config, client_config_builder, node_client};
 use super::command::HarnessError;
 use super::disk::Disk;
@@ -410,7 +410,7 @@ impl Cluster {
     /// When the cluster's root, the certificate or its key cannot be read.
     pub fn tls_with_certificate(
         &self,
-        shown: &IssuedCertificate,
+        shown: &CertificateWithKey,
     ) -> Result<Arc<rustls::ClientConfig>, HarnessError> {
         let fail = |error: &dyn std::fmt::Display| HarnessError(format!("certificate: {error}"));
         let roots = NodeDir::new(&self.nodes[0].spec.data()).root_pem()?;

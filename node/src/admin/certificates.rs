@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL, sealed_failure};
 use super::protocol::{PrivateText, Response};
-use crate::certificates::issuer::{CertificateIssuer, NewCertificate};
+use crate::certificates::issuer::{ClusterIssuer, NewCertificate};
 use crate::certificates::{import, inventory, plan};
 use crate::clock::SystemClock;
 use crate::exit::{Context, Exit, Failure};
@@ -114,31 +114,31 @@ pub(super) async fn import_certificate(
     key_pem: &PrivateText,
     roots_pem: &str,
 ) -> Result<Response, Failure> {
-    let vault = node.core.vault.load_full().ok_or_else(sealed_failure)?;
+    let cipher = node.core.cipher.load_full().ok_or_else(sealed_failure)?;
     let now = SystemClock.now();
     let imported = import::check(chain_pem, key_pem.expose(), roots_pem, now)
         .context(Exit::Refused, "certificate")?;
     let (names, root) = (imported.names.clone(), imported.root.clone());
     let certificate = node.core.state.read(|view| {
         let cluster_id = &node.identity.cluster_id;
-        CertificateIssuer { cluster_id, state: view.state, vault: &vault, now }
+        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }
             .imported(name, imported)
     });
     let certificate = certificate.context(Exit::Refused, "certificate")?;
-    jobs::install_certificates(node, &vault, std::slice::from_ref(&certificate)).await?;
+    jobs::install_certificates(node, &cipher, std::slice::from_ref(&certificate)).await?;
     let CertificateKey { name, generation } = certificate.key().clone();
     Ok(Response::Imported { name, revision: generation, names, root })
 }
 
 pub(super) async fn request_authority(node: &RunningNode) -> Result<Response, Failure> {
-    let vault = node.core.vault.load_full().ok_or_else(sealed_failure)?;
+    let cipher = node.core.cipher.load_full().ok_or_else(sealed_failure)?;
     let request = node.core.state.read(|view| {
         let cluster_id = &node.identity.cluster_id;
-        CertificateIssuer { cluster_id, state: view.state, vault: &vault, now: SystemClock.now() }
+        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now: SystemClock.now() }
             .request()
     });
     let request = request.context(Exit::Failed, "request")?;
-    jobs::install_certificates(node, &vault, std::slice::from_ref(&request)).await?;
+    jobs::install_certificates(node, &cipher, std::slice::from_ref(&request)).await?;
     Ok(Response::Requested { pem: request.issued().certificate_pem.clone() })
 }
 
@@ -147,14 +147,14 @@ pub(super) async fn import_authority(
     chain_pem: &str,
     roots_pem: &str,
 ) -> Result<Response, Failure> {
-    let vault = node.core.vault.load_full().ok_or_else(sealed_failure)?;
+    let cipher = node.core.cipher.load_full().ok_or_else(sealed_failure)?;
     let certificates = node.core.state.read(|view| {
         let cluster_id = &node.identity.cluster_id;
-        CertificateIssuer { cluster_id, state: view.state, vault: &vault, now: SystemClock.now() }
+        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now: SystemClock.now() }
             .import_signed_authority(chain_pem, roots_pem)
     });
     let certificates = certificates.context(Exit::Refused, "certificate")?;
-    jobs::install_certificates(node, &vault, &certificates).await?;
+    jobs::install_certificates(node, &cipher, &certificates).await?;
     let first = certificates.first().map(NewCertificate::key).cloned();
     let key = first.ok_or_else(|| Failure::new(Exit::Failed, "no certificate was created"))?;
     let root = if key.name == ROOT_CA { key.to_string() } else { "the current root".to_owned() };
@@ -184,14 +184,14 @@ pub(super) async fn remove_name(
     certificate: &str,
     name: &str,
 ) -> Result<Response, Failure> {
-    let vault = node.core.vault.load_full().ok_or_else(sealed_failure)?;
+    let cipher = node.core.cipher.load_full().ok_or_else(sealed_failure)?;
     let issued = node.core.state.read(|view| {
         let cluster_id = &node.identity.cluster_id;
-        CertificateIssuer { cluster_id, state: view.state, vault: &vault, now: SystemClock.now() }
+        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now: SystemClock.now() }
             .without_name(certificate, name, &node.config().tls.names)
     });
     let issued = issued.context(Exit::Refused, "cannot remove the name")?;
-    jobs::install_certificates(node, &vault, std::slice::from_ref(&issued)).await?;
+    jobs::install_certificates(node, &cipher, std::slice::from_ref(&issued)).await?;
     Ok(Response::Renewed { revision: issued.key().generation })
 }
 

@@ -113,8 +113,8 @@ async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failur
         }
         Request::CreateAccount { name } => {
             let name = AccountName::new(&name).context(Exit::Usage, "account")?;
-            let vault = node.core.vault.load_full().ok_or_else(sealed_failure)?;
-            create_account(&node.core.raft, &vault, name).await.map(Response::Account)
+            let cipher = node.core.cipher.load_full().ok_or_else(sealed_failure)?;
+            create_account(&node.core.raft, &cipher, name).await.map(Response::Account)
         }
         Request::DeleteAccount { name } => {
             let account = AccountName::new(&name).context(Exit::Usage, "account")?;
@@ -166,7 +166,7 @@ async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failur
                 }
                 sleep(CHANGE_POLL_INTERVAL).await;
             }
-            node.core.open_vault()?;
+            node.core.open_cipher()?;
             Ok(Response::Keys(keys_status(node)?))
         }
         Request::Keys => Ok(Response::Keys(keys_status(node)?)),
@@ -295,8 +295,8 @@ fn status(node: &RunningNode) -> protocol::AdminStatus {
         applied: status.applied.unwrap_or(0),
         snapshot: status.snapshot.unwrap_or(0),
         age_ms: status.staleness.map(millis),
-        sealed: node.core.vault.load().is_none(),
-        sealed_reason: node.core.vault.load().is_none().then(|| NO_KEYRING.to_owned()),
+        sealed: node.core.cipher.load().is_none(),
+        sealed_reason: node.core.cipher.load().is_none().then(|| NO_KEYRING.to_owned()),
         log_fsyncs: counters.syncs,
         log_bytes_written: counters.bytes,
         pid: std::process::id(),

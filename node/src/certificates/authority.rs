@@ -21,14 +21,14 @@ const NODE: Purpose<'static> = Purpose::Leaf { usage: Some(CertificateUsage::Bot
 
 /// A certificate with its key, as PEM.
 #[derive(Clone)]
-pub struct IssuedCertificate {
+pub struct CertificateWithKey {
     /// The certificate, followed by its intermediates, without the root.
     pub certificate_pem: String,
     /// Its private key.
     pub key_pem: Zeroizing<String>,
 }
 
-impl IssuedCertificate {
+impl CertificateWithKey {
     fn new(certificate: &Certificate, links_pem: &str, key: &PrivateKey) -> Self {
         Self { certificate_pem: certificate.to_pem() + links_pem, key_pem: key.to_pem() }
     }
@@ -55,7 +55,7 @@ impl Authority {
     /// # Errors
     /// If clients would reject its certificates at the time `now`.
     pub fn new(
-        ca: &IssuedCertificate,
+        ca: &CertificateWithKey,
         roots_pem: &str,
         now: Timestamp,
     ) -> Result<Self, CertificateError> {
@@ -77,11 +77,11 @@ impl Authority {
         subject: Name,
         links_pem: &str,
         life: Validity,
-    ) -> Result<IssuedCertificate, CertificateError> {
+    ) -> Result<CertificateWithKey, CertificateError> {
         let key = generate_key()?;
         let certificate =
             self.issuer.issue(template(subject, &[], &key, life, INTERMEDIATE)?, self.now)?;
-        Ok(IssuedCertificate::new(&certificate, links_pem, &key))
+        Ok(CertificateWithKey::new(&certificate, links_pem, &key))
     }
 
     /// Issues a node's certificate with a new key.
@@ -92,7 +92,7 @@ impl Authority {
         &self,
         names: &LeafNames<'_>,
         life: Validity,
-    ) -> Result<IssuedCertificate, CertificateError> {
+    ) -> Result<CertificateWithKey, CertificateError> {
         names.all_hosts().try_for_each(|host| check_host(self.path(), host))?;
         let (key, alternative_names) = (generate_key()?, names.alternative_names());
         let certificate = self
@@ -100,7 +100,7 @@ impl Authority {
             .issue(template(names.subject(), &alternative_names, &key, life, NODE)?, self.now)?;
         verify_tls_server(&certificate, self.path(), self.now)
             .map_err(CertificateError::Refused)?;
-        Ok(IssuedCertificate::new(&certificate, &self.chain_pem, &key))
+        Ok(CertificateWithKey::new(&certificate, &self.chain_pem, &key))
     }
 }
 
@@ -131,12 +131,12 @@ fn template<'a>(
 ///
 /// # Errors
 /// When the key or the certificate cannot be created.
-pub fn self_signed(name: &str, now: Timestamp) -> Result<IssuedCertificate, CertificateError> {
+pub fn self_signed(name: &str, now: Timestamp) -> Result<CertificateWithKey, CertificateError> {
     let (key, names) = (generate_key()?, [SubjectName::Dns(format!("{name}.sealed.invalid"))]);
     let subject = Name::with_common_name("Conclave sealed node");
     let certificate =
         template(subject, &names, &key, Validity::of_root(now), NODE)?.self_sign(&key)?;
-    Ok(IssuedCertificate::new(&certificate, "", &key))
+    Ok(CertificateWithKey::new(&certificate, "", &key))
 }
 
 /// Creates a root.
@@ -147,10 +147,10 @@ pub fn make_root(
     cluster_id: &str,
     generation: u32,
     life: Validity,
-) -> Result<IssuedCertificate, CertificateError> {
+) -> Result<CertificateWithKey, CertificateError> {
     let (key, subject) = (generate_key()?, template::ca_subject(cluster_id, "root", generation));
     let certificate = template(subject, &[], &key, life, ROOT)?.self_sign(&key)?;
-    Ok(IssuedCertificate::new(&certificate, "", &key))
+    Ok(CertificateWithKey::new(&certificate, "", &key))
 }
 
 /// Signs a newer root with an older one; returns the cross-certificate as PEM.
@@ -158,8 +158,8 @@ pub fn make_root(
 /// # Errors
 /// As [`make_root`].
 pub fn cross_sign(
-    root: &IssuedCertificate,
-    older: &IssuedCertificate,
+    root: &CertificateWithKey,
+    older: &CertificateWithKey,
     life: Validity,
 ) -> Result<String, CertificateError> {
     let signer = Signer::new(older.certificate()?, older.private_key()?)?;
@@ -170,11 +170,11 @@ pub fn cross_sign(
 ///
 /// # Errors
 /// As [`make_root`].
-pub fn make_request(cluster_id: &str, name: &str) -> Result<IssuedCertificate, CertificateError> {
+pub fn make_request(cluster_id: &str, name: &str) -> Result<CertificateWithKey, CertificateError> {
     let key = generate_key()?;
     let request =
         write_csr(&key, &template::subject(cluster_id, &format!("Conclave {name}")), &[], true)?;
-    Ok(IssuedCertificate { certificate_pem: request, key_pem: key.to_pem() })
+    Ok(CertificateWithKey { certificate_pem: request, key_pem: key.to_pem() })
 }
 
 #[cfg(test)]
@@ -187,11 +187,11 @@ mod tests {
 
     const NOW: Timestamp = Timestamp(1_790_000_000_000);
 
-    fn root(cluster_id: &str, generation: u32) -> IssuedCertificate {
+    fn root(cluster_id: &str, generation: u32) -> CertificateWithKey {
         make_root(cluster_id, generation, Validity::of_root(NOW)).unwrap()
     }
 
-    fn leaf_under(root: &IssuedCertificate, links: &str) -> IssuedCertificate {
+    fn leaf_under(root: &CertificateWithKey, links: &str) -> CertificateWithKey {
         let (roots, subject) = (&root.certificate_pem, template::ca_subject("c1", "cluster-ca", 1));
         let life = Validity::of_intermediate(NOW);
         let ca = Authority::new(root, roots, NOW)
@@ -208,7 +208,7 @@ mod tests {
         Authority::new(&ca, roots, NOW).unwrap().make_leaf(&names, Validity::of_leaf(NOW)).unwrap()
     }
 
-    fn path_error(roots: &IssuedCertificate, chain: &str, now: Timestamp) -> PathError {
+    fn path_error(roots: &CertificateWithKey, chain: &str, now: Timestamp) -> PathError {
         match verify_chain(&roots.certificate_pem, chain, now) {
             Err(CertificateError::Path(error)) => error,
             other => panic!("{other:?}"),

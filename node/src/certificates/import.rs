@@ -5,14 +5,14 @@ use conclave_domain::service_ca::profile::CertificateUsage;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{Certificate, Path, Trust, file, to_pem, verify_tls_server};
 
-use super::authority::IssuedCertificate;
+use super::authority::CertificateWithKey;
 use super::error::{CertificateError, refused, unreadable};
 use super::template::Validity;
 
 /// A valid imported certificate.
 pub struct ImportedCertificate {
     /// Leaf first, then the intermediates, without the root; with the leaf's key.
-    pub issued: IssuedCertificate,
+    pub issued: CertificateWithKey,
     /// The DNS names and IP addresses in it.
     pub names: Vec<String>,
     /// Start of its validity.
@@ -69,7 +69,7 @@ impl Provided {
 /// As [`check`].
 pub fn check_authority(
     chain_pem: &str,
-    request: &IssuedCertificate,
+    request: &CertificateWithKey,
     roots_pem: &str,
     now: Timestamp,
 ) -> Result<ImportedAuthority, CertificateError> {
@@ -116,7 +116,7 @@ pub fn check(
     verify_tls_server(leaf, &path, now).map_err(CertificateError::Refused)?;
     let certificate_pem = to_pem([leaf].into_iter().chain(path.intermediates()));
     Ok(ImportedCertificate {
-        issued: IssuedCertificate { certificate_pem, key_pem: key.to_pem() },
+        issued: CertificateWithKey { certificate_pem, key_pem: key.to_pem() },
         names: leaf.alternative_names.hosts().collect(),
         not_before: leaf.not_before,
         not_after: leaf.not_after.min(path.not_after()),

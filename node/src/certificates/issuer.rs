@@ -7,12 +7,12 @@ use conclave_domain::certificates::{
 use conclave_domain::records::{FIRST_NODE_ID, MemberRole};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
-use conclave_storage::seal::Vault;
+use conclave_storage::seal::Cipher;
 use conclave_x509::to_pem;
 use zeroize::Zeroizing;
 
 use crate::certificates::authority::{
-    Authority, IssuedCertificate, cross_sign, make_request, make_root,
+    Authority, CertificateWithKey, cross_sign, make_request, make_root,
 };
 use crate::certificates::check::{check_host, parse_chain, path_of_ca};
 use crate::certificates::error::{CertificateError, refused};
@@ -91,26 +91,26 @@ pub fn create_authority(
 }
 
 /// Issues certificates from the keys and names in the state.
-pub struct CertificateIssuer<'a> {
+pub struct ClusterIssuer<'a> {
     /// The cluster.
     pub cluster_id: &'a str,
     /// The state.
     pub state: &'a State,
     /// Opens the private keys.
-    pub vault: &'a Vault,
+    pub cipher: &'a Cipher,
     /// The current time.
     pub now: Timestamp,
 }
 
-impl CertificateIssuer<'_> {
+impl ClusterIssuer<'_> {
     /// The certificate with its private key.
     ///
     /// # Errors
     /// When it is missing, or its key cannot be opened.
-    pub fn open(&self, key: &CertificateKey) -> Result<IssuedCertificate, CertificateError> {
+    pub fn open(&self, key: &CertificateKey) -> Result<CertificateWithKey, CertificateError> {
         let record = self.state.certificate_by_key(key);
         let record = record.ok_or_else(|| not_found(&key.to_string()))?;
-        open(self.vault, key, &record.certificate)
+        open(self.cipher, key, &record.certificate)
     }
 
     /// Issues the next generation of a leaf or an intermediate.
@@ -314,7 +314,7 @@ impl CertificateIssuer<'_> {
         })?;
         let request = self.open(request_key)?;
         let found = import::check_authority(chain_pem, &request, roots_pem, self.now)?;
-        let issued = IssuedCertificate { certificate_pem: found.chain_pem.clone(), ..request };
+        let issued = CertificateWithKey { certificate_pem: found.chain_pem.clone(), ..request };
         self.check_authority(&issued, &found.root_pem)?;
         let known = self.state.certificates().find(|(key, record)| {
             let body = |pem: &str| pem.split_whitespace().collect::<String>();
@@ -326,7 +326,7 @@ impl CertificateIssuer<'_> {
             return Ok(vec![authority]);
         }
         let root =
-            IssuedCertificate { certificate_pem: found.root_pem, key_pem: Zeroizing::default() };
+            CertificateWithKey { certificate_pem: found.root_pem, key_pem: Zeroizing::default() };
         Ok(vec![
             self.external(ROOT_CA, root, found.root_life),
             self.external(&request_name(), issued, found.life),
@@ -336,7 +336,7 @@ impl CertificateIssuer<'_> {
     /// Signs test certificates with the intermediate, to see whether clients would accept them.
     fn check_authority(
         &self,
-        signer: &IssuedCertificate,
+        signer: &CertificateWithKey,
         root_pem: &str,
     ) -> Result<(), CertificateError> {
         let signer = Authority::new(signer, root_pem, self.now)?;
@@ -357,7 +357,7 @@ impl CertificateIssuer<'_> {
         role: LeafRole,
         hosts: &[String],
         life: Validity,
-    ) -> Result<IssuedCertificate, CertificateError> {
+    ) -> Result<CertificateWithKey, CertificateError> {
         let peer_name = choose_peer_name(self.state, self.cluster_id, signer.path())?;
         signer.make_leaf(
             &LeafNames { cluster_id: self.cluster_id, role, hosts, peer_name: &peer_name },
@@ -365,7 +365,7 @@ impl CertificateIssuer<'_> {
         )
     }
 
-    fn external(&self, name: &str, issued: IssuedCertificate, life: Validity) -> NewCertificate {
+    fn external(&self, name: &str, issued: CertificateWithKey, life: Validity) -> NewCertificate {
         let generation =
             self.state.newest_certificate(name).map_or(0, |(key, _)| key.generation) + 1;
         let key = CertificateKey { name: name.to_owned(), generation };
@@ -384,7 +384,7 @@ impl CertificateIssuer<'_> {
         &self,
         role: MemberRole,
         node: &str,
-    ) -> Result<IssuedCertificate, CertificateError> {
+    ) -> Result<CertificateWithKey, CertificateError> {
         let presented = plan::presented_as(self.state, role, node);
         let (key, record) = presented.ok_or_else(|| not_found(CLUSTER_CERT))?;
         let requirements = self.requirements(&key.name, &record.certificate, &[])?;
@@ -499,13 +499,13 @@ impl CertificateIssuer<'_> {
 /// # Errors
 /// When the key cannot be opened.
 pub fn open(
-    vault: &Vault,
+    cipher: &Cipher,
     key: &CertificateKey,
     certificate: &Certificate,
-) -> Result<IssuedCertificate, CertificateError> {
-    let opened = vault.open_labelled(&key.seal_label(), &certificate.key)?;
+) -> Result<CertificateWithKey, CertificateError> {
+    let opened = cipher.open_labelled(&key.seal_label(), &certificate.key)?;
     let key_pem = String::from_utf8_lossy(opened.expose_secret()).into_owned();
-    Ok(IssuedCertificate {
+    Ok(CertificateWithKey {
         certificate_pem: certificate.chain_pem.clone(),
         key_pem: Zeroizing::new(key_pem),
     })
@@ -539,13 +539,13 @@ mod tests {
 
     struct TestCluster {
         state: State,
-        vault: Vault,
+        cipher: Cipher,
     }
 
     impl TestCluster {
         fn new() -> Self {
             let (root_key, keyring) = (RootKey::generate().unwrap(), Keyring::generate().unwrap());
-            let mut cluster = Self { state: State::new(), vault: Vault::new(&root_key, &keyring) };
+            let mut cluster = Self { state: State::new(), cipher: Cipher::new(&root_key, &keyring) };
             let names = ["secrets.example.com".to_owned()];
             let certificates =
                 create_authority("c1", &names, &["n1.example.com".to_owned()], NOW).unwrap();
@@ -556,7 +556,7 @@ mod tests {
 
         fn install(&mut self, certificates: &[NewCertificate]) {
             for one in certificates {
-                let (key, certificate) = one.seal(&self.vault).unwrap();
+                let (key, certificate) = one.seal(&self.cipher).unwrap();
                 let (installed_at, condition) = (NOW, RenewalStatus::Ready);
                 let record = CertificateRecord { certificate, installed_at, renewal: condition };
                 self.state.apply(&Effect::put(Row::Certificate(key, record)));
@@ -574,8 +574,8 @@ mod tests {
             self.state.apply(&Effect::put(Row::Member(id, member)));
         }
 
-        fn issuer(&self, now: Timestamp) -> CertificateIssuer<'_> {
-            CertificateIssuer { cluster_id: "c1", state: &self.state, vault: &self.vault, now }
+        fn issuer(&self, now: Timestamp) -> ClusterIssuer<'_> {
+            ClusterIssuer { cluster_id: "c1", state: &self.state, cipher: &self.cipher, now }
         }
 
         fn assert_valid(&self, chain_pem: &str, names: &[&str], now: Timestamp) {

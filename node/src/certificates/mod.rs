@@ -16,5 +16,5 @@ pub mod plan;
 pub mod report_schedule;
 pub mod template;
 
-pub use authority::{IssuedCertificate, self_signed};
+pub use authority::{CertificateWithKey, self_signed};
 pub use error::CertificateError;

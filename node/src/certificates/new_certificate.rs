@@ -1,10 +1,10 @@
 //! A certificate of the cluster between its creation and its installation in the state.
 
 use conclave_domain::certificates::{Certificate, CertificateKey, CertificateOrigin};
-use conclave_storage::seal::{Secret, Vault};
+use conclave_storage::seal::{Secret, Cipher};
 use conclave_x509::WriteError;
 
-use super::authority::IssuedCertificate;
+use super::authority::CertificateWithKey;
 use super::error::CertificateError;
 use super::template::Validity;
 
@@ -13,7 +13,7 @@ pub struct NewCertificate {
     pub(super) key: CertificateKey,
     pub(super) origin: CertificateOrigin,
     pub(super) issuer: Option<CertificateKey>,
-    pub(super) issued: IssuedCertificate,
+    pub(super) issued: CertificateWithKey,
     pub(super) life: Validity,
     pub(super) names: Vec<String>,
     pub(super) configured: Vec<String>,
@@ -25,7 +25,7 @@ impl NewCertificate {
     pub(super) fn authority(
         key: CertificateKey,
         signer: Option<CertificateKey>,
-        issued: IssuedCertificate,
+        issued: CertificateWithKey,
         life: Validity,
     ) -> Self {
         Self {
@@ -47,7 +47,7 @@ impl NewCertificate {
     }
 
     /// The certificate with its key.
-    pub fn issued(&self) -> &IssuedCertificate {
+    pub fn issued(&self) -> &CertificateWithKey {
         &self.issued
     }
 
@@ -55,7 +55,7 @@ impl NewCertificate {
     ///
     /// # Errors
     /// When the key cannot be sealed, or the system has no randomness.
-    pub fn seal(&self, vault: &Vault) -> Result<(CertificateKey, Certificate), CertificateError> {
+    pub fn seal(&self, cipher: &Cipher) -> Result<(CertificateKey, Certificate), CertificateError> {
         let private = Secret::new(self.issued.key_pem.as_bytes().to_vec());
         let mut chance = [0; 2];
         aws_lc_rs::rand::fill(&mut chance).map_err(WriteError::from)?;
@@ -63,7 +63,7 @@ impl NewCertificate {
             origin: self.origin,
             issuer: self.issuer.clone(),
             chain_pem: self.issued.certificate_pem.clone(),
-            key: vault.seal_labelled(&self.key.seal_label(), &private)?,
+            key: cipher.seal_labelled(&self.key.seal_label(), &private)?,
             names: self.names.clone(),
             configured_names: self.configured.clone(),
             nodes: self.nodes.clone(),

@@ -13,7 +13,7 @@ use conclave_domain::command::Command;
 use conclave_domain::state::State;
 use conclave_domain::time::{Clock, Timestamp};
 use conclave_raft::status::NodeState;
-use conclave_storage::seal::Vault;
+use conclave_storage::seal::Cipher;
 use metrics::gauge;
 use tokio::time::{Instant, sleep};
 
@@ -22,11 +22,11 @@ use crate::certificates::inventory::{
     list_certificates,
 };
 use crate::certificates::issuer;
-use crate::certificates::issuer::{CertificateIssuer, NewCertificate};
+use crate::certificates::issuer::{ClusterIssuer, NewCertificate};
 use crate::certificates::plan::{self, CertificateStep};
 use crate::certificates::report_schedule::ReportSchedule;
 use crate::certificates::template::BACKDATE_MS;
-use crate::certificates::{CertificateError, IssuedCertificate, check};
+use crate::certificates::{CertificateError, CertificateWithKey, check};
 use crate::clock::SystemClock;
 use crate::exit::{Context, Exit, Failure};
 use crate::metrics::{
@@ -53,8 +53,8 @@ const BACKOFF_DOUBLINGS_MAX: u32 = 9;
 /// The certificates in the state that this node should load.
 struct CertificatesToLoad {
     own: CertificateKey,
-    issued: IssuedCertificate,
-    others: Vec<(Vec<String>, IssuedCertificate)>,
+    issued: CertificateWithKey,
+    others: Vec<(Vec<String>, CertificateWithKey)>,
     presentable: Vec<CertificateKey>,
     roots: Vec<u32>,
     roots_pem: String,
@@ -148,8 +148,8 @@ fn presentable(state: &State) -> Vec<CertificateKey> {
 /// the whole cluster was down for long, it issues a stopgap: else it could not reach the others to
 /// get a new one, nor could they elect a leader that renews it.
 fn load_once(node: &RunningNode) -> Result<(), Failure> {
-    let Some(vault) = node.core.vault.load_full() else { return Ok(()) };
-    let found = node.core.state.read(|view| certificates_to_load(node, view.state, &vault));
+    let Some(cipher) = node.core.cipher.load_full() else { return Ok(()) };
+    let found = node.core.state.read(|view| certificates_to_load(node, view.state, &cipher));
     let Some(found) = found.context(Exit::Fault, "certificates in the state")? else {
         return Ok(());
     };
@@ -193,7 +193,7 @@ fn load_once(node: &RunningNode) -> Result<(), Failure> {
 fn certificates_to_load(
     node: &RunningNode,
     state: &State,
-    vault: &Vault,
+    cipher: &Cipher,
 ) -> Result<Option<CertificatesToLoad>, CertificateError> {
     let Some(own) = own_certificate(node, state) else { return Ok(None) };
     let Some(record) = state.certificate_by_key(&own) else { return Ok(None) };
@@ -201,12 +201,12 @@ fn certificates_to_load(
     let stopgap = now >= record.certificate.not_after;
     let (issued, not_after) = if stopgap {
         let cluster_id = &node.identity.cluster_id;
-        let certificate_issuer = CertificateIssuer { cluster_id, state, vault, now };
+        let certificate_issuer = ClusterIssuer { cluster_id, state, cipher, now };
         // Check again after a day, unless the state gets a newer one before.
         let until = Timestamp(now.0 + 86_400_000);
         (certificate_issuer.stopgap(node.identity.role.into(), &node.identity.name)?, until)
     } else {
-        let issued = issuer::open(vault, &own, &record.certificate)?;
+        let issued = issuer::open(cipher, &own, &record.certificate)?;
         (issued, record.certificate.not_after)
     };
     let presentable = presentable(state);
@@ -223,7 +223,7 @@ fn certificates_to_load(
         let names = record.certificate.names.iter().filter(|name| !is_own(name)).cloned();
         let is_over = now >= record.certificate.not_after;
         if !is_over {
-            others.push((names.collect(), issuer::open(vault, key, &record.certificate)?));
+            others.push((names.collect(), issuer::open(cipher, key, &record.certificate)?));
         }
     }
     let (roots, roots_pem) = (roots(state), plan::roots_pem(state));
@@ -288,7 +288,7 @@ pub async fn renew(node: Arc<RunningNode>) {
         if node.core.raft.status().state != NodeState::Leader {
             continue;
         }
-        let Some(vault) = node.core.vault.load_full() else { continue };
+        let Some(cipher) = node.core.cipher.load_full() else { continue };
         let reports = node.core.certificate_reports.snapshot(REPORT_TTL);
         let Some(step) = due_step(&node, &reports) else { continue };
         // A new leader's state may be far behind its log, so check again.
@@ -297,7 +297,7 @@ pub async fn renew(node: Arc<RunningNode>) {
         {
             continue;
         }
-        match run_step(&node, &vault, &step).await {
+        match run_step(&node, &cipher, &step).await {
             Ok(()) => tracing::info!(?step, "certificates.step"),
             Err(failure) => {
                 tracing::warn!(?step, %failure, "certificates.step failed; it will be tried again");
@@ -318,7 +318,7 @@ fn due_step(node: &RunningNode, reports: &ReportSnapshot) -> Option<CertificateS
 
 async fn run_step(
     node: &RunningNode,
-    vault: &Vault,
+    cipher: &Cipher,
     step: &CertificateStep,
 ) -> Result<(), Failure> {
     if let CertificateStep::Retire(key) = step {
@@ -342,7 +342,7 @@ async fn run_step(
     let certificates: Result<Vec<NewCertificate>, CertificateError> =
         node.core.state.read(|view| {
             let certificate_issuer =
-                CertificateIssuer { cluster_id, state: view.state, vault, now: SystemClock.now() };
+                ClusterIssuer { cluster_id, state: view.state, cipher, now: SystemClock.now() };
             match step {
                 CertificateStep::Issue { name, .. } => certificate_issuer
                     .next_generation(name, &node.config().tls.names)
@@ -355,7 +355,7 @@ async fn run_step(
             }
         });
     let certificates = certificates.context(Exit::Failed, "issue")?;
-    install(node, vault, &certificates).await
+    install(node, cipher, &certificates).await
 }
 
 /// Installs certificates in the cluster's state.
@@ -364,10 +364,10 @@ async fn run_step(
 /// When a key cannot be sealed, the command is rejected, or there is no leader.
 pub async fn install(
     node: &RunningNode,
-    vault: &Vault,
+    cipher: &Cipher,
     issued: &[NewCertificate],
 ) -> Result<(), Failure> {
-    let sealed = issued.iter().map(|certificate| certificate.seal(vault));
+    let sealed = issued.iter().map(|certificate| certificate.seal(cipher));
     let certificates = sealed.collect::<Result<_, _>>().context(Exit::Failed, "issue")?;
     propose(&node.core.raft, Command::InstallCertificates { certificates }).await.map(drop)
 }

@@ -1,4 +1,4 @@
-//! The background tasks of a node. Every node opens the vault ([`open_vault`]), watches its disk
+//! The background tasks of a node. Every node opens the cipher ([`open_cipher`]), watches its disk
 //! ([`watch_disk_space`]), loads certificates (`certificates`), ships audit records to the chain
 //! ([`ship_audit`]) and from there to collectors ([`audit_outputs`]), and saves the addresses
 //! of voters ([`remember_addresses`]). The leader also watches the members ([`autopilot`]), updates
@@ -21,7 +21,7 @@ pub(crate) mod reseal_progress;
 pub(crate) mod rotation;
 mod service_cas;
 mod sweep;
-mod vault;
+mod cipher;
 
 pub use addresses::remember_addresses;
 pub use audit::{maintain_audit_chain, ship_audit};
@@ -41,4 +41,4 @@ pub(crate) use rotation::rotation;
 pub use rotation::rotations::Rotations;
 pub(crate) use service_cas::service_cas;
 pub use sweep::sweep;
-pub use vault::open_vault;
+pub use cipher::open_cipher;

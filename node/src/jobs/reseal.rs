@@ -12,7 +12,7 @@ use conclave_domain::records::{ResealedValue, Sealed, SealedLocation};
 use conclave_domain::state::State;
 use conclave_raft::status::NodeState;
 use conclave_storage::StateStore;
-use conclave_storage::seal::{Keyring, Vault};
+use conclave_storage::seal::{Keyring, Cipher};
 use tokio::time::sleep;
 
 use crate::exit::{Context, Exit, Failure};
@@ -52,27 +52,27 @@ pub async fn rotate_keyring(node: &RunningNode) -> Result<u32, Failure> {
 pub async fn reseal(node: Arc<RunningNode>) {
     loop {
         sleep(EVERY).await;
-        let Some(vault) = node.core.vault.load_full() else { continue };
-        let generation = vault.generation();
+        let Some(cipher) = node.core.cipher.load_full() else { continue };
+        let generation = cipher.generation();
         let is_due = !node.reseal_progress.status(generation).complete;
         if is_due && node.core.raft.is_leader() {
             node.reseal_progress.start();
-            let result = run_pass(&node, &vault).await;
+            let result = run_pass(&node, &cipher).await;
             node.reseal_progress.finish(generation, result);
         }
     }
 }
 
 /// Checks all sealed values once.
-async fn run_pass(node: &RunningNode, vault: &Arc<Vault>) -> Result<(), Failure> {
+async fn run_pass(node: &RunningNode, cipher: &Arc<Cipher>) -> Result<(), Failure> {
     let mut after: Option<ResourceId> = None;
     loop {
         if !node.core.raft.is_leader() {
             return Err(Failure::new(Exit::Unavailable, "this node is no longer the leader"));
         }
-        let (state, vault) = (node.core.state.clone(), Arc::clone(vault));
+        let (state, cipher) = (node.core.state.clone(), Arc::clone(cipher));
         let from = after.take();
-        let page = tokio::task::spawn_blocking(move || read_page(&state, &vault, from.as_ref()));
+        let page = tokio::task::spawn_blocking(move || read_page(&state, &cipher, from.as_ref()));
         let page = page.await.context(Exit::Failed, "keys")??;
         for values in page.values.chunks(RESEAL_VALUES_MAX) {
             let command = Command::Reseal { values: values.to_vec() };
@@ -100,7 +100,7 @@ struct ResealPage {
 /// Checks the next resources. The first page also has all values that belong to no resource.
 fn read_page(
     state: &StateStore,
-    vault: &Vault,
+    cipher: &Cipher,
     after: Option<&ResourceId>,
 ) -> Result<ResealPage, Failure> {
     state
@@ -126,10 +126,10 @@ fn read_page(
                     }
                 }
             }
-            old.retain(|(_, sealed)| is_old(vault, sealed));
+            old.retain(|(_, sealed)| is_old(cipher, sealed));
             let mut values = Vec::with_capacity(old.len());
             for (at, sealed) in old {
-                values.extend(reseal_value(vault, view.state, at, &sealed)?);
+                values.extend(reseal_value(cipher, view.state, at, &sealed)?);
             }
             Ok::<_, conclave_storage::StorageError>(ResealPage { values, looked_at, last })
         })
@@ -166,6 +166,6 @@ fn collect_other_sealed_values(state: &State, old: &mut Vec<(SealedLocation, Sea
     }
 }
 
-fn is_old(vault: &Vault, sealed: &Sealed) -> bool {
-    Vault::generation_of(sealed).is_some_and(|generation| generation < vault.generation())
+fn is_old(cipher: &Cipher, sealed: &Sealed) -> bool {
+    Cipher::generation_of(sealed).is_some_and(|generation| generation < cipher.generation())
 }

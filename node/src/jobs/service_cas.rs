@@ -110,7 +110,7 @@ fn mesh_ca(node: &RunningNode) -> Option<CaId> {
 }
 
 fn leads(node: &RunningNode) -> bool {
-    node.core.raft.is_leader() && node.core.vault.load().is_some()
+    node.core.raft.is_leader() && node.core.cipher.load().is_some()
 }
 
 /// The log index of the last change to a CA.

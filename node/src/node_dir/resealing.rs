@@ -131,12 +131,12 @@ mod tests {
     use zeroize::Zeroizing;
 
     use super::*;
-    use crate::certificates::IssuedCertificate;
+    use crate::certificates::CertificateWithKey;
     use crate::node_dir::CERTIFICATE_HEADER;
 
     fn set_up(root: &Path, master: &MasterKey) -> NodeDir {
         let folder = NodeDir::new(root);
-        let issued = IssuedCertificate {
+        let issued = CertificateWithKey {
             certificate_pem: CERTIFICATE_HEADER.to_owned(),
             key_pem: Zeroizing::default(),
         };

@@ -12,7 +12,7 @@ use conclave_domain::records::Sealed;
 use conclave_domain::service_ca::certificate_command::CertificateCommand;
 use conclave_domain::service_ca::command::CaCommand;
 use conclave_domain::time::{Clock, Timestamp};
-use conclave_storage::seal::{Secret, Vault};
+use conclave_storage::seal::{Secret, Cipher};
 use conclave_x509::{PrivateKey, file};
 use futures::future::join_all;
 use serde_json::Value;
@@ -165,16 +165,16 @@ pub(super) fn check_level(node: &RunningNode) -> Result<(), CaError> {
     Err(CaError::Unavailable(text.to_owned()))
 }
 
-pub(super) fn vault_of(node: &RunningNode) -> Result<Arc<Vault>, CaError> {
+pub(super) fn cipher_of(node: &RunningNode) -> Result<Arc<Cipher>, CaError> {
     node.core
-        .vault
+        .cipher
         .load_full()
         .ok_or_else(|| CaError::Unavailable("this node is sealed".to_owned()))
 }
 
 /// Encrypts a private key in PEM for the state.
 pub(super) fn seal_key(node: &RunningNode, label: &str, pem: &str) -> Result<Sealed, CaError> {
-    vault_of(node)?.seal_labelled(label, &Secret::new(pem.as_bytes().to_vec())).map_err(failed)
+    cipher_of(node)?.seal_labelled(label, &Secret::new(pem.as_bytes().to_vec())).map_err(failed)
 }
 
 /// Decrypts what [`seal_key`] has encrypted.
@@ -183,7 +183,7 @@ pub(super) fn open_key(
     label: &str,
     sealed: &Sealed,
 ) -> Result<PrivateKey, CaError> {
-    let pem = vault_of(node)?.open_labelled(label, sealed).map_err(failed)?;
+    let pem = cipher_of(node)?.open_labelled(label, sealed).map_err(failed)?;
     file::private_key(pem.expose_secret())
         .map_err(|error| failed(format!("the {label} cannot be read: {error}")))
 }

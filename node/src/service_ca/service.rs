@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use conclave_api::certificates::port::{
-    CaCaller, CaError, CertificateIssuer, ConfigurationOrder, IssueOrder, IssuedCertificate,
+    CaCaller, CaError, CertificateIssuer, ConfigurationOrder, IssueOrder, IssueResult,
     KeySource, TokenOrder,
 };
 use conclave_domain::id::ResourceId;
@@ -61,7 +61,7 @@ impl CaService {
         &self,
         caller: &CaCaller,
         order: &IssueOrder,
-    ) -> Result<IssuedCertificate, CaError> {
+    ) -> Result<IssueResult, CaError> {
         let node = self.node()?;
         let _turn = if order.ca.is_mesh() {
             self.mesh.wait_for_turn(&node, &order.ca).await?
@@ -85,7 +85,7 @@ impl CaService {
         caller: &CaCaller,
         order: &IssueOrder,
         key: Option<&Arc<PrivateKey>>,
-    ) -> Result<IssuedCertificate, CaError> {
+    ) -> Result<IssueResult, CaError> {
         let (config, settings);
         let terms = if order.ca.is_mesh() {
             config = self.mesh.config(node, &order.ca)?;
@@ -101,7 +101,7 @@ impl CaService {
         let index = submit(node, Some(caller), signing.command(&signed)?).await?;
         let (Signed { id, certificate, .. }, material) =
             (signed, authority.generation.material.clone());
-        Ok(IssuedCertificate {
+        Ok(IssueResult {
             index,
             serial: id.serial,
             certificate,
@@ -145,7 +145,7 @@ impl CertificateIssuer for CaService {
         &self,
         caller: CaCaller,
         order: IssueOrder,
-    ) -> BoxFuture<'_, Result<IssuedCertificate, CaError>> {
+    ) -> BoxFuture<'_, Result<IssueResult, CaError>> {
         Box::pin(async move {
             let result = self.issue_with_retries(&caller, &order).await;
             let kind = match (order.protocol, &order.key) {

@@ -21,7 +21,7 @@ mod master;
 mod passphrase;
 mod secret;
 mod stream;
-mod vault;
+mod cipher;
 
 pub use audit_key::{AuditKey, is_checkpoint_signed};
 pub use keyring::{Keyring, RootKey};
@@ -29,4 +29,4 @@ pub use master::MasterKey;
 pub use passphrase::{PASSPHRASE_CHARS_MIN, PassphraseParams};
 pub use secret::Secret;
 pub(crate) use stream::{CHUNK_BYTES, ChunkCipher, OpenedChunk, TAG_BYTES};
-pub use vault::{KeyringSource, RotationBytes, SEALS_PER_GENERATION_MAX, Vault};
+pub use cipher::{KeyringSource, RotationBytes, SEALS_PER_GENERATION_MAX, Cipher};

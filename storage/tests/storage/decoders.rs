@@ -2,7 +2,7 @@
 
 use conclave_domain::records::Sealed;
 use conclave_domain::records::Version;
-use conclave_storage::seal::{Keyring, MasterKey, RootKey, Secret, Vault};
+use conclave_storage::seal::{Keyring, MasterKey, RootKey, Secret, Cipher};
 use conclave_storage::snapshot::ManifestFile;
 use conclave_storage::{AppliedMark, Manifest, keys};
 use proptest::collection::vec;
@@ -26,7 +26,7 @@ proptest! {
         drop(Manifest::decode(&value));
         drop(keys::decode_secret_value(&value, Version(2)));
         let sealed = Sealed(value);
-        prop_assert!(Vault::generation_of(&sealed).is_none() || sealed.0[0] == 1);
+        prop_assert!(Cipher::generation_of(&sealed).is_none() || sealed.0[0] == 1);
     }
 
     #[test]
@@ -66,13 +66,13 @@ proptest! {
     fn sealed_values_round_trip_and_noise_is_refused(value in vec(any::<u8>(), 0..500), noise in vec(any::<u8>(), 0..120)) {
         let root = RootKey::from_secret(&Secret::new(vec![1; 32])).unwrap();
         let master = MasterKey::from_secret(&Secret::new(vec![2; 32])).unwrap();
-        let vault = Vault::new(&root, &Keyring::generate().unwrap());
+        let cipher = Cipher::new(&root, &Keyring::generate().unwrap());
         let secret = Secret::new(value.clone());
-        let sealed = vault.seal(&variable(), &secret).unwrap();
-        prop_assert!(vault.open(&variable(), &sealed).unwrap().matches(&value));
-        let labelled = vault.seal_labelled("token key", &secret).unwrap();
-        prop_assert!(vault.open_labelled("token key", &labelled).unwrap().matches(&value));
-        prop_assert!(vault.open(&variable(), &Sealed(noise.clone())).is_err());
+        let sealed = cipher.seal(&variable(), &secret).unwrap();
+        prop_assert!(cipher.open(&variable(), &sealed).unwrap().matches(&value));
+        let labelled = cipher.seal_labelled("token key", &secret).unwrap();
+        prop_assert!(cipher.open_labelled("token key", &labelled).unwrap().matches(&value));
+        prop_assert!(cipher.open(&variable(), &Sealed(noise.clone())).is_err());
         prop_assert!(RootKey::unwrap(&noise, &master).is_err());
     }
 }

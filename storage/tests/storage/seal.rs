@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use conclave_domain::id::ResourceKind;
 use conclave_domain::records::{Sealed, Version, WrappedKeyring};
 use conclave_storage::StorageError;
-use conclave_storage::seal::{Keyring, MasterKey, RootKey, Secret, Vault};
+use conclave_storage::seal::{Keyring, MasterKey, RootKey, Secret, Cipher};
 
 use crate::fixtures::{id, variable};
 use crate::golden::{hex, unhex};
@@ -22,42 +22,42 @@ fn text_of(fault: Option<StorageError>) -> String {
 #[test]
 fn sealed_value_opens_only_for_its_resource() {
     let root = RootKey::generate().unwrap();
-    let vault = Vault::new(&root, &Keyring::generate().unwrap());
-    let sealed = vault.seal(&variable(), &secret("s3cret")).unwrap();
+    let cipher = Cipher::new(&root, &Keyring::generate().unwrap());
+    let sealed = cipher.seal(&variable(), &secret("s3cret")).unwrap();
     assert!(!sealed.0.windows(6).any(|window| window == b"s3cret"));
-    assert!(vault.open(&variable(), &sealed).unwrap().matches(b"s3cret"));
+    assert!(cipher.open(&variable(), &sealed).unwrap().matches(b"s3cret"));
     let other = id(ResourceKind::Variable, "db/other");
-    assert!(matches!(vault.open(&other, &sealed), Err(StorageError::DecryptionFailed { .. })));
+    assert!(matches!(cipher.open(&other, &sealed), Err(StorageError::DecryptionFailed { .. })));
     let label = variable().to_string();
     assert!(matches!(
-        vault.open_labelled(&label, &sealed),
+        cipher.open_labelled(&label, &sealed),
         Err(StorageError::DecryptionFailed { .. })
     ));
-    assert_eq!(vault.sealed_count(), 1);
-    assert_eq!(Vault::generation_of(&sealed), Some(1));
+    assert_eq!(cipher.sealed_count(), 1);
+    assert_eq!(Cipher::generation_of(&sealed), Some(1));
 }
 
 #[test]
 fn sealing_twice_gives_different_bytes() {
-    let vault = Vault::new(&RootKey::generate().unwrap(), &Keyring::generate().unwrap());
-    let one = vault.seal(&variable(), &secret("x")).unwrap();
-    let two = vault.seal(&variable(), &secret("x")).unwrap();
+    let cipher = Cipher::new(&RootKey::generate().unwrap(), &Keyring::generate().unwrap());
+    let one = cipher.seal(&variable(), &secret("x")).unwrap();
+    let two = cipher.seal(&variable(), &secret("x")).unwrap();
     assert_ne!(one, two);
 }
 
 #[test]
 fn changed_or_truncated_ciphertext_is_refused() {
-    let vault = Vault::new(&RootKey::generate().unwrap(), &Keyring::generate().unwrap());
-    let sealed = vault.seal(&variable(), &secret("value")).unwrap();
+    let cipher = Cipher::new(&RootKey::generate().unwrap(), &Keyring::generate().unwrap());
+    let sealed = cipher.seal(&variable(), &secret("value")).unwrap();
     for at in 0..sealed.0.len() {
         for bit in 0..8 {
             let mut bytes = sealed.0.clone();
             bytes[at] ^= 1 << bit;
-            assert!(vault.open(&variable(), &Sealed(bytes)).is_err(), "byte {at}, bit {bit}");
+            assert!(cipher.open(&variable(), &Sealed(bytes)).is_err(), "byte {at}, bit {bit}");
         }
     }
     for len in 0..sealed.0.len() {
-        assert!(vault.open(&variable(), &Sealed(sealed.0[..len].to_vec())).is_err());
+        assert!(cipher.open(&variable(), &Sealed(sealed.0[..len].to_vec())).is_err());
     }
 }
 
@@ -65,33 +65,33 @@ fn changed_or_truncated_ciphertext_is_refused() {
 fn old_values_open_until_their_data_key_is_retired() {
     let root = RootKey::generate().unwrap();
     let mut keyring = Keyring::generate().unwrap();
-    let old = Vault::new(&root, &keyring).seal(&variable(), &secret("old")).unwrap();
+    let old = Cipher::new(&root, &keyring).seal(&variable(), &secret("old")).unwrap();
     assert_eq!(keyring.rotate().unwrap(), 2);
     let wrapped = keyring.wrap(&root).unwrap();
     let mut keyring = Keyring::unwrap(&wrapped, &root).unwrap();
-    let vault = Vault::new(&root, &keyring);
-    assert_eq!(vault.generation(), 2);
-    assert!(vault.open(&variable(), &old).unwrap().matches(b"old"));
-    let new = vault.seal(&variable(), &secret("new")).unwrap();
-    assert_eq!(Vault::generation_of(&new), Some(2));
+    let cipher = Cipher::new(&root, &keyring);
+    assert_eq!(cipher.generation(), 2);
+    assert!(cipher.open(&variable(), &old).unwrap().matches(b"old"));
+    let new = cipher.seal(&variable(), &secret("new")).unwrap();
+    assert_eq!(Cipher::generation_of(&new), Some(2));
     keyring.retire_before(2);
-    let vault = Vault::new(&root, &keyring);
-    let fault = text_of(vault.open(&variable(), &old).err());
+    let cipher = Cipher::new(&root, &keyring);
+    let fault = text_of(cipher.open(&variable(), &old).err());
     assert!(fault.contains("data key 1, which is not in the keyring"), "{fault}");
-    assert!(vault.open(&variable(), &new).unwrap().matches(b"new"));
+    assert!(cipher.open(&variable(), &new).unwrap().matches(b"new"));
 }
 
 #[test]
 fn fingerprint_depends_on_value_resource_and_root_key() {
     let (root, keyring) = (RootKey::generate().unwrap(), Keyring::generate().unwrap());
-    let vault = Vault::new(&root, &keyring);
-    let of = |text| vault.fingerprint(&variable(), &secret(text));
+    let cipher = Cipher::new(&root, &keyring);
+    let of = |text| cipher.fingerprint(&variable(), &secret(text));
     assert_eq!(of("a"), of("a"));
     assert_ne!(of("a"), of("b"));
-    assert_ne!(of("a"), vault.fingerprint(&id(ResourceKind::Variable, "x"), &secret("a")));
-    let other = Vault::new(&RootKey::generate().unwrap(), &keyring);
+    assert_ne!(of("a"), cipher.fingerprint(&id(ResourceKind::Variable, "x"), &secret("a")));
+    let other = Cipher::new(&RootKey::generate().unwrap(), &keyring);
     assert_ne!(of("a"), other.fingerprint(&variable(), &secret("a")));
-    let again = Vault::new(&RootKey::from_secret(&root.to_secret()).unwrap(), &keyring);
+    let again = Cipher::new(&RootKey::from_secret(&root.to_secret()).unwrap(), &keyring);
     assert_eq!(of("a"), again.fingerprint(&variable(), &secret("a")));
 }
 
@@ -99,15 +99,15 @@ fn fingerprint_depends_on_value_resource_and_root_key() {
 fn hmac_tag_is_stable_and_depends_on_all_inputs() {
     let root = |byte| RootKey::from_secret(&Secret::new(vec![byte; 32])).unwrap();
     let keyring = Keyring::generate().unwrap();
-    let vault = Vault::new(&root(7), &keyring);
-    let tag = vault.hmac_tag("a purpose", &[b"one", b"two"]);
+    let cipher = Cipher::new(&root(7), &keyring);
+    let tag = cipher.hmac_tag("a purpose", &[b"one", b"two"]);
     assert_eq!(hex(&*tag), "e5cbb4fd9818d9a265f371608f27134c73a37562d02d2167ab126a788baffe42");
     for other in [
-        vault.hmac_tag("another", &[b"one", b"two"]),
-        vault.hmac_tag("a purpose", &[b"onet", b"wo"]),
-        vault.hmac_tag("a purpose", &[b"one", b"two", b""]),
-        vault.hmac_tag("a purposeone", &[b"two"]),
-        Vault::new(&root(8), &keyring).hmac_tag("a purpose", &[b"one", b"two"]),
+        cipher.hmac_tag("another", &[b"one", b"two"]),
+        cipher.hmac_tag("a purpose", &[b"onet", b"wo"]),
+        cipher.hmac_tag("a purpose", &[b"one", b"two", b""]),
+        cipher.hmac_tag("a purposeone", &[b"two"]),
+        Cipher::new(&root(8), &keyring).hmac_tag("a purpose", &[b"one", b"two"]),
     ] {
         assert_ne!(tag, other);
     }
@@ -163,22 +163,22 @@ fn golden_sealed_values_still_open() {
     let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/sealed_v1.txt");
     let Ok(text) = fs::read_to_string(&path) else {
         let keyring = Keyring::generate().unwrap();
-        let vault = Vault::new(&root, &keyring);
+        let cipher = Cipher::new(&root, &keyring);
         let lines = [
             hex(&keyring.wrap(&root).unwrap().wrapped.0),
-            hex(&vault.seal(&variable(), &secret("value")).unwrap().0),
-            hex(&vault.seal_labelled("token key", &secret("key")).unwrap().0),
+            hex(&cipher.seal(&variable(), &secret("value")).unwrap().0),
+            hex(&cipher.seal_labelled("token key", &secret("key")).unwrap().0),
         ];
         fs::write(&path, lines.join("\n") + "\n").unwrap();
         panic!("sealed_v1.txt was missing and has been written: look at it and commit it");
     };
     let mut lines = text.lines().map(unhex);
     let wrapped = WrappedKeyring { generation: 1, wrapped: Sealed(lines.next().unwrap()) };
-    let vault = Vault::new(&root, &Keyring::unwrap(&wrapped, &root).unwrap());
+    let cipher = Cipher::new(&root, &Keyring::unwrap(&wrapped, &root).unwrap());
     let (value, key) = (Sealed(lines.next().unwrap()), Sealed(lines.next().unwrap()));
-    assert!(vault.open(&variable(), &value).unwrap().matches(b"value"));
-    assert!(vault.open_labelled("token key", &key).unwrap().matches(b"key"));
-    let fingerprint = vault.fingerprint(&variable(), &secret("value"));
+    assert!(cipher.open(&variable(), &value).unwrap().matches(b"value"));
+    assert!(cipher.open_labelled("token key", &key).unwrap().matches(b"key"));
+    let fingerprint = cipher.fingerprint(&variable(), &secret("value"));
     assert_eq!(hex(&fingerprint.0), "4745cfc1917d4e3b21a4b76360750600");
 }
 
@@ -186,21 +186,21 @@ fn golden_sealed_values_still_open() {
 fn rotation_bytes_depend_only_on_root_key_and_inputs() {
     let root = RootKey::generate().unwrap();
     let mut keyring = Keyring::generate().unwrap();
-    let bytes = |vault: &Vault, name: &str, version: u32, seed: &[u8]| {
+    let bytes = |cipher: &Cipher, name: &str, version: u32, seed: &[u8]| {
         let resource = id(ResourceKind::Variable, name);
-        let mut random = vault.rotation_bytes(&resource, Version(version), seed);
+        let mut random = cipher.rotation_bytes(&resource, Version(version), seed);
         (0..100).map(|_| random.next_byte()).collect::<Vec<u8>>()
     };
-    let vault = Vault::new(&root, &keyring);
-    let first = bytes(&vault, "db/password", 1, b"seed");
+    let cipher = Cipher::new(&root, &keyring);
+    let first = bytes(&cipher, "db/password", 1, b"seed");
     // Another node, or the same one after its data keys have changed, makes the same.
     keyring.rotate().unwrap();
-    assert_eq!(bytes(&Vault::new(&root, &keyring), "db/password", 1, b"seed"), first);
-    let other = Vault::new(&RootKey::generate().unwrap(), &keyring);
+    assert_eq!(bytes(&Cipher::new(&root, &keyring), "db/password", 1, b"seed"), first);
+    let other = Cipher::new(&RootKey::generate().unwrap(), &keyring);
     let different = [
-        bytes(&vault, "db/password", 2, b"seed"),
-        bytes(&vault, "db/passwor", 1, b"dseed"),
-        bytes(&vault, "db/password", 1, b"other"),
+        bytes(&cipher, "db/password", 2, b"seed"),
+        bytes(&cipher, "db/passwor", 1, b"dseed"),
+        bytes(&cipher, "db/password", 1, b"other"),
         bytes(&other, "db/password", 1, b"seed"),
     ];
     assert!(different.iter().all(|one| *one != first));

@@ -32,7 +32,7 @@ use crate::authn::oidc::login_state::{LoginState, constant_time_eq};
 use crate::authn::variables::Variables;
 use crate::error::ApiError;
 use crate::outbound::{OutboundClient, OutboundError, Target};
-use crate::ports::Vault;
+use crate::ports::Cipher;
 use crate::request::context::RequestContext;
 use crate::request::response::into_wiped_bytes;
 use crate::settings::TOKEN_SECONDS_MAX;
@@ -187,8 +187,8 @@ impl OidcCodeFlow {
             })
         };
         let (code, nonce, verifier) = (field("code")?, field("nonce")?, field("code_verifier")?);
-        let vault = call.services.vault()?;
-        let login_state = LoginState::from_nonce(&vault, &webservice, &nonce, call.now)?;
+        let cipher = call.services.cipher()?;
+        let login_state = LoginState::from_nonce(&cipher, &webservice, &nonce, call.now)?;
         // Conjur's clients do not send the state back. If it is sent, it must match.
         if call
             .query
@@ -315,7 +315,7 @@ impl OidcCodeFlow {
         &self,
         webservice: &ResourceId,
         service: &OidcCodeConfig,
-        vault: &Vault,
+        cipher: &Cipher,
         now: Timestamp,
     ) -> Result<Option<Value>, ApiError> {
         let Ok(endpoints) = self.key_cache.provider_metadata(webservice, &service.source).await
@@ -327,7 +327,7 @@ impl OidcCodeFlow {
         {
             return Ok(None);
         }
-        let LoginState { nonce, verifier, state } = LoginState::new(vault, webservice, now)?;
+        let LoginState { nonce, verifier, state } = LoginState::new(cipher, webservice, now)?;
         let challenge = digest::digest(&digest::SHA256, verifier.as_bytes());
         let challenge = URL_SAFE_NO_PAD.encode(challenge);
         let mut uri = endpoints.authorization_endpoint.clone();

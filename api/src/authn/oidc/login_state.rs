@@ -14,7 +14,7 @@ use crate::authn::attempt::Denied;
 use crate::credentials::random::fill_random;
 use crate::digest::hex;
 use crate::error::ApiError;
-use crate::ports::Vault;
+use crate::ports::Cipher;
 
 /// How long a user has to log in at the provider, in seconds.
 const LIFE_SECONDS: u32 = 15 * 60;
@@ -40,7 +40,7 @@ pub(super) struct LoginState {
 impl LoginState {
     /// Creates the secrets for a login at a service.
     pub(super) fn new(
-        vault: &Vault,
+        cipher: &Cipher,
         service: &ResourceId,
         now: Timestamp,
     ) -> Result<Self, ApiError> {
@@ -48,20 +48,20 @@ impl LoginState {
         let (ends, rest) = handle.split_at_mut(4);
         ends.copy_from_slice(&seconds(now).saturating_add(LIFE_SECONDS).to_be_bytes());
         fill_random(rest).map_err(|error| ApiError::Internal(error.to_string()))?;
-        Ok(Self::derive(vault, service, handle))
+        Ok(Self::derive(cipher, service, handle))
     }
 
     /// The secrets that belong to a nonce, if this cluster issued it for this service and it has
     /// not expired.
     pub(super) fn from_nonce(
-        vault: &Vault,
+        cipher: &Cipher,
         service: &ResourceId,
         nonce: &str,
         now: Timestamp,
     ) -> Result<Self, Denied> {
         let handle = decode_hex(nonce).and_then(|bytes| bytes.first_chunk().copied());
         let known =
-            handle.map(|handle: [u8; SEED_BYTES]| (handle, Self::derive(vault, service, handle)));
+            handle.map(|handle: [u8; SEED_BYTES]| (handle, Self::derive(cipher, service, handle)));
         let Some((handle, known)) =
             known.filter(|(_, known)| constant_time_eq(&known.nonce, nonce))
         else {
@@ -78,9 +78,9 @@ impl LoginState {
         Ok(known)
     }
 
-    fn derive(vault: &Vault, service: &ResourceId, seed: [u8; SEED_BYTES]) -> Self {
+    fn derive(cipher: &Cipher, service: &ResourceId, seed: [u8; SEED_BYTES]) -> Self {
         let service = service.to_string();
-        let hmac_tag = |purpose| vault.hmac_tag(purpose, &[service.as_bytes(), &seed]);
+        let hmac_tag = |purpose| cipher.hmac_tag(purpose, &[service.as_bytes(), &seed]);
         let tag = hmac_tag(NONCE_PURPOSE);
         let mut nonce = [0; SECRET_BYTES];
         nonce[..SEED_BYTES].copy_from_slice(&seed);
@@ -122,14 +122,14 @@ mod tests {
     #[test]
     fn login_state_derived_from_a_nonce_is_stable() {
         let root = RootKey::from_secret(&Secret::new(vec![7; 32])).unwrap();
-        let vault = Vault::new(&root, &Keyring::generate().unwrap());
+        let cipher = Cipher::new(&root, &Keyring::generate().unwrap());
         let service: ResourceId = "demo:webservice:conjur/authn-oidc/idp".parse().unwrap();
         let handle = [0, 0, 3, 132, 1, 2, 3, 4, 5, 6, 7, 8, 9];
-        let LoginState { nonce, verifier, state } = LoginState::derive(&vault, &service, handle);
+        let LoginState { nonce, verifier, state } = LoginState::derive(&cipher, &service, handle);
         assert_eq!(*nonce, "00000384010203040506070809c92f3e87942051a5fd7c28bd");
         assert_eq!(*verifier, "05e82f9568640ac9062f899d7245e09e8e4a122f7b5bbe0404");
         assert_eq!(*state, "2b49638ef908b2fd1d7c6b3f97f1deff0d7a33c0f6e979135d");
-        let known = |at| LoginState::from_nonce(&vault, &service, &nonce, Timestamp(at));
+        let known = |at| LoginState::from_nonce(&cipher, &service, &nonce, Timestamp(at));
         assert!(known(899_999).is_ok() && known(900_000).is_err());
     }
 }

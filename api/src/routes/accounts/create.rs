@@ -13,7 +13,7 @@ use crate::credentials::api_keys::{new_account, open_api_key};
 use crate::credentials::error::CredentialError;
 use crate::digest::sha256;
 use crate::error::ApiError;
-use crate::ports::Vault;
+use crate::ports::Cipher;
 use crate::request::context::RequestContext;
 use crate::request::response::{ApiResponse, into_wiped_bytes};
 use crate::wire::json;
@@ -29,11 +29,11 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let account = parse_account_name(text)?;
     call.audit_events.clear();
     super::add_audit_event(call, "add", Some(text));
-    let vault: Arc<_> = call.services.vault()?;
+    let cipher: Arc<_> = call.services.cipher()?;
     let admin = admin_role(&account);
     let id = call.command_id(&sha256(text.as_bytes()))?;
     if let Some(Ok(_made)) = call.previous_reply(&id)?
-        && let Some(key) = initial_api_key(call, &vault, &admin)?
+        && let Some(key) = initial_api_key(call, &cipher, &admin)?
     {
         return Ok(response(text, &key));
     }
@@ -46,7 +46,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         }
     })
     .await?;
-    let (making, sealing) = (account.clone(), vault.clone());
+    let (making, sealing) = (account.clone(), cipher.clone());
     let created: Result<_, CredentialError> =
         tokio::task::spawn_blocking(move || new_account(&sealing, &making))
             .await
@@ -54,14 +54,14 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let (command, key) = created?;
     let actor = Actor::Role(call.caller()?.role.clone());
     call.propose(id, actor, command).await??;
-    let key = call.active_api_key(&vault, &admin, key).await?;
+    let key = call.active_api_key(&cipher, &admin, key).await?;
     Ok(response(text, &key))
 }
 
 /// The first API key of the new account's administrator, if it is still active.
 fn initial_api_key(
     call: &mut RequestContext,
-    vault: &Vault,
+    cipher: &Cipher,
     admin: &RoleId,
 ) -> Result<Option<Zeroizing<String>>, ApiError> {
     let sealed_key = call.with_view(|view, caller| {
@@ -77,7 +77,7 @@ fn initial_api_key(
             .filter(|credential| is_first(credential.rotated_at))
             .map(|credential| credential.api_key.clone()))
     })?;
-    sealed_key.map(|sealed| open_api_key(vault, admin, &sealed)).transpose()
+    sealed_key.map(|sealed| open_api_key(cipher, admin, &sealed)).transpose()
 }
 
 /// The account's name and key, zeroized after sending.

@@ -196,7 +196,7 @@ fn check_binding(
         })
     })?;
     #[expect(clippy::disallowed_methods, reason = "the key only verifies the request")]
-    let opened = call.services.vault()?.open_labelled(&id.binding_label(), &found.key);
+    let opened = call.services.cipher()?.open_labelled(&id.binding_label(), &found.key);
     let opened =
         opened.map_err(|fault| ApiError::Internal(format!("the key of a binding: {fault}")))?;
     jws.verify_mac(opened.expose_secret())?;

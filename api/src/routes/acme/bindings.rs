@@ -76,7 +76,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let id = AcmeId { account: call.account()?.clone(), id: random_id()? };
     let mut key = zeroize::Zeroizing::new([0; 32]);
     fill_random_argument(&mut *key)?;
-    let sealed = call.services.vault()?;
+    let sealed = call.services.cipher()?;
     let sealed = sealed.seal_labelled(&id.binding_label(), &Secret::new(key.to_vec()));
     let sealed =
         sealed.map_err(|fault| ApiError::Internal(format!("sealing a binding: {fault}")))?;

@@ -68,7 +68,7 @@ pub(crate) fn add_headers(call: &RequestContext, response: &mut Response<Body>) 
         }
     }
     let needs_nonce = call.method == Method::POST || call.route.name == "acme.nonce";
-    let created = call.services.vault().and_then(|vault| nonce::create(&vault, call.now));
+    let created = call.services.cipher().and_then(|cipher| nonce::create(&cipher, call.now));
     if let Ok(created) = created
         && needs_nonce
         && let Ok(created) = HeaderValue::from_str(&created)

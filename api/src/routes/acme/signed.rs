@@ -83,8 +83,8 @@ pub(crate) async fn read(call: &mut RequestContext) -> Result<Option<Credential>
             "the JWS is for the URL {url:?}, and was sent to {asked}"
         )));
     }
-    let vault = call.services.vault()?;
-    let nonce = jws.header.nonce.as_deref().and_then(|text| nonce::check(&vault, text, call.now));
+    let cipher = call.services.cipher()?;
+    let nonce = jws.header.nonce.as_deref().and_then(|text| nonce::check(&cipher, text, call.now));
     let nonce = nonce.ok_or_else(bad_nonce)?;
     let account = directory.account().clone();
     let request = SignedRequest { directory, payload: jws.payload.clone(), nonce, url: asked };

@@ -43,14 +43,14 @@ pub(crate) async fn rotate(
     let entitled = authorize(call, logins).await?;
     update_audit_event(call, &entitled, "rotated", "rotate");
     let services = call.services.clone();
-    let vault = services.vault()?;
+    let cipher = services.cipher()?;
     let fresh = new_api_key()?;
-    let key = seal_api_key(&vault, &entitled.target, &fresh)?;
+    let key = seal_api_key(&cipher, &entitled.target, &fresh)?;
     let id = call.command_id(&[0; 32])?;
     let command =
         Command::RotateApiKey { role: entitled.target.clone(), key, proof: entitled.proof };
     call.propose(id, Actor::Role(entitled.caller), command).await??;
-    let key = call.active_api_key(&vault, &entitled.target, fresh).await?;
+    let key = call.active_api_key(&cipher, &entitled.target, fresh).await?;
     Ok(ApiResponse::text(into_wiped_bytes(Zeroizing::new(key.as_bytes().to_vec()))))
 }
 

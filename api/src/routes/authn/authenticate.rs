@@ -139,7 +139,7 @@ pub(crate) async fn issue_token(
     let version = call.version();
     let state = version.view().state;
     let key = &state.account(role.account()).ok_or(ApiError::UNAUTHENTICATED)?.signing_key;
-    let vault = call.services.vault()?;
+    let cipher = call.services.cipher()?;
     let usual = if role.kind() == ResourceKind::User {
         call.services.settings().user_token_seconds
     } else {
@@ -157,11 +157,11 @@ pub(crate) async fn issue_token(
         return call
             .services
             .tokens
-            .mint_restricted(&vault, role, key, life, &bounds)
+            .mint_restricted(&cipher, role, key, life, &bounds)
             .await
             .map(Arc::new);
     }
-    call.services.tokens.mint(&vault, role, key, call.now, life).await
+    call.services.tokens.mint(&cipher, role, key, call.now, life).await
 }
 
 fn random_id() -> Result<String, ApiError> {

@@ -25,7 +25,7 @@ pub(crate) async fn show(
         let credential = view.state.credential(&role).ok_or(ApiError::UNAUTHENTICATED)?;
         Ok(credential.api_key.clone())
     })?;
-    let key = open_api_key(&*call.services.vault()?, &role, &sealed)?;
+    let key = open_api_key(&*call.services.cipher()?, &role, &sealed)?;
     Ok(ApiResponse::text(into_wiped_bytes(Zeroizing::new(key.as_bytes().to_vec()))))
 }
 

@@ -36,10 +36,10 @@ pub(crate) async fn list(
             services.push((webservice, service));
         }
     }
-    let (codes, vault, now) = (&logins.oidc_code_flow, shared_services.vault()?, call.now);
+    let (codes, cipher, now) = (&logins.oidc_code_flow, shared_services.cipher()?, call.now);
     let requests = services
         .iter()
-        .map(|(webservice, service)| codes.provider_login(webservice, service, &vault, now));
+        .map(|(webservice, service)| codes.provider_login(webservice, service, &cipher, now));
     let mut providers = Vec::new();
     for provider in join_all(requests).await {
         providers.extend(provider?);

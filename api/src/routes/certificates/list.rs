@@ -14,7 +14,7 @@ use crate::certificates::inventory::{
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
-use crate::routes::vault::revoke::parse_serial;
+use crate::routes::cipher::revoke::parse_serial;
 use crate::wire::query::Query;
 use crate::wire::time::parse_iso8601;
 

@@ -1,6 +1,6 @@
 //! `POST /v1/agent/connect/authorize`: whether a client's certificate may call a service.
 
-use crate::routes::vault::revoke::parse_serial;
+use crate::routes::cipher::revoke::parse_serial;
 use conclave_domain::service_ca::records::CertificateId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

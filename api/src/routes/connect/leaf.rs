@@ -176,11 +176,11 @@ impl LeafRequest {
         current: &CurrentLeaf,
         now: Timestamp,
     ) -> Result<FoundLeaf, ApiError> {
-        let vault = call.services.vault()?;
+        let cipher = call.services.cipher()?;
         let document = call.with_view(|view, caller| {
             let (ca, service) = (&self.id.ca, Some(self.id.profile.as_str()));
             let permit = authorize(view.state, caller, ("issue", SERVICE_WRITE), ca, service)?;
-            let key = open_leaf_key(view, &vault, &permit, &self.id)?;
+            let key = open_leaf_key(view, &cipher, &permit, &self.id)?;
             current
                 .document(view, &key, &self.id, &self.datacenter, now)
                 .map_err(ApiError::Internal)

@@ -1,6 +1,6 @@
 //! `PUT /v1/connect/ca/revoke` revokes a certificate, `GET /v1/connect/ca/crl` is the list of revoked ones.
 
-use crate::routes::vault::revoke::parse_serial;
+use crate::routes::cipher::revoke::parse_serial;
 use conclave_domain::service_ca::records::{CaId, CertificateId, GenerationId};
 use http::StatusCode;
 use http::header::HeaderValue;

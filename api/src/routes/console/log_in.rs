@@ -126,12 +126,12 @@ async fn begin(
     role: &RoleId,
     way: &str,
 ) -> Result<ApiResponse, ApiError> {
-    let (vault, now, groups) = (call.services.vault()?, call.now, call.token_groups.clone());
+    let (cipher, now, groups) = (call.services.cipher()?, call.now, call.token_groups.clone());
     let session = call.with_unauthenticated_view(|view| {
-        Session::begin(&vault, view.state, role, &groups, way.to_owned(), now)
+        Session::begin(&cipher, view.state, role, &groups, way.to_owned(), now)
     })?;
     let mut response = ApiResponse::json(&document(call, logins, &session).await?);
-    let cookie = session.cookie(&vault, now).filter(|cookie| cookie.len() <= COOKIE_BYTES_MAX);
+    let cookie = session.cookie(&cipher, now).filter(|cookie| cookie.len() <= COOKIE_BYTES_MAX);
     let cookie = cookie.ok_or_else(|| {
         let count = groups.len();
         ApiError::Unprocessable(format!(
@@ -150,15 +150,15 @@ async fn send_to_provider(
     let webservice: ResourceId = webservice(call.account()?, way).ok_or(ApiError::NOT_FOUND)?;
     let away = || ApiError::unavailable("the provider cannot be reached: see its status");
     let config = OidcCodeConfig::read(call, &webservice).map_err(|_denied| away())?;
-    let vault = call.services.vault()?;
+    let cipher = call.services.cipher()?;
     let flow = &logins.oidc_code_flow;
-    let found = flow.provider_login(&webservice, &config, &vault, call.now).await?;
+    let found = flow.provider_login(&webservice, &config, &cipher, call.now).await?;
     let found = found.ok_or_else(away)?;
     let kept = json!({ "way": way, "nonce": found["nonce"], "code_verifier": found["code_verifier"],
         "state": found["state"] });
-    let cookie = signed(&vault, PROVIDER_COOKIE, &kept);
+    let cookie = signed(&cipher, PROVIDER_COOKIE, &kept);
     let mut response = ApiResponse::json(&json!({ "url": found["redirect_uri"] }));
-    let cookie = set_cookie(&vault, PROVIDER_COOKIE, &cookie, PROVIDER_SECONDS);
+    let cookie = set_cookie(&cipher, PROVIDER_COOKIE, &cookie, PROVIDER_SECONDS);
     response.headers.extend(cookie.map(|cookie| (SET_COOKIE, cookie)));
     Ok(response)
 }
@@ -169,8 +169,8 @@ fn read_provider_cookie(
     code: &str,
     state: Option<&str>,
 ) -> Result<String, ApiError> {
-    let vault = call.services.vault()?;
-    let kept = read_cookie(&vault, PROVIDER_COOKIE, &call.headers);
+    let cipher = call.services.cipher()?;
+    let kept = read_cookie(&cipher, PROVIDER_COOKIE, &call.headers);
     let kept = kept.ok_or(ApiError::UNAUTHENTICATED)?;
     let text = |name: &str| kept[name].as_str().map(str::to_owned).unwrap_or_default();
     if state != kept.get("state").and_then(Value::as_str) {

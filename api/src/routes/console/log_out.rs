@@ -23,9 +23,9 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 
 pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     require_page(call)?;
-    let vault = call.services.vault()?;
+    let cipher = call.services.cipher()?;
     let mut reason = None;
-    if let Some(session) = Session::read(&vault, &call.headers, call.now) {
+    if let Some(session) = Session::read(&cipher, &call.headers, call.now) {
         reason = revoke(call, &session).await.err().map(|error| error.reason().into_owned());
         let limit = if reason.is_some() { ", in the browser only" } else { "" };
         call.audit_events.push(AuditEvent {
@@ -39,7 +39,7 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
     }
     let mut response =
         ApiResponse::json(&json!({ "is_recorded": reason.is_none(), "reason": reason }));
-    let removed = set_cookie(&vault, Session::COOKIE, "", 0);
+    let removed = set_cookie(&cipher, Session::COOKIE, "", 0);
     response.headers.extend(removed.map(|cookie| (SET_COOKIE, cookie)));
     Ok(response)
 }

@@ -121,8 +121,8 @@ pub(crate) async fn show(
     logins: &Registry,
 ) -> Result<ApiResponse, ApiError> {
     require_page(call)?;
-    let vault = call.services.vault()?;
-    if let Some(session) = Session::read(&vault, &call.headers, call.now) {
+    let cipher = call.services.cipher()?;
+    if let Some(session) = Session::read(&cipher, &call.headers, call.now) {
         let found = document(call, logins, &session).await;
         if found != Err(ApiError::UNAUTHENTICATED) {
             return Ok(ApiResponse::json(&found?));

@@ -42,12 +42,12 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             authorize::require_privilege(view.state, caller.as_subject(), "execute", &factory)
         })
         .await?;
-    let vault = call.services.vault()?;
+    let cipher = call.services.cipher()?;
     let mut fresh = Vec::with_capacity(request.count);
     let mut tokens = Vec::with_capacity(request.count);
     for _ in 0..request.count {
         let token = new_api_key()?;
-        let sealed = seal_token(&vault, &factory, &token)?;
+        let sealed = seal_token(&cipher, &factory, &token)?;
         tokens.push(NewApiKey { sealed, digest: api_key_digest(token.as_bytes()) });
         fresh.push(token);
     }
@@ -75,7 +75,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let stored_tokens = call.with_unauthenticated_view(|view| {
         let stored_tokens = digests
             .iter()
-            .filter_map(|digest| open_host_factory_token(view, &vault, &permit, digest));
+            .filter_map(|digest| open_host_factory_token(view, &cipher, &permit, digest));
         Ok(stored_tokens.collect::<Vec<_>>())
     })?;
     Ok(response(

@@ -63,9 +63,9 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     call.with_unauthenticated_view(|view| {
         host_factory::validate_enrolment(view.state, &factory, &host).map_err(to_api_error)
     })?;
-    let vault = call.services.vault()?;
+    let cipher = call.services.cipher()?;
     let fresh = new_api_key()?;
-    let key = seal_api_key(&vault, &host, &fresh)?;
+    let key = seal_api_key(&cipher, &host, &fresh)?;
     let annotations = annotations(&params);
     let id = call.command_id(&request_digest(&token, &params))?;
     let command = Command::EnrolHost { token, host: host.clone(), key, annotations };
@@ -80,7 +80,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         let document = documents::resource(view.state, &host, now).map(|one| json::to_vec(&one));
         document.ok_or_else(|| ApiError::not_found(&host))
     })?;
-    let key = call.active_api_key(&vault, &host, fresh).await?;
+    let key = call.active_api_key(&cipher, &host, fresh).await?;
     Ok(response(&document, &key))
 }
 

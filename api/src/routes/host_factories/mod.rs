@@ -8,15 +8,15 @@ use conclave_domain::id::ResourceId;
 
 use crate::credentials::error::CredentialError;
 use crate::credentials::seal_labels::host_factory_token_label;
-use crate::ports::{Secret, Vault};
+use crate::ports::{Secret, Cipher};
 
 /// Seals a new token for its factory.
 fn seal_token(
-    vault: &Vault,
+    cipher: &Cipher,
     factory: &ResourceId,
     token: &str,
 ) -> Result<conclave_domain::records::Sealed, CredentialError> {
-    vault
+    cipher
         .seal_labelled(&host_factory_token_label(factory), &Secret::new(token.as_bytes().to_vec()))
         .map_err(|fault| CredentialError::Seal(fault.to_string()))
 }

@@ -36,9 +36,9 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         return Err(bad_request(format!("issuer type {kind:?} is unsupported")));
     }
     let credentials = require_field(request.data, "data")?;
-    let vault = call.services.vault()?;
-    credentials.check_variables(call, &vault).await?;
-    let sealed = seal_credentials(&vault, &key, &credentials.stored)?;
+    let cipher = call.services.cipher()?;
+    credentials.check_variables(call, &cipher).await?;
+    let sealed = seal_credentials(&cipher, &key, &credentials.stored)?;
     plan_and_commit(call, &account, &digest, |view, caller| {
         let state = view.state;
         let needed = policy_to_create_in(state, caller.as_subject(), &account)?;
@@ -69,7 +69,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     .await?;
     let created = call.with_unauthenticated_view(|view| {
         let issuer = find_issuer(view.state, &key).ok_or_else(|| super::not_found(&key))?;
-        document(&vault, &key, issuer)
+        document(&cipher, &key, issuer)
     })?;
     Ok(ApiResponse::json(&created).status(StatusCode::CREATED))
 }

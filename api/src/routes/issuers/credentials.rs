@@ -5,7 +5,7 @@ use conclave_domain::rbac;
 use serde_json::{Map, Value, json};
 
 use crate::error::ApiError;
-use crate::ports::Vault;
+use crate::ports::Cipher;
 use crate::request::context::RequestContext;
 use crate::request::secret_value::open_value;
 use crate::wire::json::SecretJson;
@@ -101,7 +101,7 @@ impl Credentials {
     pub(super) async fn check_variables(
         &self,
         call: &mut RequestContext,
-        vault: &Vault,
+        cipher: &Cipher,
     ) -> Result<(), ApiError> {
         for (field, identifier) in &self.variables {
             let none = || {
@@ -115,7 +115,7 @@ impl Credentials {
             let value = call
                 .check_write(|view, caller| {
                     let permit = rbac::authorize(view.state, caller.as_subject(), "execute", &id);
-                    open_value(view, vault, &permit.map_err(|_denied| none())?, None)?
+                    open_value(view, cipher, &permit.map_err(|_denied| none())?, None)?
                         .ok_or_else(none)
                 })
                 .await?;

@@ -15,14 +15,14 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     add_audit_event(call, "list", &all, "listed", "list");
     let sort = call.query.non_blank("sort").map(str::to_owned);
     let base = issuer_policy(&account, None)?;
-    let vault = call.services.vault()?;
+    let cipher = call.services.cipher()?;
     let mut found = call.with_view(|view, caller| {
         if !rbac::is_allowed(view.state, caller.as_subject(), "update", &base) {
             return Err(FORBIDDEN);
         }
         let keys = view.state.issuers(&account).map(|(key, _)| key);
         let found = keys.filter_map(|key| Some((key, find_issuer(view.state, key)?)));
-        found.map(|(key, one)| document(&vault, key, one)).collect::<Result<Vec<_>, _>>()
+        found.map(|(key, one)| document(&cipher, key, one)).collect::<Result<Vec<_>, _>>()
     })?;
     match sort.as_deref() {
         None | Some("id") => {}

@@ -20,7 +20,7 @@ use zeroize::Zeroize;
 use crate::audit::AuditEvent;
 use crate::credentials::seal_labels::issuer_label;
 use crate::error::ApiError;
-use crate::ports::{Secret, Vault};
+use crate::ports::{Secret, Cipher};
 use crate::request::context::RequestContext;
 use crate::wire::json::{SecretJson, to_zeroizing_vec};
 use crate::wire::time;
@@ -31,11 +31,11 @@ const MASK: &str = "*****";
 const ISSUERS_POLICY: &str = dynamic::ISSUERS_POLICY;
 
 fn seal_credentials(
-    vault: &Vault,
+    cipher: &Cipher,
     key: &IssuerKey,
     data: &SecretJson,
 ) -> Result<conclave_domain::records::Sealed, ApiError> {
-    vault
+    cipher
         .seal_labelled(
             &issuer_label(key),
             &Secret::new(std::mem::take(&mut *to_zeroizing_vec(data))),
@@ -44,9 +44,9 @@ fn seal_credentials(
 }
 
 /// An issuer's document, with its secret masked.
-fn document(vault: &Vault, key: &IssuerKey, issuer: &Issuer) -> Result<Value, ApiError> {
+fn document(cipher: &Cipher, key: &IssuerKey, issuer: &Issuer) -> Result<Value, ApiError> {
     #[expect(clippy::disallowed_methods, reason = "the secret is masked below")]
-    let opened = vault
+    let opened = cipher
         .open_labelled(&issuer_label(key), &issuer.data)
         .map_err(|fault| ApiError::Internal(format!("the {}: {fault}", issuer_label(key))))?;
     let mut data = SecretJson(serde_json::from_slice(opened.expose_secret()).unwrap_or_default());

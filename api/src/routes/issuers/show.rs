@@ -22,7 +22,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let operation = if minimal { "fetch minimum" } else { "fetch" };
     add_audit_event(call, operation, &key, "fetched", "fetch");
     let own = issuer_policy(&key.account, Some(&key.issuer))?;
-    let vault = call.services.vault()?;
+    let cipher = call.services.cipher()?;
     let found = call.with_view(|view, caller| {
         // Same response for an issuer that is missing and one that the caller may not read.
         let may = rbac::is_allowed(view.state, caller.as_subject(), "read", &own);
@@ -31,7 +31,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         if minimal {
             Ok(json!({"max_ttl": issuer.max_ttl}))
         } else {
-            document(&vault, &key, issuer)
+            document(&cipher, &key, issuer)
         }
     })?;
     Ok(ApiResponse::json(&found))

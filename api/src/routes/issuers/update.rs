@@ -23,12 +23,12 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
     })
     .await?;
     let (request, digest) = read_issuer_request(call, &["max_ttl", "data"]).await?;
-    let vault = call.services.vault()?;
+    let cipher = call.services.cipher()?;
     let sealed = match request.data {
         None => None,
         Some(credentials) => {
-            credentials.check_variables(call, &vault).await?;
-            Some(seal_credentials(&vault, &key, &credentials.stored)?)
+            credentials.check_variables(call, &cipher).await?;
+            Some(seal_credentials(&cipher, &key, &credentials.stored)?)
         }
     };
     plan_and_commit(call, &key.account.clone(), &digest, |view, caller| {
@@ -55,7 +55,7 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
     .await?;
     let updated = call.with_unauthenticated_view(|view| {
         let issuer = find_issuer(view.state, &key).ok_or_else(|| not_found(&key))?;
-        document(&vault, &key, issuer)
+        document(&cipher, &key, issuer)
     })?;
     Ok(ApiResponse::json(&updated))
 }

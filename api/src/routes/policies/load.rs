@@ -27,7 +27,7 @@ use crate::error::ApiError;
 use crate::policy_load::audit_events;
 use crate::policy_load::complete::{FreshKey, complete_plan};
 use crate::policy_load::plan::{PlanError, plan_load};
-use crate::ports::{Vault, View};
+use crate::ports::{Cipher, View};
 use crate::request::authorize;
 use crate::request::context::RequestContext;
 use crate::request::response::{ApiResponse, into_wiped_bytes};
@@ -123,7 +123,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
     let expected_version = call.number("expected_version", 0..=u32::MAX)?;
     let command_id = call.command_id(&sha256(text.as_bytes()))?;
     let text_sha256 = hex(&sha256(text.as_bytes()));
-    let vault = call.services.vault()?;
+    let cipher = call.services.cipher()?;
     let actor = Actor::Role(call.caller()?.role.clone());
     // One load per account at a time on this node: concurrent loads would only make each other plan
     // again.
@@ -141,7 +141,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
             for event in &mut call.audit_events {
                 event.policy = Some((target.to_string(), version));
             }
-            let active_keys = active_keys_of_load(call, &vault, &target, version)?;
+            let active_keys = active_keys_of_load(call, &cipher, &target, version)?;
             return Ok(response(call, &active_keys, version, &[]));
         }
         let planning = |view: &View<'_>, caller: &VerifiedToken, budget: Budget<'_>| {
@@ -158,7 +158,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
         }
         let (warnings, ignored) = (plan.warnings.clone(), plan.ignored.clone());
         let based_on = plan.based_on;
-        let (changes, keys) = complete_plan(&call.services, &vault, plan).await?;
+        let (changes, keys) = complete_plan(&call.services, &cipher, plan).await?;
         let events = audit_events::events_for_changes(&user, &target, &changes);
         let command = Command::LoadPolicy {
             policy: target.clone(),
@@ -180,7 +180,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
                     // If the same request ran twice at once, the keys of the other one may be the
                     // active ones.
                     if active_keys.is_empty() || !are_keys_active(call, &active_keys)? {
-                        active_keys = active_keys_of_load(call, &vault, &target, version)?;
+                        active_keys = active_keys_of_load(call, &cipher, &target, version)?;
                     }
                 }
                 let answer = response(call, &active_keys, version, &warnings);
@@ -224,7 +224,7 @@ fn are_keys_active(call: &mut RequestContext, keys: &[FreshKey]) -> Result<bool,
 /// whose key has not changed since.
 fn active_keys_of_load(
     call: &mut RequestContext,
-    vault: &Vault,
+    cipher: &Cipher,
     target: &ResourceId,
     version: u32,
 ) -> Result<Vec<FreshKey>, ApiError> {
@@ -251,7 +251,7 @@ fn active_keys_of_load(
     sealed_keys
         .into_iter()
         .map(|(role, sealed)| {
-            let key = open_api_key(vault, &role, &sealed)?;
+            let key = open_api_key(cipher, &role, &sealed)?;
             Ok((role, key))
         })
         .collect()

@@ -25,7 +25,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let below = view.state.resources_with_prefix(target.account(), &prefix);
     let mut lines = Vec::new();
     for (id, _) in below.filter(|(id, _)| id.kind() == ResourceKind::PublicKey) {
-        let key = open_public_key(&view, &*call.services.vault()?, id)?;
+        let key = open_public_key(&view, &*call.services.cipher()?, id)?;
         lines.extend(key.map(|key| String::from_utf8_lossy(key.expose_secret()).trim().to_owned()));
     }
     Ok(ApiResponse::text(lines.join("\n") + "\n"))

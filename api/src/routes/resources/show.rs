@@ -21,7 +21,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         format!("{user} failed to fetch resource details"),
     );
     // A browser gets no tokens.
-    let vault = call.services.vault().ok().filter(|_| !call.is_from_console());
+    let cipher = call.services.cipher().ok().filter(|_| !call.is_from_console());
     let (now, wants_details) = (call.now, call.query.is_true("details"));
     let body = call.with_view(|view, caller| {
         let state = view.state;
@@ -35,8 +35,8 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let permit = ["update", "execute"].into_iter().find_map(|privilege| {
             rbac::authorize(state, caller.as_subject(), privilege, &resource).ok()
         });
-        if let Some((vault, permit)) = vault.zip(permit) {
-            document.show_tokens(|digest| open_host_factory_token(view, &vault, &permit, digest));
+        if let Some((cipher, permit)) = cipher.zip(permit) {
+            document.show_tokens(|digest| open_host_factory_token(view, &cipher, &permit, digest));
         }
         if wants_details {
             let privileges = ["read", "execute", "update", "create"].into_iter();

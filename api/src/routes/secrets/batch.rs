@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 use super::{NO_ENGINE, is_dynamic};
 use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
-use crate::ports::{Secret, Vault, View};
+use crate::ports::{Secret, Cipher, View};
 use crate::request::context::RequestContext;
 use crate::request::response::{ApiResponse, into_wiped_bytes};
 use crate::request::secret_value::open_value;
@@ -55,13 +55,13 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         )));
     }
     let batch = Batch { requested: &requested, ids: &ids, has_dynamic: dynamic > 0, as_base64 };
-    let vault = call.services.vault()?;
+    let cipher = call.services.cipher()?;
     // Sizes are unknown until the values are read, so a large batch is read again as a scan.
     let mut body =
-        call.with_view(|view, caller| batch.read(view, caller, &vault, SMALL_BYTES_MAX))?;
+        call.with_view(|view, caller| batch.read(view, caller, &cipher, SMALL_BYTES_MAX))?;
     if body.is_none() {
         body =
-            call.scan(|view, caller, _| batch.read(view, caller, &vault, VALUE_BYTES_MAX)).await?;
+            call.scan(|view, caller, _| batch.read(view, caller, &cipher, VALUE_BYTES_MAX)).await?;
     }
     let body = body.ok_or_else(|| {
         ApiError::InvalidArgument(format!(
@@ -91,7 +91,7 @@ impl Batch<'_> {
         &self,
         view: &View<'_>,
         caller: &VerifiedToken,
-        vault: &Vault,
+        cipher: &Cipher,
         bytes_max: usize,
     ) -> Result<Option<Zeroizing<Vec<u8>>>, ApiError> {
         let permits = self.ids.iter().map(|id| {
@@ -108,7 +108,7 @@ impl Batch<'_> {
         }
         let (mut values, mut bytes) = (Vec::with_capacity(named.len()), 0);
         for (text, permit) in named {
-            let value = open_value(view, vault, &permit, None)?.ok_or_else(|| missing(text))?;
+            let value = open_value(view, cipher, &permit, None)?.ok_or_else(|| missing(text))?;
             bytes += value.expose_secret().len();
             if bytes > bytes_max {
                 return Ok(None);

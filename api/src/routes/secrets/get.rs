@@ -29,7 +29,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         if is_dynamic {
             return Err(ApiError::Unprocessable(NO_ENGINE.to_owned()));
         }
-        let value = open_value(view, &*services.vault()?, &permit, version)?
+        let value = open_value(view, &*services.cipher()?, &permit, version)?
             .ok_or_else(|| ApiError::secret_missing(&resource))?;
         let mime_type = view
             .state

@@ -34,13 +34,13 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             "Adding a static secret to a dynamic secret variable is not allowed".to_owned(),
         ));
     }
-    let vault = call.services.vault()?;
+    let cipher = call.services.cipher()?;
     // The digest identifies a retry by its value; it is computed only if the client sent an
     // idempotency key.
     let digest = if call.has_idempotency_key() { sha256(&value) } else { [0; 32] };
     let id = call.command_id(&digest)?;
     let secret = Secret::new(std::mem::take(&mut *value));
-    let (sealed, fingerprint) = seal_value(&vault, permit.resource(), &secret)?;
+    let (sealed, fingerprint) = seal_value(&cipher, permit.resource(), &secret)?;
     let actor = Actor::Role(permit.role().clone());
     let command = Command::SetSecret { resource, value: sealed, fingerprint };
     call.propose(id, actor, command).await??;

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::authn::Registry;
 use crate::error::ApiError;
-use crate::ports::{Secret, Vault, View};
+use crate::ports::{Secret, Cipher, View};
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
 use crate::request::secret_value::{open_value, seal_value};
@@ -99,7 +99,7 @@ pub(crate) async fn list(
         None => None,
     };
     let account = call.account()?.clone();
-    let vault = call.services.vault()?;
+    let cipher = call.services.cipher()?;
     let (documents, count) = call.with_view(|view, caller| {
         let webservices = view.state.resources(Some(&account), Some(ResourceKind::Webservice));
         let mut found: Vec<Authenticator<'_>> = webservices
@@ -111,7 +111,7 @@ pub(crate) async fn list(
         let page = found.iter().skip(offset).take(limit);
         let is_enabled = |id: &ResourceId| authenticators.is_enabled(view.state, id);
         let documents: Result<Vec<_>, ApiError> = page
-            .map(|one| document(view, &vault, caller.as_subject(), one, is_enabled(one.webservice)))
+            .map(|one| document(view, &cipher, caller.as_subject(), one, is_enabled(one.webservice)))
             .collect();
         Ok((documents?, found.len()))
     })?;
@@ -197,7 +197,7 @@ pub(crate) async fn create(
             *text = text.replacen("authenticator with", &one, 1);
         }
     }
-    let vault = call.services.vault()?;
+    let cipher = call.services.cipher()?;
     plan_and_commit(call, &account, &digest, |view, caller| {
         let state = view.state;
         if state.resource(&request.branch).is_none()
@@ -216,7 +216,7 @@ pub(crate) async fn create(
             return Err(ApiError::V2(StatusCode::CONFLICT, exists));
         }
         check_owner(state, caller.as_subject(), request.owner.as_ref())?;
-        Ok(PlannedChange::new("create", &request.branch, request.changes(state, &vault)?))
+        Ok(PlannedChange::new("create", &request.branch, request.changes(state, &cipher)?))
     })
     .await?;
     let document = visible_document(call, authenticators, &request.named)?;
@@ -288,19 +288,19 @@ fn visible_document(
     authenticators: &Registry,
     named: &NamedAuthenticator,
 ) -> Result<SecretJson, ApiError> {
-    let vault = call.services.vault()?;
+    let cipher = call.services.cipher()?;
     call.with_view(|view, caller| {
         let visible = rbac::is_visible(view.state, caller.as_subject(), &named.webservice);
         let one = Authenticator::of(&named.webservice).filter(|_| visible);
         let one = one.ok_or_else(|| named.missing())?;
         let enabled = authenticators.is_enabled(view.state, one.webservice);
-        document(view, &vault, caller.as_subject(), &one, enabled)
+        document(view, &cipher, caller.as_subject(), &one, enabled)
     })
 }
 
 fn document(
     view: &View<'_>,
-    vault: &Vault,
+    cipher: &Cipher,
     caller: Subject<'_>,
     one: &Authenticator<'_>,
     enabled: bool,
@@ -326,7 +326,7 @@ fn document(
                 continue;
             };
             if let Ok(permit) = rbac::authorize(state, caller, "execute", &variable) {
-                variables.insert(name, value(view, vault, &permit)?);
+                variables.insert(name, value(view, cipher, &permit)?);
             }
         }
         document.insert("data".to_owned(), one.kind.data_of(&variables));
@@ -342,10 +342,10 @@ fn document(
 /// The current value of a variable; empty if it has none.
 fn value(
     view: &View<'_>,
-    vault: &Vault,
+    cipher: &Cipher,
     permit: &rbac::Permit,
 ) -> Result<Zeroizing<String>, ApiError> {
-    let Some(opened) = open_value(view, vault, permit, None)? else {
+    let Some(opened) = open_value(view, cipher, permit, None)? else {
         return Ok(Zeroizing::default());
     };
     Ok(Zeroizing::new(String::from_utf8_lossy(opened.expose_secret()).into_owned()))
@@ -424,7 +424,7 @@ impl CreateAuthenticatorRequest {
     }
 
     /// The events that create the authenticator, all declared by the branch.
-    fn changes(&self, state: &State, vault: &Vault) -> Result<Vec<Event>, ApiError> {
+    fn changes(&self, state: &State, cipher: &Cipher) -> Result<Vec<Event>, ApiError> {
         let declared = || Some(self.branch.clone());
         let mut changes = Vec::new();
         let owner = self.owner.as_ref().unwrap_or(&self.branch);
@@ -461,7 +461,7 @@ impl CreateAuthenticatorRequest {
             let variable = below(ResourceKind::Variable, name)?;
             add(&variable, policy);
             let secret = Secret::new(value.as_bytes().to_vec());
-            let (sealed, fingerprint) = seal_value(vault, &variable, &secret)?;
+            let (sealed, fingerprint) = seal_value(cipher, &variable, &secret)?;
             values.push(Event::SecretVersionAdded {
                 fingerprint,
                 resource: variable,

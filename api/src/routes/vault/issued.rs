@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
 use super::body::{Fields, refused};
-use crate::certificates::port::IssuedCertificate;
+use crate::certificates::port::IssueResult;
 use crate::error::ApiError;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl Format {
 }
 
 /// The `data` of the response. No other field may contain PEM, because some clients collect all of it.
-pub(super) fn document(issued: &IssuedCertificate, format: Format) -> Result<Value, ApiError> {
+pub(super) fn document(issued: &IssueResult, format: Format) -> Result<Value, ApiError> {
     let above: Vec<String> = issued.chain.iter().map(|pem| format.encode(pem)).collect();
     let is_bundle = format.encoding == Encoding::PemBundle;
     let mut bundle = Zeroizing::new(Vec::new());

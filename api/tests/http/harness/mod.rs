@@ -19,7 +19,7 @@ use arc_swap::ArcSwapOption;
 use axum::body::Body;
 use base64::Engine;
 use conclave_api::credentials::api_keys::new_account;
-use conclave_api::ports::{Clock, StateStore, Vault};
+use conclave_api::ports::{Clock, StateStore, Cipher};
 use conclave_api::{
     App, Dependencies, Durability, HttpService, Peer, Settings, Spool, api_service, health_service,
     openapi,
@@ -42,9 +42,9 @@ use self::consensus::{SingleNodeConsensus, TestClock, TestSeedService};
 /// The time at which the clock of every test server starts, in seconds.
 pub(crate) const NOW: i64 = 1_700_000_000;
 
-/// The vault and accounts that all test servers share, because RSA keys are slow to generate.
+/// The cipher and accounts that all test servers share, because RSA keys are slow to generate.
 struct SharedAccounts {
-    vault: Arc<Vault>,
+    cipher: Arc<Cipher>,
     accounts: [SharedAccount; 3],
 }
 
@@ -58,13 +58,13 @@ fn shared_accounts() -> &'static SharedAccounts {
     static SHARED: OnceLock<SharedAccounts> = OnceLock::new();
     SHARED.get_or_init(|| {
         let root = RootKey::generate().unwrap();
-        let vault = Arc::new(Vault::new(&root, &Keyring::generate().unwrap()));
+        let cipher = Arc::new(Cipher::new(&root, &Keyring::generate().unwrap()));
         let accounts = ["demo", "other", "!"].map(|name| {
             let account = AccountName::new(name).unwrap();
-            let (creation, key) = new_account(&vault, &account).unwrap();
+            let (creation, key) = new_account(&cipher, &account).unwrap();
             SharedAccount { name, creation, admin_key: key.to_string() }
         });
-        SharedAccounts { vault, accounts }
+        SharedAccounts { cipher, accounts }
     })
 }
 
@@ -99,7 +99,7 @@ pub(crate) struct TestServer {
     pub(crate) state: StateStore,
     pub(crate) clock: Arc<TestClock>,
     pub(crate) consensus: Arc<SingleNodeConsensus>,
-    pub(crate) vault: Arc<ArcSwapOption<Vault>>,
+    pub(crate) cipher: Arc<ArcSwapOption<Cipher>>,
     pub(crate) spool_dir: tempfile::TempDir,
     /// API keys by `account/login`.
     pub(crate) api_keys: Mutex<HashMap<String, String>>,
@@ -129,7 +129,7 @@ impl TestServer {
         let clock = Arc::new(TestClock::new());
         let consensus = Arc::new(SingleNodeConsensus::new(state.clone()));
         let shared = shared_accounts();
-        let vault = Arc::new(ArcSwapOption::from(Some(shared.vault.clone())));
+        let cipher = Arc::new(ArcSwapOption::from(Some(shared.cipher.clone())));
         let spool_dir = tempfile::tempdir().unwrap();
         let spool = Spool::open(spool_dir.path(), Durability::Os, clock.now()).unwrap();
         let mut settings = Settings {
@@ -142,7 +142,7 @@ impl TestServer {
         let app = App::new(Dependencies {
             state: state.clone(),
             proposer: consensus.clone(),
-            vaults: vault.clone(),
+            ciphers: cipher.clone(),
             clock: clock.clone(),
             spool: Arc::new(spool),
             metrics_text: Some(Arc::new(|| "# metrics\n".to_owned())),
@@ -160,7 +160,7 @@ impl TestServer {
             state,
             clock,
             consensus,
-            vault,
+            cipher,
             spool_dir,
             api_keys: Mutex::default(),
             secrets: Vec::new(),

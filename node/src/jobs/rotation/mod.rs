@@ -31,7 +31,7 @@ use conclave_domain::state::ROTATOR_ANNOTATION;
 use conclave_domain::time::{Clock, Timestamp};
 use conclave_raft::status::NodeState;
 use conclave_storage::View;
-use conclave_storage::seal::{Secret, Vault};
+use conclave_storage::seal::{Secret, Cipher};
 use futures::FutureExt as _;
 use metrics::counter;
 use tokio::task::JoinSet;
@@ -206,9 +206,9 @@ async fn rotate(
         ))
     })?;
     let ttl = ttl(&due.annotations)?;
-    let vault =
-        node.core.vault.load_full().ok_or_else(|| RotationError::new("this node is sealed"))?;
-    let open = |resource: &ResourceId, sealed: &Sealed| open(&vault, resource, sealed);
+    let cipher =
+        node.core.cipher.load_full().ok_or_else(|| RotationError::new("this node is sealed"))?;
+    let open = |resource: &ResourceId, sealed: &Sealed| open(&cipher, resource, sealed);
     let mut siblings = BTreeMap::new();
     let (needed, useful) = rotator.siblings();
     for name in needed.iter().chain(useful) {
@@ -226,13 +226,13 @@ async fn rotate(
     }
     let mut seed = due.created_at.0.to_be_bytes().to_vec();
     seed.extend_from_slice(&due.fingerprint.0);
-    let random = vault.rotation_bytes(resource, due.version, &seed);
+    let random = cipher.rotation_bytes(resource, due.version, &seed);
     let next = rotator.next_value(&due.annotations, random)?;
     let target = RotationTarget { current: open(resource, &due.current)?, next, siblings };
     rotator.rotate(&target).await?;
     let secret = Secret::new(target.next.as_bytes().to_vec());
-    let value = vault.seal(resource, &secret).map_err(RotationError::new)?;
-    let fingerprint = vault.fingerprint(resource, &secret);
+    let value = cipher.seal(resource, &secret).map_err(RotationError::new)?;
+    let fingerprint = cipher.fingerprint(resource, &secret);
     let now = SystemClock.now();
     let expires_at = Timestamp(now.0.saturating_add(millis(ttl)));
     let command = Command::RotateSecret {
@@ -250,11 +250,11 @@ async fn rotate(
 }
 
 fn open(
-    vault: &Vault,
+    cipher: &Cipher,
     resource: &ResourceId,
     sealed: &Sealed,
 ) -> Result<Zeroizing<String>, RotationError> {
-    let secret = vault.open(resource, sealed).map_err(RotationError::new)?;
+    let secret = cipher.open(resource, sealed).map_err(RotationError::new)?;
     match std::str::from_utf8(secret.expose_secret()) {
         Ok(text) => Ok(Zeroizing::new(text.to_owned())),
         Err(_) => Err(RotationError::new(format!("the value of {resource} is not valid UTF-8"))),

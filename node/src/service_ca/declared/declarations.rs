@@ -20,12 +20,12 @@ use conclave_domain::service_ca::trust::trusted_roots;
 use conclave_domain::state::{CERTIFICATE_ANNOTATION, State};
 use conclave_domain::time::Timestamp;
 use conclave_storage::View;
-use conclave_storage::seal::{Secret, Vault};
+use conclave_storage::seal::{Secret, Cipher};
 
 use super::keys::DeclaredCas;
 use crate::running_node::RunningNode;
 use crate::service_ca::authority::Authority;
-use crate::service_ca::cluster::{Action, clock, of_declared, submit_audited, vault_of};
+use crate::service_ca::cluster::{Action, clock, of_declared, submit_audited, cipher_of};
 use crate::service_ca::error::failed;
 use crate::service_ca::generation::generate_key;
 use crate::service_ca::issuing::{Signed, Signing, Terms, issuance_of};
@@ -224,16 +224,16 @@ async fn issue(
     let key = generate_key(spec.key).await?;
     let signing = Signing { node, authority, terms, order: &order, new_key: Some(&key) };
     let Signed { id, certificate, record } = signing.sign().await?;
-    let (material, now, vault) = (&authority.generation.material, clock(node), vault_of(node)?);
+    let (material, now, cipher) = (&authority.generation.material, clock(node), cipher_of(node)?);
     let chain = certificate.to_pem()
         + &material.intermediate_pem
         + &material.cross_pems(now).collect::<String>();
     let roots = node.core.state.read(|view| trusted_roots(view.state, &spec.ca, now)).concat();
     let mut values = vec![
-        seal(&vault, variable(policy, CERTIFICATE)?, chain.into_bytes())?,
-        seal(&vault, variable(policy, KEY)?, key.to_pem().as_bytes().to_vec())?,
+        seal(&cipher, variable(policy, CERTIFICATE)?, chain.into_bytes())?,
+        seal(&cipher, variable(policy, KEY)?, key.to_pem().as_bytes().to_vec())?,
     ];
-    values.extend(seal_roots(node, &vault, policy, &roots)?);
+    values.extend(seal_roots(node, &cipher, policy, &roots)?);
     // A certificate that its CA cuts short is renewed after the same share of its lifetime.
     let renew = certificate.not_after.since(now).mul_f64(spec.renew.div_duration_f64(spec.life));
     let renew_at = certificate.not_after.before(renew);
@@ -257,17 +257,17 @@ async fn issue(
     Ok((command, serial))
 }
 
-fn seal(vault: &Vault, variable: ResourceId, value: Vec<u8>) -> Result<DeclaredValue, CaError> {
+fn seal(cipher: &Cipher, variable: ResourceId, value: Vec<u8>) -> Result<DeclaredValue, CaError> {
     let secret = Secret::new(value);
-    let value = vault.seal(&variable, &secret).map_err(failed)?;
-    let fingerprint = vault.fingerprint(&variable, &secret).0;
+    let value = cipher.seal(&variable, &secret).map_err(failed)?;
+    let fingerprint = cipher.fingerprint(&variable, &secret).0;
     Ok(DeclaredValue { variable, value, fingerprint })
 }
 
 /// The variable with the roots, which a policy may omit.
 fn seal_roots(
     node: &RunningNode,
-    vault: &Vault,
+    cipher: &Cipher,
     policy: &ResourceId,
     roots: &str,
 ) -> Result<Option<DeclaredValue>, CaError> {
@@ -276,7 +276,7 @@ fn seal_roots(
     if !is_there {
         return Ok(None);
     }
-    seal(vault, id, roots.as_bytes().to_vec()).map(Some)
+    seal(cipher, id, roots.as_bytes().to_vec()).map(Some)
 }
 
 /// The same certificate and key as the next version, beside other roots.
@@ -301,7 +301,7 @@ fn write_roots(
     }
     let roots =
         node.core.state.read(|view| trusted_roots(view.state, &spec.ca, clock(node))).concat();
-    values.extend(seal_roots(node, &*vault_of(node)?, policy, &roots)?);
+    values.extend(seal_roots(node, &*cipher_of(node)?, policy, &roots)?);
     Ok(CertificateCommand::WriteRoots {
         policy: policy.clone(),
         serial: current.id.serial,

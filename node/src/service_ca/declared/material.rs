@@ -21,7 +21,7 @@ use conclave_x509::{
 use super::spec::{CaSpec, KeyVariables};
 use crate::running_node::RunningNode;
 use crate::service_ca::authority::{Authority, Backend};
-use crate::service_ca::cluster::{clock, submit, vault_of};
+use crate::service_ca::cluster::{clock, submit, cipher_of};
 use crate::service_ca::error::failed;
 use crate::service_ca::generation::{NewGeneration, cross_sign, generate_key, random_name};
 use crate::service_ca::issuing::record_of;
@@ -184,7 +184,7 @@ fn read_variable(node: &RunningNode, ca: &CaId, id: &ResourceId) -> Result<Secre
         newest.map(|(version, _)| view.secret_value(id, *version)).transpose().map_err(failed)
     })?;
     let sealed = sealed.flatten().ok_or_else(|| failed(format!("{id} has no value: set it")))?;
-    vault_of(node)?.open(id, &sealed).map_err(failed)
+    cipher_of(node)?.open(id, &sealed).map_err(failed)
 }
 
 /// The start of a name, since common names are short.

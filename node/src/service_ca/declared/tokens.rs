@@ -20,7 +20,7 @@ use serde_json::json;
 
 use super::spec::has_workloads;
 use crate::running_node::RunningNode;
-use crate::service_ca::cluster::{commit, of_declared, vault_of};
+use crate::service_ca::cluster::{commit, of_declared, cipher_of};
 use crate::service_ca::error::failed;
 
 /// How long a key signs.
@@ -75,7 +75,7 @@ pub(crate) async fn add_key(
     let secret = Secret::new(pkcs8.as_ref().to_vec());
     let key = JwtKey {
         public_key: pair.public_key().as_ref().to_vec(),
-        key: vault_of(node)?.seal_labelled(&id.key_label(), &secret).map_err(failed)?,
+        key: cipher_of(node)?.seal_labelled(&id.key_label(), &secret).map_err(failed)?,
         signs_since: if number == 1 { now } else { now.after(PUBLISHED_BEFORE) },
         created: LogIndex(0),
     };
@@ -94,7 +94,7 @@ pub(in crate::service_ca) fn sign(
     let (number, key) = found
         .ok_or_else(|| CaError::Unavailable("the key for tokens does not sign yet".to_owned()))?;
     let id = JwtKeyId { ca: order.ca.clone(), number };
-    let opened = vault_of(node)?.open_labelled(&id.key_label(), &key.key).map_err(failed)?;
+    let opened = cipher_of(node)?.open_labelled(&id.key_label(), &key.key).map_err(failed)?;
     let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, opened.expose_secret())
         .map_err(|_| failed("a damaged key"))?;
     let header = json!({ "alg": "ES256", "kid": token_key_id(&key.public_key), "typ": "JWT" });

@@ -27,7 +27,7 @@ use super::settings::{self, BUILT_IN, CaSettings, RawSettings, VAULT, secret, te
 use super::vault::{Undo, VaultProvider, is_past_half};
 use crate::running_node::RunningNode;
 use crate::service_ca::authority::{first_certificate, validate_chain};
-use crate::service_ca::cluster::{clock, commit, submit, vault_of, wait_for_members};
+use crate::service_ca::cluster::{clock, commit, submit, cipher_of, wait_for_members};
 use crate::service_ca::error::{failed, is_stale, misconfigured, refused_setting};
 use crate::service_ca::generation::{
     NewGeneration, cannot_cross_sign, cross_sign, generate_key, random,
@@ -469,7 +469,7 @@ impl<'a> Change<'a> {
         let config = CaConfig {
             provider: (*provider).to_owned(),
             settings: Value::Object(settings::redacted(raw)).to_string(),
-            sealed_settings: vault_of(self.node)?
+            sealed_settings: cipher_of(self.node)?
                 .seal_labelled(&self.ca.settings_label(), &all)
                 .map_err(failed)?,
             provider_state: String::new(),

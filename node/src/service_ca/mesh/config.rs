@@ -8,7 +8,7 @@ use conclave_domain::service_ca::records::{CaGeneration, CaId, GenerationId, Ser
 use super::settings::{BUILT_IN, CaSettings, RawSettings, secret, stored};
 use super::vault::VaultProvider;
 use crate::running_node::RunningNode;
-use crate::service_ca::cluster::vault_of;
+use crate::service_ca::cluster::cipher_of;
 use crate::service_ca::error::failed;
 
 /// The configuration and the active generation.
@@ -48,7 +48,7 @@ impl ConfigCache {
         {
             return Ok(Arc::clone(known));
         }
-        let opened = vault_of(node)?
+        let opened = cipher_of(node)?
             .open_labelled(&id.settings_label(), &ca.config.sealed_settings)
             .map_err(failed)?;
         let raw = serde_json::from_slice(opened.expose_secret())

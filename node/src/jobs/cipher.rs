@@ -1,4 +1,4 @@
-//! Opens the vault as soon as the state has the keyring, and again whenever the keyring changes.
+//! Opens the cipher as soon as the state has the keyring, and again whenever the keyring changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +14,9 @@ const WHILE_SEALED: Duration = Duration::from_millis(20);
 const WHILE_OPEN: Duration = Duration::from_secs(1);
 
 /// Runs until the keyring cannot be opened, which means that the node has a wrong root key.
-pub async fn open_vault(node: Arc<RunningNode>) -> Failure {
+pub async fn open_cipher(node: Arc<RunningNode>) -> Failure {
     loop {
-        match node.core.open_vault() {
+        match node.core.open_cipher() {
             Ok(true) => sleep(WHILE_OPEN).await,
             Ok(false) => sleep(WHILE_SEALED).await,
             Err(failure) => return failure,

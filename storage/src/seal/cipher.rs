@@ -22,11 +22,11 @@ const VERSION: u8 = 1;
 /// depends on one data key.
 pub const SEALS_PER_GENERATION_MAX: u64 = 1 << 32;
 
-/// Returns the active keyring, for a vault that finds a data key it does not know yet.
+/// Returns the active keyring, for a cipher that finds a data key it does not know yet.
 pub type KeyringSource = Box<dyn Fn() -> Option<Keyring> + Send + Sync>;
 
 /// Encrypts and decrypts with the keys of one keyring. Rebuilt when the active keyring changes.
-pub struct Vault {
+pub struct Cipher {
     keys: BTreeMap<u32, SealingKey>,
     generation: u32,
     sealed: AtomicU64,
@@ -66,8 +66,8 @@ impl RotationBytes<'_> {
     }
 }
 
-impl Vault {
-    /// A vault with the keys of a keyring.
+impl Cipher {
+    /// A cipher with the keys of a keyring.
     pub fn new(root: &RootKey, keyring: &Keyring) -> Self {
         let keys = keyring.keys().map(|(generation, key)| (generation, SealingKey::new(key)));
         Self {
@@ -85,7 +85,7 @@ impl Vault {
     }
 
     /// Sets the source of the active keyring, for values encrypted with a data key that is newer than this
-    /// vault. So all values stay readable during a rotation.
+    /// cipher. So all values stay readable during a rotation.
     #[must_use]
     pub fn with_keyring_source(mut self, newer: KeyringSource) -> Self {
         self.keyring_source = Some(newer);
@@ -97,7 +97,7 @@ impl Vault {
         self.generation
     }
 
-    /// Number of values this vault has encrypted.
+    /// Number of values this cipher has encrypted.
     pub fn sealed_count(&self) -> u64 {
         self.sealed.load(Ordering::Relaxed)
     }
@@ -125,15 +125,15 @@ impl Vault {
     /// `label` is needed to decrypt it.
     ///
     /// # Errors
-    /// As [`Vault::seal`].
+    /// As [`Cipher::seal`].
     pub fn seal_labelled(&self, label: &str, secret: &Secret) -> Result<Sealed, StorageError> {
         self.seal_with(&label_aad(VERSION, label), secret)
     }
 
-    /// Decrypts the result of [`Vault::seal_labelled`] with the same label.
+    /// Decrypts the result of [`Cipher::seal_labelled`] with the same label.
     ///
     /// # Errors
-    /// As [`Vault::open`].
+    /// As [`Cipher::open`].
     pub fn open_labelled(&self, label: &str, sealed: &Sealed) -> Result<Secret, StorageError> {
         self.open_with(&label_aad(VERSION, label), sealed, &|| format!("the {label}"))
     }
