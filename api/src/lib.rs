@@ -35,7 +35,6 @@ pub mod certificates;
 pub mod connect;
 mod console;
 pub mod credentials;
-mod digest;
 pub mod disk_space;
 pub mod error;
 mod health;

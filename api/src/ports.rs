@@ -18,7 +18,7 @@ use conclave_domain::outcome::Rejection;
 pub use conclave_domain::time::Clock;
 pub use conclave_raft::{Leadership, NodeState as RaftRole};
 use conclave_raft::{NodeRole, RaftHandle};
-pub use conclave_storage::seal::{Secret, Cipher};
+pub use conclave_storage::seal::{Cipher, Secret};
 pub use conclave_storage::{StateStore, StateVersion, View};
 
 /// A member that the leader has not heard from for this long counts as silent.

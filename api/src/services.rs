@@ -25,7 +25,7 @@ use crate::http::limits::FailureLimiter;
 use crate::metrics::{ApiMetrics, RequestCounts};
 use crate::outbound::OutboundClient;
 use crate::ports::{
-    Clock, ClusterReporter, Proposer, RaftRole, SeedIssuer, StateStore, Cipher, CipherSource,
+    Cipher, CipherSource, Clock, ClusterReporter, Proposer, RaftRole, SeedIssuer, StateStore,
 };
 use crate::settings::{Settings, SettingsError};
 

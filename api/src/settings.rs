@@ -7,17 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_domain::id::{AccountName, ResourceKind, RoleId};
-use conclave_domain::policy::PolicyRules;
-use conclave_domain::policy::effective::RenderLimits;
+use conclave_policy::PolicyRules;
+use conclave_policy::effective::RenderLimits;
 use ipnet::IpNet;
 use zeroize::Zeroizing;
 
-use crate::credentials::passwords::is_strong_password;
-use crate::ports::{RaftRole, Secret};
-
 use crate::authenticator_names::validate_name;
+use crate::credentials::passwords::is_strong_password;
 pub use crate::outbound::proxy::OutboundProxy;
 use crate::outbound::target::{Target, parse_ca_certs};
+use crate::ports::{RaftRole, Secret};
 
 /// Settings of the HTTP API. Durations and sizes are inclusive limits.
 #[derive(Debug, Clone)]

@@ -2,13 +2,13 @@
 
 use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::id::{AccountName, Id, ResourceId};
-use conclave_domain::policy::{LoadMode, LoadRequest, Plan, PolicyRules, plan};
 use conclave_domain::rbac;
 use conclave_domain::records::{Digest, NewApiKey, RequestId, Sealed, SigningKey};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
+use conclave_policy::{LoadMode, LoadRequest, Plan, PolicyRules, plan};
 use conclave_storage::StorageError;
-use conclave_storage::seal::{Keyring, RootKey, Secret, Cipher};
+use conclave_storage::seal::{Cipher, Keyring, RootKey, Secret};
 
 /// The account.
 pub(crate) const ACCOUNT: &str = "bench";

@@ -14,7 +14,7 @@ use conclave_domain::id::{AccountName, ResourceId, RoleId};
 use conclave_domain::rbac;
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
-use conclave_storage::seal::{Secret, Cipher};
+use conclave_storage::seal::{Cipher, Secret};
 use conclave_storage::{
     CommittedEntry, Datadir, EntryKind, FailPoints, LogRecord, LogStore, StateStore,
 };

@@ -10,9 +10,8 @@
 //! last line is a checkpoint signed with the cluster's key at export time, so cutting lines off
 //! shows.
 
-use conclave_domain::audit::{
-    AuditChainError, AuditCheckpoint, AuditRecord, ChainVerifier, hex, unhex,
-};
+use conclave_domain::audit::{AuditChainError, AuditCheckpoint, AuditRecord, ChainVerifier};
+use conclave_domain::digest::{hex, unhex};
 use conclave_domain::records::Digest;
 use conclave_storage::seal::is_checkpoint_signed;
 use serde::{Deserialize, Serialize};

@@ -11,7 +11,7 @@ use std::io::{self, BufReader, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use conclave_domain::audit::{hex, unhex};
+use conclave_domain::digest::{hex, unhex};
 use conclave_domain::time::Clock;
 use conclave_storage::StorageError;
 use conclave_storage::backup::{

@@ -12,7 +12,7 @@ use conclave_domain::id::AccountName;
 use conclave_domain::records::FIRST_NODE_ID;
 use conclave_domain::time::Clock;
 use conclave_raft::NodeKey;
-use conclave_storage::seal::{Keyring, RootKey, Secret, Cipher};
+use conclave_storage::seal::{Cipher, Keyring, RootKey, Secret};
 use conclave_storage::{Datadir, FailPoints};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;

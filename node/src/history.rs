@@ -1,13 +1,13 @@
 //! The history of the cluster as readable events. It contains no ciphertext, hash or digest of a
 //! secret, and no policy text: `conclave policy show` shows that to those who may see it.
 
-use conclave_domain::audit::hex;
+use conclave_domain::digest::hex;
 use conclave_domain::event::Event;
+use conclave_domain::pki::acme::command::AcmeEvent;
+use conclave_domain::pki::certificate_command::CertificateEvent;
+use conclave_domain::pki::command::CaEvent;
+use conclave_domain::pki::records::GenerationId;
 use conclave_domain::records::MembershipKey;
-use conclave_domain::service_ca::acme::command::AcmeEvent;
-use conclave_domain::service_ca::certificate_command::CertificateEvent;
-use conclave_domain::service_ca::command::CaEvent;
-use conclave_domain::service_ca::records::GenerationId;
 use conclave_storage::{HistoryEntry, StateStore, StorageError};
 
 pub use crate::admin::protocol::{HistoryEvent, HistoryFilter, HistoryItem, HistoryPage};

@@ -7,12 +7,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::certificates::node_names::check_new_member;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_api::audit::Spool;
-use conclave_domain::audit::{hex, unhex};
 use conclave_domain::command::Command;
+use conclave_domain::digest::{hex, unhex};
 use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::records::{ClusterMember, Digest};
 use conclave_domain::time::Clock;
@@ -24,8 +23,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use zeroize::{Zeroize, Zeroizing};
 
-use crate::audit_events;
-use crate::audit_events::ClusterAuditEvent;
+use crate::audit_events::{self, ClusterAuditEvent};
+use crate::certificates::node_names::check_new_member;
 use crate::certificates::{CertificateWithKey, check};
 use crate::clock::SystemClock;
 use crate::config::Config;

@@ -19,7 +19,7 @@ use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use conclave_domain::audit::unhex;
+use conclave_domain::digest::unhex;
 use conclave_raft::NodeKey;
 use conclave_storage::StorageError;
 use conclave_storage::seal::{MasterKey, RootKey, Secret};

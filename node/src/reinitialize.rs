@@ -8,9 +8,9 @@
 use std::time::Duration;
 
 use conclave_api::audit::{Durability, Spool};
-use conclave_domain::audit::hex;
-use conclave_domain::certificates::CLUSTER_CERT;
+use conclave_domain::cluster_ca::CLUSTER_CERT;
 use conclave_domain::command::Command;
+use conclave_domain::digest::hex;
 use conclave_domain::state::State;
 use conclave_domain::time::Clock;
 use conclave_storage::Datadir;

@@ -3,9 +3,9 @@
 
 use std::path::{Path, PathBuf};
 
-use conclave_domain::certificates::CLUSTER_CERT;
+use conclave_domain::cluster_ca::CLUSTER_CERT;
 use conclave_raft::{NodeKey, reinitialize as refound_disk};
-use conclave_storage::seal::{Keyring, MasterKey, RootKey, Secret, Cipher};
+use conclave_storage::seal::{Cipher, Keyring, MasterKey, RootKey, Secret};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use serde::Serialize;
 

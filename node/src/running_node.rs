@@ -10,7 +10,7 @@ use conclave_api::http::server::ServerTls;
 use conclave_raft::RaftHandle;
 use conclave_raft::status::NodeState;
 use conclave_raft::transport::Tls;
-use conclave_storage::seal::{Keyring, MasterKey, RootKey, Cipher};
+use conclave_storage::seal::{Cipher, Keyring, MasterKey, RootKey};
 use conclave_storage::{LogStore, StateStore};
 use tokio::net::TcpListener;
 use tokio::sync::watch;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use conclave_api::ports::{FollowerSeedRequest, SeedError, SeedIssuer};
-use conclave_domain::certificates::CLUSTER_CERT;
+use conclave_domain::cluster_ca::CLUSTER_CERT;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::id::RoleId;
 use conclave_domain::outcome::Outcome;
@@ -15,8 +15,7 @@ use futures::future::BoxFuture;
 use ipnet::IpNet;
 use zeroize::Zeroizing;
 
-use crate::certificates::issuer;
-use crate::certificates::issuer::ClusterIssuer;
+use crate::certificates::issuer::{self, ClusterIssuer};
 use crate::certificates::{CertificateError, CertificateWithKey, plan};
 use crate::clock::SystemClock;
 use crate::config::validate_node_name;

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use aws_lc_rs::digest::{Context, SHA256, digest};
+use conclave_domain::digest::sha256;
 
 use crate::applied_mark::AppliedMark;
 use crate::background::at_low_priority;
@@ -498,10 +499,4 @@ fn hash_file(disk: &dyn Disk, path: &Path) -> Result<(u64, [u8; 32]), StorageErr
     let mut sha256 = [0; 32];
     sha256.copy_from_slice(context.finish().as_ref());
     Ok((len, sha256))
-}
-
-fn sha256(bytes: &[u8]) -> [u8; 32] {
-    let mut sha256 = [0; 32];
-    sha256.copy_from_slice(digest(&SHA256, bytes).as_ref());
-    sha256
 }

@@ -30,9 +30,9 @@ use conclave_domain::codec::DecodeError;
 use conclave_domain::command::Envelope;
 use conclave_domain::effect::Row;
 use conclave_domain::id::ResourceId;
+use conclave_domain::pki::records::CertificateId;
+use conclave_domain::pki::rows::CaRow;
 use conclave_domain::records::{Sealed, Version};
-use conclave_domain::service_ca::records::CertificateId;
-use conclave_domain::service_ca::rows::CaRow;
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 

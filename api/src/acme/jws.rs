@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use aws_lc_rs::hmac;
-use conclave_domain::service_ca::acme::command::AccountKey;
-use conclave_domain::service_ca::issuance::KeyDigest;
+use conclave_domain::digest::sha256;
+use conclave_domain::pki::acme::command::AccountKey;
+use conclave_domain::pki::issuance::KeyDigest;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, DecodingKey};
 use serde::Deserialize;
@@ -13,7 +14,6 @@ use yasna::construct_der;
 use yasna::models::ObjectIdentifier;
 
 use super::problem::{malformed, problem};
-use crate::digest::sha256;
 use crate::error::ApiError;
 use crate::wire::base64;
 

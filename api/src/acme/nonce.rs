@@ -1,7 +1,7 @@
 //! Nonces: a random value with its end, and a MAC by a key that all nodes have. So each node accepts those
 //! of the others, also after a change of leader. The log refuses a second change with the same one.
 
-use conclave_domain::service_ca::acme::command::Nonce;
+use conclave_domain::pki::acme::command::Nonce;
 use conclave_domain::time::Timestamp;
 
 use crate::credentials::random::fill_random;

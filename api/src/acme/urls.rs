@@ -1,7 +1,7 @@
 //! URLs of ACME's resources: absolute, with the host that the client asked.
 
 use conclave_domain::id::AccountName;
-use conclave_domain::service_ca::records::CaId;
+use conclave_domain::pki::records::CaId;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::error::ApiError;

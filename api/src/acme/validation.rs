@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::ChallengeType;
+use conclave_domain::ca_policy::profile::ChallengeType;
+use conclave_domain::digest::sha256;
+use conclave_domain::pki::names::SubjectName;
 use http::header::{HOST, LOCATION, USER_AGENT};
 use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Empty, Limited};
@@ -25,7 +26,6 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::resolver::NameResolver;
-use crate::digest::sha256;
 use crate::outbound::OutboundClient;
 use crate::outbound::target::BoxedStream;
 use crate::wire::base64;

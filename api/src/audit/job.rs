@@ -67,9 +67,10 @@ fn encode(records: &[Record]) -> Option<Vec<AuditTexts>> {
 
 #[cfg(test)]
 mod tests {
+    use conclave_domain::digest::sha256;
+
     use super::*;
     use crate::audit::{Outcome, Severity};
-    use crate::digest::sha256;
 
     fn record(message: String) -> Record {
         Record {
@@ -103,7 +104,7 @@ mod tests {
     fn large_records_are_split_by_size_and_refused_beyond_the_limit() {
         let large = |count: u32| -> Vec<_> {
             // Digits of hashes compress to about half.
-            let part = |n: u32| conclave_domain::audit::hex(&sha256(&n.to_be_bytes()));
+            let part = |n: u32| conclave_domain::digest::hex(&sha256(&n.to_be_bytes()));
             let text = |n: u32| (0..3000).map(|at| part(n * 3000 + at)).collect();
             (0..count).map(|n| record(text(n))).collect()
         };

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_domain::id::{ResourceId, RoleId};
-use conclave_domain::service_ca::records::CertificateId;
+use conclave_domain::pki::records::CertificateId;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{Certificate, file, rustls_chain};
 use futures::future::BoxFuture;

@@ -3,6 +3,7 @@
 
 use std::net::IpAddr;
 
+use conclave_domain::digest::hex;
 use conclave_domain::id::{AccountName, RoleId};
 use ipnet::IpNet;
 use serde::Deserialize;
@@ -10,7 +11,6 @@ use serde::Deserialize;
 use crate::audit::AuditEvent;
 use crate::credentials::access_token::TokenRestrictions;
 use crate::credentials::random::fill_random;
-use crate::digest::hex;
 use crate::error::ApiError;
 use crate::ports::RaftRole;
 use crate::services::Services;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_domain::service_ca::names::SpiffeId;
+use conclave_domain::pki::names::SpiffeId;
 use serde_json::Value;
 
 use super::attempt::Denied;

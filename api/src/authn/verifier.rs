@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use conclave_domain::id::{AccountName, Id, ResourceId, RoleId};
+use conclave_domain::pki::acme::records::AcmeId;
 use conclave_domain::rbac::is_allowed;
 use conclave_domain::records::Digest;
-use conclave_domain::service_ca::acme::records::AcmeId;
 use conclave_domain::state::State;
 use http::StatusCode;
 use zeroize::Zeroizing;

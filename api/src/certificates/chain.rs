@@ -1,6 +1,6 @@
 //! The certificates above one that a CA has issued, in the order in which each is signed by the next.
 
-use conclave_domain::service_ca::records::SigningMaterial;
+use conclave_domain::pki::records::SigningMaterial;
 use conclave_domain::time::Timestamp;
 use conclave_x509::file::stored_certificates;
 use conclave_x509::{Certificate, to_pem};

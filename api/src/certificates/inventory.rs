@@ -2,13 +2,13 @@
 
 use std::collections::{HashMap, HashSet};
 
+use conclave_domain::ca_policy::profile::CaSettings;
+use conclave_domain::ca_policy::review;
 use conclave_domain::id::{AccountName, ResourceId};
+use conclave_domain::pki::issuance::Declaration;
+use conclave_domain::pki::names::SubjectName;
+use conclave_domain::pki::records::{CaId, CertificateId, IssuedCertificate, Serial};
 use conclave_domain::rbac::{Subject, is_visible};
-use conclave_domain::service_ca::issuance::Declaration;
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::CaSettings;
-use conclave_domain::service_ca::records::{CaId, CertificateId, IssuedCertificate, Serial};
-use conclave_domain::service_ca::review;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use serde_json::{Value, json};

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use conclave_domain::ca_policy::profile::{COMMON_NAME_CHARS_MAX, CaSettings, OWN_NAMES, Profile};
+use conclave_domain::ca_policy::reserved::is_reserved;
 use conclave_domain::id::{ResourceKind, RoleId};
+use conclave_domain::pki::names::SubjectName;
+use conclave_domain::pki::records::{CaId, CertificateId};
 use conclave_domain::rbac::{Subject, is_allowed};
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::{COMMON_NAME_CHARS_MAX, CaSettings, OWN_NAMES, Profile};
-use conclave_domain::service_ca::records::{CaId, CertificateId};
-use conclave_domain::service_ca::reserved::is_reserved;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 

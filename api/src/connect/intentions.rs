@@ -1,7 +1,7 @@
 //! Which service may call which: exact names win over `*`.
 
 use conclave_domain::id::AccountName;
-use conclave_domain::service_ca::records::{Intention, IntentionId};
+use conclave_domain::pki::records::{Intention, IntentionId};
 use conclave_domain::state::State;
 use serde::Serialize;
 
@@ -93,7 +93,7 @@ pub(crate) fn find<'a>(
 #[cfg(test)]
 mod tests {
     use conclave_domain::effect::{Effect, Row};
-    use conclave_domain::service_ca::rows::CaRow;
+    use conclave_domain::pki::rows::CaRow;
     use conclave_domain::time::{LogIndex, Timestamp};
 
     use super::*;

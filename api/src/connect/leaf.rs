@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use conclave_domain::service_ca::records::{
+use conclave_domain::pki::records::{
     CaGeneration, CertificateId, GenerationId, GenerationStatus, IssuedCertificate, Leaf, LeafId,
 };
 use conclave_domain::time::Timestamp;

@@ -1,8 +1,8 @@
 //! The roots of a service CA as clients know them, read from the certificates.
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use conclave_domain::service_ca::profile::KeyType;
-use conclave_domain::service_ca::records::{
+use conclave_domain::ca_policy::profile::KeyType;
+use conclave_domain::pki::records::{
     CaGeneration, CaId, GenerationStatus, Serial, ServiceCa, SigningMaterial,
 };
 use conclave_domain::state::State;

@@ -4,9 +4,8 @@
 use std::sync::OnceLock;
 
 use aws_lc_rs::digest::{Context, SHA256};
+use conclave_domain::digest::hex;
 use http::header::HeaderValue;
-
-use crate::digest::hex;
 
 macro_rules! embed {
     ($($name:literal),* $(,)?) => {

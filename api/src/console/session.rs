@@ -2,9 +2,10 @@
 //! have: so each node accepts it, followers also without a leader. Scripts cannot read it, and it gives
 //! no access to the API itself.
 
+use conclave_domain::digest::hex;
 use conclave_domain::id::{AccountName, RoleId};
+use conclave_domain::pki::acme::records::SpentId;
 use conclave_domain::records::Credential;
-use conclave_domain::service_ca::acme::records::SpentId;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use http::HeaderMap;
@@ -14,7 +15,6 @@ use serde_json::Value;
 
 use crate::credentials::access_token::VerifiedToken;
 use crate::credentials::random::fill_random;
-use crate::digest::hex;
 use crate::error::ApiError;
 use crate::ports::Cipher;
 use crate::wire::base64;
@@ -194,6 +194,11 @@ impl Session {
 
     /// The header that gives a browser this session.
     pub(crate) fn cookie(&self, cipher: &Cipher, now: Timestamp) -> Option<HeaderValue> {
-        set_cookie(cipher, Self::COOKIE, &signed(cipher, Self::COOKIE, self), self.seconds_left(now))
+        set_cookie(
+            cipher,
+            Self::COOKIE,
+            &signed(cipher, Self::COOKIE, self),
+            self.seconds_left(now),
+        )
     }
 }

@@ -18,10 +18,11 @@ use std::net::IpAddr;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::KeyPair as RsaKeyPair;
 use aws_lc_rs::signature::RSA_PKCS1_SHA256;
+use conclave_domain::digest::{hex, sha256};
 use conclave_domain::id::{AccountName, Id, ResourceKind, RoleId};
+use conclave_domain::pki::acme::records::SpentId;
 use conclave_domain::rbac::Subject;
 use conclave_domain::records::Credential;
-use conclave_domain::service_ca::acme::records::SpentId;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
@@ -29,7 +30,6 @@ use ipnet::IpNet;
 use jsonwebtoken::{Algorithm, DecodingKey};
 use serde_json::Value;
 
-use crate::digest::{hex, sha256};
 use crate::error::ApiError;
 use crate::wire::base64;
 

@@ -1,6 +1,7 @@
 //! Creates and checks API keys.
 
 use conclave_domain::command::Command;
+use conclave_domain::digest::sha256;
 use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::records::{Digest, NewApiKey, Sealed};
 use zeroize::{Zeroize, Zeroizing};
@@ -8,9 +9,8 @@ use zeroize::{Zeroize, Zeroizing};
 use crate::credentials::error::CredentialError;
 use crate::credentials::random::fill_random;
 use crate::credentials::signing_keys::new_signing_key;
-use crate::digest::sha256;
 use crate::error::ApiError;
-use crate::ports::{Secret, Cipher};
+use crate::ports::{Cipher, Secret};
 
 /// Crockford's base 32 alphabet, in lower case.
 const CROCKFORD: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
@@ -57,7 +57,11 @@ pub(crate) fn matches_digest(presented: &[u8], digest: &Digest) -> bool {
 ///
 /// # Errors
 /// [`CredentialError::Seal`].
-pub fn seal_api_key(cipher: &Cipher, role: &RoleId, key: &str) -> Result<NewApiKey, CredentialError> {
+pub fn seal_api_key(
+    cipher: &Cipher,
+    role: &RoleId,
+    key: &str,
+) -> Result<NewApiKey, CredentialError> {
     let sealed = cipher
         .seal(role, &Secret::new(key.as_bytes().to_vec()))
         .map_err(|fault| CredentialError::Seal(fault.to_string()))?;

@@ -3,13 +3,13 @@
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};
 use aws_lc_rs::rsa::{KeyPair as RsaKeyPair, KeySize};
 use aws_lc_rs::signature::KeyPair as _;
+use conclave_domain::digest::{hex, sha256};
 use conclave_domain::id::AccountName;
 use conclave_domain::records::SigningKey;
 
 use crate::credentials::error::CredentialError;
 use crate::credentials::seal_labels::signing_key_label;
-use crate::digest::{hex, sha256};
-use crate::ports::{Secret, Cipher};
+use crate::ports::{Cipher, Secret};
 
 /// A new RSA-2048 token-signing key with its private half sealed. Takes 0.1 s or more: call it on
 /// the blocking pool.

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 
 use arc_swap::ArcSwap;
 use aws_lc_rs::rsa::KeyPair as RsaKeyPair;
+use conclave_domain::digest::sha256;
 use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::records::SigningKey;
 use conclave_domain::time::Timestamp;
@@ -24,7 +25,6 @@ use crate::credentials::access_token::{
 };
 use crate::credentials::seal_labels::signing_key_label;
 use crate::credentials::work_queue::QueueSlot;
-use crate::digest::sha256;
 use crate::error::ApiError;
 use crate::ports::Cipher;
 use crate::wire::base64;

@@ -5,14 +5,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ldap3::adapters::PagedResults;
-use ldap3::{DerefAliases, Ldap, LdapError};
-use ldap3::{Scope, SearchEntry, SearchOptions, SearchResult, ldap_escape, parse_filter};
-use rustls::ClientConfig;
-use tokio::time::Instant;
-use zeroize::Zeroizing;
-
-use crate::digest::sha256;
 pub(crate) use crate::ldap::connection::{
     DirectoryError, LdapConnection, LdapServer, TlsMode, servers_from_annotations,
 };
@@ -21,6 +13,15 @@ use crate::ldap::dn::common_name;
 use crate::ldap::pool::{BoundAs, ConnectionPool, PoolKey};
 use crate::ldap::ranged_attributes;
 use crate::outbound::OutboundClient;
+use conclave_domain::digest::sha256;
+use ldap3::adapters::PagedResults;
+use ldap3::{
+    DerefAliases, Ldap, LdapError, Scope, SearchEntry, SearchOptions, SearchResult, ldap_escape,
+    parse_filter,
+};
+use rustls::ClientConfig;
+use tokio::time::Instant;
+use zeroize::Zeroizing;
 
 /// The placeholder for the login in a filter.
 pub(crate) const LOGIN_PLACEHOLDER: &str = "%s";

@@ -28,18 +28,19 @@ use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, ResourceId};
 use conclave_domain::outcome::{Outcome, Rejection};
-use conclave_domain::policy::{LoadRequest, Plan};
 use conclave_domain::rbac;
 use conclave_domain::records::RequestId;
+use conclave_policy::{LoadRequest, Plan};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use self::profile::SyncProfile;
 use self::runs::{LOAD_TIME_MIN, SyncOutcome, SyncRun, failure_reason};
 pub(crate) use self::runs::{SyncRequest, past_runs, save_run};
+use conclave_domain::digest::{hex, sha256};
+
 use crate::audit::{AuditEvent, with_audit};
 use crate::credentials::random::fill_random;
-use crate::digest::{hex, sha256};
 use crate::error::ApiError;
 use crate::ldap::client::DirectoryError;
 use crate::ldap_sync::changes::SyncChanges;

@@ -174,7 +174,9 @@ fn read_variable(
     {
         let id = Id::new(webservice.account().clone(), ResourceKind::Variable, &text);
         let Ok(id) = id else { continue };
-        if let Some(value) = open_setting(view, cipher, &id, None).map_err(LdapSyncError::Refused)? {
+        if let Some(value) =
+            open_setting(view, cipher, &id, None).map_err(LdapSyncError::Refused)?
+        {
             let value = conclave_domain::text::setting(value.expose_secret()).ok_or_else(|| {
                 LdapSyncError::Invalid(format!("the value of {id} is not UTF-8 text"))
             })?;

@@ -2,13 +2,13 @@
 
 use conclave_domain::event::Event;
 use conclave_domain::id::RoleId;
-use conclave_domain::policy::Plan;
 use conclave_domain::records::{NewApiKey, Version};
+use conclave_policy::Plan;
 use zeroize::Zeroizing;
 
 use crate::credentials::api_keys::{new_api_key, seal_api_key};
 use crate::error::ApiError;
-use crate::ports::{Secret, Cipher};
+use crate::ports::{Cipher, Secret};
 use crate::request::secret_value::seal_value;
 use crate::services::Services;
 

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use conclave_domain::access_change::Preview;
 use conclave_domain::budget::{Budget, Exhausted};
+use conclave_domain::ca_policy::review;
 use conclave_domain::event::Event;
 use conclave_domain::id::AccountName;
 use conclave_domain::nesting::deepest_new_membership;
-use conclave_domain::policy::{
+use conclave_domain::pki::records::CaId;
+use conclave_domain::state::State;
+use conclave_policy::{
     self, Comparison, ComparisonStep, InvalidRecord, LoadRequest, Plan, PolicyError, PreparedPolicy,
 };
-use conclave_domain::service_ca::records::CaId;
-use conclave_domain::service_ca::review;
-use conclave_domain::state::State;
 
 use crate::error::ApiError;
 
@@ -48,10 +48,10 @@ pub(crate) fn plan_load(
     group_depth_max: usize,
     budget: Budget<'_>,
 ) -> Result<Plan, PlanError> {
-    let owner = policy::owner_of_target(state, request.policy)?;
+    let owner = conclave_policy::owner_of_target(state, request.policy)?;
     let ready = match prepared.take().filter(|ready| *ready.owner() == owner) {
         Some(ready) => ready,
-        None => policy::prepare(request, &owner)?,
+        None => conclave_policy::prepare(request, &owner)?,
     };
     let mut comparison = Comparison::new(state, prepared.insert(ready));
     loop {

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use axum::body::Body;
+use conclave_domain::digest::sha256;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::time::Timestamp;
 use http::header::{AUTHORIZATION, HeaderValue};
@@ -18,7 +19,6 @@ use zeroize::Zeroizing;
 use crate::audit::AuditEvent;
 use crate::capacity::Share;
 use crate::credentials::access_token::{TokenError, VerifiedToken};
-use crate::digest::sha256;
 use crate::error::ApiError;
 use crate::http::limits;
 use crate::ports::StateVersion;

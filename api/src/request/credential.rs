@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use conclave_domain::id::{AccountName, RoleId};
+use conclave_domain::pki::acme::records::AcmeId;
 use conclave_domain::records::Digest;
-use conclave_domain::service_ca::acme::records::AcmeId;
 use conclave_domain::state::State;
 use zeroize::Zeroizing;
 

@@ -1,9 +1,9 @@
 //! The id of a request in responses, logs and audit records.
 
+use conclave_domain::digest::hex;
 use http::HeaderValue;
 
 use crate::credentials::random::unique_id;
-use crate::digest::hex;
 
 /// Longest request id accepted from a client.
 const BYTES_MAX: usize = 255;

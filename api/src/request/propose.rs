@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use conclave_domain::command::{self, Actor, Command, Envelope};
+use conclave_domain::digest::sha256;
 use conclave_domain::feature_level;
 use conclave_domain::id::RoleId;
 use conclave_domain::outcome::{self, Reply};
@@ -13,9 +14,8 @@ use zeroize::Zeroizing;
 
 use crate::credentials::api_keys::{api_key_digest, open_api_key};
 use crate::credentials::random::unique_id;
-use crate::digest::sha256;
 use crate::error::ApiError;
-use crate::ports::{ProposeError, Cipher};
+use crate::ports::{Cipher, ProposeError};
 use crate::request::context::RequestContext;
 use crate::request::run_to_end::Cancellation;
 use crate::services::Services;

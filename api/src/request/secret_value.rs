@@ -5,14 +5,14 @@
 #![expect(clippy::disallowed_methods, reason = "this is the module that opens values")]
 
 use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::pki::records::LeafId;
 use conclave_domain::rbac::Permit;
 use conclave_domain::records::{Digest, Fingerprint, Sealed, Version};
-use conclave_domain::service_ca::records::LeafId;
 
 use crate::credentials::api_keys::matches_digest;
 use crate::credentials::seal_labels::host_factory_token_label;
 use crate::error::ApiError;
-use crate::ports::{Secret, Cipher, View};
+use crate::ports::{Cipher, Secret, View};
 
 /// The branch whose variables configure authenticators and LDAP Sync.
 const SETTINGS_BRANCH: &str = "conjur/";

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_domain::service_ca::records::CaId;
+use conclave_domain::pki::records::CaId;
 use conclave_domain::time::Timestamp;
 use conclave_x509::Certificate;
 use http::StatusCode;
 
-use crate::certificates::port::CaCaller;
-use crate::certificates::port::CertificateIssuer;
+use crate::certificates::port::{CaCaller, CertificateIssuer};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::wire::time::whole_seconds;

@@ -114,8 +114,8 @@ async fn start_server() -> TestServer {
     server.load_policy("demo", POLICY).await;
     server.send_as("demo/admin", &Method::POST, "/secrets/demo/variable/x", "canary-4711").await;
     let factory: Id = "demo:host_factory:hf".parse().unwrap();
-    let vault = server.vault.load_full().unwrap();
-    let token = seal_api_key(&vault, &factory, "known-token").unwrap();
+    let cipher = server.cipher.load_full().unwrap();
+    let token = seal_api_key(&cipher, &factory, "known-token").unwrap();
     let create = Command::CreateHostFactoryTokens {
         factory,
         tokens: vec![token],

@@ -3,7 +3,7 @@
 
 use conclave_api::ports::Secret;
 use conclave_api::settings::{Settings, SettingsError, UserPasswords};
-use conclave_domain::policy::PolicyRules;
+use conclave_policy::PolicyRules;
 use http::{Method, StatusCode};
 
 use super::harness::{TestServer, basic_header};

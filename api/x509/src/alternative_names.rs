@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use conclave_domain::service_ca::names::SubjectName;
+use conclave_domain::pki::names::SubjectName;
 use x509_parser::extensions::GeneralName;
 
 /// Subject alternative names.

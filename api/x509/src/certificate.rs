@@ -1,8 +1,8 @@
 //! A parsed certificate.
 
 use aws_lc_rs::digest::{SHA256, digest};
-use conclave_domain::service_ca::profile::CertificateUsage;
-use conclave_domain::service_ca::records::Serial;
+use conclave_domain::ca_policy::profile::CertificateUsage;
+use conclave_domain::pki::records::Serial;
 use conclave_domain::time::Timestamp;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{ParsedExtension, X509Extension};

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use conclave_domain::service_ca::names::{SubjectName, stands_for};
+use conclave_domain::pki::names::{SubjectName, stands_for};
 use x509_parser::extensions::{self, GeneralName, GeneralSubtree};
 
 use crate::name::Name;

@@ -4,7 +4,7 @@
 //! This crate performs no I/O, reads no clock, and knows nothing about the cluster's state or its
 //! protocols. A certificate is issued through an [`Issuer`], which validates it against the issuer's
 //! [`Path`] before returning it. The rules for DNS names and SPIFFE IDs are in
-//! [`conclave_domain::service_ca::names`], because the log applies them too.
+//! [`conclave_domain::pki::names`], because the log applies them too.
 
 mod alternative_names;
 mod certificate;

@@ -4,8 +4,8 @@
 //! path length and name constraints of the root. They differ on self-issued certificates, which count
 //! towards the path length here as they do in Go. Certificate policies are not evaluated.
 
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::{CertificateUsage, KeyType};
+use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
+use conclave_domain::pki::names::SubjectName;
 use conclave_domain::time::Timestamp;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;

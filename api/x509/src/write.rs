@@ -2,9 +2,9 @@
 //! byte, because clients compare them that way.
 
 use aws_lc_rs::error::Unspecified;
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::{CertificateUsage, KeyType};
-use conclave_domain::service_ca::records::Serial;
+use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
+use conclave_domain::pki::names::SubjectName;
+use conclave_domain::pki::records::Serial;
 use conclave_domain::time::Timestamp;
 use time::OffsetDateTime;
 use yasna::models::{GeneralizedTime, ObjectIdentifier, UTCTime};

@@ -13,6 +13,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bytes::Bytes;
 use conclave::admin::client as admin;
 use conclave::admin::protocol::Request;
+use conclave_domain::digest::hex;
 use futures::{StreamExt as _, stream};
 use http::{Method, StatusCode};
 
@@ -205,10 +206,6 @@ impl CanaryIndex {
             self.forms.get(key)?.iter().find(hit).map(|(_, name)| Arc::clone(name))
         })
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |text, byte| text + &format!("{byte:02x}"))
 }
 
 #[cfg(test)]

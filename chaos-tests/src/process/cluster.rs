@@ -544,7 +544,7 @@ impl Cluster {
         let mut states = Vec::with_capacity(self.nodes.len());
         for node in &self.nodes {
             let hash = admin::state_hash(&node.spec.data()).await?;
-            let state_hash = decode_hex(&hash.state_hash)
+            let state_hash = conclave_domain::digest::unhex(&hash.state_hash)
                 .ok_or_else(|| HarnessError(format!("invalid state hash: {}", hash.state_hash)))?;
             states.push(NodeState { node: hash.node_id, applied: hash.applied, state_hash });
         }
@@ -606,17 +606,6 @@ fn find_text<'a>(value: &'a serde_json::Value, key: &str) -> Option<&'a str> {
         | serde_json::Value::Number(_)
         | serde_json::Value::String(_) => None,
     }
-}
-
-fn decode_hex(text: &str) -> Option<[u8; 32]> {
-    let mut bytes = [0; 32];
-    if text.len() != 64 || !text.is_ascii() {
-        return None;
-    }
-    for (at, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&text[2 * at..2 * at + 2], 16).ok()?;
-    }
-    Some(bytes)
 }
 
 fn status_summary(status: Option<&AdminStatus>) -> String {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_domain::certificates::{
+use conclave_domain::cluster_ca::{
     CLUSTER_CA, CertificateKey, CertificateOrigin, ROOT_CA, RenewalStatus,
 };
 use conclave_domain::command::Command;

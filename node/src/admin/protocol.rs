@@ -3,7 +3,8 @@
 
 use std::fmt;
 
-use conclave_domain::audit::{AuditHead, AuditRecord, hex, unhex};
+use conclave_domain::audit::{AuditHead, AuditRecord};
+use conclave_domain::digest::{hex, unhex};
 use conclave_domain::records::Digest;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroize;

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_domain::audit::hex;
 use conclave_domain::command::{Actor, Command};
+use conclave_domain::digest::hex;
 use conclave_domain::id::AccountName;
-use conclave_domain::policy::parse_range;
 use conclave_domain::time::Clock;
+use conclave_policy::parse_range;
 use conclave_raft::ChangeError;
 use conclave_raft::status::NodeState;
 use conclave_storage::seal::{AuditKey, Keyring};
@@ -22,23 +22,18 @@ use super::certificates::{
 use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL, NO_KEYRING, sealed_failure};
 use super::protocol::{self, Request, Response};
 use super::socket::{listen, reply};
-use crate::audit_events;
-use crate::audit_events::ClusterAuditEvent;
-use crate::backup;
+use crate::audit_events::{self, ClusterAuditEvent};
 use crate::bootstrap::create_account;
 use crate::certificates::plan;
 use crate::clock::SystemClock;
 use crate::exit::{Context, Exit, Failure};
-use crate::history;
-use crate::jobs;
-use crate::jobs::rotate_keyring;
-use crate::peer_client;
+use crate::jobs::{self, rotate_keyring};
 use crate::propose::propose;
 use crate::reload::reload;
 use crate::running_node::RunningNode;
-use crate::seed_service;
-use crate::seed_service::SeedRequest;
+use crate::seed_service::{self, SeedRequest};
 use crate::unseal::rewrap;
+use crate::{backup, history, peer_client};
 
 /// Most audit records, and bytes of them, in one response.
 const AUDIT_RECORDS_MAX: usize = 4096;

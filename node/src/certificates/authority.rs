@@ -1,8 +1,8 @@
 //! The cluster's certificate authority: creates roots and intermediates, and signs the certificates
 //! of nodes. Private keys are in plaintext here, only while something is being signed.
 
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::{CertificateUsage, KeyType};
+use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
+use conclave_domain::pki::names::SubjectName;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{
     Certificate, Issuer, Name, Path, PrivateKey, Purpose, Signer, Template, WriteError, file,

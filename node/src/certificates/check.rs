@@ -1,6 +1,6 @@
 //! Validates the certificates of nodes and of the cluster's CA against the trusted roots.
 
-use conclave_domain::service_ca::names::SubjectName;
+use conclave_domain::pki::names::SubjectName;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{Certificate, Path, Trust, file};
 

@@ -1,7 +1,7 @@
 //! Verifies imported certificates: puts the chain in order, and refuses with a reason what is
 //! invalid or what clients would not accept.
 
-use conclave_domain::service_ca::profile::CertificateUsage;
+use conclave_domain::ca_policy::profile::CertificateUsage;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{Certificate, Path, Trust, file, to_pem, verify_tls_server};
 

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use conclave_domain::audit::hex;
-use conclave_domain::certificates::{
+use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
+use conclave_domain::cluster_ca::{
     CLUSTER_CERT, CSR_PREFIX, CertificateKey, CertificateOrigin, CertificateRecord, EDGE_PREFIX,
     FOLLOWER_PREFIX, ROOT_CA, RenewalStatus,
 };
+use conclave_domain::digest::hex;
 use conclave_domain::records::ClusterMember;
-use conclave_domain::service_ca::profile::{CertificateUsage, KeyType};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_x509::Certificate;

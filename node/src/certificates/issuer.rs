@@ -1,6 +1,6 @@
 //! Issues certificates with the keys in the cluster's state, and opens private keys.
 
-use conclave_domain::certificates::{
+use conclave_domain::cluster_ca::{
     CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, Certificate, CertificateKey, CertificateOrigin,
     EDGE_PREFIX, FOLLOWER_PREFIX, ROOT_CA,
 };
@@ -16,8 +16,7 @@ use crate::certificates::authority::{
 };
 use crate::certificates::check::{check_host, parse_chain, path_of_ca};
 use crate::certificates::error::{CertificateError, refused};
-use crate::certificates::import;
-use crate::certificates::import::ImportedCertificate;
+use crate::certificates::import::{self, ImportedCertificate};
 pub use crate::certificates::new_certificate::NewCertificate;
 use crate::certificates::node_names::choose_peer_name;
 use crate::certificates::plan;
@@ -526,7 +525,7 @@ fn not_found(what: &str) -> CertificateError {
 
 #[cfg(test)]
 mod tests {
-    use conclave_domain::certificates::{CertificateRecord, RenewalStatus};
+    use conclave_domain::cluster_ca::{CertificateRecord, RenewalStatus};
     use conclave_domain::effect::{Effect, Row};
     use conclave_domain::records::ClusterMember;
     use conclave_storage::seal::{Keyring, RootKey};
@@ -545,7 +544,8 @@ mod tests {
     impl TestCluster {
         fn new() -> Self {
             let (root_key, keyring) = (RootKey::generate().unwrap(), Keyring::generate().unwrap());
-            let mut cluster = Self { state: State::new(), cipher: Cipher::new(&root_key, &keyring) };
+            let mut cluster =
+                Self { state: State::new(), cipher: Cipher::new(&root_key, &keyring) };
             let names = ["secrets.example.com".to_owned()];
             let certificates =
                 create_authority("c1", &names, &["n1.example.com".to_owned()], NOW).unwrap();

@@ -1,7 +1,7 @@
 //! A certificate of the cluster between its creation and its installation in the state.
 
-use conclave_domain::certificates::{Certificate, CertificateKey, CertificateOrigin};
-use conclave_storage::seal::{Secret, Cipher};
+use conclave_domain::cluster_ca::{Certificate, CertificateKey, CertificateOrigin};
+use conclave_storage::seal::{Cipher, Secret};
 use conclave_x509::WriteError;
 
 use super::authority::CertificateWithKey;

@@ -1,6 +1,6 @@
 //! Keeps the names of nodes within the name constraints of the cluster's CA.
 
-use conclave_domain::certificates::{CLUSTER_CA, CLUSTER_CERT};
+use conclave_domain::cluster_ca::{CLUSTER_CA, CLUSTER_CERT};
 use conclave_domain::records::ClusterMember;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;

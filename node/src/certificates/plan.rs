@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use conclave_domain::certificates::{
+use conclave_domain::cluster_ca::{
     CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, Certificate, CertificateKey, CertificateOrigin,
     CertificateRecord, FOLLOWER_PREFIX, ROOT_CA, RenewalStatus,
 };

@@ -1,7 +1,7 @@
 //! The contents of certificates: names, usages and validity of roots, intermediates and leaves. No
 //! keys and no clock.
 
-use conclave_domain::service_ca::names::SubjectName;
+use conclave_domain::pki::names::SubjectName;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{Certificate, Name};
 

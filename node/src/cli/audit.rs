@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use conclave_domain::audit::{AuditChainError, AuditCheckpoint, AuditRecord, ChainVerifier, unhex};
+use conclave_domain::audit::{AuditChainError, AuditCheckpoint, AuditRecord, ChainVerifier};
+use conclave_domain::digest::unhex;
 use conclave_storage::seal::is_checkpoint_signed;
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -15,8 +16,7 @@ use tokio::time::sleep;
 use super::config_arg::ConfigArg;
 use super::output::{OutputFormat, check_write, print, print_note};
 use crate::admin::client;
-use crate::audit_export;
-use crate::audit_export::VerifiedChain;
+use crate::audit_export::{self, VerifiedChain};
 use crate::exit::{Context, Exit, Failure};
 use crate::text::Text;
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use conclave_domain::certificates::{CLUSTER_CA, CLUSTER_CERT, ROOT_CA};
+use conclave_domain::cluster_ca::{CLUSTER_CA, CLUSTER_CERT, ROOT_CA};
 use serde_json::json;
 
 use super::config_arg::ConfigArg;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use conclave_domain::policy::parse_range;
+use conclave_policy::parse_range;
 use serde_json::json;
 
 use super::cluster_history;
@@ -15,14 +15,12 @@ use super::output::{OutputFormat, print_note, refuse_journal};
 use super::unseal::PassphraseArg;
 use crate::admin::client;
 use crate::admin::protocol::{AdminStatus, MemberStatus, Request, Response};
-use crate::bootstrap;
 use crate::client::input;
 use crate::config::validate_node_name;
 use crate::exit::{Context, Exit, Failure};
-use crate::join;
-use crate::recover;
 use crate::seed::{Seed, SeedRole};
 use crate::text::Text;
+use crate::{bootstrap, join, recover};
 
 /// What the operator does with a cluster.
 #[derive(Debug, Subcommand)]

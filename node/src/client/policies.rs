@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use conclave_domain::{policy, text};
+use conclave_domain::text;
 use reqwest::{Method, StatusCode};
 use zeroize::Zeroizing;
 
@@ -140,7 +140,7 @@ fn read_policy(args: &PolicyLoadArgs) -> Result<Zeroizing<Vec<u8>>, Failure> {
 /// The parent branch, if the text declares only the branch itself, like the output of [`show`]. Such a text must
 /// be loaded into the parent.
 pub(super) fn parent_branch<'b>(branch: &'b str, text: &[u8]) -> Option<&'b str> {
-    let id = policy::single_policy_id(std::str::from_utf8(text).ok()?)?;
+    let id = conclave_policy::single_policy_id(std::str::from_utf8(text).ok()?)?;
     match branch.strip_suffix(id.as_str())? {
         "" if branch == ROOT => None,
         "" => Some(ROOT),

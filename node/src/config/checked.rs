@@ -8,10 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use conclave_api::settings::ConsoleSettings;
-use conclave_domain::feature_level;
-use conclave_domain::policy::PolicyRules;
-use conclave_domain::policy::effective::RenderLimits;
-use conclave_domain::text;
+use conclave_domain::{feature_level, text};
+use conclave_policy::PolicyRules;
+use conclave_policy::effective::RenderLimits;
 use conclave_raft::ConfigError as RaftError;
 
 use super::api::{ApiConfig, validate_api};

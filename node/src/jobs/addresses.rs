@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_domain::certificates::CLUSTER_CERT;
+use conclave_domain::cluster_ca::CLUSTER_CERT;
 use tokio::time::timeout;
 
 use crate::running_node::RunningNode;

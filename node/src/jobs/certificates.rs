@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_domain::certificates::{
+use conclave_domain::cluster_ca::{
     CLUSTER_CERT, CertificateKey, EDGE_PREFIX, FOLLOWER_PREFIX, ROOT_CA, RenewalStatus,
 };
 use conclave_domain::command::Command;
@@ -21,8 +21,7 @@ use crate::certificates::inventory::{
     CertificateReport, LoadedCertificates, REPORT_TTL, ReportSnapshot, fingerprint,
     list_certificates,
 };
-use crate::certificates::issuer;
-use crate::certificates::issuer::{ClusterIssuer, NewCertificate};
+use crate::certificates::issuer::{self, ClusterIssuer, NewCertificate};
 use crate::certificates::plan::{self, CertificateStep};
 use crate::certificates::report_schedule::ReportSchedule;
 use crate::certificates::template::BACKDATE_MS;

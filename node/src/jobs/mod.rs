@@ -12,6 +12,7 @@ mod audit_outputs;
 mod audit_sink;
 mod autopilot;
 mod certificates;
+mod cipher;
 mod disk_space;
 mod ldap_sync;
 pub(crate) mod member_monitor;
@@ -21,7 +22,6 @@ pub(crate) mod reseal_progress;
 pub(crate) mod rotation;
 mod service_cas;
 mod sweep;
-mod cipher;
 
 pub use addresses::remember_addresses;
 pub use audit::{maintain_audit_chain, ship_audit};
@@ -31,6 +31,7 @@ pub use autopilot::autopilot;
 pub use certificates::{
     install as install_certificates, load as load_certificates, renew as renew_certificates,
 };
+pub use cipher::open_cipher;
 pub use disk_space::{cluster_disk_space, watch_disk_space};
 pub(crate) use ldap_sync::ldap_sync;
 pub use member_monitor::{MemberHealth, MemberMonitor};
@@ -41,4 +42,3 @@ pub(crate) use rotation::rotation;
 pub use rotation::rotations::Rotations;
 pub(crate) use service_cas::service_cas;
 pub use sweep::sweep;
-pub use cipher::open_cipher;

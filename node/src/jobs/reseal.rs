@@ -12,7 +12,7 @@ use conclave_domain::records::{ResealedValue, Sealed, SealedLocation};
 use conclave_domain::state::State;
 use conclave_raft::status::NodeState;
 use conclave_storage::StateStore;
-use conclave_storage::seal::{Keyring, Cipher};
+use conclave_storage::seal::{Cipher, Keyring};
 use tokio::time::sleep;
 
 use crate::exit::{Context, Exit, Failure};

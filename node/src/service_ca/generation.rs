@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api::certificates::port::{CaCaller, CaError};
+use conclave_domain::ca_policy::profile::KeyType;
+use conclave_domain::pki::command::CaCommand;
+use conclave_domain::pki::records::{CaId, CrossCertificate, GenerationId, SigningMaterial};
 use conclave_domain::records::Sealed;
-use conclave_domain::service_ca::command::CaCommand;
-use conclave_domain::service_ca::profile::KeyType;
-use conclave_domain::service_ca::records::{CaId, CrossCertificate, GenerationId, SigningMaterial};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_x509::file::stored_certificates;

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use conclave_api::certificates::port::{CaError, IssueOrder, KeySource, Lifetime};
 use conclave_domain::outcome::Rejection;
-use conclave_domain::service_ca::certificate_command::CertificateCommand;
-use conclave_domain::service_ca::command::{CaCommand, KeptKey};
-use conclave_domain::service_ca::issuance::{Issuance, KeyDigest, Protocol, SignedCertificate};
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::records::{CertificateId, LeafId};
+use conclave_domain::pki::certificate_command::CertificateCommand;
+use conclave_domain::pki::command::{CaCommand, KeptKey};
+use conclave_domain::pki::issuance::{Issuance, KeyDigest, Protocol, SignedCertificate};
+use conclave_domain::pki::names::SubjectName;
+use conclave_domain::pki::records::{CertificateId, LeafId};
 use conclave_domain::time::Timestamp;
 use conclave_x509::{
     Certificate, Issuer, Name, Path, PathError, PrivateKey, PublicKey, Purpose, Template,

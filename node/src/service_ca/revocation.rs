@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use conclave_api::certificates::port::{CaCaller, CaError};
-use conclave_domain::service_ca::certificate_command::CertificateCommand;
-use conclave_domain::service_ca::command::CaCommand;
-use conclave_domain::service_ca::issuance::Protocol;
-use conclave_domain::service_ca::records::{
+use conclave_domain::pki::certificate_command::CertificateCommand;
+use conclave_domain::pki::command::CaCommand;
+use conclave_domain::pki::issuance::Protocol;
+use conclave_domain::pki::records::{
     CertificateId, GenerationId, RevocationList, Serial, SigningMaterial,
 };
 use conclave_domain::state::State;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use conclave_domain::service_ca::records::{CaGeneration, CaId, GenerationId, GenerationStatus};
-use conclave_domain::service_ca::trust::{retention, retention_state, root_of};
+use conclave_domain::ca_policy::trust::{retention, retention_state, root_of};
+use conclave_domain::pki::records::{CaGeneration, CaId, GenerationId, GenerationStatus};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 

@@ -4,12 +4,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use conclave_api::certificates::port::{
-    CaCaller, CaError, CertificateIssuer, ConfigurationOrder, IssueOrder, IssueResult,
-    KeySource, TokenOrder,
+    CaCaller, CaError, CertificateIssuer, ConfigurationOrder, IssueOrder, IssueResult, KeySource,
+    TokenOrder,
 };
 use conclave_domain::id::ResourceId;
-use conclave_domain::service_ca::certificate_command::CertificateCommand;
-use conclave_domain::service_ca::records::{CaId, CertificateId};
+use conclave_domain::pki::certificate_command::CertificateCommand;
+use conclave_domain::pki::records::{CaId, CertificateId};
 use conclave_x509::{Certificate, PrivateKey};
 use futures::future::BoxFuture;
 use metrics::counter;

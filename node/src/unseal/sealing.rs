@@ -1,7 +1,8 @@
 //! Creates and opens master keys with each method. The parameters are in `unseal.json`
 //! ([`SealConfig`]).
 
-use conclave_domain::audit::{hex, unhex};
+use conclave_domain::digest::unhex_vec;
+use conclave_domain::digest::{hex, unhex};
 use conclave_storage::seal::{MasterKey, PASSPHRASE_CHARS_MIN, PassphraseParams, Secret};
 use serde::{Deserialize, Serialize};
 
@@ -289,16 +290,6 @@ fn missing_secret(what: &str) -> Failure {
 fn damaged_config(what: &str) -> Failure {
     let text = format!("unseal.json is damaged: {what}; restore it from a backup");
     Failure::new(Exit::Fault, text)
-}
-
-fn unhex_vec(text: &str) -> Option<Vec<u8>> {
-    if !text.is_ascii() || !text.len().is_multiple_of(2) {
-        return None;
-    }
-    (0..text.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok())
-        .collect()
 }
 
 #[cfg(test)]

@@ -62,7 +62,7 @@ impl Fixture {
             roots: certificates(&self.seed.root_pem),
             names: vec![peer_name(&self.seed.cluster_id)],
         };
-        let cluster = conclave_domain::audit::unhex(&self.seed.cluster_id).unwrap();
+        let cluster = conclave_domain::digest::unhex(&self.seed.cluster_id).unwrap();
         let node_id = self.joined.node_id;
         let identity = Identity { cluster, node_id, key, disk_state: Bytes::new() };
         let settings = QuicSettings::new(self.config.peer.listen, [7; 32]);

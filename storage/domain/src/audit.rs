@@ -15,12 +15,11 @@
 mod texts;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt::Write as _;
 
 use aws_lc_rs::digest::{SHA256, digest};
 
 pub use self::texts::{AuditTexts, BATCH_BYTES_MAX, BATCH_RECORDS_MAX, InvalidAuditTexts};
-use crate::digest::Digest;
+use crate::digest::{Digest, hex, unhex};
 use crate::time::Timestamp;
 
 /// Version of the hash and of gap and checkpoint texts.
@@ -337,27 +336,6 @@ impl ChainVerifier {
         }
         Ok(())
     }
-}
-
-/// Lower-case hex digits.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(2 * bytes.len()), |mut text, byte| {
-        // Writing to a string cannot fail.
-        let _infallible = write!(text, "{byte:02x}");
-        text
-    })
-}
-
-/// Bytes from lower-case hex digits.
-pub fn unhex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let mut bytes = [0; N];
-    if text.len() != 2 * N || !text.bytes().all(|c| matches!(c, b'0'..=b'9' | b'a'..=b'f')) {
-        return None;
-    }
-    for (byte, offset) in bytes.iter_mut().zip((0..).step_by(2)) {
-        *byte = u8::from_str_radix(&text[offset..offset + 2], 16).ok()?;
-    }
-    Some(bytes)
 }
 
 #[cfg(test)]

@@ -2,15 +2,15 @@
 //! applied both to the database and to [`crate::state::State`], which therefore agree.
 
 use crate::audit::{AuditBlock, AuditHead};
-use crate::certificates::{CertificateKey, CertificateRecord};
+use crate::cluster_ca::{CertificateKey, CertificateRecord};
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::pki::rows::{CaRow, CaRowKey};
 use crate::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, HostFactoryToken,
     Issuer, IssuerKey, JoinToken, Membership, MembershipKey, Permission, PermissionKey,
     PolicyVersion, RequestId, Resource, Role, Sealed, SecretVersion, StoredReply, Version,
     WrappedKeyring,
 };
-use crate::service_ca::rows::{CaRow, CaRowKey};
 use crate::time::LogIndex;
 
 /// One record with its key. The key fields come first.

@@ -12,7 +12,7 @@
 //! has reached their level, so no member ever sees one that it does not know.
 
 use crate::command::{Actor, Command, Envelope};
-use crate::service_ca::command::CaCommand;
+use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
 pub const NEWEST: u32 = 9;

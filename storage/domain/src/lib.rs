@@ -1,12 +1,10 @@
-//! Domain logic of Conclave as pure code: no async, clock, randomness, files, sockets or database.
+//! The rules of Conclave as pure code: the state, permissions, and what each command does. This crate must
+//! not know about time sources, randomness, files, sockets, the database, HTTP, or the syntax of policies.
 //!
-//! Suggested reading order: [`id`] and [`time`], [`records`] (the rows of the state), [`state`]
-//! (the state in memory and its queries), [`rbac`] (permissions), [`access`] and [`access_change`]
-//! (why a role has one, and what a plan changes about that), [`command`] (requests in the
-//! log), [`decide`] (command to events, or a rejection), [`event`], [`evolve`] (event to effects),
-//! [`effect`] (writes), [`host_factory`] (hosts that enrol themselves), [`policy`] (policy text to
-//! events), [`audit`] (the audit hash chain), [`service_ca`] (certificates for services). [`codec`] holds what the binary formats share,
-//! [`text`] detects the encoding of text files.
+//! Read it in this order: [`id`] and [`records`] (the rows), [`state`] (the rows in memory), [`rbac`]
+//! (permissions), [`command`], [`decide`] (from a command to events), [`event`], and [`evolve`] (from an event
+//! to writes). [`cluster_ca`] has the rows of the cluster's own certificates, and [`pki`] those of the CAs
+//! for services.
 //!
 //! Invariants: `decide` and `evolve` depend only on their arguments, so every node that applies the
 //! same log has the same state; a rejected command changes nothing; permissions are checked again
@@ -16,7 +14,8 @@ pub mod access;
 pub mod access_change;
 pub mod audit;
 pub mod budget;
-pub mod certificates;
+pub mod ca_policy;
+pub mod cluster_ca;
 pub mod codec;
 pub mod command;
 pub mod decide;
@@ -28,15 +27,25 @@ pub mod evolve;
 pub mod feature_level;
 pub mod host_factory;
 pub mod id;
+pub mod issuer;
 pub mod nesting;
 pub mod outcome;
 mod persistent;
-pub mod policy;
+pub mod pki;
 pub mod rbac;
 pub mod records;
 mod sealed;
-pub mod service_ca;
 pub mod spelling;
 pub mod state;
 pub mod text;
 pub mod time;
+
+#[doc(hidden)]
+pub use cluster_ca as certificates;
+
+/// The former path of [`pki`] and [`ca_policy`].
+#[doc(hidden)]
+pub mod service_ca {
+    pub use crate::ca_policy::*;
+    pub use crate::pki::*;
+}

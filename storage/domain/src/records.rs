@@ -7,11 +7,11 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use zeroize::Zeroize;
 
-use crate::certificates::key::CertificateKey;
+use crate::cluster_ca::key::CertificateKey;
 pub use crate::digest::Digest;
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::pki::rows::CaSecret;
 pub use crate::sealed::Sealed;
-use crate::service_ca::rows::CaSecret;
 use crate::time::{LogIndex, Timestamp};
 
 /// A keyed digest of a secret value. Equal values of one resource have equal fingerprints; without

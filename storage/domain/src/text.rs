@@ -5,10 +5,23 @@ use std::borrow::Cow;
 
 use zeroize::Zeroizing;
 
-use crate::policy::SourceLocation;
-
 /// How many characters before an invalid byte an error message shows.
 const CONTEXT_CHARS_MAX: usize = 40;
+
+/// A location in a text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SourceLocation {
+    /// Line, counted from 1.
+    pub line: u32,
+    /// Column in characters, counted from 1.
+    pub column: u32,
+}
+
+impl std::fmt::Display for SourceLocation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}:{}", self.line, self.column)
+    }
+}
 
 /// The location of the first character that is neither valid UTF-8 nor UTF-16.
 ///

@@ -5,7 +5,7 @@
 #[expect(dead_code, reason = "each test binary uses its part")]
 mod support;
 
-use conclave_domain::certificates::{
+use conclave_domain::cluster_ca::{
     CLUSTER_CA, CLUSTER_CERT, Certificate, CertificateKey, CertificateOrigin, RenewalStatus,
 };
 use conclave_domain::command::{Actor, Command};
@@ -211,7 +211,7 @@ fn reinitialized_cluster_has_one_voter_and_no_join_tokens_or_follower_certificat
     let mut fixture = CertificateFixture::new();
     let member = |name: &str, role| support::member(name, role);
     let admit = |member| Command::AdmitMember { token: None, member };
-    let follower = format!("{}readers", conclave_domain::certificates::FOLLOWER_PREFIX);
+    let follower = format!("{}readers", conclave_domain::cluster_ca::FOLLOWER_PREFIX);
     assert!(fixture.execute(Actor::Node, admit(member("one", Voter))).is_ok());
     let token = JoinToken { name: "two".to_owned(), ..support::join_token("two") };
     for seed in [3, 4] {

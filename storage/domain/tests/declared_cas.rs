@@ -6,6 +6,9 @@
 #[expect(dead_code, reason = "each test binary uses its part")]
 mod support;
 
+use conclave_domain::ca_policy::profile::{CertificateUsage, Profile};
+use conclave_domain::ca_policy::review;
+use conclave_domain::command::LoadMode;
 use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::effect::{Effect, Row, RowKey};
 use conclave_domain::event::Event;
@@ -13,22 +16,19 @@ use conclave_domain::evolve::execute;
 use conclave_domain::feature_level;
 use conclave_domain::id::RoleId;
 use conclave_domain::outcome::{Outcome, Rejection};
-use conclave_domain::policy::LoadMode;
+use conclave_domain::pki::acme::command::{AcmeCommand, Nonce};
+use conclave_domain::pki::acme::records::{AcmeAccount, AcmeBinding, AcmeId};
+use conclave_domain::pki::certificate_command::{
+    CertificateCommand, DeclaredMaterial, DeclaredValue,
+};
+use conclave_domain::pki::command::CaCommand;
+use conclave_domain::pki::issuance::{Issuance, KeyDigest, Protocol, SignedCertificate};
+use conclave_domain::pki::records::{
+    CaConfig, CaId, CertificateId, GenerationId, RevocationList, Serial,
+};
 use conclave_domain::records::{
     Annotation, Permission, PermissionKey, RequestId, Resource, Role, Sealed,
 };
-use conclave_domain::service_ca::acme::command::{AcmeCommand, Nonce};
-use conclave_domain::service_ca::acme::records::{AcmeAccount, AcmeBinding, AcmeId};
-use conclave_domain::service_ca::certificate_command::{
-    CertificateCommand, DeclaredMaterial, DeclaredValue,
-};
-use conclave_domain::service_ca::command::CaCommand;
-use conclave_domain::service_ca::issuance::{Issuance, KeyDigest, Protocol, SignedCertificate};
-use conclave_domain::service_ca::profile::{CertificateUsage, Profile};
-use conclave_domain::service_ca::records::{
-    CaConfig, CaId, CertificateId, GenerationId, RevocationList, Serial,
-};
-use conclave_domain::service_ca::review;
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 use support::service_ca::signing_material;

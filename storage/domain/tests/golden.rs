@@ -18,11 +18,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use conclave_domain::codec::DecodeError;
-use conclave_domain::command::Command;
-use conclave_domain::event::Event;
+use conclave_domain::command::{self, Command};
+use conclave_domain::event::{self, Event};
+use conclave_domain::outcome;
+use conclave_domain::pki::command::{CaCommand, CaEvent};
 use conclave_domain::records::{ResealedValue, SealedLocation};
-use conclave_domain::service_ca::command::{CaCommand, CaEvent};
-use conclave_domain::{command, event, outcome};
 use support::{
     ACME_COMMANDS, ACME_EVENTS, CA_COMMANDS, CA_EVENTS, CERTIFICATE_COMMANDS, CERTIFICATE_EVENTS,
     COMMANDS, EVENTS, OUTCOMES, REJECTIONS, acme_command_name, acme_event_name, ca_command_name,

@@ -9,12 +9,12 @@ use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::evolve::execute;
 use conclave_domain::id::{ResourceKind, RoleId};
 use conclave_domain::outcome::{Outcome, Rejection};
-use conclave_domain::records::{RequestId, Sealed};
-use conclave_domain::service_ca::command::{CaCommand, KeptKey};
-use conclave_domain::service_ca::issuance::SignedCertificate;
-use conclave_domain::service_ca::records::{
+use conclave_domain::pki::command::{CaCommand, KeptKey};
+use conclave_domain::pki::issuance::SignedCertificate;
+use conclave_domain::pki::records::{
     CaConfig, CertificateId, GenerationId, GenerationStatus, LeafId, RevocationList, Serial,
 };
+use conclave_domain::records::{RequestId, Sealed};
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 use support::service_ca::{ca_id, signing_material};

@@ -2,15 +2,15 @@
 //!
 //! The first byte of a key is its table. Ids contain no NUL, so NUL separates the parts of a key.
 
-use conclave_domain::certificates::CertificateKey;
+use conclave_domain::cluster_ca::CertificateKey;
 use conclave_domain::effect::RowKey;
 use conclave_domain::id::{AccountName, ResourceId};
+use conclave_domain::pki::acme::records::AcmeId;
+use conclave_domain::pki::records::{CaId, CertificateId};
+use conclave_domain::pki::rows::CaRowKey;
 use conclave_domain::records::{
     Digest, IssuerKey, MembershipKey, PermissionKey, RequestId, SECRET_VERSIONS_KEPT, Version,
 };
-use conclave_domain::service_ca::acme::records::AcmeId;
-use conclave_domain::service_ca::records::{CaId, CertificateId};
-use conclave_domain::service_ca::rows::CaRowKey;
 use conclave_domain::time::LogIndex;
 
 /// The tables, by the first byte of their keys.

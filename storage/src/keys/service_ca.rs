@@ -2,12 +2,12 @@
 //! changes.
 
 use conclave_domain::id::AccountName;
-use conclave_domain::service_ca::acme::records::{AcmeId, SpentId};
-use conclave_domain::service_ca::issuance::JwtKeyId;
-use conclave_domain::service_ca::records::{
+use conclave_domain::pki::acme::records::{AcmeId, SpentId};
+use conclave_domain::pki::issuance::JwtKeyId;
+use conclave_domain::pki::records::{
     CaId, CertificateId, GenerationId, IntentionId, LeafId, Serial,
 };
-use conclave_domain::service_ca::rows::CaRow;
+use conclave_domain::pki::rows::CaRow;
 
 use super::layout::Table;
 use super::parser::{Parser, put};

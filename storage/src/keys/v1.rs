@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use conclave_domain::audit::{AuditBlock, AuditHead, AuditTexts};
-use conclave_domain::certificates::{
+use conclave_domain::cluster_ca::{
     Certificate, CertificateKey, CertificateOrigin, CertificateRecord, RenewalStatus,
 };
 use conclave_domain::effect::Row;

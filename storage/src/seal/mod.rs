@@ -16,17 +16,17 @@
 
 mod aead;
 mod audit_key;
+mod cipher;
 mod keyring;
 mod master;
 mod passphrase;
 mod secret;
 mod stream;
-mod cipher;
 
 pub use audit_key::{AuditKey, is_checkpoint_signed};
+pub use cipher::{Cipher, KeyringSource, RotationBytes, SEALS_PER_GENERATION_MAX};
 pub use keyring::{Keyring, RootKey};
 pub use master::MasterKey;
 pub use passphrase::{PASSPHRASE_CHARS_MIN, PassphraseParams};
 pub use secret::Secret;
 pub(crate) use stream::{CHUNK_BYTES, ChunkCipher, OpenedChunk, TAG_BYTES};
-pub use cipher::{KeyringSource, RotationBytes, SEALS_PER_GENERATION_MAX, Cipher};

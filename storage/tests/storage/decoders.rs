@@ -2,7 +2,7 @@
 
 use conclave_domain::records::Sealed;
 use conclave_domain::records::Version;
-use conclave_storage::seal::{Keyring, MasterKey, RootKey, Secret, Cipher};
+use conclave_storage::seal::{Cipher, Keyring, MasterKey, RootKey, Secret};
 use conclave_storage::snapshot::ManifestFile;
 use conclave_storage::{AppliedMark, Manifest, keys};
 use proptest::collection::vec;

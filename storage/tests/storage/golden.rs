@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use conclave_domain::audit::{AuditBlock, AuditHead, AuditTexts};
-use conclave_domain::certificates::{
+use conclave_domain::cluster_ca::{
     Certificate, CertificateKey, CertificateOrigin, CertificateRecord, RenewalStatus,
 };
 use conclave_domain::effect::{Row, RowKey};

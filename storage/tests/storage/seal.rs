@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use conclave_domain::id::ResourceKind;
 use conclave_domain::records::{Sealed, Version, WrappedKeyring};
 use conclave_storage::StorageError;
-use conclave_storage::seal::{Keyring, MasterKey, RootKey, Secret, Cipher};
+use conclave_storage::seal::{Cipher, Keyring, MasterKey, RootKey, Secret};
 
 use crate::fixtures::{id, variable};
 use crate::golden::{hex, unhex};

@@ -1,22 +1,22 @@
 //! A row of every table of service CAs.
 
+use conclave_domain::ca_policy::profile::ChallengeType;
 use conclave_domain::id::ResourceKind;
-use conclave_domain::records::Sealed;
-use conclave_domain::service_ca::acme::records::{
+use conclave_domain::pki::acme::records::{
     AcmeAccount, AcmeAuthorization, AcmeBinding, AcmeId, AcmeIdentifier, AcmeOrder,
     AuthorizationStatus, ChallengeError, SpentId,
 };
-use conclave_domain::service_ca::issuance::{
+use conclave_domain::pki::issuance::{
     Declaration, DeclaredCertificate, Issuance, JwtKey, JwtKeyId, KeyDigest, Protocol,
     SigningRequest,
 };
-use conclave_domain::service_ca::profile::ChallengeType;
-use conclave_domain::service_ca::records::{
+use conclave_domain::pki::records::{
     CaConfig, CaFailure, CaGeneration, CaId, CertificateId, CrossCertificate, GenerationId,
     GenerationStatus, Intention, IntentionId, IssuedCertificate, Leaf, LeafId, Revocation,
     RevocationList, Serial, ServiceCa, SigningMaterial,
 };
-use conclave_domain::service_ca::rows::CaRow;
+use conclave_domain::pki::rows::CaRow;
+use conclave_domain::records::Sealed;
 use conclave_domain::time::{LogIndex, Timestamp};
 
 use crate::fixtures::{account, id};

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::CertificateUsage;
+use conclave_domain::ca_policy::profile::CertificateUsage;
+use conclave_domain::pki::names::SubjectName;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{
     Certificate, Issuer, Name, PathError, Purpose, Template, Trust, file, new_serial,

@@ -1,8 +1,8 @@
 //! Parses the certificate request that a client in a pod sends to `authn-k8s`. Pure.
 
+use conclave_domain::ca_policy::profile::KeyType;
 use conclave_domain::id::{AccountName, RoleId};
-use conclave_domain::service_ca::names::{SpiffeId, SubjectName};
-use conclave_domain::service_ca::profile::KeyType;
+use conclave_domain::pki::names::{SpiffeId, SubjectName};
 use conclave_x509::{AlternativeNames, Csr, Name, PublicKey};
 
 use crate::authn::attempt::{Denied, host_from_login};

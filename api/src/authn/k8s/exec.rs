@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use conclave_domain::digest::hex;
 use futures::{SinkExt, StreamExt};
 use http::header::{CONNECTION, HOST, SEC_WEBSOCKET_PROTOCOL, UPGRADE};
 use http::{HeaderValue, Request, StatusCode};
@@ -25,7 +26,6 @@ use super::certificate_request::PodName;
 use super::client::{KubernetesClient, gateway_error};
 use crate::authn::attempt::Denied;
 use crate::credentials::random::fill_random;
-use crate::digest::hex;
 use crate::error::ApiError;
 use crate::outbound::{BoxedStream, OutboundClient, OutboundError, Target};
 

@@ -6,13 +6,14 @@
 //! what another one issued, and for which service, and clients cannot make up their own.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
+use conclave_domain::digest::hex;
+use conclave_domain::digest::unhex;
 use conclave_domain::id::ResourceId;
 use conclave_domain::time::Timestamp;
 use zeroize::Zeroizing;
 
 use crate::authn::attempt::Denied;
 use crate::credentials::random::fill_random;
-use crate::digest::hex;
 use crate::error::ApiError;
 use crate::ports::Cipher;
 
@@ -59,7 +60,7 @@ impl LoginState {
         nonce: &str,
         now: Timestamp,
     ) -> Result<Self, Denied> {
-        let handle = decode_hex(nonce).and_then(|bytes| bytes.first_chunk().copied());
+        let handle = unhex::<SECRET_BYTES>(nonce).and_then(|bytes| bytes.first_chunk().copied());
         let known =
             handle.map(|handle: [u8; SEED_BYTES]| (handle, Self::derive(cipher, service, handle)));
         let Some((handle, known)) =
@@ -100,17 +101,6 @@ pub(super) fn constant_time_eq(known: &str, presented: &str) -> bool {
 
 fn seconds(at: Timestamp) -> u32 {
     u32::try_from(at.seconds()).unwrap_or(u32::MAX)
-}
-
-fn decode_hex(text: &str) -> Option<[u8; SECRET_BYTES]> {
-    let mut bytes = [0; SECRET_BYTES];
-    if text.len() != SECRET_BYTES * 2 || !text.is_ascii() {
-        return None;
-    }
-    for (at, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(text.get(at * 2..at * 2 + 2)?, 16).ok()?;
-    }
-    Some(bytes)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use conclave_domain::command::Actor;
+use conclave_domain::digest::sha256;
 use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::rbac::admin_role;
 use http::StatusCode;
@@ -11,7 +12,6 @@ use zeroize::Zeroizing;
 
 use crate::credentials::api_keys::{new_account, open_api_key};
 use crate::credentials::error::CredentialError;
-use crate::digest::sha256;
 use crate::error::ApiError;
 use crate::ports::Cipher;
 use crate::request::context::RequestContext;

@@ -1,8 +1,8 @@
 //! `new-account`, `account/{id}` and `key-change`.
 
 use conclave_domain::id::RoleId;
-use conclave_domain::service_ca::acme::command::AcmeCommand;
-use conclave_domain::service_ca::acme::records::{AcmeAccount, AcmeId};
+use conclave_domain::pki::acme::command::AcmeCommand;
+use conclave_domain::pki::acme::records::{AcmeAccount, AcmeId};
 use http::StatusCode;
 use http::header::LOCATION;
 use serde::Deserialize;

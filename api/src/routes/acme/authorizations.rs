@@ -1,12 +1,12 @@
 //! `authorization/{order}/{place}` and `challenge/{order}/{place}/{type}`. A proof is looked for while the
 //! client waits, so that no node has to remember it.
 
+use conclave_domain::ca_policy::profile::{ChallengeType, Profile};
 use conclave_domain::feature_level;
-use conclave_domain::service_ca::acme::command::AcmeCommand;
-use conclave_domain::service_ca::acme::records::{
+use conclave_domain::pki::acme::command::AcmeCommand;
+use conclave_domain::pki::acme::records::{
     AcmeAuthorization, AcmeId, AcmeOrder, AuthorizationStatus, ChallengeError, OrderStatus,
 };
-use conclave_domain::service_ca::profile::{ChallengeType, Profile};
 use serde::Deserialize;
 
 use super::documents::{

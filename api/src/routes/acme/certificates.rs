@@ -1,7 +1,7 @@
 //! `certificate/{order}` and `revoke-cert`.
 
 use conclave_domain::outcome::Rejection;
-use conclave_domain::service_ca::records::{CertificateId, GenerationId};
+use conclave_domain::pki::records::{CertificateId, GenerationId};
 use conclave_x509::{Certificate, pem};
 use http::StatusCode;
 use serde::Deserialize;

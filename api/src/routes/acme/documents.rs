@@ -1,9 +1,9 @@
 //! Orders, authorizations and challenges as documents.
 
-use conclave_domain::service_ca::acme::records::{
+use conclave_domain::ca_policy::profile::ChallengeType;
+use conclave_domain::pki::acme::records::{
     AcmeAuthorization, AcmeIdentifier, AcmeOrder, AuthorizationStatus, OrderStatus,
 };
-use conclave_domain::service_ca::profile::ChallengeType;
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue, LINK, LOCATION};

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use conclave_domain::outcome::Rejection;
-use conclave_domain::service_ca::acme::command::COMPLETED;
-use conclave_domain::service_ca::acme::records::{AcmeIdentifier, OrderStatus};
-use conclave_domain::service_ca::issuance::Protocol;
-use conclave_domain::service_ca::names::SubjectName;
+use conclave_domain::pki::acme::command::COMPLETED;
+use conclave_domain::pki::acme::records::{AcmeIdentifier, OrderStatus};
+use conclave_domain::pki::issuance::Protocol;
+use conclave_domain::pki::names::SubjectName;
 use conclave_x509::Csr;
 use http::StatusCode;
 use serde::Deserialize;
@@ -16,8 +16,7 @@ use super::grants::check;
 use super::orders::{check_not_after, find_order, replaces_text};
 use super::signed::{add_event, caller_of, rejected, take_from_account};
 use crate::acme::problem::{problem, unauthorized};
-use crate::certificates::port::CaError;
-use crate::certificates::port::{IssueOrder, KeySource, Lifetime};
+use crate::certificates::port::{CaError, IssueOrder, KeySource, Lifetime};
 use crate::certificates::rules;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;

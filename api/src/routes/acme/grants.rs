@@ -1,7 +1,7 @@
 //! What the host of an account may have by the profile in the path.
 
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::ChallengeType;
+use conclave_domain::ca_policy::profile::ChallengeType;
+use conclave_domain::pki::names::SubjectName;
 
 use super::signed::caller_of;
 use crate::acme::problem::{problem, unauthorized};

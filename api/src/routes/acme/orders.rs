@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use conclave_domain::service_ca::acme::command::AcmeCommand;
-use conclave_domain::service_ca::acme::records::{
+use conclave_domain::pki::acme::command::AcmeCommand;
+use conclave_domain::pki::acme::records::{
     AcmeAuthorization, AcmeId, AcmeIdentifier, AcmeOrder, AuthorizationStatus, OrderStatus,
 };
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::records::{CertificateId, Serial};
+use conclave_domain::pki::names::SubjectName;
+use conclave_domain::pki::records::{CertificateId, Serial};
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
 use serde::Deserialize;

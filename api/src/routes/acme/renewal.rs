@@ -1,7 +1,7 @@
 //! `renewal-info/{certificate}`: when to renew (RFC 9773). Clients name a certificate by the id of the key
 //! that signed it, and its serial number.
 
-use conclave_domain::service_ca::records::{CaId, CertificateId, IssuedCertificate, Serial};
+use conclave_domain::pki::records::{CaId, CertificateId, IssuedCertificate, Serial};
 use conclave_domain::time::Timestamp;
 use conclave_x509::Certificate;
 use http::header::{HeaderValue, RETRY_AFTER};

@@ -5,11 +5,9 @@ use std::sync::Arc;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::id::RoleId;
 use conclave_domain::outcome::Rejection;
-use conclave_domain::service_ca::acme::command::{
-    ACCOUNT_KEY, AcmeCommand, NONCE, Nonce, REPLACEMENT,
-};
-use conclave_domain::service_ca::acme::records::{AcmeAccount, AcmeId};
-use conclave_domain::service_ca::command::CaCommand;
+use conclave_domain::pki::acme::command::{ACCOUNT_KEY, AcmeCommand, NONCE, Nonce, REPLACEMENT};
+use conclave_domain::pki::acme::records::{AcmeAccount, AcmeId};
+use conclave_domain::pki::command::CaCommand;
 use http::header::CONTENT_TYPE;
 use serde::de::DeserializeOwned;
 

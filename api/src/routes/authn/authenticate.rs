@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use conclave_domain::digest::hex;
 use conclave_domain::id::{Id, ResourceKind, RoleId};
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue};
 use http::{Method, StatusCode};
@@ -15,7 +16,6 @@ use crate::audit::AuditEvent;
 use crate::authn::{Attempt, Denied, Registry, UNKNOWN_ROLE};
 use crate::credentials::access_token::{IssuedToken, TokenRestrictions, token_id};
 use crate::credentials::random::fill_random;
-use crate::digest::hex;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;

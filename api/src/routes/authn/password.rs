@@ -1,6 +1,7 @@
 //! `PUT /authn/{account}/password`: sets a user's password, given the old one or the API key.
 
 use conclave_domain::command::{Actor, Command, Proof};
+use conclave_domain::digest::sha256;
 use conclave_domain::id::{Id, ResourceKind};
 use http::StatusCode;
 
@@ -8,7 +9,6 @@ use super::{attempted_role, verify_basic_auth};
 use crate::audit::AuditEvent;
 use crate::authn::{Registry, UNKNOWN_ROLE, basic_credentials};
 use crate::credentials::passwords::is_strong_password;
-use crate::digest::sha256;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;

@@ -3,18 +3,18 @@
 
 use std::collections::BTreeSet;
 
+use conclave_domain::ca_policy::review;
+use conclave_domain::ca_policy::trust::{declared_cas, deletion_time};
+use conclave_domain::digest::hex;
 use conclave_domain::id::ResourceKind;
+use conclave_domain::pki::records::{CaId, GenerationStatus};
 use conclave_domain::rbac::{self, Subject};
-use conclave_domain::service_ca::records::{CaId, GenerationStatus};
-use conclave_domain::service_ca::review;
-use conclave_domain::service_ca::trust::{declared_cas, deletion_time};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_x509::Certificate;
 use serde_json::{Value, json};
 
 use crate::certificates::chain::Chain;
-use crate::digest::hex;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;

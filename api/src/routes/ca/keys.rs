@@ -1,7 +1,7 @@
 //! `POST /ca/{account}/{ca}/rotate` gives a CA a new key. `GET …/request` is the signing request of a CA
 //! that another one signs, and `PUT …/chain` what that has made of it. All need `update` on the CA.
 
-use conclave_domain::service_ca::records::CaId;
+use conclave_domain::pki::records::CaId;
 use conclave_x509::{Certificate, file};
 use http::StatusCode;
 

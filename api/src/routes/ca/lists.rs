@@ -1,7 +1,7 @@
 //! `GET /ca/{account}/{ca}/crl[/{generation}]` and `…/chain`: what everybody may know of a CA. Followers
 //! serve it with all voters gone.
 
-use conclave_domain::service_ca::records::{CaId, GenerationId, SigningMaterial};
+use conclave_domain::pki::records::{CaId, GenerationId, SigningMaterial};
 use http::header::HeaderValue;
 
 use super::ca_in_path;

@@ -6,7 +6,7 @@ pub(crate) mod keys;
 pub(crate) mod lists;
 pub(crate) mod sign;
 
-use conclave_domain::service_ca::records::CaId;
+use conclave_domain::pki::records::CaId;
 
 use crate::error::ApiError;
 use crate::request::context::RequestContext;

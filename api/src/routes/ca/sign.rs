@@ -1,12 +1,12 @@
 //! `POST /ca/{account}/{ca}/sign`: Conjur's way to a certificate. Its names come from the host's id.
 
+use conclave_domain::ca_policy::profile::{KeyType, conjur_names};
+use conclave_domain::ca_policy::reserved::is_reserved;
 use conclave_domain::duration;
 use conclave_domain::id::ResourceKind;
+use conclave_domain::pki::issuance::Protocol;
+use conclave_domain::pki::names::SubjectName;
 use conclave_domain::rbac::is_allowed;
-use conclave_domain::service_ca::issuance::Protocol;
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::{KeyType, conjur_names};
-use conclave_domain::service_ca::reserved::is_reserved;
 use conclave_x509::{Csr, CsrError};
 use http::StatusCode;
 use http::header::{ACCEPT, HeaderValue};

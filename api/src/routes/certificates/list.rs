@@ -1,8 +1,8 @@
 //! `GET /certificates/{account}`: certificates by their end, with filters.
 
+use conclave_domain::ca_policy::profile::CertificateUsage;
 use conclave_domain::duration;
-use conclave_domain::service_ca::profile::CertificateUsage;
-use conclave_domain::service_ca::records::Serial;
+use conclave_domain::pki::records::Serial;
 use conclave_domain::time::Timestamp;
 use conclave_x509::Certificate;
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ use crate::certificates::inventory::{
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
-use crate::routes::cipher::revoke::parse_serial;
+use crate::routes::vault::revoke::parse_serial;
 use crate::wire::query::Query;
 use crate::wire::time::parse_iso8601;
 

@@ -2,8 +2,8 @@
 //! which followers have its version.
 
 use conclave_domain::id::AccountName;
+use conclave_domain::pki::records::CertificateId;
 use conclave_domain::records::MemberRole;
-use conclave_domain::service_ca::records::CertificateId;
 use conclave_domain::state::State;
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ use crate::certificates::inventory::{Entry, Sight, declared_by, document};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
-use crate::routes::cipher::revoke::parse_serial;
+use crate::routes::vault::revoke::parse_serial;
 use crate::services::Services;
 
 /// The certificate with a serial number, of the CA that the query names or of any.

@@ -1,7 +1,6 @@
 //! `POST /v1/agent/connect/authorize`: whether a client's certificate may call a service.
 
-use crate::routes::cipher::revoke::parse_serial;
-use conclave_domain::service_ca::records::CertificateId;
+use conclave_domain::pki::records::CertificateId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -13,6 +12,7 @@ use crate::connect::spiffe::{self, NotAService};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
+use crate::routes::vault::revoke::parse_serial;
 
 const BODY_BYTES_MAX: usize = 16 << 10;
 

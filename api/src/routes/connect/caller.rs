@@ -1,7 +1,7 @@
 //! The mesh's CA, the privileges on it, and errors in Consul's words.
 
+use conclave_domain::pki::records::CaId;
 use conclave_domain::rbac::{self, Permit};
-use conclave_domain::service_ca::records::CaId;
 use conclave_domain::state::State;
 use http::StatusCode;
 

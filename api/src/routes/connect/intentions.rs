@@ -1,8 +1,8 @@
 //! `/v1/connect/intentions`: which service may call which.
 
 use conclave_domain::command::{Actor, Command};
-use conclave_domain::service_ca::command::{CaCommand, IntentionChange};
-use conclave_domain::service_ca::records::IntentionId;
+use conclave_domain::pki::command::{CaCommand, IntentionChange};
+use conclave_domain::pki::records::IntentionId;
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::json;

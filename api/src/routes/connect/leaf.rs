@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
+use conclave_domain::ca_policy::profile::KeyType;
 use conclave_domain::outcome::Rejection;
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::KeyType;
-use conclave_domain::service_ca::records::{LeafId, Serial};
+use conclave_domain::pki::names::SubjectName;
+use conclave_domain::pki::records::{LeafId, Serial};
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};

@@ -1,7 +1,6 @@
 //! `PUT /v1/connect/ca/revoke` revokes a certificate, `GET /v1/connect/ca/crl` is the list of revoked ones.
 
-use crate::routes::cipher::revoke::parse_serial;
-use conclave_domain::service_ca::records::{CaId, CertificateId, GenerationId};
+use conclave_domain::pki::records::{CaId, CertificateId, GenerationId};
 use http::StatusCode;
 use http::header::HeaderValue;
 use serde::Deserialize;
@@ -11,6 +10,7 @@ use crate::certificates::rules;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
+use crate::routes::vault::revoke::parse_serial;
 
 const BODY_BYTES_MAX: usize = 4 << 10;
 

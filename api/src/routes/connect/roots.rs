@@ -1,7 +1,7 @@
 //! `GET /v1/connect/ca/roots` and `GET /v1/agent/connect/ca/roots`: the roots that services trust. They
 //! are public, and every node answers, even without a leader.
 
-use conclave_domain::service_ca::records::CaId;
+use conclave_domain::pki::records::CaId;
 use http::header::{HeaderName, HeaderValue};
 use tokio::time::timeout_at;
 

@@ -1,18 +1,17 @@
 //! `POST /v1/connect/ca/sign`: a certificate for a key that never leaves its service. The body has the
 //! field `CSR`, as PEM, with one URI: the SPIFFE id of the service.
 
-use crate::certificates::rules::NO_CA;
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::reserved::is_reserved;
+use conclave_domain::ca_policy::reserved::is_reserved;
+use conclave_domain::pki::names::SubjectName;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 
 use super::blocking::{document, with_index};
 use super::caller::{SERVICE_WRITE, add_event, bad_request, connect, failed, plain, require};
 use crate::certificates::port::{IssueOrder, KeySource};
-use crate::connect::csr;
+use crate::certificates::rules::NO_CA;
 use crate::connect::roots::{chain_after_leaf, serial_text};
-use crate::connect::spiffe;
+use crate::connect::{csr, spiffe};
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;

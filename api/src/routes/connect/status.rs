@@ -1,7 +1,7 @@
 //! `GET /v1/connect/ca/status`: the state of the CA for people: roots, certificates of each service, and
 //! why renewals wait.
 
-use conclave_domain::service_ca::records::{GenerationId, GenerationStatus};
+use conclave_domain::pki::records::{GenerationId, GenerationStatus};
 use conclave_domain::time::Timestamp;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -85,7 +85,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             }
         });
         let services = cas.leaves(&ca).map(|(service, leaf)| {
-            let id = conclave_domain::service_ca::records::CertificateId {
+            let id = conclave_domain::pki::records::CertificateId {
                 ca: ca.clone(),
                 serial: leaf.serial,
             };

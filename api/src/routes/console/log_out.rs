@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use conclave_domain::command::{Actor, Command};
+use conclave_domain::digest::sha256;
 use conclave_domain::id::RoleId;
-use conclave_domain::service_ca::acme::command::AcmeCommand;
-use conclave_domain::service_ca::command::CaCommand;
+use conclave_domain::pki::acme::command::AcmeCommand;
+use conclave_domain::pki::command::CaCommand;
 use http::header::SET_COOKIE;
 use serde_json::json;
 use tokio::time::Instant;
@@ -13,7 +14,6 @@ use tokio::time::Instant;
 use super::session::require_page;
 use crate::audit::AuditEvent;
 use crate::console::session::{Session, set_cookie};
-use crate::digest::sha256;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;

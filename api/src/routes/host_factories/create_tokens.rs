@@ -2,17 +2,17 @@
 //! only sealed tokens and their digests.
 
 use conclave_domain::command::{Actor, Command};
+use conclave_domain::digest::sha256;
 use conclave_domain::id::{Id, IdError, ResourceId, ResourceKind};
 use conclave_domain::outcome::Outcome;
-use conclave_domain::policy::parse_range;
 use conclave_domain::records::NewApiKey;
 use conclave_domain::time::Timestamp;
+use conclave_policy::parse_range;
 use ipnet::IpNet;
 use zeroize::Zeroizing;
 
 use super::seal_token;
 use crate::credentials::api_keys::{api_key_digest, new_api_key};
-use crate::digest::sha256;
 use crate::error::ApiError;
 use crate::request::authorize;
 use crate::request::context::RequestContext;

@@ -4,6 +4,7 @@
 //! The token is in the header in plain text, not in base64; access tokens are not accepted.
 
 use conclave_domain::command::{Actor, Command};
+use conclave_domain::digest::sha256;
 use conclave_domain::host_factory;
 use conclave_domain::id::{Id, ResourceKind, RoleId};
 use conclave_domain::outcome::Rejection;
@@ -14,7 +15,6 @@ use zeroize::Zeroizing;
 use crate::audit::AuditEvent;
 use crate::authn::UNKNOWN_ROLE;
 use crate::credentials::api_keys::{api_key_digest, new_api_key, seal_api_key};
-use crate::digest::sha256;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::{ApiResponse, into_wiped_bytes};

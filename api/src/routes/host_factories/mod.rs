@@ -8,7 +8,7 @@ use conclave_domain::id::ResourceId;
 
 use crate::credentials::error::CredentialError;
 use crate::credentials::seal_labels::host_factory_token_label;
-use crate::ports::{Secret, Cipher};
+use crate::ports::{Cipher, Secret};
 
 /// Seals a new token for its factory.
 fn seal_token(

@@ -2,8 +2,8 @@
 //! its use, and its dynamic variables unless they are to be kept.
 
 use conclave_domain::event::Event;
-use conclave_domain::policy::dynamic;
 use conclave_domain::rbac;
+use conclave_policy::dynamic;
 use http::StatusCode;
 
 use super::{

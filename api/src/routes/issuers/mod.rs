@@ -10,9 +10,10 @@ pub(crate) mod show;
 pub(crate) mod update;
 
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind};
-use conclave_domain::policy::dynamic;
+use conclave_domain::issuer::ISSUERS_POLICY;
 use conclave_domain::records::{Issuer, IssuerKey};
 use conclave_domain::state::State;
+use conclave_policy::dynamic;
 use http::StatusCode;
 use serde_json::{Value, json};
 use zeroize::Zeroize;
@@ -20,7 +21,7 @@ use zeroize::Zeroize;
 use crate::audit::AuditEvent;
 use crate::credentials::seal_labels::issuer_label;
 use crate::error::ApiError;
-use crate::ports::{Secret, Cipher};
+use crate::ports::{Cipher, Secret};
 use crate::request::context::RequestContext;
 use crate::wire::json::{SecretJson, to_zeroizing_vec};
 use crate::wire::time;
@@ -28,7 +29,6 @@ use crate::wire::time;
 /// Replaces secrets in responses.
 const MASK: &str = "*****";
 /// The policy that contains the policies of all issuers.
-const ISSUERS_POLICY: &str = dynamic::ISSUERS_POLICY;
 
 fn seal_credentials(
     cipher: &Cipher,

@@ -10,10 +10,10 @@ use conclave_domain::access_change::{AccessChanges, Preview};
 use conclave_domain::budget::Budget;
 use conclave_domain::event::Event;
 use conclave_domain::id::{Id, ResourceId};
-use conclave_domain::policy::{Plan, PolicyError};
 use conclave_domain::rbac;
 use conclave_domain::records::{Digest, NewApiKey, Sealed};
 use conclave_domain::state::State;
+use conclave_policy::{Plan, PolicyError};
 use serde_json::{Value, json};
 
 use crate::credentials::access_token::VerifiedToken;

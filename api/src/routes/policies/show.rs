@@ -1,8 +1,8 @@
 //! `GET /policies/{account}/policy/{id}`: shows the effective policy to its owner, as YAML, or as
 //! JSON if the request's `Content-Type` asks for it.
 
-use conclave_domain::policy::effective::{RenderLimits, RenderedNode, render_policy, to_yaml};
 use conclave_domain::rbac;
+use conclave_policy::effective::{RenderLimits, RenderedNode, render_policy, to_yaml};
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use serde::ser::{Serialize, Serializer};

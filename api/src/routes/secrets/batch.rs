@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 use super::{NO_ENGINE, is_dynamic};
 use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
-use crate::ports::{Secret, Cipher, View};
+use crate::ports::{Cipher, Secret, View};
 use crate::request::context::RequestContext;
 use crate::request::response::{ApiResponse, into_wiped_bytes};
 use crate::request::secret_value::open_value;

@@ -7,8 +7,8 @@ pub(crate) mod get;
 pub(crate) mod set;
 
 use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::policy::dynamic;
 use conclave_domain::rbac::{self, Denial, Permit, Subject};
+use conclave_policy::dynamic;
 
 use crate::error::ApiError;
 use crate::ports::View;

@@ -2,12 +2,12 @@
 //! node.
 
 use conclave_domain::command::{Actor, Command};
+use conclave_domain::digest::sha256;
 use conclave_domain::id::ResourceKind;
 use http::StatusCode;
 use zeroize::Zeroizing;
 
 use super::is_dynamic;
-use crate::digest::sha256;
 use crate::error::ApiError;
 use crate::ports::Secret;
 use crate::request::authorize;

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use conclave_domain::policy::parse_range;
 use conclave_domain::rbac::seed_service_resource;
+use conclave_policy::parse_range;
 use ipnet::IpNet;
 
 use crate::error::ApiError;

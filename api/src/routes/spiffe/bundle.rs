@@ -1,8 +1,8 @@
 //! `GET /spiffe/{account}/{ca}/bundle`: the roots and keys of a trust domain as a JWK set. A new root or
 //! key is there before it signs.
 
-use conclave_domain::service_ca::profile::REFRESH_HINT;
-use conclave_domain::service_ca::trust::{root_of, trusted_roots};
+use conclave_domain::ca_policy::profile::REFRESH_HINT;
+use conclave_domain::ca_policy::trust::{root_of, trusted_roots};
 use conclave_x509::PublicKeyParts;
 use conclave_x509::file::stored_certificates;
 use http::header::HeaderValue;

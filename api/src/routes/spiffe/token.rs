@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use conclave_domain::ca_policy::profile::OWN_NAMES;
 use conclave_domain::duration;
-use conclave_domain::service_ca::profile::OWN_NAMES;
-use conclave_domain::service_ca::records::CaId;
+use conclave_domain::pki::records::CaId;
 use conclave_domain::time::Timestamp;
 use http::header::{CACHE_CONTROL, HeaderValue};
 use serde_json::json;

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::authn::Registry;
 use crate::error::ApiError;
-use crate::ports::{Secret, Cipher, View};
+use crate::ports::{Cipher, Secret, View};
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
 use crate::request::secret_value::{open_value, seal_value};
@@ -111,7 +111,9 @@ pub(crate) async fn list(
         let page = found.iter().skip(offset).take(limit);
         let is_enabled = |id: &ResourceId| authenticators.is_enabled(view.state, id);
         let documents: Result<Vec<_>, ApiError> = page
-            .map(|one| document(view, &cipher, caller.as_subject(), one, is_enabled(one.webservice)))
+            .map(|one| {
+                document(view, &cipher, caller.as_subject(), one, is_enabled(one.webservice))
+            })
             .collect();
         Ok((documents?, found.len()))
     })?;

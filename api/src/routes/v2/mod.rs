@@ -7,6 +7,7 @@ pub(crate) mod branches;
 pub(crate) mod members;
 
 use conclave_domain::command::{Actor, Command, RequiredPrivilege};
+use conclave_domain::digest::sha256;
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, Id, ResourceKind, RoleId};
 use conclave_domain::outcome::Rejection;
@@ -19,7 +20,6 @@ use serde_json::{Map, Value};
 
 use crate::audit::AuditEvent;
 use crate::credentials::access_token::VerifiedToken;
-use crate::digest::sha256;
 use crate::error::{ApiError, record_missing};
 use crate::policy_load::plan::check_group_depth;
 use crate::ports::View;

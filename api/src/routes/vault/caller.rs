@@ -1,7 +1,7 @@
 //! The namespace, the token and the CA of a request to Vault's API.
 
 use conclave_domain::id::AccountName;
-use conclave_domain::service_ca::records::CaId;
+use conclave_domain::pki::records::CaId;
 use http::StatusCode;
 
 use crate::error::ApiError;

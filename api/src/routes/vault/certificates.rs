@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use conclave_domain::ca_policy::profile::{COMMON_NAME_CHARS_MAX, KeyType};
 use conclave_domain::outcome::Rejection;
-use conclave_domain::service_ca::issuance::Protocol;
-use conclave_domain::service_ca::names::{NAMES_MAX, SubjectName};
-use conclave_domain::service_ca::profile::{COMMON_NAME_CHARS_MAX, KeyType};
-use conclave_domain::service_ca::records::CaId;
+use conclave_domain::pki::issuance::Protocol;
+use conclave_domain::pki::names::{NAMES_MAX, SubjectName};
+use conclave_domain::pki::records::CaId;
 use conclave_x509::Csr;
 
 use super::body::{Fields, answer, refused};

@@ -1,6 +1,6 @@
 //! An issued certificate in the format of Vault's responses.
 
-use conclave_domain::service_ca::profile::KeyType;
+use conclave_domain::ca_policy::profile::KeyType;
 use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 

@@ -1,7 +1,7 @@
 //! What anybody may read of a CA, in Vault's forms, and the list of its certificates.
 
+use conclave_domain::pki::records::{CaId, CertificateId};
 use conclave_domain::rbac::{Subject, is_allowed};
-use conclave_domain::service_ca::records::{CaId, CertificateId};
 use conclave_x509::{pem, to_pem};
 use serde_json::json;
 

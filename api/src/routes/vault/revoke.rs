@@ -2,7 +2,7 @@
 //! not know.
 
 use conclave_domain::outcome::Rejection;
-use conclave_domain::service_ca::records::{CertificateId, Serial};
+use conclave_domain::pki::records::{CertificateId, Serial};
 use conclave_x509::file;
 use serde_json::json;
 

@@ -25,7 +25,7 @@ fn state(call: &RequestContext) -> State {
     let services = &call.services;
     let status = services.proposer.status();
     let forwards = services.settings().forward_writes;
-    let sealed = services.vaults.vault().is_none();
+    let sealed = services.ciphers.cipher().is_none();
     let can_write = match status.role {
         RaftRole::Follower => forwards && status.leader.is_some(),
         RaftRole::Leader | RaftRole::Standby => status.leader.is_some(),

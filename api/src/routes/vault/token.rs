@@ -1,8 +1,9 @@
 //! `/v1/auth/token/…-self`: what a token is, and giving it back. Its life cannot be made longer.
 
 use conclave_domain::command::{Actor, Command};
-use conclave_domain::service_ca::acme::command::AcmeCommand;
-use conclave_domain::service_ca::command::CaCommand;
+use conclave_domain::digest::sha256;
+use conclave_domain::pki::acme::command::AcmeCommand;
+use conclave_domain::pki::command::CaCommand;
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
 use serde_json::json;
@@ -11,7 +12,6 @@ use super::body::{Fields, answer, login_answer, refused};
 use super::caller::token;
 use super::login::TOKEN_SECONDS;
 use crate::credentials::access_token::VerifiedToken;
-use crate::digest::sha256;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;

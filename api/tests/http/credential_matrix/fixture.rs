@@ -154,7 +154,7 @@ impl<'a> Fixture<'a> {
         server.load_policy("demo", &[CALLERS, RESOURCES].concat()).await;
         server.set_variable("x", CANARY).await;
         let factory: Id = "demo:host_factory:hf".parse().unwrap();
-        let token = seal_api_key(&server.vault.load_full().unwrap(), &factory, FACTORY_TOKEN);
+        let token = seal_api_key(&server.cipher.load_full().unwrap(), &factory, FACTORY_TOKEN);
         let create = Command::CreateHostFactoryTokens {
             factory,
             tokens: vec![token.unwrap()],
@@ -234,10 +234,10 @@ impl<'a> Fixture<'a> {
 
     /// Commands that rotate the API keys of both callers.
     fn rotations(&self) -> Vec<Vec<u8>> {
-        let vault = self.server.vault.load_full().unwrap();
+        let cipher = self.server.cipher.load_full().unwrap();
         let commands = ["demo:user:alice", "demo:host:app"].map(|role| {
             let role: Id = role.parse().unwrap();
-            let key = seal_api_key(&vault, &role, "another-key").unwrap();
+            let key = seal_api_key(&cipher, &role, "another-key").unwrap();
             let command = Command::RotateApiKey { role, key, proof: Proof::Token };
             self.server.envelope(Actor::Role("demo:user:admin".parse().unwrap()), command)
         });

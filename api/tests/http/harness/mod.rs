@@ -19,7 +19,7 @@ use arc_swap::ArcSwapOption;
 use axum::body::Body;
 use base64::Engine;
 use conclave_api::credentials::api_keys::new_account;
-use conclave_api::ports::{Clock, StateStore, Cipher};
+use conclave_api::ports::{Cipher, Clock, StateStore};
 use conclave_api::{
     App, Dependencies, Durability, HttpService, Peer, Settings, Spool, api_service, health_service,
     openapi,

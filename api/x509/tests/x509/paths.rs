@@ -1,7 +1,7 @@
 //! Path validation accepts what clients accept, and names the reason for the rest.
 
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::KeyType;
+use conclave_domain::ca_policy::profile::KeyType;
+use conclave_domain::pki::names::SubjectName;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{
     Issuer, Name, PathError, PrivateKey, Purpose, Template, Trust, WriteError, file, new_serial,

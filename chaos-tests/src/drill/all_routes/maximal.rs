@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use conclave_domain::id::IDENTIFIER_BYTES_MAX;
-use conclave_domain::policy::limits::TEXT_BYTES_MAX;
+use conclave_policy::limits::TEXT_BYTES_MAX;
 
 use super::fixture::{VARIABLES, nested_groups};
 use super::request::RouteRequest;

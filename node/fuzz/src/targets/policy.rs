@@ -6,11 +6,11 @@ use std::sync::LazyLock;
 use conclave_domain::command::{self, Actor, Command, Envelope, LoadMode};
 use conclave_domain::evolve::execute;
 use conclave_domain::id::{AccountName, Id};
-use conclave_domain::policy::{self, LoadRequest, Plan, PolicyError, PolicyRules};
 use conclave_domain::records::{Digest, Fingerprint, NewApiKey, RequestId, Sealed, SigningKey};
 use conclave_domain::state::State;
 use conclave_domain::text;
 use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_policy::{LoadRequest, Plan, PolicyError, PolicyRules};
 
 use crate::target::Target;
 
@@ -103,7 +103,7 @@ fn api_key() -> NewApiKey {
 
 fn plan(state: &State, policy: &Id, mode: LoadMode, text: &str) -> Result<Plan, PolicyError> {
     let (admin, rules) = (id("user:admin"), PolicyRules::default());
-    policy::plan(state, &LoadRequest { policy, mode, text, actor: (&admin).into(), rules })
+    conclave_policy::plan(state, &LoadRequest { policy, mode, text, actor: (&admin).into(), rules })
 }
 
 fn load_command(policy: Id, mode: LoadMode, text: &str, plan: Plan) -> Command {

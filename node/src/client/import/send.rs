@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use conclave_domain::audit::hex;
+use conclave_domain::digest::hex;
 use futures::stream::{self, StreamExt};
 use serde_json::{Value, json};
 use tokio::time::sleep;

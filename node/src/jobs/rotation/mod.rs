@@ -31,7 +31,7 @@ use conclave_domain::state::ROTATOR_ANNOTATION;
 use conclave_domain::time::{Clock, Timestamp};
 use conclave_raft::status::NodeState;
 use conclave_storage::View;
-use conclave_storage::seal::{Secret, Cipher};
+use conclave_storage::seal::{Cipher, Secret};
 use futures::FutureExt as _;
 use metrics::counter;
 use tokio::task::JoinSet;

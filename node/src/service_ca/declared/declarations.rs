@@ -5,27 +5,27 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use conclave_api::certificates::port::{CaError, IssueOrder, KeySource, Lifetime};
-use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::service_ca::annotations::{Annotations, invalid};
-use conclave_domain::service_ca::certificate_command::{
-    CertificateCommand, DeclaredMaterial, DeclaredValue,
-};
-use conclave_domain::service_ca::issuance::{DeclaredCertificate, Issuance, Protocol};
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::{
+use conclave_domain::ca_policy::annotations::{Annotations, invalid};
+use conclave_domain::ca_policy::profile::{
     COMMON_NAME_CHARS_MAX, CertificateUsage, KeyType, Profile,
 };
-use conclave_domain::service_ca::records::{CaId, GenerationStatus, Serial};
-use conclave_domain::service_ca::trust::trusted_roots;
+use conclave_domain::ca_policy::trust::trusted_roots;
+use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::pki::certificate_command::{
+    CertificateCommand, DeclaredMaterial, DeclaredValue,
+};
+use conclave_domain::pki::issuance::{DeclaredCertificate, Issuance, Protocol};
+use conclave_domain::pki::names::SubjectName;
+use conclave_domain::pki::records::{CaId, GenerationStatus, Serial};
 use conclave_domain::state::{CERTIFICATE_ANNOTATION, State};
 use conclave_domain::time::Timestamp;
 use conclave_storage::View;
-use conclave_storage::seal::{Secret, Cipher};
+use conclave_storage::seal::{Cipher, Secret};
 
 use super::keys::DeclaredCas;
 use crate::running_node::RunningNode;
 use crate::service_ca::authority::Authority;
-use crate::service_ca::cluster::{Action, clock, of_declared, submit_audited, cipher_of};
+use crate::service_ca::cluster::{Action, cipher_of, clock, of_declared, submit_audited};
 use crate::service_ca::error::failed;
 use crate::service_ca::generation::generate_key;
 use crate::service_ca::issuing::{Signed, Signing, Terms, issuance_of};

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use conclave_api::certificates::port::{CaCaller, CaError};
+use conclave_domain::ca_policy::profile::CaSettings;
+use conclave_domain::ca_policy::trust::retention_state;
+use conclave_domain::pki::command::CaCommand;
+use conclave_domain::pki::records::{CaConfig, CaId, GenerationId, GenerationStatus};
 use conclave_domain::records::Sealed;
-use conclave_domain::service_ca::command::CaCommand;
-use conclave_domain::service_ca::profile::CaSettings;
-use conclave_domain::service_ca::records::{CaConfig, CaId, GenerationId, GenerationStatus};
-use conclave_domain::service_ca::trust::retention_state;
 use conclave_domain::time::LogIndex;
 use conclave_x509::Certificate;
 use tokio::sync::Mutex;

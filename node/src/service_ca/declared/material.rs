@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api::certificates::port::CaError;
+use conclave_domain::ca_policy::profile::KeyType;
 use conclave_domain::id::ResourceId;
+use conclave_domain::pki::command::CaCommand;
+use conclave_domain::pki::records::{CaId, CertificateId, GenerationId};
 use conclave_domain::rbac::is_allowed;
-use conclave_domain::service_ca::command::CaCommand;
-use conclave_domain::service_ca::profile::KeyType;
-use conclave_domain::service_ca::records::{CaId, CertificateId, GenerationId};
 use conclave_domain::state::State;
 use conclave_domain::text;
 use conclave_domain::time::Timestamp;
@@ -21,7 +21,7 @@ use conclave_x509::{
 use super::spec::{CaSpec, KeyVariables};
 use crate::running_node::RunningNode;
 use crate::service_ca::authority::{Authority, Backend};
-use crate::service_ca::cluster::{clock, submit, cipher_of};
+use crate::service_ca::cluster::{cipher_of, clock, submit};
 use crate::service_ca::error::failed;
 use crate::service_ca::generation::{NewGeneration, cross_sign, generate_key, random_name};
 use crate::service_ca::issuing::record_of;

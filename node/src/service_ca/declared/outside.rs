@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use conclave_api::certificates::port::{CaCaller, CaError};
-use conclave_domain::service_ca::certificate_command::CertificateCommand;
-use conclave_domain::service_ca::issuance::SigningRequest;
-use conclave_domain::service_ca::records::{CaId, GenerationId};
-use conclave_domain::service_ca::rows::CaSecret;
+use conclave_domain::pki::certificate_command::CertificateCommand;
+use conclave_domain::pki::issuance::SigningRequest;
+use conclave_domain::pki::records::{CaId, GenerationId};
+use conclave_domain::pki::rows::CaSecret;
 use conclave_x509::{Certificate, Name, write_csr};
 
 use super::material::{BY_OUTSIDE, from_chain};

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use conclave_api::certificates::port::CaError;
+use conclave_domain::ca_policy::profile::{CaSettings, CertificateUsage, Profile};
 use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::service_ca::profile::{CaSettings, CertificateUsage, Profile};
-use conclave_domain::service_ca::records::CaId;
+use conclave_domain::pki::records::CaId;
 use conclave_domain::state::State;
 use serde_json::json;
 

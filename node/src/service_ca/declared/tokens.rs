@@ -7,12 +7,11 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use conclave_api::certificates::port::CaError;
-use conclave_api::certificates::port::TokenOrder;
+use conclave_api::certificates::port::{CaError, TokenOrder};
 use conclave_api::certificates::token_key_id;
-use conclave_domain::service_ca::certificate_command::CertificateCommand;
-use conclave_domain::service_ca::issuance::{JwtKey, JwtKeyId};
-use conclave_domain::service_ca::records::CaId;
+use conclave_domain::pki::certificate_command::CertificateCommand;
+use conclave_domain::pki::issuance::{JwtKey, JwtKeyId};
+use conclave_domain::pki::records::CaId;
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_storage::seal::Secret;
@@ -20,7 +19,7 @@ use serde_json::json;
 
 use super::spec::has_workloads;
 use crate::running_node::RunningNode;
-use crate::service_ca::cluster::{commit, of_declared, cipher_of};
+use crate::service_ca::cluster::{cipher_of, commit, of_declared};
 use crate::service_ca::error::failed;
 
 /// How long a key signs.

@@ -8,10 +8,10 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use conclave_api::certificates::port::{CaCaller, CaError, ConfigurationOrder};
-use conclave_domain::audit::hex;
-use conclave_domain::service_ca::command::CaCommand;
-use conclave_domain::service_ca::names::SpiffeId;
-use conclave_domain::service_ca::records::{CaConfig, CaId, CrossCertificate, GenerationId};
+use conclave_domain::digest::hex;
+use conclave_domain::pki::command::CaCommand;
+use conclave_domain::pki::names::SpiffeId;
+use conclave_domain::pki::records::{CaConfig, CaId, CrossCertificate, GenerationId};
 use conclave_domain::time::LogIndex;
 use conclave_storage::seal::Secret;
 use conclave_x509::Certificate;
@@ -27,7 +27,7 @@ use super::settings::{self, BUILT_IN, CaSettings, RawSettings, VAULT, secret, te
 use super::vault::{Undo, VaultProvider, is_past_half};
 use crate::running_node::RunningNode;
 use crate::service_ca::authority::{first_certificate, validate_chain};
-use crate::service_ca::cluster::{clock, commit, submit, cipher_of, wait_for_members};
+use crate::service_ca::cluster::{cipher_of, clock, commit, submit, wait_for_members};
 use crate::service_ca::error::{failed, is_stale, misconfigured, refused_setting};
 use crate::service_ca::generation::{
     NewGeneration, cannot_cross_sign, cross_sign, generate_key, random,

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_api::certificates::port::CaError;
-use conclave_domain::service_ca::records::{CaGeneration, CaId, GenerationId, ServiceCa};
+use conclave_domain::pki::records::{CaGeneration, CaId, GenerationId, ServiceCa};
 
 use super::settings::{BUILT_IN, CaSettings, RawSettings, secret, stored};
 use super::vault::VaultProvider;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api::certificates::port::CaError;
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::{CertificateUsage, KeyType};
-use conclave_domain::service_ca::records::Serial;
+use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
+use conclave_domain::pki::names::SubjectName;
+use conclave_domain::pki::records::Serial;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{Certificate, Name, Path, PrivateKey, Purpose, Template, file, to_pem};
 

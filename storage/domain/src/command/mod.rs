@@ -10,14 +10,14 @@ mod v1;
 use ipnet::IpNet;
 
 use crate::audit::{AuditCheckpoint, AuditTexts};
-use crate::certificates::{Certificate, CertificateKey, RenewalStatus};
+use crate::cluster_ca::{Certificate, CertificateKey, RenewalStatus};
 use crate::event::Event;
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::pki::command::CaCommand;
 use crate::records::{
     ClusterMember, Digest, Fingerprint, JoinToken, NewApiKey, RequestId, ResealedValue, Revision,
     Sealed, SigningKey, Version, WrappedKeyring,
 };
-use crate::service_ca::command::CaCommand;
 use crate::time::Timestamp;
 
 /// Who sent the command.

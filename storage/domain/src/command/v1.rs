@@ -11,8 +11,8 @@ use crate::event::v1::{
     parse_ranges,
 };
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::pki::command::CaCommand;
 use crate::records::{Digest, Fingerprint, RequestId, Revision, Sealed, Version};
-use crate::service_ca::command::CaCommand;
 use crate::time::Timestamp;
 
 #[derive(Debug, Serialize, Deserialize)]

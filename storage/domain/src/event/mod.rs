@@ -9,13 +9,13 @@ pub(crate) mod v1;
 use ipnet::IpNet;
 
 use crate::audit::{AuditCheckpoint, AuditTexts};
-use crate::certificates::{Certificate, CertificateKey, RenewalStatus};
+use crate::cluster_ca::{Certificate, CertificateKey, RenewalStatus};
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::pki::command::CaEvent;
 use crate::records::{
     Annotation, ClusterMember, Digest, Fingerprint, IssuerKey, JoinToken, MembershipKey, NewApiKey,
     PermissionKey, ResealedValue, Sealed, SigningKey, Version, WrappedKeyring,
 };
-use crate::service_ca::command::CaEvent;
 use crate::time::Timestamp;
 
 /// A change to the state. `policy` is the policy whose load caused it.

@@ -5,16 +5,16 @@ use serde::{Deserialize, Serialize};
 
 use super::Event;
 use crate::audit::{AuditCheckpoint, AuditTexts};
-use crate::certificates::{Certificate, CertificateKey, CertificateOrigin, RenewalStatus};
+use crate::cluster_ca::{Certificate, CertificateKey, CertificateOrigin, RenewalStatus};
 use crate::codec::{Bytes, DecodeError};
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::pki::command::CaEvent;
+use crate::pki::rows::CaSecret;
 use crate::records::{
     Annotation, ClusterMember, Digest, Fingerprint, IssuerKey, JoinToken, MemberRole,
     MembershipKey, NewApiKey, PermissionKey, ResealedValue, Sealed, SealedLocation, SigningKey,
     Version, WrappedKeyring,
 };
-use crate::service_ca::command::CaEvent;
-use crate::service_ca::rows::CaSecret;
 use crate::time::Timestamp;
 
 /// Whether an encoded event includes its ciphertext.

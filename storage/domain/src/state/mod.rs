@@ -18,25 +18,24 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use crate::audit::AuditHead;
+use crate::cluster_ca::{CertificateKey, CertificateRecord};
+use crate::effect::Row;
+use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
+use crate::persistent::{InlineMap, Map, Set};
+use crate::pki::state::CaState;
+use crate::records::{
+    Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, HostFactoryToken,
+    Issuer, IssuerKey, JoinToken, Membership, MembershipKey, Permission, PermissionKey,
+    PolicyVersion, RequestId, Resource, Role, Secret, StoredReply, WrappedKeyring,
+};
+use crate::time::{LogIndex, Timestamp};
 use closure::ClosureCache;
 pub(crate) use closure::RoleClosure;
 pub(crate) use handle::Handle;
 use replies::StoredReplies;
 pub(crate) use slots::Slot;
 use slots::{MembershipEntry, PermissionEntry, Privilege, Slots};
-
-use crate::audit::AuditHead;
-use crate::certificates::{CertificateKey, CertificateRecord};
-use crate::effect::Row;
-use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
-use crate::persistent::{InlineMap, Map, Set};
-use crate::records::{
-    Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, HostFactoryToken,
-    Issuer, IssuerKey, JoinToken, Membership, MembershipKey, Permission, PermissionKey,
-    PolicyVersion, RequestId, Resource, Role, Secret, StoredReply, WrappedKeyring,
-};
-use crate::service_ca::state::CaState;
-use crate::time::{LogIndex, Timestamp};
 
 /// The annotation that names the rotator of a variable.
 pub const ROTATOR_ANNOTATION: &str = "rotation/rotator";

@@ -1,14 +1,14 @@
 //! Sample values of every command and event of ACME.
 
-use conclave_domain::records::Sealed;
-use conclave_domain::service_ca::acme::command::{AccountKey, AcmeCommand, AcmeEvent, Nonce};
-use conclave_domain::service_ca::acme::records::{
+use conclave_domain::ca_policy::profile::ChallengeType;
+use conclave_domain::pki::acme::command::{AccountKey, AcmeCommand, AcmeEvent, Nonce};
+use conclave_domain::pki::acme::records::{
     AcmeAccount, AcmeAuthorization, AcmeBinding, AcmeId, AcmeIdentifier, AcmeOrder,
     AuthorizationStatus, ChallengeError, SpentId,
 };
-use conclave_domain::service_ca::issuance::KeyDigest;
-use conclave_domain::service_ca::profile::ChallengeType;
-use conclave_domain::service_ca::records::{CaId, Serial};
+use conclave_domain::pki::issuance::KeyDigest;
+use conclave_domain::pki::records::{CaId, Serial};
+use conclave_domain::records::Sealed;
 use conclave_domain::time::Timestamp;
 
 use super::{account, id};

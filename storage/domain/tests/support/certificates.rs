@@ -1,18 +1,16 @@
 //! Sample values of every command and event of certificates that hosts ask for or policies declare.
 
-use conclave_domain::records::Sealed;
-use conclave_domain::service_ca::acme::command::Nonce;
-use conclave_domain::service_ca::certificate_command::{
+use conclave_domain::ca_policy::profile::CertificateUsage;
+use conclave_domain::pki::acme::command::Nonce;
+use conclave_domain::pki::certificate_command::{
     CertificateCommand, CertificateEvent, DeclaredMaterial, DeclaredValue,
 };
-use conclave_domain::service_ca::issuance::{
+use conclave_domain::pki::issuance::{
     Declaration, DeclaredCertificate, Issuance, JwtKey, JwtKeyId, KeyDigest, Protocol,
     SignedCertificate, SigningRequest,
 };
-use conclave_domain::service_ca::profile::CertificateUsage;
-use conclave_domain::service_ca::records::{
-    CaFailure, CaId, CertificateId, IssuedCertificate, Serial,
-};
+use conclave_domain::pki::records::{CaFailure, CaId, CertificateId, IssuedCertificate, Serial};
+use conclave_domain::records::Sealed;
 use conclave_domain::time::{LogIndex, Timestamp};
 
 use super::acme::order_id;

@@ -2,23 +2,23 @@
 //! keeps complete.
 
 use conclave_domain::audit::{AuditCheckpoint, AuditTexts};
-use conclave_domain::certificates::{
+use conclave_domain::cluster_ca::{
     CLUSTER_CA, CLUSTER_CERT, Certificate, CertificateKey, CertificateOrigin, RenewalStatus,
 };
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode, Proof, RequiredPrivilege};
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, Id, ResourceKind};
 use conclave_domain::outcome::{Outcome, Rejection, Reply};
+use conclave_domain::pki::acme::command::{AcmeCommand, AcmeEvent};
+use conclave_domain::pki::certificate_command::{CertificateCommand, CertificateEvent};
+use conclave_domain::pki::command::{CaCommand, CaEvent};
+use conclave_domain::pki::records::{GenerationId, LeafId};
+use conclave_domain::pki::rows::CaSecret;
 use conclave_domain::records::{
     Annotation, ClusterMember, Digest, Fingerprint, IssuerKey, JoinToken, MemberRole,
     MembershipKey, NewApiKey, PermissionKey, RequestId, ResealedValue, Revision, Sealed,
     SealedLocation, SigningKey, Version, WrappedKeyring,
 };
-use conclave_domain::service_ca::acme::command::{AcmeCommand, AcmeEvent};
-use conclave_domain::service_ca::certificate_command::{CertificateCommand, CertificateEvent};
-use conclave_domain::service_ca::command::{CaCommand, CaEvent};
-use conclave_domain::service_ca::records::{GenerationId, LeafId};
-use conclave_domain::service_ca::rows::CaSecret;
 use conclave_domain::time::Timestamp;
 
 pub(crate) mod acme;

@@ -1,12 +1,12 @@
 //! Sample values of every command and event of service CAs.
 
-use conclave_domain::records::Sealed;
-use conclave_domain::service_ca::command::{CaCommand, CaEvent, IntentionChange, KeptKey};
-use conclave_domain::service_ca::issuance::SignedCertificate;
-use conclave_domain::service_ca::records::{
+use conclave_domain::pki::command::{CaCommand, CaEvent, IntentionChange, KeptKey};
+use conclave_domain::pki::issuance::SignedCertificate;
+use conclave_domain::pki::records::{
     CaConfig, CaId, CertificateId, CrossCertificate, GenerationId, IntentionId, IssuedCertificate,
     LeafId, RevocationList, Serial, SigningMaterial,
 };
+use conclave_domain::records::Sealed;
 use conclave_domain::time::{LogIndex, Timestamp};
 
 use super::{account, acme, certificates, id};

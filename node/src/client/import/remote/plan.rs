@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_domain::policy::dynamic::DYNAMIC_PREFIX;
+use conclave_policy::dynamic::DYNAMIC_PREFIX;
 use zeroize::Zeroizing;
 
 use super::contents::{Contents, LocalId};

@@ -6,8 +6,8 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use conclave_domain::service_ca::names::SubjectName;
-use conclave_domain::service_ca::profile::CertificateUsage;
+use conclave_domain::ca_policy::profile::CertificateUsage;
+use conclave_domain::pki::names::SubjectName;
 use conclave_domain::time::Timestamp;
 use conclave_x509::{Certificate, PathError, Trust};
 use rustls::client::WebPkiServerVerifier;

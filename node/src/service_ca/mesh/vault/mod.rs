@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use conclave_api::App;
 use conclave_api::certificates::port::CaError;
+use conclave_domain::ca_policy::profile::KeyType;
 use conclave_domain::duration::format_go;
-use conclave_domain::service_ca::profile::KeyType;
-use conclave_domain::service_ca::records::CrossCertificate;
+use conclave_domain::pki::records::CrossCertificate;
 use conclave_domain::time::Timestamp;
 use conclave_x509::Certificate;
 use serde_json::{Value, json};

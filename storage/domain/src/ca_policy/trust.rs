@@ -1,0 +1,72 @@
+//! The CAs that policy declares, their roots, and how long their keys are kept.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::profile::{CaSettings, KEPT};
+use crate::id::AccountName;
+use crate::pki::records::{CaId, GenerationId, GenerationStatus};
+use crate::state::State;
+use crate::time::Timestamp;
+
+/// The failure that is recorded for a CA when the leader finds that no policy declares it. Its start is the
+/// start of the CA's retention.
+pub const UNDECLARED: &str = "no policy declares this CA";
+
+/// The CAs that the policies of an account declare.
+pub fn declared_cas<'a>(
+    state: &'a State,
+    account: &'a AccountName,
+) -> impl Iterator<Item = CaId> + 'a {
+    let candidates = state.resources_with_prefix(account, "conjur/");
+    candidates.filter_map(|(id, _)| CaId::of_webservice(id)).filter(|ca| !ca.is_reserved())
+}
+
+/// The root that signs a CA; `None` if the CA is not declared, or is signed outside the cluster.
+pub fn root_of(state: &State, ca: &CaId) -> Option<CaId> {
+    let settings = CaSettings::read(state, ca)?.ok().filter(CaSettings::is_signed_by_cluster)?;
+    Some(if settings.has_own_root { ca.own_root() } else { ca.shared_root() })
+}
+
+/// The roots that the clients of a CA trust, as PEM. They include a root that does not sign yet, and earlier
+/// roots for as long as certificates under them are valid.
+pub fn trusted_roots(state: &State, ca: &CaId, now: Timestamp) -> Vec<String> {
+    let cas = state.service_cas();
+    let root = root_of(state, ca);
+    let own = cas.generations(ca).filter(|(number, generation)| {
+        let last_end = || cas.last_end(&GenerationId { ca: ca.clone(), number: *number });
+        !matches!(generation.status, GenerationStatus::Retired { .. })
+            || last_end().is_some_and(|end| now < end)
+    });
+    let all = root.iter().flat_map(|root| cas.generations(root)).chain(own);
+    let mut seen = BTreeSet::new();
+    all.map(|(_, one)| one.material.root_pem.clone())
+        .filter(|root| seen.insert(root.clone()))
+        .collect()
+}
+
+/// The `provider_state` of a declared CA. It records `ca/keep`, which is needed when the annotation is gone.
+pub fn retention_state(keep: Duration) -> String {
+    if keep == KEPT { String::new() } else { format!("{{\"keep_s\":{}}}", keep.as_secs()) }
+}
+
+/// The value of `ca/keep` that was last recorded for a CA.
+pub fn retention(state: &State, ca: &CaId) -> Duration {
+    let recorded = state.service_cas().ca(ca).map_or("", |ca| &ca.config.provider_state);
+    let seconds =
+        recorded.strip_prefix("{\"keep_s\":").and_then(|rest| rest.strip_suffix('}')?.parse().ok());
+    seconds.map_or(KEPT, Duration::from_secs)
+}
+
+/// When the keys of a CA that is no longer declared are deleted; `None` for any other CA.
+pub fn deletion_time(state: &State, ca: &CaId) -> Option<Timestamp> {
+    let cas = state.service_cas();
+    let failure = cas.ca(ca)?.failure.as_ref().filter(|failure| failure.reason == UNDECLARED)?;
+    if CaSettings::read(state, ca).is_some() {
+        return None;
+    }
+    let last_ends = cas
+        .generations(ca)
+        .filter_map(|(number, _)| cas.last_end(&GenerationId { ca: ca.clone(), number }));
+    Some(last_ends.fold(failure.since.after(retention(state, ca)), Timestamp::max))
+}

@@ -1,0 +1,87 @@
+//! Which certificates may be installed, and which may be retired.
+
+use std::collections::BTreeSet;
+
+use crate::cluster_ca::key::CertificateKey;
+use crate::cluster_ca::{
+    CLUSTER_CA, CSR_PREFIX, Certificate, CertificateOrigin, EDGE_PREFIX, ROOT_CA,
+};
+use crate::outcome::Rejection;
+use crate::state::State;
+
+/// Most certificates in one install command.
+const INSTALL_CERTIFICATES_MAX: usize = 64;
+
+/// Checks that these certificates may be installed together, in this order.
+///
+/// # Errors
+/// [`Rejection::Exists`] if another node was faster, [`Rejection::Invalid`] if they are malformed.
+pub(crate) fn validate_install(
+    state: &State,
+    certificates: &[(CertificateKey, Certificate)],
+) -> Result<(), Rejection> {
+    let invalid = |reason: String| Err(Rejection::Invalid(reason));
+    if certificates.is_empty() || certificates.len() > INSTALL_CERTIFICATES_MAX {
+        return invalid(format!("{} certificates at once", certificates.len()));
+    }
+    let mut new_keys = BTreeSet::new();
+    for (key, certificate) in certificates {
+        let newest = state.newest_certificate(&key.name).map_or(0, |(newest, _)| newest.generation);
+        if key.generation <= newest {
+            return Err(Rejection::Exists { what: "certificate".to_owned(), id: key.to_string() });
+        }
+        if key.generation != newest + 1 || !new_keys.insert(key) {
+            return invalid(format!("{key} does not follow generation {newest}"));
+        }
+        match &certificate.issuer {
+            None if key.name == ROOT_CA => {}
+            None if certificate.origin == CertificateOrigin::Imported
+                && (key.name.starts_with(EDGE_PREFIX) || key.name.starts_with(CSR_PREFIX)) => {}
+            None => return invalid(format!("{key} has no issuer")),
+            Some(issuer) => {
+                if !new_keys.contains(issuer) && state.certificate_by_key(issuer).is_none() {
+                    return invalid(format!("{key} is signed by {issuer}, which is not in force"));
+                }
+            }
+        }
+        if certificate.not_after <= certificate.not_before {
+            return invalid(format!("{key} has no life"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a certificate may be retired: a replaced root or an intermediate other than the
+/// cluster's own, if no certificate issued by it is left; any imported certificate or request.
+///
+/// # Errors
+/// [`Rejection::Invalid`] with the reason.
+pub(crate) fn validate_retire(state: &State, key: &CertificateKey) -> Result<(), Rejection> {
+    let invalid = |reason: String| Err(Rejection::Invalid(reason));
+    if state.certificate_by_key(key).is_none() {
+        return invalid(format!("there is no certificate {key}"));
+    }
+    if key.name.starts_with(EDGE_PREFIX) || key.name.starts_with(CSR_PREFIX) {
+        return Ok(());
+    }
+    let newest = state.newest_certificate(&key.name).map_or(0, |(newest, _)| newest.generation);
+    let is_extra_intermediate = key.name != CLUSTER_CA && is_intermediate(state, key);
+    if !is_extra_intermediate && (key.name != ROOT_CA || key.generation >= newest) {
+        return invalid(format!("{key} is in use"));
+    }
+    let mut issued_by_key = state
+        .certificates()
+        .filter(|(_, record)| record.certificate.issuer.as_ref() == Some(key))
+        .map(|(issued, _)| issued);
+    match issued_by_key.next() {
+        Some(issued) => invalid(format!("{issued} is still signed by {key}")),
+        None => Ok(()),
+    }
+}
+
+/// Whether the certificate is signed directly by a root.
+fn is_intermediate(state: &State, key: &CertificateKey) -> bool {
+    let record = state.certificate_by_key(key);
+    let issuer = record.and_then(|record| record.certificate.issuer.as_ref());
+    issuer.is_some_and(|issuer| issuer.name == ROOT_CA)
+}

@@ -1,7 +1,0 @@
-//! ACME: accounts, orders, and the bindings that tie an account to a host. What an account gets are
-//! the rights of its host at that moment.
-
-pub mod command;
-pub(crate) mod decide;
-pub mod records;
-pub mod state;

@@ -1,0 +1,45 @@
+//! The policy language: parses policy texts, plans the changes that they cause, and exports the state as policy.
+//! This crate is pure code. It must not know about HTTP, storage or consensus, and no node runs it while applying
+//! the log, so a change here cannot make replicas diverge.
+//!
+//! A load has four steps: `yaml` parses the text into nodes with locations, `parse` turns nodes into typed
+//! statements, `resolve` turns statements into the desired rows, and [`plan()`] compares these rows with the state.
+//!
+//! Planning is pure and done by the HTTP API: a [`Plan`] contains the revision it was made from,
+//! and `decide` rejects it if the account has changed since. Most of the work does not need the
+//! state ([`prepare`]). The rest ([`Comparison`]) is done in small steps, so that a request that
+//! times out can stop it.
+
+mod cidr;
+pub mod dynamic;
+pub mod effective;
+mod error;
+pub mod limits;
+pub mod load;
+mod parse;
+mod plan;
+mod resolve;
+mod scalar;
+mod syntax_location;
+mod yaml;
+
+pub use cidr::parse as parse_range;
+
+pub use conclave_domain::command::LoadMode;
+use conclave_domain::id::ResourceKind;
+pub use conclave_domain::text::SourceLocation;
+pub use error::{InvalidRecord, ParseRejection, PolicyError, PolicyErrorCode, ResolveRejection};
+pub use load::{IgnoredChange, LoadRequest, Plan, PolicyRules};
+pub use plan::{Comparison, ComparisonStep, PreparedPolicy, owner_of_target, plan, prepare};
+
+/// If a text consists of a single `!policy`, returns its id as written. The effective policy of any
+/// branch but the root is such a text, which has to be loaded into the branch above.
+pub fn single_policy_id(text: &str) -> Option<String> {
+    let tree = yaml::YamlTree::read(text).ok()?;
+    match parse::statements(&tree).ok()?.as_slice() {
+        [parse::Statement::Record(record)] if record.name.kind == ResourceKind::Policy => {
+            Some(record.name.id.clone())
+        }
+        _ => None,
+    }
+}

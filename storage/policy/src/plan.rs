@@ -1,0 +1,910 @@
+//! Compares the desired rows with the state and plans the changes of a policy load.
+//!
+//! A load changes and removes only rows that its own policy declared, not those of other policies
+//! or of the API.
+//!
+//! Order of the changes:
+//! 1. new owners for resources whose owner is removed;
+//! 2. removal of what the text no longer declares, with everything that depends on it (replace
+//!    only);
+//! 3. new and changed records, owners first;
+//! 4. memberships and permissions;
+//! 5. explicit deletions.
+//!
+//! Removals list every dependent record explicitly, owned records before their owners, so that the
+//! cascade of an event never removes what another event of the plan has added.
+
+use std::collections::{HashMap, HashSet};
+use std::ops::Range;
+
+use conclave_domain::command::LoadMode;
+use conclave_domain::event::Event;
+use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::rbac::Subject;
+use conclave_domain::records::{
+    Annotation, Membership, MembershipKey, PermissionKey, Resource, Revision, Role,
+};
+use conclave_domain::state::State;
+use conclave_domain::text::SourceLocation;
+use ipnet::IpNet;
+
+use super::error::{InvalidRecord, PolicyError};
+use super::load::{IgnoredChange, LoadRequest, Plan, PolicyRules};
+use super::resolve::{Deletion, DesiredRecord, DesiredState, resolve};
+use super::yaml::YamlTree;
+use super::{dynamic, parse};
+
+/// Annotations with these names cause a warning: they are probably wrongly indented attributes.
+const KNOWN_ATTRIBUTES: [&str; 25] = [
+    "id",
+    "owner",
+    "body",
+    "user",
+    "annotations",
+    "restricted_to",
+    "permit",
+    "deny",
+    "role",
+    "privileges",
+    "resource",
+    "grant",
+    "revoke",
+    "member",
+    "host-factory",
+    "layers",
+    "layer",
+    "variable",
+    "kind",
+    "mime_type",
+    "delete",
+    "record",
+    "group",
+    "host",
+    "webservice",
+];
+
+/// Plans the changes of a load.
+///
+/// # Errors
+/// [`PolicyError`] if the text cannot be loaded.
+pub fn plan(state: &State, request: &LoadRequest<'_>) -> Result<Plan, PolicyError> {
+    let prepared = prepare(request, &owner_of_target(state, request.policy)?)?;
+    let mut comparison = Comparison::new(state, &prepared);
+    loop {
+        match comparison.advance(usize::MAX)? {
+            ComparisonStep::Done(plan) => return Ok(*plan),
+            ComparisonStep::Incomplete => {}
+        }
+    }
+}
+
+/// A parsed and resolved policy text: the part of planning that does not need the state.
+#[derive(Debug)]
+pub struct PreparedPolicy {
+    target: ResourceId,
+    owner: RoleId,
+    actor: RoleId,
+    /// Groups of the actor according to an identity provider.
+    groups: Vec<RoleId>,
+    mode: LoadMode,
+    rules: PolicyRules,
+    desired: DesiredState,
+}
+
+impl PreparedPolicy {
+    /// The owner of the target policy with which the text was resolved. If it has changed, the text
+    /// must be prepared again.
+    pub fn owner(&self) -> &RoleId {
+        &self.owner
+    }
+}
+
+/// Parses and resolves a text for a policy owned by `owner` (see [`owner_of_target`]).
+///
+/// # Errors
+/// [`PolicyError`] if the text cannot be loaded.
+pub fn prepare(request: &LoadRequest<'_>, owner: &RoleId) -> Result<PreparedPolicy, PolicyError> {
+    let target = request.policy;
+    if request.text.trim().is_empty() {
+        return Err(PolicyError::EmptyText);
+    }
+    let tree = YamlTree::read(request.text)?;
+    let statements = parse::statements(&tree)?;
+    if request.mode == LoadMode::Append && statements.iter().any(parse::Statement::has_deletions) {
+        return Err(PolicyError::DeletionInAppend);
+    }
+    Ok(PreparedPolicy {
+        target: target.clone(),
+        owner: owner.clone(),
+        actor: request.actor.role.clone(),
+        groups: request.actor.groups.to_vec(),
+        mode: request.mode,
+        rules: request.rules,
+        desired: resolve(statements, target, owner, tree.has_aliases())?,
+    })
+}
+
+/// The result of one step of a [`Comparison`].
+#[derive(Debug)]
+pub enum ComparisonStep {
+    /// There is more to compare.
+    Incomplete,
+    /// The comparison is complete.
+    Done(Box<Plan>),
+}
+
+/// The stages of a comparison, in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ComparisonStage {
+    Undeclared,
+    KnownRecords,
+    KnownGrants,
+    KnownPermits,
+    Records,
+    Grants,
+    Permits,
+    Deletions,
+}
+
+impl ComparisonStage {
+    const fn next(self) -> Option<Self> {
+        Some(match self {
+            Self::Undeclared => Self::KnownRecords,
+            Self::KnownRecords => Self::KnownGrants,
+            Self::KnownGrants => Self::KnownPermits,
+            Self::KnownPermits => Self::Records,
+            Self::Records => Self::Grants,
+            Self::Grants => Self::Permits,
+            Self::Permits => Self::Deletions,
+            Self::Deletions => return None,
+        })
+    }
+}
+
+/// Compares a prepared text with a state in steps, so that the caller can stop between two of them.
+#[derive(Debug)]
+pub struct Comparison<'p> {
+    state: &'p State,
+    prepared: &'p PreparedPolicy,
+    progress: ComparisonProgress,
+    stage: ComparisonStage,
+    at: usize,
+}
+
+impl<'p> Comparison<'p> {
+    /// Starts a comparison.
+    pub fn new(state: &'p State, prepared: &'p PreparedPolicy) -> Self {
+        Self {
+            state,
+            prepared,
+            progress: ComparisonProgress::default(),
+            stage: ComparisonStage::Undeclared,
+            at: 0,
+        }
+    }
+
+    /// Compares up to `rows` more rows. Undeclared rows and explicit deletions are each handled in
+    /// a single step.
+    ///
+    /// # Errors
+    /// [`PolicyError`] if the text cannot be loaded.
+    pub fn advance(&mut self, rows: usize) -> Result<ComparisonStep, PolicyError> {
+        let (state, prepared) = (self.state, self.prepared);
+        let account = state.account(prepared.target.account());
+        let revision = account.map_or(Revision(0), |account| account.revision);
+        let mut planner = Planner::new(state, prepared, std::mem::take(&mut self.progress));
+        let mut left = rows.max(1);
+        loop {
+            let from = self.at;
+            let to = |length: usize| length.min(from.saturating_add(left));
+            let desired = &prepared.desired;
+            let (end, length) = match self.stage {
+                ComparisonStage::KnownRecords | ComparisonStage::Records => {
+                    (to(desired.records.len()), desired.records.len())
+                }
+                ComparisonStage::KnownGrants | ComparisonStage::Grants => {
+                    (to(desired.grants.len()), desired.grants.len())
+                }
+                ComparisonStage::KnownPermits | ComparisonStage::Permits => {
+                    (to(desired.permits.len()), desired.permits.len())
+                }
+                ComparisonStage::Undeclared | ComparisonStage::Deletions => (0, 0),
+            };
+            match self.stage {
+                ComparisonStage::Undeclared if prepared.mode == LoadMode::Replace => {
+                    planner.remove_undeclared()?;
+                }
+                ComparisonStage::Undeclared => {}
+                ComparisonStage::KnownRecords => planner.check_records(from..end)?,
+                ComparisonStage::KnownGrants => planner.check_grants(from..end)?,
+                ComparisonStage::KnownPermits => planner.check_permits(from..end)?,
+                ComparisonStage::Records => planner.plan_records(from..end),
+                ComparisonStage::Grants => planner.plan_grants(from..end),
+                ComparisonStage::Permits => planner.plan_permits(from..end),
+                ComparisonStage::Deletions => planner.plan_deletions()?,
+            }
+            left -= end - from;
+            self.at = end;
+            if end == length {
+                self.at = 0;
+                let Some(next) = self.stage.next() else {
+                    let mut plan = planner.progress.plan;
+                    plan.based_on = revision;
+                    plan.warnings = warnings(desired);
+                    return Ok(ComparisonStep::Done(Box::new(plan)));
+                };
+                self.stage = next;
+            }
+            if left == 0 {
+                self.progress = planner.progress;
+                return Ok(ComparisonStep::Incomplete);
+            }
+        }
+    }
+}
+
+/// The owner of the target policy; `admin` if the root policy does not exist yet.
+///
+/// # Errors
+/// If the policy does not exist and is not the root policy.
+pub fn owner_of_target(state: &State, target: &ResourceId) -> Result<RoleId, PolicyError> {
+    let absent = || PolicyError::Invalid {
+        object: InvalidRecord::NoSuchPolicy(target.identifier().to_owned()),
+        location: None,
+    };
+    if target.kind() != ResourceKind::Policy {
+        return Err(absent());
+    }
+    match state.resource(target) {
+        Some(resource) => Ok(resource.owner.clone()),
+        None if target.identifier() == "root" => {
+            Id::new(target.account().clone(), ResourceKind::User, "admin").map_err(|_| absent())
+        }
+        None => Err(absent()),
+    }
+}
+
+fn warnings(desired: &DesiredState) -> Vec<String> {
+    let mut warned = HashSet::new();
+    desired
+        .records
+        .iter()
+        .flat_map(|record| &record.annotations)
+        .filter(|(name, _)| KNOWN_ATTRIBUTES.contains(&name.as_str()) && warned.insert(name))
+        .map(|(name, _)| {
+            format!(
+                "Annotation '{name}' matches a known policy attribute. This annotation will not be \
+                 treated as a standard attribute and may not have the intended effect."
+            )
+        })
+        .collect()
+}
+
+/// The intermediate result of a comparison.
+#[derive(Debug, Default)]
+struct ComparisonProgress {
+    plan: Plan,
+    removed: RemovedRows,
+    /// Resources that this load adds or gives to a new owner, with that owner.
+    new_owners: HashMap<Id, RoleId>,
+    /// Memberships and permissions that this load adds.
+    added_memberships: HashSet<MembershipKey>,
+    added_permissions: HashSet<PermissionKey>,
+}
+
+/// Existing rows that are removed before anything is added.
+#[derive(Debug, Default)]
+struct RemovedRows {
+    ids: HashSet<Id>,
+    memberships: HashSet<MembershipKey>,
+    permissions: HashSet<PermissionKey>,
+    annotations: HashSet<(ResourceId, String)>,
+}
+
+/// Records to remove with everything that depends on them, owners first.
+#[derive(Default)]
+struct PlannedRemoval {
+    ids: Vec<Id>,
+    id_set: HashSet<Id>,
+    memberships: Vec<MembershipKey>,
+    permissions: Vec<PermissionKey>,
+    annotations: Vec<(ResourceId, String)>,
+}
+
+impl PlannedRemoval {
+    fn add(&mut self, id: Id) {
+        if self.id_set.insert(id.clone()) {
+            self.ids.push(id);
+        }
+    }
+}
+
+struct Planner<'a> {
+    state: &'a State,
+    target: &'a ResourceId,
+    actor: Subject<'a>,
+    /// The declaring policy of new rows: always the target.
+    declaring_policy: Option<ResourceId>,
+    mode: LoadMode,
+    rules: PolicyRules,
+    desired: &'a DesiredState,
+    progress: ComparisonProgress,
+}
+
+impl<'a> Planner<'a> {
+    fn new(state: &'a State, prepared: &'a PreparedPolicy, progress: ComparisonProgress) -> Self {
+        Self {
+            state,
+            target: &prepared.target,
+            actor: Subject { role: &prepared.actor, groups: &prepared.groups },
+            declaring_policy: Some(prepared.target.clone()),
+            mode: prepared.mode,
+            rules: prepared.rules,
+            desired: &prepared.desired,
+            progress,
+        }
+    }
+
+    // The state after the removals of a replace.
+
+    fn role(&self, id: &RoleId) -> Option<&'a Role> {
+        if self.progress.removed.ids.contains(id) { None } else { self.state.role(id) }
+    }
+
+    fn resource(&self, id: &ResourceId) -> Option<&'a Resource> {
+        if self.progress.removed.ids.contains(id) { None } else { self.state.resource(id) }
+    }
+
+    fn membership(&self, key: &MembershipKey) -> Option<Membership> {
+        let is_removed = self.progress.removed.ids.contains(&key.role)
+            || self.progress.removed.ids.contains(&key.member)
+            || self.progress.removed.memberships.contains(key);
+        if is_removed { None } else { self.state.membership(key) }
+    }
+
+    /// If a permission exists, whether this policy declared it.
+    fn permission(&self, key: &PermissionKey) -> Option<bool> {
+        let is_removed = self.progress.removed.ids.contains(&key.resource)
+            || self.progress.removed.ids.contains(&key.role)
+            || self.progress.removed.permissions.contains(key);
+        if is_removed {
+            return None;
+        }
+        self.state.permission(key).map(|row| self.is_declared_here(row.policy.as_ref()))
+    }
+
+    /// Whether the target policy declared a row.
+    fn is_declared_here(&self, policy: Option<&ResourceId>) -> bool {
+        policy == Some(self.target)
+    }
+
+    /// Whether an id belongs to the target's account. A plan may not list removals in other
+    /// accounts; the cascade in [`conclave_domain::evolve`] does them.
+    fn is_same_account(&self, id: &Id) -> bool {
+        id.account() == self.target.account()
+    }
+
+    /// The new owner that this load gives to an existing resource of this policy.
+    fn new_owner(&self, id: &ResourceId) -> Option<&'a RoleId> {
+        let record = self.desired.record(id)?;
+        let resource = self.state.resource(id)?;
+        let changes =
+            self.is_declared_here(resource.policy.as_ref()) && resource.owner != record.owner;
+        changes.then_some(&record.owner)
+    }
+
+    /// Plans the removal of everything that this policy no longer declares.
+    fn remove_undeclared(&mut self) -> Result<(), PolicyError> {
+        let declared = self.state.declared_by(self.target);
+        let mut removal = PlannedRemoval::default();
+        let ids = declared.roles.into_iter().chain(declared.resources);
+        for id in ids.filter(|id| !self.desired.by_id.contains_key(id)) {
+            removal.add(id);
+        }
+        let handovers = self.expand_removal(&mut removal);
+
+        let grants: HashSet<&MembershipKey> =
+            self.desired.grants.iter().map(|grant| &grant.key).collect();
+        let permits: HashSet<&PermissionKey> =
+            self.desired.permits.iter().map(|permit| &permit.key).collect();
+        // Ownership rows follow from owners and are never removed directly.
+        removal.memberships.extend(
+            declared.memberships.into_iter().filter(|row| !row.ownership && !grants.contains(row)),
+        );
+        removal
+            .permissions
+            .extend(declared.permissions.into_iter().filter(|row| !permits.contains(row)));
+        removal.annotations.extend(declared.annotations.into_iter().filter(|(id, name)| {
+            let record = self.desired.record(id);
+            !record.is_some_and(|record| record.annotations.iter().any(|(n, _)| n == name))
+        }));
+
+        for id in handovers {
+            if let Some(owner) = self.new_owner(&id) {
+                self.change_owner(&id, owner);
+            }
+        }
+        self.remove(removal)
+    }
+
+    /// Adds what the removed roles own and the removed policies declared. Returns the resources of
+    /// removed roles that this load gives to another owner.
+    fn expand_removal(&self, removal: &mut PlannedRemoval) -> Vec<Id> {
+        let mut handovers = Vec::new();
+        let mut next = 0;
+        loop {
+            while let Some(id) = removal.ids.get(next).cloned() {
+                next += 1;
+                if id.kind().is_role() {
+                    for owned in self
+                        .state
+                        .owned_resources(&id)
+                        .into_iter()
+                        .filter(|id| self.is_same_account(id))
+                    {
+                        if self.new_owner(&owned).is_some() {
+                            handovers.push(owned);
+                        } else {
+                            removal.add(owned);
+                        }
+                    }
+                }
+                if id.kind() == ResourceKind::Policy {
+                    let declared = self.state.declared_by(&id);
+                    for id in declared.roles.into_iter().chain(declared.resources) {
+                        removal.add(id);
+                    }
+                    removal.memberships.extend(declared.memberships);
+                    removal.permissions.extend(declared.permissions);
+                    removal.annotations.extend(declared.annotations);
+                }
+            }
+            // A resource is removed, too, if its new owner is removed.
+            let before = removal.ids.len();
+            handovers.retain(|id| {
+                let lost = self.new_owner(id).is_none_or(|owner| removal.id_set.contains(owner));
+                if lost {
+                    removal.add(id.clone());
+                }
+                !lost && !removal.id_set.contains(id)
+            });
+            if removal.ids.len() == before {
+                return handovers;
+            }
+        }
+    }
+
+    /// Adds the events of a complete removal to the plan.
+    fn remove(&mut self, removal: PlannedRemoval) -> Result<(), PolicyError> {
+        if removal.id_set.contains(self.target) {
+            return Err(self.self_deletion_error());
+        }
+        self.progress.removed.ids = removal.id_set;
+        for key in removal.memberships {
+            let alone = !self.progress.removed.ids.contains(&key.role)
+                && !self.progress.removed.ids.contains(&key.member);
+            if alone && self.progress.removed.memberships.insert(key.clone()) {
+                self.progress.plan.changes.push(Event::MembershipRemoved { key });
+            }
+        }
+        for key in removal.permissions {
+            let alone = !self.progress.removed.ids.contains(&key.resource)
+                && !self.progress.removed.ids.contains(&key.role);
+            if alone && self.progress.removed.permissions.insert(key.clone()) {
+                self.progress.plan.changes.push(Event::PermissionRemoved { key });
+            }
+        }
+        for (resource, name) in removal.annotations {
+            let alone = !self.progress.removed.ids.contains(&resource);
+            if alone && self.progress.removed.annotations.insert((resource.clone(), name.clone())) {
+                self.progress.plan.changes.push(Event::AnnotationRemoved { resource, name });
+            }
+        }
+        for id in removal.ids.into_iter().rev() {
+            self.remove_id(id);
+        }
+        Ok(())
+    }
+
+    fn remove_id(&mut self, id: Id) {
+        self.progress.plan.changes.push(Event::ResourceRemoved { resource: id.clone() });
+        if id.kind().is_role() {
+            self.progress.plan.changes.push(Event::RoleRemoved { role: id });
+        }
+    }
+
+    fn self_deletion_error(&self) -> PolicyError {
+        PolicyError::Invalid {
+            object: InvalidRecord::DeletesItself(self.target.identifier().to_owned()),
+            location: None,
+        }
+    }
+
+    /// Checks that a role exists or is added by this load.
+    fn check_role(&self, id: &Id, location: SourceLocation) -> Result<(), PolicyError> {
+        let comes = self.desired.by_id.contains_key(id);
+        let known = id.kind().is_role() && (comes || self.role(id).is_some());
+        known.then_some(()).ok_or_else(|| not_found(id, location))
+    }
+
+    fn check_records(&self, range: Range<usize>) -> Result<(), PolicyError> {
+        for record in &self.desired.records[range] {
+            self.check_role(&record.owner, record.owner_location)?;
+            self.check_rules(record)?;
+            if self.rules.dynamic_secrets {
+                dynamic::validate_record(self.state, self.actor, record)?;
+            }
+            if record.id.kind() == ResourceKind::HostFactory && !record.has_layers {
+                let name = record.id.identifier().to_owned();
+                return Err(PolicyError::Invalid {
+                    object: InvalidRecord::HostFactoryWithoutLayers(name),
+                    location: Some(record.location),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks a new record against the rules of the operator.
+    fn check_rules(&self, record: &DesiredRecord) -> Result<(), PolicyError> {
+        let id = &record.id;
+        let is_user = id.kind() == ResourceKind::User;
+        let is_host = id.kind() == ResourceKind::Host;
+        let object = if is_user && self.rules.users_in_root_only && record.is_nested {
+            InvalidRecord::UserOutsideRoot
+        } else if is_host && self.rules.hosts_need_api_key_annotation && !record.requests_api_key()
+        {
+            InvalidRecord::HostWithoutApiKey(id.identifier().to_owned())
+        } else {
+            return Ok(());
+        };
+        let is_new = self.role(id).is_none();
+        if is_new {
+            Err(PolicyError::Invalid { object, location: Some(record.location) })
+        } else {
+            Ok(())
+        }
+    }
+
+    fn check_grants(&self, range: Range<usize>) -> Result<(), PolicyError> {
+        for grant in &self.desired.grants[range] {
+            self.check_role(&grant.key.role, grant.role_location)?;
+            self.check_role(&grant.key.member, grant.member_location)?;
+        }
+        Ok(())
+    }
+
+    fn check_permits(&self, range: Range<usize>) -> Result<(), PolicyError> {
+        for permit in &self.desired.permits[range] {
+            let resource = &permit.key.resource;
+            let comes = self.desired.by_id.contains_key(resource);
+            if !comes && self.resource(resource).is_none() {
+                return Err(not_found(resource, permit.resource_location));
+            }
+            self.check_role(&permit.key.role, permit.role_location)?;
+        }
+        Ok(())
+    }
+
+    /// Records a difference that an append ignores. Other modes apply it.
+    fn note_ignored(&mut self, ignored: impl FnOnce() -> IgnoredChange) {
+        if self.mode == LoadMode::Append {
+            self.progress.plan.ignored.push(ignored());
+        }
+    }
+
+    fn plan_records(&mut self, range: Range<usize>) {
+        let desired = self.desired;
+        for record in &desired.records[range] {
+            let id = &record.id;
+            if id.kind().is_role() {
+                match self.role(id) {
+                    None => self.add_role(record),
+                    Some(role) if self.is_declared_here(role.policy.as_ref()) => {
+                        self.update_restrictions(record);
+                    }
+                    Some(_) => {
+                        let current = self.state.credential(id).map(|one| &one.restricted_to);
+                        let is_new = |net| current.is_none_or(|current| !current.contains(net));
+                        if record.restricted_to.iter().any(is_new) {
+                            self.note_ignored(|| IgnoredChange::Restriction(id.clone()));
+                        }
+                    }
+                }
+            }
+            match self.resource(id) {
+                None => {
+                    let resource = id.clone();
+                    let (owner, policy) = (record.owner.clone(), self.declaring_policy.clone());
+                    self.progress.plan.changes.push(Event::ResourceAdded {
+                        resource,
+                        owner,
+                        policy,
+                    });
+                    self.progress.new_owners.insert(id.clone(), record.owner.clone());
+                    self.set_annotations(record);
+                    self.add_public_key(record);
+                }
+                Some(resource) if self.is_declared_here(resource.policy.as_ref()) => {
+                    if resource.owner != record.owner {
+                        self.note_ignored(|| IgnoredChange::Owner(id.clone()));
+                        if self.mode != LoadMode::Append
+                            && !self.progress.new_owners.contains_key(id)
+                        {
+                            self.change_owner(id, &record.owner);
+                        }
+                    }
+                    self.set_annotations(record);
+                    self.add_public_key(record);
+                }
+                Some(resource) => {
+                    if resource.owner != record.owner {
+                        self.note_ignored(|| IgnoredChange::Owner(id.clone()));
+                    }
+                    for (name, value) in &record.annotations {
+                        let row = self.state.annotation(id, name);
+                        if row.is_none_or(|row| row.value != *value) {
+                            self.note_ignored(|| {
+                                IgnoredChange::Annotation(id.clone(), name.clone())
+                            });
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    fn add_role(&mut self, record: &DesiredRecord) {
+        let role = record.id.clone();
+        if role.kind().has_credentials() {
+            self.progress.plan.credentials.push((role.clone(), record.restricted_to.clone()));
+        }
+        let policy = self.declaring_policy.clone();
+        self.progress.plan.changes.push(Event::RoleAdded { role, policy });
+    }
+
+    fn update_restrictions(&mut self, record: &DesiredRecord) {
+        let Some(credential) = self.state.credential(&record.id) else { return };
+        let current = &credential.restricted_to;
+        let restricted_to: Vec<IpNet> = match self.mode {
+            LoadMode::Append => {
+                let new = record.restricted_to.iter().filter(|net| !current.contains(net));
+                current.iter().chain(new).copied().collect()
+            }
+            LoadMode::Update | LoadMode::Replace => record.restricted_to.clone(),
+        };
+        if restricted_to != *current {
+            let role = record.id.clone();
+            self.progress.plan.changes.push(Event::RestrictionChanged { role, restricted_to });
+        }
+    }
+
+    /// The ownership membership follows from the event; see [`conclave_domain::evolve`].
+    fn change_owner(&mut self, id: &ResourceId, owner: &RoleId) {
+        let changed = Event::OwnerChanged { resource: id.clone(), owner: owner.clone() };
+        self.progress.plan.changes.push(changed);
+        self.progress.new_owners.insert(id.clone(), owner.clone());
+    }
+
+    fn set_annotations(&mut self, record: &DesiredRecord) {
+        let resource = &record.id;
+        let is_new = self.resource(resource).is_none();
+        for (name, value) in &record.annotations {
+            let row = if is_new { None } else { self.state.annotation(resource, name) };
+            let set = match row {
+                None => true,
+                Some(row) => {
+                    if row.value != *value {
+                        self.note_ignored(|| {
+                            IgnoredChange::Annotation(resource.clone(), name.clone())
+                        });
+                    }
+                    let removed = &self.progress.removed.annotations;
+                    (!removed.is_empty() && removed.contains(&(resource.clone(), name.clone())))
+                        || (self.mode != LoadMode::Append
+                            && self.is_declared_here(row.policy.as_ref())
+                            && row.value != *value)
+                }
+            };
+            if set {
+                self.progress.plan.changes.push(Event::AnnotationSet {
+                    resource: resource.clone(),
+                    name: name.clone(),
+                    annotation: Annotation {
+                        value: value.clone(),
+                        policy: self.declaring_policy.clone(),
+                    },
+                });
+            }
+        }
+    }
+
+    fn add_public_key(&mut self, record: &DesiredRecord) {
+        if let Some(value) = &record.value {
+            self.progress.plan.public_keys.push((record.id.clone(), value.clone()));
+        }
+    }
+
+    fn plan_grants(&mut self, range: Range<usize>) {
+        let desired = self.desired;
+        for grant in &desired.grants[range] {
+            let add = match self.membership(&grant.key) {
+                None => true,
+                Some(row) => {
+                    if row.admin_option != grant.admin_option {
+                        let MembershipKey { role, member, .. } = &grant.key;
+                        self.note_ignored(|| {
+                            IgnoredChange::AdminOption(role.clone(), member.clone())
+                        });
+                    }
+                    self.mode != LoadMode::Append
+                        && self.is_declared_here(row.policy.as_ref())
+                        && row.admin_option != grant.admin_option
+                }
+            };
+            if add {
+                let (key, admin_option) = (grant.key.clone(), grant.admin_option);
+                let policy = self.declaring_policy.clone();
+                self.progress.added_memberships.insert(key.clone());
+                self.progress.plan.changes.push(Event::MembershipAdded {
+                    key,
+                    admin_option,
+                    policy,
+                });
+            }
+        }
+    }
+
+    fn plan_permits(&mut self, range: Range<usize>) {
+        let desired = self.desired;
+        for permit in &desired.permits[range] {
+            if self.permission(&permit.key).is_none() {
+                let key = permit.key.clone();
+                let policy = self.declaring_policy.clone();
+                self.progress.added_permissions.insert(key.clone());
+                self.progress.plan.changes.push(Event::PermissionAdded { key, policy });
+            }
+        }
+    }
+
+    /// Plans `!delete`, `!revoke` and `!deny`, in the order of the text.
+    fn plan_deletions(&mut self) -> Result<(), PolicyError> {
+        let desired = self.desired;
+        if desired.deletions.is_empty() {
+            return Ok(());
+        }
+        let mut owned: HashMap<&RoleId, Vec<&Id>> = HashMap::new();
+        let owners = std::mem::take(&mut self.progress.new_owners);
+        for (id, owner) in &owners {
+            owned.entry(owner).or_default().push(id);
+        }
+        for ids in owned.values_mut() {
+            // Sort, because the map has no defined order and plans must be deterministic.
+            ids.sort_unstable();
+        }
+        let mut deleted: HashSet<Id> = HashSet::new();
+        let mut dropped_memberships: HashSet<&MembershipKey> = HashSet::new();
+        let mut dropped_permissions: HashSet<&PermissionKey> = HashSet::new();
+        for deletion in &desired.deletions {
+            match deletion {
+                Deletion::Record(id) => {
+                    let is_there = owners.contains_key(id)
+                        || self.resource(id).is_some()
+                        || (id.kind().is_role() && self.role(id).is_some());
+                    if !is_there || deleted.contains(id) {
+                        continue;
+                    }
+                    let found = self.cascade_of(id, &owners, &owned, &mut deleted);
+                    if deleted.contains(self.target) {
+                        return Err(self.self_deletion_error());
+                    }
+                    for id in found.ids.into_iter().rev() {
+                        self.remove_id(id);
+                    }
+                    for key in found.memberships {
+                        if !deleted.contains(&key.role) && !deleted.contains(&key.member) {
+                            self.progress.plan.changes.push(Event::MembershipRemoved { key });
+                        }
+                    }
+                    for key in found.permissions {
+                        if !deleted.contains(&key.resource) && !deleted.contains(&key.role) {
+                            self.progress.plan.changes.push(Event::PermissionRemoved { key });
+                        }
+                    }
+                    for (resource, name) in found.annotations {
+                        if !deleted.contains(&resource) {
+                            self.progress
+                                .plan
+                                .changes
+                                .push(Event::AnnotationRemoved { resource, name });
+                        }
+                    }
+                }
+                Deletion::Membership(key) => {
+                    let is_ours = self.progress.added_memberships.contains(key)
+                        || self
+                            .membership(key)
+                            .is_some_and(|row| self.is_declared_here(row.policy.as_ref()));
+                    let went = deleted.contains(&key.role) || deleted.contains(&key.member);
+                    if is_ours && !went && dropped_memberships.insert(key) {
+                        self.progress
+                            .plan
+                            .changes
+                            .push(Event::MembershipRemoved { key: key.clone() });
+                    }
+                }
+                Deletion::Permission(key) => {
+                    let is_ours = self.progress.added_permissions.contains(key)
+                        || self.permission(key) == Some(true);
+                    let went = deleted.contains(&key.resource) || deleted.contains(&key.role);
+                    if is_ours && !went && dropped_permissions.insert(key) {
+                        self.progress
+                            .plan
+                            .changes
+                            .push(Event::PermissionRemoved { key: key.clone() });
+                    }
+                }
+            }
+        }
+        self.progress.plan.credentials.retain(|(role, _)| !deleted.contains(role));
+        self.progress.plan.public_keys.retain(|(resource, _)| !deleted.contains(resource));
+        Ok(())
+    }
+
+    /// Everything that is removed together with a record, after the additions of this load.
+    fn cascade_of(
+        &self,
+        id: &Id,
+        owners: &HashMap<Id, RoleId>,
+        owned: &HashMap<&RoleId, Vec<&Id>>,
+        deleted: &mut HashSet<Id>,
+    ) -> PlannedRemoval {
+        let mut removal = PlannedRemoval::default();
+        let mut take = |id: &Id, removal: &mut PlannedRemoval| {
+            if deleted.insert(id.clone()) {
+                removal.add(id.clone());
+            }
+        };
+        take(id, &mut removal);
+        let mut next = 0;
+        while let Some(id) = removal.ids.get(next).cloned() {
+            next += 1;
+            if !id.kind().is_role() {
+                continue;
+            }
+            for owned_id in owned.get(&id).into_iter().flatten() {
+                take(owned_id, &mut removal);
+            }
+            for owned_id in self.state.owned_resources(&id) {
+                // Skip what is already removed, and what this load gives to another owner.
+                let is_skipped =
+                    self.progress.removed.ids.contains(&owned_id) || owners.contains_key(&owned_id);
+                if !is_skipped && self.is_same_account(&owned_id) {
+                    take(&owned_id, &mut removal);
+                }
+            }
+            if id.kind() == ResourceKind::Policy && !self.progress.removed.ids.contains(&id) {
+                let declared = self.state.declared_by(&id);
+                for declared_id in declared.roles.iter().chain(&declared.resources) {
+                    if !self.progress.removed.ids.contains(declared_id) {
+                        take(declared_id, &mut removal);
+                    }
+                }
+                removal.memberships.extend(
+                    declared.memberships.into_iter().filter(|key| self.membership(key).is_some()),
+                );
+                removal.permissions.extend(
+                    declared.permissions.into_iter().filter(|key| self.permission(key).is_some()),
+                );
+                removal.annotations.extend(
+                    declared.annotations.into_iter().filter(|(id, _)| self.resource(id).is_some()),
+                );
+            }
+        }
+        removal
+    }
+}
+
+fn not_found(id: &Id, location: SourceLocation) -> PolicyError {
+    PolicyError::NotFound { id: id.clone(), location: Some(location) }
+}
