@@ -10,22 +10,23 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::routing::get;
 use axum::{Extension, Router};
+use conclave_api_core::http::service::{HttpService, Peer};
+use conclave_api_core::ports::NodeHealth;
+use conclave_api_core::request::client_address;
+use conclave_api_core::request::consistency::INDEX_HEADER;
+use conclave_api_core::request::context::{Progress, RequestContext};
+use conclave_api_core::request::id::request_id;
+use conclave_api_core::services::{AppError, Dependencies, Services};
+use conclave_api_core::settings::{Settings, SettingsError};
+use conclave_api_core::wire::query::Query;
+use conclave_authn::Registry;
+use conclave_authn::local::{LocalTokenError, issue_local_token};
 use http::header::{CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue};
 use http::{Method, Request, Response, StatusCode, Version};
 use tokio::time::Instant;
 
-use crate::authn::Registry;
-use crate::http::service::{HttpService, Peer};
 use crate::pipeline::{self, Entry};
-use crate::ports::NodeHealth;
-use crate::request::client_address;
-use crate::request::consistency::INDEX_HEADER;
-use crate::request::context::{Progress, RequestContext};
-use crate::request::id::request_id;
 use crate::router::{self, ROUTES, redact_path};
-use crate::services::{AppError, Dependencies, Services};
-use crate::settings::{Settings, SettingsError};
-use crate::wire::query::Query;
 
 /// Identifies a request in responses and audit records; sent by the client or generated here.
 pub(crate) const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static("x-request-id");
@@ -86,12 +87,20 @@ impl App {
     /// Why this node is unhealthy; `None` when it is healthy. A node that is still waiting to
     /// become a voter can be healthy.
     pub fn unhealthy_reason(&self) -> Option<&'static str> {
-        crate::health::unhealthy_reason(self)
+        conclave_api_core::health::unhealthy_reason(self)
     }
 
     /// The health of this node, for other members that ask.
     pub fn health(&self) -> NodeHealth {
-        crate::health::node_health(self)
+        conclave_api_core::health::node_health(self)
+    }
+
+    /// Answers one line from the local token socket.
+    ///
+    /// # Errors
+    /// When the request is invalid, or this node cannot issue tokens now.
+    pub async fn issue_local_token(&self, line: &[u8]) -> Result<String, LocalTokenError> {
+        issue_local_token(self, line).await
     }
 
     /// Handles one request.

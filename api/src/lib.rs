@@ -1,23 +1,8 @@
-//! The HTTP API: parses untrusted requests, decides and responds. The only crate that uses axum.
+//! The HTTP API: the request pipeline, the protocols, and a handler for each route. This crate must not know how a
+//! node is configured, started or joined to its cluster, and it never holds the key of the cluster's CA.
 //!
-//! `http::server` accepts connections and hands each request to [`app`]. From there it goes down this
-//! list. Modules import only from their own line or from lines below it:
-//!
-//! ```text
-//! app, pipeline                     the steps of every request: limits, barrier, caller, handler, audit
-//! parsers                           the parsers of requests, for fuzz targets
-//! openapi, router                   finds the route of a request, and describes all routes
-//! protocols                         for each API: its routes, its credential and its error format
-//! routes                            one handler each
-//! authn, ldap_sync, policy_load     who the caller is, and the larger pieces of work
-//! health, request                   what a handler uses: context, permission, consistency, proposing
-//! services                          what all requests share: state, consensus, cipher, tokens, metrics
-//! settings                          what operators can change
-//! credentials, ldap, outbound       tokens and passwords, and calls to other servers
-//! connect                           documents and rules of the service mesh
-//! audit, http, error, wire, ports   records, limits, errors and their statuses, formats, traits
-//! ```
-//! The rules themselves, such as permissions and policies, are in the crate `conclave_domain`.
+//! A request goes from [`app`] through `pipeline` to a handler in `routes`. [`router`] finds the route in the
+//! tables of `protocols`, and [`openapi`] describes it. What handlers work with is in `conclave_api_core`.
 //!
 //! Invariants: no response is sent before its audit record is written; token, permission and value
 //! of a read come from one view; a secret is in plain text only between the cipher and the response
@@ -27,44 +12,34 @@
 
 mod acme;
 pub mod app;
-pub mod audit;
-mod authenticator_names;
-mod authn;
-mod capacity;
-pub mod certificates;
 pub mod connect;
 mod console;
-pub mod credentials;
-pub mod disk_space;
-pub mod error;
-mod health;
-pub mod http;
-mod ldap;
 pub mod ldap_sync;
-pub mod metrics;
 pub mod openapi;
-mod outbound;
 pub mod parsers;
 mod pipeline;
 mod policy_load;
-pub mod ports;
 mod protocols;
-pub mod request;
 pub mod router;
 mod routes;
-pub mod services;
-pub mod settings;
-mod wire;
+mod sealed;
 
-pub use crate::http::proxy_protocol::ProxyProtocol;
-pub use crate::http::sealed::{SealedReason, sealed_router};
-pub use crate::http::server::{
+pub use crate::sealed::{SealedReason, sealed_router};
+pub use app::{App, api_service, health_service};
+pub use conclave_api_core::audit::{Durability, Spool};
+pub use conclave_api_core::http::proxy_protocol::ProxyProtocol;
+pub use conclave_api_core::http::server::{
     Certificates, ServerTls, accept_any_client_certificate, serve, serve_plain,
 };
-pub use crate::http::service::{HttpService, Peer};
-pub use app::{App, api_service, health_service};
-pub use audit::{Durability, Spool};
-pub use outbound::server_call::ServerCall;
-pub use outbound::system_roots::{NoSystemRoots, system_roots};
-pub use services::{AppError, Dependencies, Services};
-pub use settings::Settings;
+pub use conclave_api_core::http::service::{HttpService, Peer};
+pub use conclave_api_core::services::{AppError, Dependencies, Services};
+pub use conclave_api_core::settings::Settings;
+pub use conclave_outbound::client::server_call::ServerCall;
+pub use conclave_outbound::client::system_roots::{NoSystemRoots, system_roots};
+
+#[doc(hidden)]
+pub use conclave_api_core::pki as certificates;
+#[doc(no_inline)]
+pub use conclave_api_core::{
+    audit, credentials, disk_space, error, http, metrics, ports, request, services, settings,
+};

@@ -2,17 +2,16 @@
 
 use std::net::IpAddr;
 
+use conclave_api_core::acme::jws::{Jws, PublicKey};
+use conclave_api_core::credentials::access_token::{self, TokenRestrictions, VerifiedToken};
+use conclave_api_core::credentials::token_service::TokenService;
+use conclave_api_core::request::body_params;
+use conclave_api_core::wire::query::{self, Query};
+use conclave_api_core::wire::{json, path};
 use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::time::Timestamp;
 use ipnet::IpNet;
 use serde_json::Value;
-
-use crate::acme::jws::{Jws, PublicKey};
-use crate::credentials::access_token::{self, TokenRestrictions, VerifiedToken};
-use crate::credentials::token_service::TokenService;
-use crate::request::body_params;
-use crate::wire::query::{self, Query};
-use crate::wire::{json, path};
 
 /// The names and values in a query or form; `None` if there are too many.
 pub fn query_pairs(text: &str) -> Option<Vec<(String, String)>> {

@@ -7,18 +7,18 @@
 
 use std::sync::LazyLock;
 
+use conclave_api_core::error;
 use conclave_domain::id::ResourceKind;
 use http::{HeaderMap, Method};
 
-use crate::error;
 use crate::protocols;
 use crate::protocols::protocol::Protocol;
 pub use crate::protocols::protocol::Route;
-use crate::request::context::PathParams;
-pub use crate::request::route_info::{Access, Auth, Barrier, Feature, RouteInfo};
-use crate::settings::Settings;
-use crate::wire::path;
-use crate::wire::query::Query;
+use conclave_api_core::request::context::PathParams;
+pub use conclave_api_core::request::route_info::{Access, Auth, Barrier, Feature, RouteInfo};
+use conclave_api_core::settings::Settings;
+use conclave_api_core::wire::path;
+use conclave_api_core::wire::query::Query;
 
 /// Every route, in the order in which they are tried.
 pub static ROUTES: LazyLock<Vec<&'static Route>> =

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api::settings::{
+use conclave_api_core::settings::{
     Clouds, Kubernetes, LdapDefaults, OutboundProxy, Settings, UserPasswords,
 };
 use conclave_storage::seal::Secret;

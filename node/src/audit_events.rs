@@ -1,7 +1,7 @@
 //! Audit records of changes to the cluster itself, such as joins, removals and leadership
 //! transfers. Records of client requests are written by the HTTP API.
 
-use conclave_api::audit::{Outcome, Record, Severity, Spool};
+use conclave_api_core::audit::{Outcome, Record, Severity, Spool};
 use conclave_domain::time::{Clock, Timestamp};
 
 use crate::clock::SystemClock;

@@ -156,7 +156,7 @@ pub async fn create_account(
 ) -> Result<CreatedAccount, Failure> {
     // Generating an RSA key takes about 100 ms and would block other tasks of this thread.
     let (command, key) = tokio::task::block_in_place(|| {
-        conclave_api::credentials::api_keys::new_account(cipher, &name)
+        conclave_api_core::credentials::api_keys::new_account(cipher, &name)
     })
     .context(Exit::Fault, "account")?;
     propose(raft, command).await?;

@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwapOption;
 use conclave_api::App;
-use conclave_api::audit::{Durability, Spool};
-use conclave_api::http::server::{ServerTls, accept_any_client_certificate};
-use conclave_api::ports::RaftProposer;
-use conclave_api::services::{Dependencies, MetricsText};
+use conclave_api_core::audit::{Durability, Spool};
+use conclave_api_core::http::server::{ServerTls, accept_any_client_certificate};
+use conclave_api_core::ports::RaftProposer;
+use conclave_api_core::services::{Dependencies, MetricsText};
 use conclave_domain::command::codec;
 use conclave_domain::digest::unhex;
 use conclave_domain::feature_level;

@@ -13,7 +13,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use conclave_api::disk_space::DiskSpace;
+use conclave_api_core::disk_space::DiskSpace;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use serde::{Deserialize, Serialize};
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use conclave_api::audit::Spool;
+use conclave_api_core::audit::Spool;
 use conclave_domain::command::Command;
 use conclave_domain::digest::{hex, unhex};
 use conclave_domain::outcome::{Outcome, Rejection};

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use conclave_api::App;
-use conclave_api::audit::Spool;
-use conclave_api::disk_space::DiskSpace;
-use conclave_api::ports::SERVICE_HEALTH;
+use conclave_api_core::audit::Spool;
+use conclave_api_core::disk_space::DiskSpace;
+use conclave_api_core::ports::SERVICE_HEALTH;
 use conclave_domain::command::{Command, codec};
 use conclave_domain::time::Clock;
 use conclave_raft::status::NodeState;

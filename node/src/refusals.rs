@@ -6,13 +6,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api::audit::Spool;
+use conclave_api_core::audit::Spool;
 use conclave_raft::{NodeRole, RaftHandle, RefusedPeer};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use crate::audit_events;
-use crate::audit_events::ClusterAuditEvent;
+use crate::audit_events::{self, ClusterAuditEvent};
 
 /// After a record, the same refusal is only counted for this long.
 const SUPPRESS_FOR: Duration = Duration::from_mins(1);

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use conclave_api::audit::{Durability, Spool};
+use conclave_api_core::audit::{Durability, Spool};
 use conclave_domain::cluster_ca::CLUSTER_CERT;
 use conclave_domain::command::Command;
 use conclave_domain::digest::hex;

@@ -1,11 +1,10 @@
 //! Reloads the configuration file of a running node: validates all of it, applies what can change
 //! at run time, and reports what needs a restart.
 
-use conclave_api::audit::Spool;
+use conclave_api_core::audit::Spool;
 
 use crate::api_settings::settings;
-use crate::audit_events;
-use crate::audit_events::ClusterAuditEvent;
+use crate::audit_events::{self, ClusterAuditEvent};
 use crate::config::{Config, ConfigChange, LoadPurpose, ReloadResult};
 use crate::exit::{Context, Exit, Failure};
 use crate::jobs::check_output;

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwapOption;
 use conclave_api::App;
-use conclave_api::audit::Spool;
-use conclave_api::http::server::ServerTls;
+use conclave_api_core::audit::Spool;
+use conclave_api_core::http::server::ServerTls;
 use conclave_raft::RaftHandle;
 use conclave_raft::status::NodeState;
 use conclave_raft::transport::Tls;

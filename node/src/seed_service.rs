@@ -4,7 +4,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use conclave_api::ports::{FollowerSeedRequest, SeedError, SeedIssuer};
+use conclave_api_core::ports::{FollowerSeedRequest, SeedError, SeedIssuer};
 use conclave_domain::cluster_ca::CLUSTER_CERT;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::id::RoleId;

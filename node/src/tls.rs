@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use conclave_api::http::server::Certificates;
+use conclave_api_core::http::server::Certificates;
 use conclave_raft::transport::TlsMaterial;
 use conclave_x509::rustls_chain;
 use rustls::sign::CertifiedKey;

@@ -17,7 +17,7 @@ use conclave::join::join;
 use conclave::peer_service::{PeerService, SERVICE_AUDIT};
 use conclave::running_node::RunningNode;
 use conclave::seed::{Seed, SeedRole};
-use conclave_api::audit::{SpoolError, SpoolReader};
+use conclave_api_core::audit::{SpoolError, SpoolReader};
 use conclave_domain::audit::{AuditTexts, ChainVerifier};
 use conclave_domain::command::{self, Actor, Envelope, codec};
 use conclave_domain::records::RequestId;

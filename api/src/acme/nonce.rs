@@ -1,13 +1,12 @@
 //! Nonces: a random value with its end, and a MAC by a key that all nodes have. So each node accepts those
 //! of the others, also after a change of leader. The log refuses a second change with the same one.
 
+use conclave_api_core::credentials::random::fill_random;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::Cipher;
+use conclave_api_core::wire::base64;
 use conclave_domain::pki::acme::command::Nonce;
 use conclave_domain::time::Timestamp;
-
-use crate::credentials::random::fill_random;
-use crate::error::ApiError;
-use crate::ports::Cipher;
-use crate::wire::base64;
 
 /// How long a nonce is good.
 const LIFE_SECONDS: i64 = 3600;

@@ -1,11 +1,10 @@
 //! URLs of ACME's resources: absolute, with the host that the client asked.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
 use conclave_domain::id::AccountName;
 use conclave_domain::pki::records::CaId;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
 
 /// What a path segment need not encode.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

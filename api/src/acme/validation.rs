@@ -6,9 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_api_core::wire::base64;
 use conclave_domain::ca_policy::profile::ChallengeType;
 use conclave_domain::digest::sha256;
 use conclave_domain::pki::names::SubjectName;
+use conclave_outbound::client::OutboundClient;
+use conclave_outbound::client::target::BoxedStream;
 use http::header::{HOST, LOCATION, USER_AGENT};
 use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Empty, Limited};
@@ -26,9 +29,6 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::resolver::NameResolver;
-use crate::outbound::OutboundClient;
-use crate::outbound::target::BoxedStream;
-use crate::wire::base64;
 
 /// How long a proof is looked for: records and servers may need a moment.
 const PATIENCE: Duration = Duration::from_secs(8);

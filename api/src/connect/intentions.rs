@@ -1,11 +1,10 @@
 //! Which service may call which: exact names win over `*`.
 
+use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::id::AccountName;
 use conclave_domain::pki::records::{Intention, IntentionId};
 use conclave_domain::state::State;
 use serde::Serialize;
-
-use crate::wire::time::whole_seconds;
 
 /// Stands for all services.
 pub(crate) const ANY: &str = "*";

@@ -3,6 +3,8 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
+use conclave_api_core::ports::{Secret, View};
+use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::pki::records::{
     CaGeneration, CertificateId, GenerationId, GenerationStatus, IssuedCertificate, Leaf, LeafId,
 };
@@ -13,8 +15,6 @@ use zeroize::Zeroizing;
 
 use super::roots::{chain_after_leaf, serial_text};
 use super::spiffe::service_id;
-use crate::ports::{Secret, View};
-use crate::wire::time::whole_seconds;
 
 /// All certificates of a CA are replaced within this time after its root changed…
 const ROTATION_WINDOW: Duration = Duration::from_secs(30);

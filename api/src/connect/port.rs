@@ -1,3 +1,3 @@
-//! The types of [`crate::certificates::port`] that the service mesh uses.
+//! The types of [`conclave_api_core::pki::port`] that the service mesh uses.
 
-pub use crate::certificates::port::{CaCaller, CaError, ConfigurationOrder};
+pub use conclave_api_core::pki::port::{CaCaller, CaError, ConfigurationOrder};

@@ -1,6 +1,7 @@
 //! The roots of a service CA as clients know them, read from the certificates.
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::ca_policy::profile::KeyType;
 use conclave_domain::pki::records::{
     CaGeneration, CaId, GenerationStatus, Serial, ServiceCa, SigningMaterial,
@@ -10,8 +11,6 @@ use conclave_domain::time::Timestamp;
 use conclave_x509::file::stored_certificates;
 use conclave_x509::to_pem;
 use serde::Serialize;
-
-use crate::wire::time::whole_seconds;
 
 /// All roots.
 #[derive(Debug, Clone, Serialize)]

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use conclave_domain::id::ResourceKind;
+use conclave_outbound::ldap::dn;
 use serde::Serialize;
 
-use crate::ldap::dn;
 use crate::ldap_sync::profile::AttributeMapping;
 use crate::ldap_sync::ssh_keys;
 

@@ -1,9 +1,8 @@
 //! Why a run of LDAP Sync failed.
 
+use conclave_api_core::error::ApiError;
 use conclave_domain::id::ResourceId;
-
-use crate::error::ApiError;
-use crate::ldap::client::DirectoryError;
+use conclave_outbound::ldap::client::DirectoryError;
 
 /// Why a run failed.
 #[derive(Debug)]

@@ -37,21 +37,21 @@ use tokio::time::Instant;
 use self::profile::SyncProfile;
 use self::runs::{LOAD_TIME_MIN, SyncOutcome, SyncRun, failure_reason};
 pub(crate) use self::runs::{SyncRequest, past_runs, save_run};
+use conclave_api_core::audit::{AuditEvent, with_audit};
+use conclave_api_core::credentials::random::fill_random;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::metrics::SYNC_RUNS;
+use conclave_api_core::ports::RaftRole;
+use conclave_api_core::services::Services;
+use conclave_api_core::wire::time::milliseconds;
 use conclave_domain::digest::{hex, sha256};
+use conclave_outbound::ldap::client::DirectoryError;
 
-use crate::audit::{AuditEvent, with_audit};
-use crate::credentials::random::fill_random;
-use crate::error::ApiError;
-use crate::ldap::client::DirectoryError;
 use crate::ldap_sync::changes::SyncChanges;
 use crate::ldap_sync::directory_snapshot::{DirectoryEntry, DirectorySnapshot, SkippedEntry};
-use crate::metrics::SYNC_RUNS;
 use crate::policy_load::audit_events;
 use crate::policy_load::complete::complete_plan;
 use crate::policy_load::plan::{PlanError, plan_load};
-use crate::ports::RaftRole;
-use crate::services::Services;
-use crate::wire::time::milliseconds;
 use error::LdapSyncError;
 
 /// Time limit of a scheduled run.
@@ -450,78 +450,75 @@ pub struct DueLdapSync {
     pub interval: Duration,
 }
 
-impl Services {
-    /// The LDAP Sync profiles that are due, by the state of this node. One with an invalid schedule
-    /// is due every hour, and its run reports the error.
-    pub fn due_ldap_syncs(&self) -> Vec<DueLdapSync> {
-        const UNREADABLE: Duration = Duration::from_hours(1);
-        let now = self.clock.now();
-        self.state.read(|view| {
-            let accounts = view.state.accounts().map(|(name, _)| name);
-            let profiles = accounts.flat_map(|account| profile::all_profiles(view.state, account));
-            let due = profiles.filter_map(|webservice| {
-                let every = profile::schedule(view.state, webservice)?.unwrap_or(UNREADABLE);
-                let last = profile::runs_variable(view.state, webservice).and_then(|runs| {
-                    let versions = &view.state.secret(&runs)?.versions;
-                    versions.last_key_value().map(|(_, version)| version.created_at)
-                });
-                let millis = i64::try_from(every.as_millis()).unwrap_or(i64::MAX);
-                let is_due = last.is_none_or(|last| last.0.saturating_add(millis) <= now.0);
-                is_due.then(|| DueLdapSync { webservice: webservice.clone(), interval: every })
+/// The LDAP Sync profiles that are due, by the state of this node. One with an invalid schedule
+/// is due every hour, and its run reports the error.
+pub fn due_ldap_syncs(services: &Services) -> Vec<DueLdapSync> {
+    const UNREADABLE: Duration = Duration::from_hours(1);
+    let now = services.clock.now();
+    services.state.read(|view| {
+        let accounts = view.state.accounts().map(|(name, _)| name);
+        let profiles = accounts.flat_map(|account| profile::all_profiles(view.state, account));
+        let due = profiles.filter_map(|webservice| {
+            let every = profile::schedule(view.state, webservice)?.unwrap_or(UNREADABLE);
+            let last = profile::runs_variable(view.state, webservice).and_then(|runs| {
+                let versions = &view.state.secret(&runs)?.versions;
+                versions.last_key_value().map(|(_, version)| version.created_at)
             });
-            due.collect()
-        })
-    }
+            let millis = i64::try_from(every.as_millis()).unwrap_or(i64::MAX);
+            let is_due = last.is_none_or(|last| last.0.saturating_add(millis) <= now.0);
+            is_due.then(|| DueLdapSync { webservice: webservice.clone(), interval: every })
+        });
+        due.collect()
+    })
+}
 
-    /// Runs a scheduled profile, then writes the audit records and saves the result. While it reads
-    /// the directory it can be cancelled; after that it continues in the background.
-    pub async fn run_ldap_sync(self: &Arc<Self>, webservice: &ResourceId) {
-        let order = SyncRequest {
-            webservice: webservice.clone(),
-            force: false,
-            removed_max: None,
-            by: "schedule".to_owned(),
-            request_id: String::new(),
-            run_event: Some(audit_event(webservice, "conclave")),
-            client_ip: String::new(),
-            at: self.clock.now(),
-            deadline: Instant::now() + RUN_TIME_MAX,
-        };
-        let checked = self.state.read(|view| match profile::schedule(view.state, webservice) {
-            Some(Err(failure)) => Err(failure),
-            _ if profile::runs_variable(view.state, webservice).is_none() => {
-                Err(LdapSyncError::Invalid(format!(
-                    "a schedule needs a variable `runs` next to {webservice}, to save its runs"
-                )))
-            }
-            _ => Ok(()),
-        });
-        let found = match checked {
-            Ok(()) => fetch_directory(self, webservice, order.deadline).await,
-            Err(failure) => Err(failure),
-        };
-        if self.proposer.role() != RaftRole::Leader {
-            // The profile is also due on the new leader.
-            return;
+/// Runs a scheduled profile, then writes the audit records and saves the result. While it reads
+/// the directory it can be cancelled; after that it continues in the background.
+pub async fn run_ldap_sync(services: &Arc<Services>, webservice: &ResourceId) {
+    let order = SyncRequest {
+        webservice: webservice.clone(),
+        force: false,
+        removed_max: None,
+        by: "schedule".to_owned(),
+        request_id: String::new(),
+        run_event: Some(audit_event(webservice, "conclave")),
+        client_ip: String::new(),
+        at: services.clock.now(),
+        deadline: Instant::now() + RUN_TIME_MAX,
+    };
+    let checked = services.state.read(|view| match profile::schedule(view.state, webservice) {
+        Some(Err(failure)) => Err(failure),
+        _ if profile::runs_variable(view.state, webservice).is_none() => {
+            Err(LdapSyncError::Invalid(format!(
+                "a schedule needs a variable `runs` next to {webservice}, to save its runs"
+            )))
         }
-        let services = self.clone();
-        let concluding = tokio::spawn(async move {
-            let (run, mut events, _) = finish_run(&services, &order, found).await;
-            let webservice = &order.webservice;
-            if run.outcome != SyncOutcome::Applied {
-                events.extend(order.run_event.clone());
-            }
-            let reason = run.reason.as_deref();
-            let records =
-                events.into_iter().map(|event| event.into_record(order.at, "", "", reason));
-            if let Err(error) = services.spool.append(&records.collect::<Vec<_>>()).await {
-                tracing::error!(%error, %webservice, "ldap_sync.audit");
-            }
-            save_run(&services, &order, &run).await;
-        });
-        if let Err(error) = concluding.await {
-            tracing::error!(%error, %webservice, "ldap_sync.run ended");
+        _ => Ok(()),
+    });
+    let found = match checked {
+        Ok(()) => fetch_directory(services, webservice, order.deadline).await,
+        Err(failure) => Err(failure),
+    };
+    if services.proposer.role() != RaftRole::Leader {
+        // The profile is also due on the new leader.
+        return;
+    }
+    let services = services.clone();
+    let concluding = tokio::spawn(async move {
+        let (run, mut events, _) = finish_run(&services, &order, found).await;
+        let webservice = &order.webservice;
+        if run.outcome != SyncOutcome::Applied {
+            events.extend(order.run_event.clone());
         }
+        let reason = run.reason.as_deref();
+        let records = events.into_iter().map(|event| event.into_record(order.at, "", "", reason));
+        if let Err(error) = services.spool.append(&records.collect::<Vec<_>>()).await {
+            tracing::error!(%error, %webservice, "ldap_sync.audit");
+        }
+        save_run(&services, &order, &run).await;
+    });
+    if let Err(error) = concluding.await {
+        tracing::error!(%error, %webservice, "ldap_sync.run ended");
     }
 }
 

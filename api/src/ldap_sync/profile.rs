@@ -5,17 +5,19 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use conclave_api_core::ports::{Cipher, View};
+use conclave_api_core::request::secret_value::open_setting;
+use conclave_api_core::services::Services;
 use conclave_domain::duration;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::state::State;
+use conclave_outbound::client::parse_ca_certs;
+use conclave_outbound::ldap::client::{
+    LdapClient, compact_filter, is_valid_filter, servers_from_annotations,
+};
 use zeroize::Zeroizing;
 
 use super::error::LdapSyncError;
-use crate::ldap::client::{LdapClient, compact_filter, is_valid_filter, servers_from_annotations};
-use crate::outbound::parse_ca_certs;
-use crate::ports::{Cipher, View};
-use crate::request::secret_value::open_setting;
-use crate::services::Services;
 
 /// Where profiles are in policy.
 const PROFILES_PATH: &str = "conjur/ldap-sync";

@@ -1,9 +1,15 @@
 //! Runs of LDAP Sync, and how they are saved: as versions of the profile's variable `runs`.
 
-use crate::audit::AuditEvent;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_api_core::audit::AuditEvent;
+use conclave_api_core::credentials::random::fill_random;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::metrics::SYNC_OUTCOMES;
+use conclave_api_core::ports::Secret;
+use conclave_api_core::request::secret_value::{open_setting, seal_value};
+use conclave_api_core::services::Services;
 use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::id::ResourceId;
 use conclave_domain::records::RequestId;
@@ -11,14 +17,8 @@ use conclave_domain::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::credentials::random::fill_random;
-use crate::error::ApiError;
 use crate::ldap_sync::error::LdapSyncError;
 use crate::ldap_sync::profile::runs_variable;
-use crate::metrics::SYNC_OUTCOMES;
-use crate::ports::Secret;
-use crate::request::secret_value::{open_setting, seal_value};
-use crate::services::Services;
 
 /// The least time for the policy load, so that a slow read of the directory is not wasted.
 pub(super) const LOAD_TIME_MIN: Duration = Duration::from_secs(10);

@@ -3,12 +3,13 @@
 
 use std::borrow::Cow;
 
+use conclave_api_core::audit::{AuditEvent, Record};
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::route_info::Auth;
+use conclave_authn::UNKNOWN_ROLE;
+
 use super::entry::Entry;
-use crate::audit::{AuditEvent, Record};
-use crate::authn::UNKNOWN_ROLE;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::route_info::Auth;
 use crate::router::redact_path;
 
 /// The records of a request that has ended with this error, or with success.

@@ -1,14 +1,14 @@
 //! Establishes the view of a request and its caller, in that order.
 
+use conclave_api_core::credentials::access_token::TokenError;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::Credential;
+use conclave_api_core::request::route_info::{Access, Auth, Barrier};
+use conclave_authn::{Denied, Registry, Verifier};
 use http::StatusCode;
 
 use super::entry::Entry;
-use crate::authn::{Denied, Registry, Verifier};
-use crate::credentials::access_token::TokenError;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::credential::Credential;
-use crate::request::route_info::{Access, Auth, Barrier};
 
 /// The credential of a request. It may be missing only if the route allows that.
 pub(super) async fn find_credential(

@@ -1,7 +1,8 @@
 //! How a request has reached its route.
 
+use conclave_api_core::request::route_info::Auth;
+
 use crate::protocols::protocol::{Protocol, Route};
-use crate::request::route_info::Auth;
 
 /// What the router has found out about a request.
 #[derive(Clone, Copy)]

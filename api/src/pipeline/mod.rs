@@ -20,17 +20,18 @@ use http::{Response, StatusCode};
 use tokio::time::Instant;
 
 pub(crate) use self::entry::Entry;
-use crate::audit::SpoolError;
-use crate::authn::Registry;
-use crate::error::ApiError;
-use crate::health::REMOVED;
-use crate::http::limits::{URI_BYTES_MAX, discard_body};
+use conclave_api_core::audit::SpoolError;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::health::REMOVED;
+use conclave_api_core::http::limits::{URI_BYTES_MAX, discard_body};
+use conclave_api_core::request::budget::off_runtime;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::request::route_info::{Access, Auth};
+use conclave_api_core::request::run_to_end::{Cancellation, RunToEnd};
+use conclave_authn::Registry;
+
 use crate::protocols::protocol::{Handler, Route};
-use crate::request::budget::off_runtime;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::request::route_info::{Access, Auth};
-use crate::request::run_to_end::{Cancellation, RunToEnd};
 
 /// Handles a request. Also returns the newest log index that the response depends on.
 pub(crate) async fn run(

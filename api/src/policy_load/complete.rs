@@ -1,16 +1,15 @@
 //! Completes the plan of a policy load with what only the API can create.
 
+use conclave_api_core::credentials::api_keys::{new_api_key, seal_api_key};
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::{Cipher, Secret};
+use conclave_api_core::request::secret_value::seal_value;
+use conclave_api_core::services::Services;
 use conclave_domain::event::Event;
 use conclave_domain::id::RoleId;
 use conclave_domain::records::{NewApiKey, Version};
 use conclave_policy::Plan;
 use zeroize::Zeroizing;
-
-use crate::credentials::api_keys::{new_api_key, seal_api_key};
-use crate::error::ApiError;
-use crate::ports::{Cipher, Secret};
-use crate::request::secret_value::seal_value;
-use crate::services::Services;
 
 /// A role and its new API key in plain text.
 pub(crate) type FreshKey = (RoleId, Zeroizing<String>);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use conclave_api_core::error::ApiError;
 use conclave_domain::access_change::Preview;
 use conclave_domain::budget::{Budget, Exhausted};
 use conclave_domain::ca_policy::review;
@@ -13,8 +14,6 @@ use conclave_domain::state::State;
 use conclave_policy::{
     self, Comparison, ComparisonStep, InvalidRecord, LoadRequest, Plan, PolicyError, PreparedPolicy,
 };
-
-use crate::error::ApiError;
 
 /// Rows to compare between two checks of the budget.
 const ROWS_PER_STEP: usize = 200;

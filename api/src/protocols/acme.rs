@@ -1,18 +1,18 @@
 //! ACME (RFC 8555). The credential is the signature of the body, and errors are problem documents.
 
 use axum::body::Body;
+use conclave_api_core::acme::jws;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::route_info::Auth;
+use conclave_api_core::wire::{json, path};
 use futures::future::BoxFuture;
 use http::header::{CONTENT_TYPE, HeaderValue, LOCATION};
 use http::{HeaderMap, Response, StatusCode};
 use serde_json::json;
 
 use super::protocol::{Found, Protocol, Route, route};
-use crate::acme::jws;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::route_info::Auth;
 use crate::routes;
-use crate::wire::{json, path};
 
 pub(super) const PROTOCOL: &dyn Protocol = &Acme;
 

@@ -1,17 +1,17 @@
 //! Conjur's API, and the routes that Conclave adds in the same style.
 
 use axum::body::Body;
+use conclave_api_core::credentials::access_token::{TokenError, is_token};
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::Credential;
+use conclave_api_core::request::route_info::{Auth, RouteInfo, V2_MEDIA_TYPE};
 use conclave_domain::id::ResourceKind;
 use futures::future::{BoxFuture, ready};
 use http::Response;
 use http::header::ACCEPT;
 
 use super::protocol::{Found, Protocol, Route, not_found, route};
-use crate::credentials::access_token::{TokenError, is_token};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::credential::Credential;
-use crate::request::route_info::{Auth, RouteInfo, V2_MEDIA_TYPE};
 use crate::routes;
 
 pub(super) const PROTOCOL: &dyn Protocol = &Conjur;

@@ -1,6 +1,9 @@
 //! Conjur's v2 API: the same access tokens, with a media type and error documents of its own.
 
 use axum::body::Body;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::wire::json;
 use futures::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{Response, StatusCode};
@@ -8,10 +11,7 @@ use serde_json::json;
 
 use super::conjur;
 use super::protocol::{Found, Protocol, Route, route};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
 use crate::routes;
-use crate::wire::json;
 
 pub(super) const PROTOCOL: &dyn Protocol = &ConjurV2;
 

@@ -1,17 +1,17 @@
 //! The web console: its files, its sessions, and below `/ui/api` the routes that a session may use.
 
 use axum::body::Body;
+use conclave_api_core::console::session::{Session, is_from_page};
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::Credential;
+use conclave_api_core::request::route_info::{Auth, RouteInfo};
 use futures::future::{BoxFuture, ready};
 use http::header::{AUTHORIZATION, COOKIE, SET_COOKIE};
 use http::{HeaderMap, Response, StatusCode};
 
 use super::conjur;
 use super::protocol::{Found, Protocol, Route, route};
-use crate::console::session::{Session, is_from_page};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::credential::Credential;
-use crate::request::route_info::{Auth, RouteInfo};
 use crate::routes;
 
 pub(super) const PROTOCOL: &dyn Protocol = &Console;

@@ -1,17 +1,17 @@
 //! The part of Consul's API that Connect clients use. Errors are plain text.
 
 use axum::body::Body;
+use conclave_api_core::error::{ApiError, TEXT};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::Credential;
+use conclave_api_core::request::route_info::Auth;
+use conclave_api_core::wire::path;
 use futures::future::{BoxFuture, ready};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Response, StatusCode};
 
 use super::protocol::{Found, Protocol, Route, route};
-use crate::error::{ApiError, TEXT};
-use crate::request::context::RequestContext;
-use crate::request::credential::Credential;
-use crate::request::route_info::Auth;
 use crate::routes;
-use crate::wire::path;
 
 pub(super) const PROTOCOL: &dyn Protocol = &Consul;
 

@@ -8,8 +8,9 @@ mod consul;
 pub(crate) mod protocol;
 mod vault;
 
+use conclave_api_core::request::route_info::Auth;
+
 use self::protocol::{Protocol, Route};
-use crate::request::route_info::Auth;
 
 /// Every protocol with its routes. The first route that matches a request is used.
 pub(crate) static ALL: [(&dyn Protocol, &[Route]); 6] = [

@@ -4,15 +4,14 @@ use std::fmt;
 use std::ops::Deref;
 
 use axum::body::Body;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::Credential;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::request::route_info::{Auth, RouteInfo};
+use conclave_authn::Registry;
 use futures::future::BoxFuture;
 use http::{HeaderMap, Method, Response};
-
-use crate::authn::Registry;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::credential::Credential;
-use crate::request::response::ApiResponse;
-use crate::request::route_info::{Auth, RouteInfo};
 
 /// The credential of a request, if it has one. It is not verified yet.
 pub(crate) type Found = Result<Option<Credential>, ApiError>;

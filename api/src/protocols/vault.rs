@@ -1,19 +1,19 @@
 //! The part of Vault's API that clients of its PKI engine use. Errors are lists of texts in JSON.
 
 use axum::body::Body;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::Credential;
+use conclave_api_core::request::route_info::Auth;
+use conclave_api_core::wire::{json, path};
 use futures::future::{BoxFuture, ready};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, Method, Response, StatusCode};
 use serde_json::json;
 
 use super::protocol::{Found, Protocol, Route, not_found, route};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::credential::Credential;
-use crate::request::route_info::Auth;
 use crate::routes;
 use crate::routes::vault::caller::{account, token};
-use crate::wire::{json, path};
 
 pub(super) const PROTOCOL: &dyn Protocol = &Vault;
 

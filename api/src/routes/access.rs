@@ -1,18 +1,17 @@
 //! `GET /access/{account}/{kind}/{id}?privilege=P`: the roles that have a privilege, each with the chain of
 //! grants that gives it.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::budget::write_array;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::json;
 use conclave_domain::access::{Access, Grant};
 use conclave_domain::id::RoleId;
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
 use serde_json::{Value, json};
-
-use crate::error::ApiError;
-use crate::request::authorize;
-use crate::request::budget::write_array;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::json;
 
 const LIMIT: u32 = 100;
 const LIMIT_MAX: u32 = 1000;

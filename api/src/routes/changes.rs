@@ -5,17 +5,16 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
+use conclave_api_core::audit::StoredRecord;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize::require_cluster_read;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::id::AccountName;
 use conclave_domain::rbac;
 use conclave_domain::state::State;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
-
-use crate::audit::StoredRecord;
-use crate::error::ApiError;
-use crate::request::authorize::require_cluster_read;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 const WAIT_SECONDS_MAX: u32 = 25;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

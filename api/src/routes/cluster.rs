@@ -4,13 +4,12 @@
 
 use std::sync::Arc;
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::{ClusterReporter, ReportError};
+use conclave_api_core::request::authorize::require_cluster_read;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use serde_json::Value;
-
-use crate::error::ApiError;
-use crate::ports::{ClusterReporter, ReportError};
-use crate::request::authorize::require_cluster_read;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 pub(crate) async fn members(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     respond(authorize(call, "members")?.members().await)

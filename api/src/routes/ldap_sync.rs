@@ -3,20 +3,20 @@
 
 use std::fmt::Write as _;
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::json as wire;
+use conclave_api_core::wire::time::milliseconds;
 use conclave_domain::id::ResourceId;
 use conclave_domain::rbac;
+use conclave_outbound::ldap::client::{compact_filter, is_valid_filter};
 use http::StatusCode;
 use http::header::{ACCEPT, HeaderValue};
 use serde_json::json;
 
-use crate::error::ApiError;
-use crate::ldap::client::{compact_filter, is_valid_filter};
 use crate::ldap_sync::{self, SyncRequest, TrialFilters};
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::json as wire;
-use crate::wire::time::milliseconds;
 
 const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
 

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use conclave_api::audit::syslog_line;
-use conclave_api::credentials::api_keys::seal_api_key;
-use conclave_api::ports::{ClusterReporter, ReportError};
 use conclave_api::router::{Access, Auth, ROUTES, Route};
+use conclave_api_core::audit::syslog_line;
+use conclave_api_core::credentials::api_keys::seal_api_key;
+use conclave_api_core::ports::{ClusterReporter, ReportError};
 use conclave_domain::audit::{AuditRecord, RECORD_BYTES_MAX};
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use conclave_api::ports::RaftRole;
+use conclave_api_core::ports::RaftRole;
 use conclave_domain::command::{Actor, Command};
 use http::{Method, StatusCode};
 

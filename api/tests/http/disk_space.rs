@@ -1,6 +1,6 @@
 //! What clients see while a disk is nearly full.
 
-use conclave_api::disk_space::{DiskSpace, StorageStatus};
+use conclave_api_core::disk_space::{DiskSpace, StorageStatus};
 use http::{Method, StatusCode};
 
 use crate::harness::TestServer;

@@ -1,8 +1,8 @@
 //! Health checks of this node and of others, metrics, and a sealed node.
 
 use axum::body::Body;
-use conclave_api::ports::RaftRole;
-use conclave_api::settings::HealthyRoles;
+use conclave_api_core::ports::RaftRole;
+use conclave_api_core::settings::HealthyRoles;
 use http::{Method, Request, StatusCode};
 
 use crate::harness::{TestServer, local_peer};

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use conclave_api::settings::OutboundProxy;
+use conclave_api_core::settings::OutboundProxy;
 use http::StatusCode;
 use rustls::ServerConfig;
 use rustls::server::ResolvesServerCertUsingSni;

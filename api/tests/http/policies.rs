@@ -1,8 +1,8 @@
 //! Settings for policies: rules for new roles, passwords of new users, and the header that lists
 //! ignored changes.
 
-use conclave_api::ports::Secret;
-use conclave_api::settings::{Settings, SettingsError, UserPasswords};
+use conclave_api_core::ports::Secret;
+use conclave_api_core::settings::{Settings, SettingsError, UserPasswords};
 use conclave_policy::PolicyRules;
 use http::{Method, StatusCode};
 

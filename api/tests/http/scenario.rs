@@ -28,7 +28,7 @@
 use std::time::Duration;
 
 use base64::Engine;
-use conclave_api::ports::RaftRole;
+use conclave_api_core::ports::RaftRole;
 use http::Method;
 use serde_json::Value;
 

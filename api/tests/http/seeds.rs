@@ -1,7 +1,7 @@
 //! Seeds for followers over HTTPS: only for roles with the privilege, in the accounts that the
 //! settings name.
 
-use conclave_api::ports::RaftRole;
+use conclave_api_core::ports::RaftRole;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::effect::Row;
 use conclave_domain::feature_level;

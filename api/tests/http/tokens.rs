@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use conclave_api_core::ports::RaftRole;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
-
-use conclave_api::ports::RaftRole;
 
 use super::harness::{TestServer, token_header};
 

@@ -1,7 +1,7 @@
 //! What a node tells its operator: its status, keys, certificates, backups and history. Only data;
 //! other modules fill it in.
 
-use conclave_api::disk_space::DiskSpace;
+use conclave_api_core::disk_space::DiskSpace;
 use serde::{Deserialize, Serialize};
 
 use crate::seed::SeedRole;

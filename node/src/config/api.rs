@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use conclave_api::ProxyProtocol;
-use conclave_api::settings::{
+use conclave_api_core::settings::{
     Clouds, HealthyRoles, Settings, SettingsError, TOKEN_SECONDS_MAX, UserPasswords,
 };
 use conclave_domain::id::AccountName;

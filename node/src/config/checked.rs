@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use conclave_api::settings::ConsoleSettings;
+use conclave_api_core::settings::ConsoleSettings;
 use conclave_domain::{feature_level, text};
 use conclave_policy::PolicyRules;
 use conclave_policy::effective::RenderLimits;

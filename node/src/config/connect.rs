@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use conclave_api::settings::ConnectSettings;
+use conclave_api_core::settings::ConnectSettings;
 use conclave_domain::id::AccountName;
 use serde_json::{Map, Value};
 

@@ -1,6 +1,6 @@
 //! The section `[console]`: the web console.
 
-use conclave_api::settings::ConsoleSettings;
+use conclave_api_core::settings::ConsoleSettings;
 
 use super::checker::Checker;
 use super::error::invalid;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api::audit::{SpoolBatch, SpoolReader};
+use conclave_api_core::audit::{SpoolBatch, SpoolReader};
 use conclave_domain::audit::{AuditRecord, AuditTexts, BATCH_RECORDS_MAX};
 use conclave_domain::command::Command;
 use conclave_domain::feature_level;

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api::audit::{syslog_gap_line, syslog_line};
+use conclave_api_core::audit::{syslog_gap_line, syslog_line};
 use conclave_storage::{StateStore, StorageError};
 use futures::future::join_all;
 use metrics::gauge;
@@ -235,7 +235,7 @@ impl OutputPosition {
 
 #[cfg(test)]
 mod tests {
-    use conclave_api::audit::{Durability, Outcome, Record, Severity, Spool, SpoolReader};
+    use conclave_api_core::audit::{Durability, Outcome, Record, Severity, Spool, SpoolReader};
     use conclave_domain::audit::AuditTexts;
     use conclave_domain::command::{Actor, Command, Envelope, codec};
     use conclave_domain::records::{ClusterMember, MemberRole, RequestId};

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use conclave_api::disk_space::{DiskSpace, StorageStatus};
+use conclave_api_core::disk_space::{DiskSpace, StorageStatus};
 use conclave_raft::status::{NodeState, NodeStatus};
 use metrics::gauge;
 use tokio::time::sleep;

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_api::ldap_sync::{due_ldap_syncs, run_ldap_sync};
 use conclave_domain::id::ResourceId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -44,11 +45,11 @@ pub(crate) async fn ldap_sync(node: Arc<RunningNode>) {
             tried.clear();
             continue;
         }
-        let due = node.app.due_ldap_syncs();
+        let due = due_ldap_syncs(&node.app);
         if due.is_empty() || node.core.raft.read_barrier().await.is_err() {
             continue;
         }
-        for due in node.app.due_ldap_syncs() {
+        for due in due_ldap_syncs(&node.app) {
             let waits = tried.get(&due.webservice).is_some_and(|at| at.elapsed() < due.interval);
             if waits || work.len() >= CONCURRENT_RUNS_MAX || !in_work.insert(due.webservice.clone())
             {
@@ -57,7 +58,7 @@ pub(crate) async fn ldap_sync(node: Arc<RunningNode>) {
             tried.insert(due.webservice.clone(), Instant::now());
             let app = node.app.clone();
             work.spawn(async move {
-                app.run_ldap_sync(&due.webservice).await;
+                run_ldap_sync(&app, &due.webservice).await;
                 due.webservice
             });
         }

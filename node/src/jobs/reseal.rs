@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api::credentials::resealing::reseal_value;
+use conclave_api_core::credentials::resealing::reseal_value;
 use conclave_domain::command::Command;
 use conclave_domain::decide::RESEAL_VALUES_MAX;
 use conclave_domain::id::ResourceId;

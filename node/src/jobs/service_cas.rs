@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api::certificates::port::CaError;
+use conclave_api_core::pki::port::CaError;
 use conclave_domain::ca_policy::profile::{CaSettings, REFRESH_HINT};
 use conclave_domain::ca_policy::trust::{UNDECLARED, declared_cas, deletion_time, root_of};
 use conclave_domain::feature_level;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use conclave_api::disk_space::DiskSpace;
-use conclave_api::metrics::RequestCounts;
+use conclave_api_core::disk_space::DiskSpace;
+use conclave_api_core::metrics::RequestCounts;
 use conclave_domain::time::Timestamp;
 use conclave_raft::status::NodeStatus;
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use conclave_api::ports::{ClusterReporter, ReportError};
+use conclave_api_core::ports::{ClusterReporter, ReportError};
 use conclave_domain::time::Clock;
 use conclave_raft::status::NodeState;
 use futures::future::BoxFuture;

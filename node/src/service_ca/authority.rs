@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use conclave_api::certificates::port::CaError;
+use conclave_api_core::pki::port::CaError;
 use conclave_domain::pki::records::{CaGeneration, CaId, GenerationId, SigningMaterial};
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_x509::file::stored_certificates;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api::audit::{Outcome, Record, Severity, with_audit};
-use conclave_api::certificates::port::{CaCaller, CaError};
-use conclave_api::ports::{NodeHealth, SERVICE_HEALTH};
+use conclave_api_core::audit::{Outcome, Record, Severity, with_audit};
+use conclave_api_core::pki::port::{CaCaller, CaError};
+use conclave_api_core::ports::{NodeHealth, SERVICE_HEALTH};
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level;
 use conclave_domain::pki::certificate_command::CertificateCommand;

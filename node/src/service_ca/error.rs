@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use conclave_api::certificates::port::CaError;
+use conclave_api_core::pki::port::CaError;
 use conclave_domain::outcome::Rejection;
 
 /// The CA cannot do what was asked.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api::certificates::port::{CaCaller, CaError};
+use conclave_api_core::pki::port::{CaCaller, CaError};
 use conclave_domain::ca_policy::profile::KeyType;
 use conclave_domain::pki::command::CaCommand;
 use conclave_domain::pki::records::{CaId, CrossCertificate, GenerationId, SigningMaterial};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use conclave_api::certificates::port::{CaError, IssueOrder, KeySource, Lifetime};
+use conclave_api_core::pki::port::{CaError, IssueOrder, KeySource, Lifetime};
 use conclave_domain::outcome::Rejection;
 use conclave_domain::pki::certificate_command::CertificateCommand;
 use conclave_domain::pki::command::{CaCommand, KeptKey};

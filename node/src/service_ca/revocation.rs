@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_api::certificates::port::{CaCaller, CaError};
+use conclave_api_core::pki::port::{CaCaller, CaError};
 use conclave_domain::pki::certificate_command::CertificateCommand;
 use conclave_domain::pki::command::CaCommand;
 use conclave_domain::pki::issuance::Protocol;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use conclave_api::certificates::port::{
+use conclave_api_core::pki::port::{
     CaCaller, CaError, CertificateIssuer, ConfigurationOrder, IssueOrder, IssueResult, KeySource,
     TokenOrder,
 };

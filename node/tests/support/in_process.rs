@@ -9,7 +9,7 @@ use conclave::config::Config;
 use conclave::running_node::RunningNode;
 use conclave::seed::{Seed, SeedRole};
 use conclave::seed_service::{self, SeedRequest};
-use conclave_api::audit::{Outcome, Record, Severity};
+use conclave_api_core::audit::{Outcome, Record, Severity};
 use conclave_domain::command::Actor;
 use conclave_domain::time::Timestamp;
 

@@ -3,20 +3,19 @@
 
 use std::sync::Arc;
 
+use conclave_api_core::credentials::api_keys::{new_account, open_api_key};
+use conclave_api_core::credentials::error::CredentialError;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::Cipher;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_core::wire::json;
 use conclave_domain::command::Actor;
 use conclave_domain::digest::sha256;
 use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::rbac::admin_role;
 use http::StatusCode;
 use zeroize::Zeroizing;
-
-use crate::credentials::api_keys::{new_account, open_api_key};
-use crate::credentials::error::CredentialError;
-use crate::error::ApiError;
-use crate::ports::Cipher;
-use crate::request::context::RequestContext;
-use crate::request::response::{ApiResponse, into_wiped_bytes};
-use crate::wire::json;
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     super::add_audit_event(call, "add", None);

@@ -1,12 +1,11 @@
 //! `DELETE /accounts/{account}`: deletes an account and everything in it.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::outcome::Rejection;
 use http::StatusCode;
-
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let account = call.account()?.clone();

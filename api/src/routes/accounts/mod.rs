@@ -1,11 +1,10 @@
 //! `/accounts`: creates, deletes and lists accounts (tenants). Permission comes from one resource
 //! in the account `!`; callers without it get an empty 403.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
-
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
 
 pub(crate) mod create;
 pub(crate) mod delete;

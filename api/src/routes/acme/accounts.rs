@@ -1,5 +1,12 @@
 //! `new-account`, `account/{id}` and `key-change`.
 
+use conclave_api_core::acme::jws::{Jws, PublicKey};
+use conclave_api_core::acme::problem::{malformed, problem, unauthorized};
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::Credential;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_authn::Registry;
 use conclave_domain::id::RoleId;
 use conclave_domain::pki::acme::command::AcmeCommand;
 use conclave_domain::pki::acme::records::{AcmeAccount, AcmeId};
@@ -13,14 +20,7 @@ use super::documents::{document, with_header};
 use super::signed::{
     SignedRequest, Signer, add_event, propose, random_id, take, take_from_account,
 };
-use crate::acme::jws::{Jws, PublicKey};
-use crate::acme::problem::{malformed, problem, unauthorized};
 use crate::acme::urls::Directory;
-use crate::authn::Registry;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::credential::Credential;
-use crate::request::response::ApiResponse;
 
 /// Most contacts, and the longest.
 const CONTACTS_MAX: usize = 10;

@@ -1,6 +1,10 @@
 //! `authorization/{order}/{place}` and `challenge/{order}/{place}/{type}`. A proof is looked for while the
 //! client waits, so that no node has to remember it.
 
+use conclave_api_core::acme::problem::malformed;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::ca_policy::profile::{ChallengeType, Profile};
 use conclave_domain::feature_level;
 use conclave_domain::pki::acme::command::AcmeCommand;
@@ -15,11 +19,7 @@ use super::documents::{
 use super::grants::challenges_for;
 use super::orders::find_order;
 use super::signed::{SignedRequest, add_event, propose, take_from_account};
-use crate::acme::problem::malformed;
 use crate::acme::validation::{Proof, Validator};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 #[derive(Deserialize, Default)]
 #[serde(default)]

@@ -2,6 +2,13 @@
 
 use std::time::Duration;
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::Secret;
+use conclave_api_core::request::authorize::require_privilege;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_core::wire::time::whole_seconds;
+use conclave_api_core::wire::{base64, json};
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::duration;
 use conclave_domain::id::{Id, ResourceKind, RoleId};
@@ -16,13 +23,6 @@ use http::header::{CACHE_CONTROL, HeaderValue};
 use serde_json::json;
 
 use super::signed::{fill_random_argument, random_id};
-use crate::error::ApiError;
-use crate::ports::Secret;
-use crate::request::authorize::require_privilege;
-use crate::request::context::RequestContext;
-use crate::request::response::{ApiResponse, into_wiped_bytes};
-use crate::wire::time::whole_seconds;
-use crate::wire::{base64, json};
 
 const LIFE: Duration = Duration::from_hours(24);
 const LIFE_MAX: Duration = Duration::from_hours(24 * 365);

@@ -1,5 +1,12 @@
 //! `certificate/{order}` and `revoke-cert`.
 
+use conclave_api_core::acme::problem::{malformed, problem, unauthorized};
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::chain::Chain;
+use conclave_api_core::pki::port::CaError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::base64;
 use conclave_domain::outcome::Rejection;
 use conclave_domain::pki::records::{CertificateId, GenerationId};
 use conclave_x509::{Certificate, pem};
@@ -9,14 +16,7 @@ use serde::Deserialize;
 use super::documents::with_header;
 use super::orders::find_order;
 use super::signed::{Signer, add_event, caller_of, take, take_from_account};
-use crate::acme::problem::{malformed, problem, unauthorized};
-use crate::certificates::chain::Chain;
-use crate::certificates::port::CaError;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 use crate::routes::ca::lists::with_type;
-use crate::wire::base64;
 
 const CHAIN_TYPE: &str = "application/pem-certificate-chain";
 /// The name of the chain that leads to the newest root alone.

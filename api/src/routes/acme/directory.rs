@@ -1,17 +1,17 @@
 //! The directory and new nonces, and the headers that every answer has.
 
 use axum::body::Body;
+use conclave_api_core::acme::problem::problem;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::rules;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use http::header::{CACHE_CONTROL, HeaderName, HeaderValue, LINK};
 use http::{Method, Response, StatusCode};
 use serde_json::json;
 
 use crate::acme::nonce;
-use crate::acme::problem::problem;
 use crate::acme::urls::Directory;
-use crate::certificates::rules;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 const REPLAY_NONCE: HeaderName = HeaderName::from_static("replay-nonce");
 

@@ -1,5 +1,7 @@
 //! Orders, authorizations and challenges as documents.
 
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::ca_policy::profile::ChallengeType;
 use conclave_domain::pki::acme::records::{
     AcmeAuthorization, AcmeIdentifier, AcmeOrder, AuthorizationStatus, OrderStatus,
@@ -10,8 +12,6 @@ use http::header::{HeaderName, HeaderValue, LINK, LOCATION};
 use serde_json::{Value, json};
 
 use crate::acme::urls::Directory;
-use crate::request::response::ApiResponse;
-use crate::wire::time::whole_seconds;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 

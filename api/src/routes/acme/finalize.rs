@@ -2,6 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use conclave_api_core::acme::problem::{problem, unauthorized};
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::port::{CaError, IssueOrder, KeySource, Lifetime};
+use conclave_api_core::pki::rules;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::base64;
 use conclave_domain::outcome::Rejection;
 use conclave_domain::pki::acme::command::COMPLETED;
 use conclave_domain::pki::acme::records::{AcmeIdentifier, OrderStatus};
@@ -15,13 +22,6 @@ use super::documents::{order as order_document, order_response};
 use super::grants::check;
 use super::orders::{check_not_after, find_order, replaces_text};
 use super::signed::{add_event, caller_of, rejected, take_from_account};
-use crate::acme::problem::{problem, unauthorized};
-use crate::certificates::port::{CaError, IssueOrder, KeySource, Lifetime};
-use crate::certificates::rules;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::base64;
 
 #[derive(Deserialize)]
 struct Finalization {

@@ -1,14 +1,14 @@
 //! What the host of an account may have by the profile in the path.
 
+use conclave_api_core::acme::problem::{problem, unauthorized};
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::rules::{self, Grant, Refusal};
+use conclave_api_core::request::context::RequestContext;
 use conclave_domain::ca_policy::profile::ChallengeType;
 use conclave_domain::pki::names::SubjectName;
 
 use super::signed::caller_of;
-use crate::acme::problem::{problem, unauthorized};
 use crate::acme::urls::Directory;
-use crate::certificates::rules::{self, Grant, Refusal};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
 
 fn refused(refusal: Refusal) -> ApiError {
     match refusal {

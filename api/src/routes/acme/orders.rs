@@ -2,6 +2,12 @@
 
 use std::time::Duration;
 
+use conclave_api_core::acme::problem::{malformed, problem, unauthorized};
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::rules::Grant;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::time::{parse_iso8601, whole_seconds};
 use conclave_domain::pki::acme::command::AcmeCommand;
 use conclave_domain::pki::acme::records::{
     AcmeAuthorization, AcmeId, AcmeIdentifier, AcmeOrder, AuthorizationStatus, OrderStatus,
@@ -17,13 +23,7 @@ use super::documents::{document, order as order_document, order_response, order_
 use super::grants::{challenges_for, check};
 use super::renewal::{find_by_text, text_of, window};
 use super::signed::{add_event, propose, random_id, take_from_account};
-use crate::acme::problem::{malformed, problem, unauthorized};
 use crate::acme::urls::Directory;
-use crate::certificates::rules::Grant;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::time::{parse_iso8601, whole_seconds};
 
 /// How long an order is open.
 const ORDER_LIFE: Duration = Duration::from_hours(24);

@@ -1,6 +1,12 @@
 //! `renewal-info/{certificate}`: when to renew (RFC 9773). Clients name a certificate by the id of the key
 //! that signed it, and its serial number.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::View;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::base64;
+use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::pki::records::{CaId, CertificateId, IssuedCertificate, Serial};
 use conclave_domain::time::Timestamp;
 use conclave_x509::Certificate;
@@ -9,12 +15,6 @@ use serde_json::json;
 
 use super::documents::document;
 use crate::acme::urls::Directory;
-use crate::error::ApiError;
-use crate::ports::View;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::base64;
-use crate::wire::time::whole_seconds;
 
 /// How often clients ask. Without it some take the answer for an error.
 const ASK_AGAIN: HeaderValue = HeaderValue::from_static("21600");

@@ -2,6 +2,15 @@
 
 use std::sync::Arc;
 
+use conclave_api_core::acme::jws::{Jws, PublicKey};
+use conclave_api_core::acme::problem::{bad_nonce, malformed, problem, unauthorized};
+use conclave_api_core::credentials::random::fill_random;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::port::CaCaller;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::Credential;
+use conclave_api_core::request::route_info::Auth;
+use conclave_api_core::wire::base64;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::id::RoleId;
 use conclave_domain::outcome::Rejection;
@@ -11,17 +20,8 @@ use conclave_domain::pki::command::CaCommand;
 use http::header::CONTENT_TYPE;
 use serde::de::DeserializeOwned;
 
-use crate::acme::jws::{Jws, PublicKey};
 use crate::acme::nonce;
-use crate::acme::problem::{bad_nonce, malformed, problem, unauthorized};
 use crate::acme::urls::{Directory, host};
-use crate::certificates::port::CaCaller;
-use crate::credentials::random::fill_random;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::credential::Credential;
-use crate::request::route_info::Auth;
-use crate::wire::base64;
 
 const BODY_BYTES_MAX: usize = 128 << 10;
 const MEDIA_TYPE: &str = "application/jose+json";

@@ -3,6 +3,13 @@
 //!
 //! Needs `read` on the account's webservice `conjur/audit`, since records are about everybody.
 
+use conclave_api_core::audit::StoredRecord;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::query::Query;
+use conclave_api_core::wire::time;
 use conclave_domain::audit::AuditHead;
 use conclave_domain::id::AccountName;
 use conclave_domain::rbac::{Permit, audit_resource};
@@ -10,14 +17,6 @@ use conclave_storage::{StateStore, StorageError};
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use serde_json::{Map, Value, json};
-
-use crate::audit::StoredRecord;
-use crate::error::ApiError;
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::query::Query;
-use crate::wire::time;
 
 /// Number of the oldest record searched. To continue, send it as `before`.
 const SEARCHED_FROM_HEADER: HeaderName = HeaderName::from_static("x-conclave-audit-from");

@@ -1,5 +1,13 @@
 //! `PUT` and `GET /authn/{account}/api_key`: rotates a role's API key, or returns its age.
 
+use conclave_api_core::audit::AuditEvent;
+use conclave_api_core::credentials::api_keys::{new_api_key, seal_api_key};
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::Credential;
+use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_core::wire::time;
+use conclave_authn::{Registry, UNKNOWN_ROLE, basic_credentials};
 use conclave_domain::command::{Actor, Command, Proof};
 use conclave_domain::id::{Id, RoleId};
 use conclave_domain::rbac::{self, Subject};
@@ -10,14 +18,6 @@ use zeroize::Zeroizing;
 
 use super::password::INSUFFICIENT_CREDENTIALS;
 use super::{attempted_role, verify_basic_auth};
-use crate::audit::AuditEvent;
-use crate::authn::{Registry, UNKNOWN_ROLE, basic_credentials};
-use crate::credentials::api_keys::{new_api_key, seal_api_key};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::credential::Credential;
-use crate::request::response::{ApiResponse, into_wiped_bytes};
-use crate::wire::time;
 
 /// Who accesses whose key, and with which proof.
 struct KeyAccess {

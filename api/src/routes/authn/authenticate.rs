@@ -3,6 +3,14 @@
 
 use std::sync::Arc;
 
+use conclave_api_core::audit::AuditEvent;
+use conclave_api_core::credentials::access_token::{IssuedToken, TokenRestrictions, token_id};
+use conclave_api_core::credentials::random::fill_random;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::base64;
+use conclave_authn::{Attempt, Denied, Registry, UNKNOWN_ROLE};
 use conclave_domain::digest::hex;
 use conclave_domain::id::{Id, ResourceKind, RoleId};
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue};
@@ -12,14 +20,6 @@ use super::{
     attempted_role, authn_event, check_failure_limit, name_verified_role, normalize_failure_key,
     set_audit_user_if_known,
 };
-use crate::audit::AuditEvent;
-use crate::authn::{Attempt, Denied, Registry, UNKNOWN_ROLE};
-use crate::credentials::access_token::{IssuedToken, TokenRestrictions, token_id};
-use crate::credentials::random::fill_random;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::base64;
 
 /// The media type of a compact JWT.
 const JWT: &str = "application/jwt";

@@ -1,13 +1,13 @@
 //! `POST /authn-k8s/{service}/inject_client_cert`: writes a client certificate into the pod that
 //! requests it. The response only says that it is there.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_authn::k8s::{self, CertificateInjection};
+use conclave_authn::{Attempt, Denied, Registry, UNKNOWN_ROLE};
 use http::StatusCode;
 
-use crate::authn::k8s::{self, CertificateInjection};
-use crate::authn::{Attempt, Denied, Registry, UNKNOWN_ROLE};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 use crate::routes::authn::authenticate::record_refusal;
 use crate::routes::authn::{authn_event, check_failure_limit, set_audit_user_if_known};
 

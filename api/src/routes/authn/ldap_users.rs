@@ -1,12 +1,13 @@
 //! `GET /authn-ldap/users/login` and `POST /authn-ldap/users/{login}/authenticate`: the paths of older
 //! clients, which name neither a service nor an account. They use the only LDAP service that is enabled.
 
+use conclave_api_core::authenticator_names::LDAP;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_authn::Registry;
+
 use super::{authenticate, login};
-use crate::authenticator_names::LDAP;
-use crate::authn::Registry;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 /// The path segment that these routes have in place of an account.
 const SEGMENT: &str = "users";

@@ -1,6 +1,12 @@
 //! `GET /authn/{account}/login`: returns a role's current API key for its password, or for the key
 //! itself.
 
+use conclave_api_core::authenticator_names::DEFAULT;
+use conclave_api_core::credentials::api_keys::open_api_key;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_authn::{Attempt, Registry, basic_credentials};
 use conclave_domain::id::RoleId;
 use zeroize::Zeroizing;
 
@@ -9,12 +15,6 @@ use super::{
     attempted_role, authn_event, check_failure_limit, name_verified_role, normalize_failure_key,
     set_audit_user_if_known, verify_basic_auth,
 };
-use crate::authenticator_names::DEFAULT;
-use crate::authn::{Attempt, Registry, basic_credentials};
-use crate::credentials::api_keys::open_api_key;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::{ApiResponse, into_wiped_bytes};
 
 pub(crate) async fn show(
     call: &mut RequestContext,

@@ -12,15 +12,14 @@ pub(crate) mod toggle;
 
 use std::borrow::Cow;
 
+use conclave_api_core::audit::AuditEvent;
+use conclave_api_core::authenticator_names::LDAP;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::{Basis, Credential};
+use conclave_authn::{Registry, UNKNOWN_ROLE, basic_credentials};
 use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::records::Digest;
-
-use crate::audit::AuditEvent;
-use crate::authenticator_names::LDAP;
-use crate::authn::{Registry, UNKNOWN_ROLE, basic_credentials};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::credential::{Basis, Credential};
 
 /// The role of verified Basic credentials.
 pub(super) struct VerifiedCredentials {

@@ -1,17 +1,17 @@
 //! `PUT /authn/{account}/password`: sets a user's password, given the old one or the API key.
 
+use conclave_api_core::audit::AuditEvent;
+use conclave_api_core::credentials::passwords::is_strong_password;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_authn::{Registry, UNKNOWN_ROLE, basic_credentials};
 use conclave_domain::command::{Actor, Command, Proof};
 use conclave_domain::digest::sha256;
 use conclave_domain::id::{Id, ResourceKind};
 use http::StatusCode;
 
 use super::{attempted_role, verify_basic_auth};
-use crate::audit::AuditEvent;
-use crate::authn::{Registry, UNKNOWN_ROLE, basic_credentials};
-use crate::credentials::passwords::is_strong_password;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 /// Largest body looked at, in bytes: 128 characters at most four bytes each, and some.
 const PASSWORD_BYTES_MAX: usize = 1024;

@@ -1,14 +1,13 @@
 //! `GET /authn-oidc/{account}/providers`: the OpenID providers, each with what a client needs for a
 //! login there. Anyone may ask. Providers that are misconfigured or unavailable are left out.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_authn::Registry;
+use conclave_authn::oidc::code_flow::OidcCodeConfig;
 use conclave_domain::id::{ResourceId, ResourceKind};
 use futures::future::join_all;
-
-use crate::authn::Registry;
-use crate::authn::oidc::code_flow::OidcCodeConfig;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 /// Limit of providers that are listed for one account.
 const PROVIDERS_MAX: usize = 64;

@@ -4,21 +4,21 @@
 
 use std::sync::Arc;
 
+use conclave_api_core::authenticator_names::{DEFAULT, LDAP, full_name, is_known_type, webservice};
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize::require_privilege;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::query::secret_form_value;
+use conclave_authn::{
+    Attempt, Authenticator, LoginDryRun, Registry, StatusError, TOKEN_BYTES_MAX, UNKNOWN_ROLE,
+};
 use conclave_domain::id::{Id, ResourceId, ResourceKind};
 use conclave_domain::rbac;
 use http::StatusCode;
 use serde_json::json;
 
 use super::authn_event;
-use crate::authenticator_names::{DEFAULT, LDAP, full_name, is_known_type, webservice};
-use crate::authn::{
-    Attempt, Authenticator, LoginDryRun, Registry, StatusError, TOKEN_BYTES_MAX, UNKNOWN_ROLE,
-};
-use crate::error::ApiError;
-use crate::request::authorize::require_privilege;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::query::secret_form_value;
 
 /// An authenticator, with the webservice that configures it.
 type Service = (Arc<dyn Authenticator>, ResourceId);

@@ -1,16 +1,15 @@
 //! `PATCH /{authn}[/{service}]/{account}`: enables or disables an authenticator.
 
+use conclave_api_core::audit::AuditEvent;
+use conclave_api_core::authenticator_names::{full_name, webservice};
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_authn::UNKNOWN_ROLE;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::outcome::Rejection;
 use conclave_domain::rbac;
 use http::StatusCode;
-
-use crate::audit::AuditEvent;
-use crate::authenticator_names::{full_name, webservice};
-use crate::authn::UNKNOWN_ROLE;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let account = call.account()?.clone();

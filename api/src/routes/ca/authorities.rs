@@ -3,6 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::chain::Chain;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::ca_policy::review;
 use conclave_domain::ca_policy::trust::{declared_cas, deletion_time};
 use conclave_domain::digest::hex;
@@ -13,12 +18,6 @@ use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_x509::Certificate;
 use serde_json::{Value, json};
-
-use crate::certificates::chain::Chain;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::time::whole_seconds;
 
 pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (account, now, user) = (call.account()?.clone(), call.now, call.user());

@@ -1,17 +1,17 @@
 //! `POST /ca/{account}/{ca}/rotate` gives a CA a new key. `GET …/request` is the signing request of a CA
 //! that another one signs, and `PUT …/chain` what that has made of it. All need `update` on the CA.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::port::{CaCaller, CaError};
+use conclave_api_core::request::authorize::require_privilege;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::pki::records::CaId;
 use conclave_x509::{Certificate, file};
 use http::StatusCode;
 
 use super::ca_in_path;
 use super::lists::with_type;
-use crate::certificates::port::{CaCaller, CaError};
-use crate::error::ApiError;
-use crate::request::authorize::require_privilege;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 const CHAIN_BYTES_MAX: usize = 64 << 10;
 

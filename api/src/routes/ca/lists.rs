@@ -1,15 +1,15 @@
 //! `GET /ca/{account}/{ca}/crl[/{generation}]` and `…/chain`: what everybody may know of a CA. Followers
 //! serve it with all voters gone.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::chain::Chain;
+use conclave_api_core::pki::rules;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::pki::records::{CaId, GenerationId, SigningMaterial};
 use http::header::HeaderValue;
 
 use super::ca_in_path;
-use crate::certificates::chain::Chain;
-use crate::certificates::rules;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 /// Why there is nothing to show: policy declares no such CA, or the leader has not made its key yet.
 fn nothing(call: &mut RequestContext, ca: &CaId) -> ApiError {

@@ -6,10 +6,9 @@ pub(crate) mod keys;
 pub(crate) mod lists;
 pub(crate) mod sign;
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
 use conclave_domain::pki::records::CaId;
-
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
 
 /// The CA in the path.
 pub(super) fn ca_in_path(call: &RequestContext) -> Result<CaId, ApiError> {

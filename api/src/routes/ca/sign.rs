@@ -1,5 +1,10 @@
 //! `POST /ca/{account}/{ca}/sign`: Conjur's way to a certificate. Its names come from the host's id.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::port::{IssueOrder, KeySource, Lifetime};
+use conclave_api_core::pki::rules::{self, Refusal};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::ca_policy::profile::{KeyType, conjur_names};
 use conclave_domain::ca_policy::reserved::is_reserved;
 use conclave_domain::duration;
@@ -13,11 +18,6 @@ use http::header::{ACCEPT, HeaderValue};
 use serde_json::json;
 
 use super::ca_in_path;
-use crate::certificates::port::{IssueOrder, KeySource, Lifetime};
-use crate::certificates::rules::{self, Refusal};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 /// The media type of a certificate as PEM.
 const PEM: &str = "application/x-pem-file";

@@ -1,17 +1,17 @@
 //! `POST /certificates/{account}/{policy}/renew` renews a declared certificate, and
 //! `POST …/{serial}/revoke` revokes any.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::inventory::Sight;
+use conclave_api_core::pki::port::CaError;
+use conclave_api_core::pki::rules::{check_revocation, has_privilege};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::rbac::is_visible;
 use http::StatusCode;
 
 use super::show::find;
-use crate::certificates::inventory::Sight;
-use crate::certificates::port::CaError;
-use crate::certificates::rules::{check_revocation, has_privilege};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 fn add_event(call: &mut RequestContext, operation: &'static str, did: &str, subject: &str) {
     let user = call.user();

@@ -1,5 +1,13 @@
 //! `GET /certificates/{account}`: certificates by their end, with filters.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::inventory::{
+    Filter, Sight, add_declaration, declared_by, document, waiting,
+};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::query::Query;
+use conclave_api_core::wire::time::parse_iso8601;
 use conclave_domain::ca_policy::profile::CertificateUsage;
 use conclave_domain::duration;
 use conclave_domain::pki::records::Serial;
@@ -8,15 +16,7 @@ use conclave_x509::Certificate;
 use serde_json::{Value, json};
 
 use super::update_fetches;
-use crate::certificates::inventory::{
-    Filter, Sight, add_declaration, declared_by, document, waiting,
-};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 use crate::routes::vault::revoke::parse_serial;
-use crate::wire::query::Query;
-use crate::wire::time::parse_iso8601;
 
 const LIMIT: usize = 100;
 const LIMIT_MAX: usize = 1000;
@@ -25,35 +25,32 @@ fn invalid(name: &str, remedy: &str) -> ApiError {
     ApiError::InvalidArgument(format!("'{name}' contains an invalid value: {remedy}"))
 }
 
-impl Filter {
-    fn from_query(query: &Query, now: Timestamp) -> Result<Self, ApiError> {
-        let text = |name: &str| query.non_blank(name).map(|value| value.trim().to_owned());
-        let ends_before = text("ends_before").map(|value| {
-            let later =
-                duration::parse(&value).and_then(|life| i64::try_from(life.as_millis()).ok());
-            let at = later.map(|later| Timestamp(now.0.saturating_add(later)));
-            at.or_else(|| parse_iso8601(&value)).ok_or_else(|| {
-                invalid("ends_before", "write a date, or a duration from now such as P30D")
-            })
-        });
-        let after = text("after").map(|value| {
-            let parts = value.split_once('-').and_then(|(end, serial)| {
-                Some((Timestamp(end.parse().ok()?), parse_serial(serial)?))
-            });
-            parts.ok_or_else(|| invalid("after", "send what 'next' was"))
-        });
-        let limit = text("limit").map_or(Ok(LIMIT), |value| value.parse());
-        let limit = limit.ok().filter(|limit| (1..=LIMIT_MAX).contains(limit));
-        Ok(Self {
-            ca: text("issuer"),
-            state: text("state"),
-            name: text("name").map(|name| name.to_ascii_lowercase()),
-            host: text("host"),
-            ends_before: ends_before.transpose()?,
-            after: after.transpose()?,
-            limit: limit.ok_or_else(|| invalid("limit", "write 1 to 1000"))?,
+fn parse_filter(query: &Query, now: Timestamp) -> Result<Filter, ApiError> {
+    let text = |name: &str| query.non_blank(name).map(|value| value.trim().to_owned());
+    let ends_before = text("ends_before").map(|value| {
+        let later = duration::parse(&value).and_then(|life| i64::try_from(life.as_millis()).ok());
+        let at = later.map(|later| Timestamp(now.0.saturating_add(later)));
+        at.or_else(|| parse_iso8601(&value)).ok_or_else(|| {
+            invalid("ends_before", "write a date, or a duration from now such as P30D")
         })
-    }
+    });
+    let after = text("after").map(|value| {
+        let parts = value
+            .split_once('-')
+            .and_then(|(end, serial)| Some((Timestamp(end.parse().ok()?), parse_serial(serial)?)));
+        parts.ok_or_else(|| invalid("after", "send what 'next' was"))
+    });
+    let limit = text("limit").map_or(Ok(LIMIT), |value| value.parse());
+    let limit = limit.ok().filter(|limit| (1..=LIMIT_MAX).contains(limit));
+    Ok(Filter {
+        ca: text("issuer"),
+        state: text("state"),
+        name: text("name").map(|name| name.to_ascii_lowercase()),
+        host: text("host"),
+        ends_before: ends_before.transpose()?,
+        after: after.transpose()?,
+        limit: limit.ok_or_else(|| invalid("limit", "write 1 to 1000"))?,
+    })
 }
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
@@ -65,7 +62,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         format!("{user} listed the certificates of {account}"),
         format!("{user} failed to list the certificates of {account}"),
     );
-    let filter = Filter::from_query(&call.query, now)?;
+    let filter = parse_filter(&call.query, now)?;
     let wants_details = call.query.is_true("details");
     let fetches = update_fetches(call.services.clone()).await?;
     let document = call.with_view(|view, caller| {

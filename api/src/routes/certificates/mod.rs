@@ -7,9 +7,9 @@ pub(crate) mod show;
 
 use std::sync::Arc;
 
-use crate::certificates::fetches::Fetches;
-use crate::error::ApiError;
-use crate::services::Services;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::fetches::Fetches;
+use conclave_api_core::services::Services;
 
 /// Reads what is new in the audit trail, for who has fetched what.
 async fn update_fetches(services: Arc<Services>) -> Result<Arc<Fetches>, ApiError> {

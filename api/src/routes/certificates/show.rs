@@ -1,6 +1,11 @@
 //! `GET /certificates/{account}/{serial}`: one certificate, with its PEM and, if a policy declares it,
 //! which followers have its version.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::inventory::{Entry, Sight, declared_by, document};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::services::Services;
 use conclave_domain::id::AccountName;
 use conclave_domain::pki::records::CertificateId;
 use conclave_domain::records::MemberRole;
@@ -8,12 +13,7 @@ use conclave_domain::state::State;
 use serde_json::{Value, json};
 
 use super::update_fetches;
-use crate::certificates::inventory::{Entry, Sight, declared_by, document};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 use crate::routes::vault::revoke::parse_serial;
-use crate::services::Services;
 
 /// The certificate with a serial number, of the CA that the query names or of any.
 pub(super) fn find(
@@ -77,7 +77,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 async fn has_applied(services: &Services, name: &str, index: u64) -> Option<bool> {
     let health = match services.proposer.member_health(name).await {
         Ok(health) => health,
-        Err(crate::ports::HealthError::ThisNode) => {
+        Err(conclave_api_core::ports::HealthError::ThisNode) => {
             return Some(services.state.applied_index() >= index);
         }
         Err(_) => return None,

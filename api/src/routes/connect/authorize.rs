@@ -1,5 +1,9 @@
 //! `POST /v1/agent/connect/authorize`: whether a client's certificate may call a service.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::mesh_settings::find_name;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::pki::records::CertificateId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -7,11 +11,7 @@ use serde_json::{Map, Value};
 use super::blocking::document;
 use super::caller::{SERVICE_WRITE, add_event, bad_request, connect, require};
 use crate::connect::intentions;
-use crate::connect::settings::find_name;
 use crate::connect::spiffe::{self, NotAService};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 use crate::routes::vault::revoke::parse_serial;
 
 const BODY_BYTES_MAX: usize = 16 << 10;

@@ -3,6 +3,12 @@
 
 use std::time::Duration;
 
+use conclave_api_core::credentials::random::fill_random;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::RaftRole;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_core::wire::json;
 use conclave_domain::duration;
 use http::header::{HeaderName, HeaderValue};
 use serde::Serialize;
@@ -11,12 +17,6 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use super::caller::bad_request;
-use crate::credentials::random::fill_random;
-use crate::error::ApiError;
-use crate::ports::RaftRole;
-use crate::request::context::RequestContext;
-use crate::request::response::{ApiResponse, into_wiped_bytes};
-use crate::wire::json;
 
 /// How long to wait if the client does not say.
 const WAIT_DEFAULT: Duration = Duration::from_mins(5);

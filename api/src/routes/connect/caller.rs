@@ -1,15 +1,14 @@
 //! The mesh's CA, the privileges on it, and errors in Consul's words.
 
+use conclave_api_core::credentials::access_token::VerifiedToken;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::port::{CaCaller, CaError};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::settings::ConnectSettings;
 use conclave_domain::pki::records::CaId;
 use conclave_domain::rbac::{self, Permit};
 use conclave_domain::state::State;
 use http::StatusCode;
-
-use crate::certificates::port::{CaCaller, CaError};
-use crate::credentials::access_token::VerifiedToken;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::settings::ConnectSettings;
 
 /// What Consul calls the rights on one service.
 pub(super) const SERVICE_WRITE: &str = "service:write";
@@ -24,19 +23,6 @@ pub(super) fn failed(text: impl Into<String>) -> ApiError {
 
 pub(super) fn bad_request(text: impl Into<String>) -> ApiError {
     plain(StatusCode::BAD_REQUEST, text)
-}
-
-impl From<CaError> for ApiError {
-    fn from(error: CaError) -> Self {
-        let status = match &error {
-            CaError::Rejected(rejection) => return rejection.clone().into(),
-            CaError::BadRequest(_) => StatusCode::BAD_REQUEST,
-            CaError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
-            CaError::RateLimited => StatusCode::TOO_MANY_REQUESTS,
-            CaError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
-        };
-        plain(status, error.to_string())
-    }
 }
 
 /// The settings, and the CA of the mesh.

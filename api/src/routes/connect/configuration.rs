@@ -1,17 +1,17 @@
 //! `/v1/connect/ca/configuration`: how the CA signs. Secret settings are shown as `hidden`; a client
 //! that sends that back, or leaves them out, keeps them.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::mesh_settings::{hide_accidental_secrets, known_name};
+use conclave_api_core::pki::port::ConfigurationOrder;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use http::StatusCode;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::blocking::{Wait, document, with_index};
 use super::caller::{add_event, bad_request, connect, failed, require};
-use crate::certificates::port::ConfigurationOrder;
-use crate::connect::settings::{hide_accidental_secrets, known_name};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 /// Most bytes of a request: a chain of roots, a key and some settings.
 const BODY_BYTES_MAX: usize = 256 << 10;

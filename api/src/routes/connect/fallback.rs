@@ -1,11 +1,10 @@
 //! What a request below `/v1` gets for which there is no route, as Consul answers it.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use http::header::{ALLOW, HeaderValue};
 use http::{Method, StatusCode};
-
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 pub(crate) async fn respond(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (method, allowed) = (&call.method, &call.params.other_methods);

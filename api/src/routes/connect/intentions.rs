@@ -1,5 +1,8 @@
 //! `/v1/connect/intentions`: which service may call which.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::pki::command::{CaCommand, IntentionChange};
 use conclave_domain::pki::records::IntentionId;
@@ -10,9 +13,6 @@ use serde_json::json;
 use super::blocking::{document, with_index};
 use super::caller::{add_event, bad_request, connect, plain, require};
 use crate::connect::intentions::{self, ANY, IntentionDocument};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 const BODY_BYTES_MAX: usize = 16 << 10;
 /// Longest name of a service.
@@ -44,7 +44,10 @@ fn authorize(
     call: &mut RequestContext,
     privilege: &str,
     name: &str,
-) -> Result<(crate::settings::ConnectSettings, crate::certificates::port::CaCaller), ApiError> {
+) -> Result<
+    (conclave_api_core::settings::ConnectSettings, conclave_api_core::pki::port::CaCaller),
+    ApiError,
+> {
     let (settings, ca) = connect(call)?;
     let is_write = privilege == "update";
     let operation = if is_write { "change-intention" } else { "read-intentions" };

@@ -3,6 +3,11 @@
 
 use std::time::Duration;
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::port::{CaCaller, CaError, IssueOrder, KeySource};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::request::secret_value::open_leaf_key;
 use conclave_domain::ca_policy::profile::KeyType;
 use conclave_domain::outcome::Rejection;
 use conclave_domain::pki::names::SubjectName;
@@ -14,13 +19,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::blocking::{Wait, document, random_byte, with_index};
 use super::caller::{SERVICE_WRITE, add_event, authorize, bad_request, connect, failed, require};
-use crate::certificates::port::{CaCaller, CaError, IssueOrder, KeySource};
 use crate::connect::leaf::{CurrentLeaf, LeafDocument};
 use crate::connect::spiffe::{check_service_name, service_id};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::request::secret_value::open_leaf_key;
 
 /// Others who wait for the same certificate may have renewed it.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

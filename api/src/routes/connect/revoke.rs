@@ -1,15 +1,15 @@
 //! `PUT /v1/connect/ca/revoke` revokes a certificate, `GET /v1/connect/ca/crl` is the list of revoked ones.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::rules;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::pki::records::{CaId, CertificateId, GenerationId};
 use http::StatusCode;
 use http::header::HeaderValue;
 use serde::Deserialize;
 
 use super::caller::{add_event, bad_request, connect, plain};
-use crate::certificates::rules;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 use crate::routes::vault::revoke::parse_serial;
 
 const BODY_BYTES_MAX: usize = 4 << 10;

@@ -1,6 +1,9 @@
 //! `GET /v1/connect/ca/roots` and `GET /v1/agent/connect/ca/roots`: the roots that services trust. They
 //! are public, and every node answers, even without a leader.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::pki::records::CaId;
 use http::header::{HeaderName, HeaderValue};
 use tokio::time::timeout_at;
@@ -8,9 +11,6 @@ use tokio::time::timeout_at;
 use super::blocking::{Wait, document, with_freshness, with_index};
 use super::caller::{bad_request, connect, failed};
 use crate::connect::roots::{RootsDocument, roots_document};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 /// The media type of the roots as PEM.
 const PEM_CHAIN: HeaderValue = HeaderValue::from_static("application/pem-certificate-chain");

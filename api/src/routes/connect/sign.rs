@@ -1,6 +1,12 @@
 //! `POST /v1/connect/ca/sign`: a certificate for a key that never leaves its service. The body has the
 //! field `CSR`, as PEM, with one URI: the SPIFFE id of the service.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::port::{IssueOrder, KeySource};
+use conclave_api_core::pki::rules::NO_CA;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::ca_policy::reserved::is_reserved;
 use conclave_domain::pki::names::SubjectName;
 use http::StatusCode;
@@ -8,14 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use super::blocking::{document, with_index};
 use super::caller::{SERVICE_WRITE, add_event, bad_request, connect, failed, plain, require};
-use crate::certificates::port::{IssueOrder, KeySource};
-use crate::certificates::rules::NO_CA;
 use crate::connect::roots::{chain_after_leaf, serial_text};
 use crate::connect::{csr, spiffe};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::time::whole_seconds;
 
 const BODY_BYTES_MAX: usize = 32 << 10;
 

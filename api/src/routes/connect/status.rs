@@ -1,6 +1,11 @@
 //! `GET /v1/connect/ca/status`: the state of the CA for people: roots, certificates of each service, and
 //! why renewals wait.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::mesh_settings::{known_name, unknown_setting};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::pki::records::{GenerationId, GenerationStatus};
 use conclave_domain::time::Timestamp;
 use serde::Serialize;
@@ -8,11 +13,6 @@ use serde_json::{Map, Value};
 
 use super::blocking::document;
 use super::caller::{add_event, connect, failed, require};
-use crate::connect::settings::{known_name, unknown_setting};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::time::whole_seconds;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]

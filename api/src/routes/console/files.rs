@@ -1,14 +1,14 @@
 //! `GET /ui/` is the page, and `/ui/{digest}/…` its files.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use http::StatusCode;
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderName, HeaderValue, REFERRER_POLICY,
 };
 
 use crate::console::files;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 /// Nothing but the files of this server runs, and no other site may show the page.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \

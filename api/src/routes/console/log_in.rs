@@ -1,6 +1,17 @@
 //! `POST /ui/session` logs in with a password, at a directory, or by an OpenID provider. The browser gets a
 //! session, and no key or token.
 
+use conclave_api_core::authenticator_names::{DEFAULT, LDAP};
+use conclave_api_core::console::session::{Session, read_cookie, set_cookie, signed};
+use conclave_api_core::console::ways::{OIDC, PASSWORD, webservice};
+use conclave_api_core::credentials::api_keys::matches_digest;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::base64;
+use conclave_api_core::wire::query::Query;
+use conclave_authn::oidc::code_flow::OidcCodeConfig;
+use conclave_authn::{Attempt, Registry, explain_directory_error};
 use conclave_domain::id::{ResourceId, RoleId};
 use http::header::{AUTHORIZATION, HeaderValue, SET_COOKIE};
 use http::{HeaderMap, StatusCode};
@@ -9,19 +20,8 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::session::{account, document, require_page, ways};
-use crate::authenticator_names::{DEFAULT, LDAP};
-use crate::authn::oidc::code_flow::OidcCodeConfig;
-use crate::authn::{Attempt, Registry, explain_directory_error};
-use crate::console::session::{Session, read_cookie, set_cookie, signed};
-use crate::console::ways::{OIDC, PASSWORD, webservice};
-use crate::credentials::api_keys::matches_digest;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 use crate::routes::authn::authenticate::authenticate_attempt;
 use crate::routes::authn::login::log_in;
-use crate::wire::base64;
-use crate::wire::query::Query;
 
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// Browsers drop larger cookies without a word.

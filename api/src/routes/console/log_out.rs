@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+use conclave_api_core::audit::AuditEvent;
+use conclave_api_core::console::session::{Session, set_cookie};
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
 use conclave_domain::id::RoleId;
@@ -12,11 +17,6 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::session::require_page;
-use crate::audit::AuditEvent;
-use crate::console::session::{Session, set_cookie};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 /// How long somebody who wants to leave waits for a leader.
 const WAIT_MAX: Duration = Duration::from_secs(3);

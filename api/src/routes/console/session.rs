@@ -1,20 +1,19 @@
 //! `GET /ui/session` says who is logged in, or how one may log in.
 
+use conclave_api_core::console::session::{Session, is_from_page};
+use conclave_api_core::console::ways::{OIDC, PASSWORD, ways_in};
+use conclave_api_core::credentials::access_token::VerifiedToken;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize::require_cluster_read;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::Credential;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_authn::Registry;
+use conclave_authn::oidc::code_flow::OidcCodeConfig;
 use conclave_domain::id::{AccountName, ResourceId, ResourceKind};
 use conclave_domain::rbac;
 use conclave_domain::state::State;
 use serde_json::{Value, json};
-
-use crate::authn::Registry;
-use crate::authn::oidc::code_flow::OidcCodeConfig;
-use crate::console::session::{Session, is_from_page};
-use crate::console::ways::{OIDC, PASSWORD, ways_in};
-use crate::credentials::access_token::VerifiedToken;
-use crate::error::ApiError;
-use crate::request::authorize::require_cluster_read;
-use crate::request::context::RequestContext;
-use crate::request::credential::Credential;
-use crate::request::response::ApiResponse;
 
 /// Refuses requests of other sites.
 pub(super) fn require_page(call: &RequestContext) -> Result<(), ApiError> {
@@ -54,7 +53,7 @@ fn way_documents(call: &mut RequestContext, account: &AccountName, ways: &[Strin
         documents.push(match authenticator {
             PASSWORD => json!({ "type": "password" }),
             OIDC => {
-                let webservice = crate::console::ways::webservice(account, way);
+                let webservice = conclave_api_core::console::ways::webservice(account, way);
                 let config = webservice.and_then(|one| OidcCodeConfig::read(call, &one).ok());
                 // Services that only accept ID tokens are no way in for people.
                 let Some(config) = config else { continue };

@@ -1,6 +1,14 @@
 //! `POST /host_factory_tokens`: creates host factory tokens. They are sealed here; the log gets
 //! only sealed tokens and their digests.
 
+use conclave_api_core::credentials::api_keys::{api_key_digest, new_api_key};
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_core::request::secret_value::open_host_factory_token;
+use conclave_api_core::wire::query::Query;
+use conclave_api_core::wire::{json, time};
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
 use conclave_domain::id::{Id, IdError, ResourceId, ResourceKind};
@@ -12,14 +20,6 @@ use ipnet::IpNet;
 use zeroize::Zeroizing;
 
 use super::seal_token;
-use crate::credentials::api_keys::{api_key_digest, new_api_key};
-use crate::error::ApiError;
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::{ApiResponse, into_wiped_bytes};
-use crate::request::secret_value::open_host_factory_token;
-use crate::wire::query::Query;
-use crate::wire::{json, time};
 
 /// Most tokens in one request.
 const TOKENS_MAX: usize = 1000;

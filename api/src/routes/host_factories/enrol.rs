@@ -3,6 +3,14 @@
 //!
 //! The token is in the header in plain text, not in base64; access tokens are not accepted.
 
+use conclave_api_core::audit::AuditEvent;
+use conclave_api_core::credentials::api_keys::{api_key_digest, new_api_key, seal_api_key};
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_core::wire::query::Query;
+use conclave_api_core::wire::{documents, json};
+use conclave_authn::UNKNOWN_ROLE;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
 use conclave_domain::host_factory;
@@ -11,15 +19,6 @@ use conclave_domain::outcome::Rejection;
 use conclave_domain::records::Digest;
 use http::StatusCode;
 use zeroize::Zeroizing;
-
-use crate::audit::AuditEvent;
-use crate::authn::UNKNOWN_ROLE;
-use crate::credentials::api_keys::{api_key_digest, new_api_key, seal_api_key};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::{ApiResponse, into_wiped_bytes};
-use crate::wire::query::Query;
-use crate::wire::{documents, json};
 
 /// Space for the key and its field name in the response.
 const KEY_FIELD_BYTES: usize = 96;

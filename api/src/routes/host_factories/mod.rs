@@ -4,11 +4,10 @@ pub(crate) mod create_tokens;
 pub(crate) mod enrol;
 pub(crate) mod revoke_token;
 
+use conclave_api_core::credentials::error::CredentialError;
+use conclave_api_core::credentials::seal_labels::host_factory_token_label;
+use conclave_api_core::ports::{Cipher, Secret};
 use conclave_domain::id::ResourceId;
-
-use crate::credentials::error::CredentialError;
-use crate::credentials::seal_labels::host_factory_token_label;
-use crate::ports::{Cipher, Secret};
 
 /// Seals a new token for its factory.
 fn seal_token(

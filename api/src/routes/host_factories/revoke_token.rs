@@ -1,14 +1,13 @@
 //! `DELETE /host_factory_tokens/{token}`: revokes a host factory token.
 
+use conclave_api_core::credentials::api_keys::api_key_digest;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::outcome::Rejection;
 use conclave_domain::rbac;
 use http::StatusCode;
-
-use crate::credentials::api_keys::api_key_digest;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 /// Audit reason. It must not contain the token, not even a mistyped one.
 const TOKEN_NOT_FOUND: &str = "no such host factory token";

@@ -1,13 +1,13 @@
 //! Parses and checks the body of issuer requests. As in Conjur, a malformed body is 400 and invalid
 //! credentials are 422.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::wire::json::zeroize_strings;
 use serde_json::{Map, Value};
 
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
 use crate::routes::issuers::bad_request;
 use crate::routes::issuers::credentials::{Credentials, required_message};
-use crate::wire::json::zeroize_strings;
 
 const ID_BYTES_MAX: usize = 60;
 const TTL_MIN: u64 = 900;

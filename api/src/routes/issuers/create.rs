@@ -1,5 +1,8 @@
 //! `POST /issuers/{account}`: creates an issuer, and the policies that grant its use.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac::{self, Subject, admin_role, root_policy};
@@ -12,9 +15,6 @@ use super::{
     FORBIDDEN, add_audit_event, bad_request, document, find_issuer, issuer_policy,
     seal_credentials, variables_of_issuer,
 };
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 use crate::routes::v2::{PlannedChange, plan_and_commit};
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {

@@ -1,14 +1,13 @@
 //! Parses an issuer's credentials: two values, each given literally or by the variable that has it.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::Cipher;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::secret_value::open_value;
+use conclave_api_core::wire::json::SecretJson;
 use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::rbac;
 use serde_json::{Map, Value, json};
-
-use crate::error::ApiError;
-use crate::ports::Cipher;
-use crate::request::context::RequestContext;
-use crate::request::secret_value::open_value;
-use crate::wire::json::SecretJson;
 
 /// Shortest secret access key.
 const SECRET_BYTES_MIN: usize = 40;

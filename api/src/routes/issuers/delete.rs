@@ -1,6 +1,9 @@
 //! `DELETE /issuers/{account}/{id}[?keep_secrets=true]`: deletes an issuer, the policies that grant
 //! its use, and its dynamic variables unless they are to be kept.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::event::Event;
 use conclave_domain::rbac;
 use conclave_policy::dynamic;
@@ -10,9 +13,6 @@ use super::{
     FORBIDDEN, add_audit_event, find_issuer, issuer_key_in_path, issuer_policy, not_found,
     variables_of_issuer,
 };
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 use crate::routes::v2::{PlannedChange, plan_and_commit};
 
 pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {

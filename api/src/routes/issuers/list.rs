@@ -1,13 +1,13 @@
 //! `GET /issuers/{account}[?sort=field]`: lists all issuers, for those who may administer them.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::rbac;
 use conclave_domain::records::IssuerKey;
 use serde_json::json;
 
 use super::{FORBIDDEN, add_audit_event, bad_request, document, find_issuer, issuer_policy};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let account = call.account()?.clone();

@@ -9,6 +9,13 @@ pub(crate) mod list;
 pub(crate) mod show;
 pub(crate) mod update;
 
+use conclave_api_core::audit::AuditEvent;
+use conclave_api_core::credentials::seal_labels::issuer_label;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::{Cipher, Secret};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::wire::json::{SecretJson, to_zeroizing_vec};
+use conclave_api_core::wire::time;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind};
 use conclave_domain::issuer::ISSUERS_POLICY;
 use conclave_domain::records::{Issuer, IssuerKey};
@@ -17,14 +24,6 @@ use conclave_policy::dynamic;
 use http::StatusCode;
 use serde_json::{Value, json};
 use zeroize::Zeroize;
-
-use crate::audit::AuditEvent;
-use crate::credentials::seal_labels::issuer_label;
-use crate::error::ApiError;
-use crate::ports::{Cipher, Secret};
-use crate::request::context::RequestContext;
-use crate::wire::json::{SecretJson, to_zeroizing_vec};
-use crate::wire::time;
 
 /// Replaces secrets in responses.
 const MASK: &str = "*****";

@@ -1,12 +1,12 @@
 //! `GET /issuers/{account}/{id}[?projection=minimal]`: shows one issuer, with its secret masked.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::rbac;
 use serde_json::json;
 
 use super::{add_audit_event, document, find_issuer, issuer_key_in_path, issuer_policy, not_found};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let key = issuer_key_in_path(call)?;

@@ -1,5 +1,8 @@
 //! `PATCH /issuers/{account}/{id}`: changes an issuer's credentials, or increases its `max_ttl`.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::event::Event;
 use conclave_domain::rbac;
 
@@ -8,9 +11,6 @@ use super::{
     FORBIDDEN, add_audit_event, bad_request, document, find_issuer, issuer_key_in_path,
     issuer_policy, not_found, seal_credentials,
 };
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 use crate::routes::v2::{PlannedChange, plan_and_commit};
 
 pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {

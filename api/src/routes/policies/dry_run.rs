@@ -6,6 +6,11 @@
 
 use std::collections::BTreeSet;
 
+use conclave_api_core::credentials::access_token::VerifiedToken;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::budget::write_array;
+use conclave_api_core::wire::documents::dry_run_item;
+use conclave_api_core::wire::json;
 use conclave_domain::access_change::{AccessChanges, Preview};
 use conclave_domain::budget::Budget;
 use conclave_domain::event::Event;
@@ -15,12 +20,6 @@ use conclave_domain::records::{Digest, NewApiKey, Sealed};
 use conclave_domain::state::State;
 use conclave_policy::{Plan, PolicyError};
 use serde_json::{Value, json};
-
-use crate::credentials::access_token::VerifiedToken;
-use crate::error::ApiError;
-use crate::request::budget::write_array;
-use crate::wire::documents::dry_run_item;
-use crate::wire::json;
 
 /// The body of the response to a dry run.
 pub(super) fn response(

@@ -4,6 +4,16 @@
 
 use std::sync::Arc;
 
+use conclave_api_core::audit::AuditEvent;
+use conclave_api_core::credentials::access_token::VerifiedToken;
+use conclave_api_core::credentials::api_keys::{api_key_digest, open_api_key};
+use conclave_api_core::credentials::random::fill_random;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::{Cipher, View};
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_core::wire::json;
 use conclave_domain::budget::Budget;
 use conclave_domain::command::{Actor, Command, LoadMode};
 use conclave_domain::digest::{hex, sha256};
@@ -18,19 +28,9 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use zeroize::Zeroizing;
 
 use super::dry_run;
-use crate::audit::AuditEvent;
-use crate::credentials::access_token::VerifiedToken;
-use crate::credentials::api_keys::{api_key_digest, open_api_key};
-use crate::credentials::random::fill_random;
-use crate::error::ApiError;
 use crate::policy_load::audit_events;
 use crate::policy_load::complete::{FreshKey, complete_plan};
 use crate::policy_load::plan::{PlanError, plan_load};
-use crate::ports::{Cipher, View};
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::{ApiResponse, into_wiped_bytes};
-use crate::wire::json;
 
 /// Most attempts to plan a load before the client gets 409.
 const PLANS_MAX: usize = 8;

@@ -1,17 +1,16 @@
 //! `GET /policies/{account}/policy/{id}`: shows the effective policy to its owner, as YAML, or as
 //! JSON if the request's `Content-Type` asks for it.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::query::Query;
 use conclave_domain::rbac;
 use conclave_policy::effective::{RenderLimits, RenderedNode, render_policy, to_yaml};
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use serde::ser::{Serialize, Serializer};
-
-use crate::error::ApiError;
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::query::Query;
 
 /// The media type of policies.
 const YAML: HeaderValue = HeaderValue::from_static("application/x-yaml");

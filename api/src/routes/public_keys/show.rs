@@ -1,12 +1,11 @@
 //! `GET /public_keys/{account}/{kind}/{id}`: returns the SSH public keys of a user, one on each
 //! line. Open to everybody; for an unknown user the response is an empty list.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::request::secret_value::open_public_key;
 use conclave_domain::id::ResourceKind;
-
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::request::secret_value::open_public_key;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let target = call.id()?;

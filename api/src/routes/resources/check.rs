@@ -1,13 +1,12 @@
 //! `GET /resources/{account}/{kind}/{id}?check&privilege=P[&role=R]`: whether a role has a
 //! privilege; 204 if it has, 404 if not.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::rbac;
 use http::StatusCode;
-
-use crate::error::ApiError;
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let resource = call.id()?;

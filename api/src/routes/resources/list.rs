@@ -4,6 +4,13 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::budget::write_array;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::query::Query;
+use conclave_api_core::wire::{documents, json};
 use conclave_domain::budget::Budget;
 use conclave_domain::id::{Id, IdError, ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac;
@@ -13,13 +20,6 @@ use serde_json::json;
 
 use super::stem::stem;
 use super::words::{Words, distinct_words};
-use crate::error::ApiError;
-use crate::request::authorize;
-use crate::request::budget::write_array;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::query::Query;
-use crate::wire::{documents, json};
 
 /// The default limit if there is an offset.
 const LIMIT_WITH_OFFSET: usize = 10;

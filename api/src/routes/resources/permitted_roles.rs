@@ -1,13 +1,12 @@
 //! `GET /resources/{account}/{kind}/{id}?permitted_roles&privilege=P`: lists the roles that have a
 //! privilege.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::documents;
 use conclave_domain::rbac;
-
-use crate::error::ApiError;
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::documents;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let resource = call.id()?;

@@ -1,14 +1,13 @@
 //! `GET /resources/{account}/{kind}/{id}`: shows one resource.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_core::request::secret_value::open_host_factory_token;
+use conclave_api_core::wire::{documents, json};
 use conclave_domain::rbac;
 use zeroize::Zeroizing;
-
-use crate::error::ApiError;
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::{ApiResponse, into_wiped_bytes};
-use crate::request::secret_value::open_host_factory_token;
-use crate::wire::{documents, json};
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let resource = call.id()?;

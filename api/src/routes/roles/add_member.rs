@@ -1,5 +1,9 @@
 //! `POST /roles/{account}/{kind}/{id}?members&member=F`: grants a role outside of policies.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::event::Event;
 use conclave_domain::rbac;
@@ -7,11 +11,7 @@ use conclave_domain::records::MembershipKey;
 use http::StatusCode;
 
 use super::{add_change_event, parse_member};
-use crate::error::ApiError;
 use crate::policy_load::plan::check_group_depth;
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let role = call.id()?;

@@ -1,14 +1,14 @@
 //! `GET /roles/{account}/{kind}/{id}?all`: lists every role that this one holds, including itself.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::documents;
 use conclave_domain::rbac;
 use serde_json::json;
 
 use super::{add_audit_event, role_filter};
-use crate::error::ApiError;
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::documents;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let role = add_audit_event(call, "memberships", "list")?;

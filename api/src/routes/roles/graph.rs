@@ -3,17 +3,17 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::budget::write_array;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::id::RoleId;
 use conclave_domain::rbac;
 use conclave_domain::state::State;
 use serde_json::json;
 
 use super::add_audit_event;
-use crate::error::ApiError;
-use crate::request::authorize;
-use crate::request::budget::write_array;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let role = add_audit_event(call, "role", "graph")?;

@@ -1,15 +1,15 @@
 //! `GET /roles/{account}/{kind}/{id}?members`: lists the direct members of this role.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::documents::{self, MembershipDocument};
 use conclave_domain::id::ResourceKind;
 use conclave_domain::records::{Membership, MembershipKey};
 use serde_json::json;
 
 use super::add_audit_event;
-use crate::error::ApiError;
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::documents::{self, MembershipDocument};
 
 /// The default limit if there is an offset.
 const LIMIT_WITH_OFFSET: usize = 10;

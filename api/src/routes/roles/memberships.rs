@@ -1,14 +1,14 @@
 //! `GET /roles/{account}/{kind}/{id}?memberships`: lists the roles that this one is a direct member
 //! of.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::documents::MembershipDocument;
 use serde_json::json;
 
 use super::{add_audit_event, role_filter};
-use crate::error::ApiError;
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::documents::MembershipDocument;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let role = add_audit_event(call, "memberships", "list")?;

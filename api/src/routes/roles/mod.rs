@@ -10,11 +10,11 @@ pub(crate) mod show;
 
 use std::collections::HashSet;
 
+use conclave_api_core::audit::AuditEvent;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
 use conclave_domain::id::{Id, RoleId};
 
-use crate::audit::AuditEvent;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
 use crate::routes::resources::list::format_parameters;
 
 /// Adds the audit event of a query about a role, and returns the role in the path.

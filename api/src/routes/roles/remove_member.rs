@@ -1,15 +1,15 @@
 //! `DELETE /roles/{account}/{kind}/{id}?members&member=F`: revokes a role outside of policies.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::rbac;
 use conclave_domain::records::MembershipKey;
 use http::StatusCode;
 
 use super::{add_change_event, parse_member};
-use crate::error::ApiError;
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let role = call.id()?;

@@ -1,11 +1,12 @@
 //! `GET /roles/{account}/{kind}/{id}`: shows one role with its members.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::{documents, json};
+
 use super::add_audit_event;
-use crate::error::ApiError;
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::{documents, json};
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let role = add_audit_event(call, "role", "get")?;

@@ -8,6 +8,13 @@
 
 use std::collections::HashSet;
 
+use conclave_api_core::credentials::access_token::VerifiedToken;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::{Cipher, Secret, View};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_core::request::secret_value::open_value;
+use conclave_api_core::wire::{base64, json};
 use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::rbac;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue};
@@ -15,13 +22,6 @@ use serde::{Serialize, Serializer};
 use zeroize::Zeroizing;
 
 use super::{NO_ENGINE, is_dynamic};
-use crate::credentials::access_token::VerifiedToken;
-use crate::error::ApiError;
-use crate::ports::{Cipher, Secret, View};
-use crate::request::context::RequestContext;
-use crate::request::response::{ApiResponse, into_wiped_bytes};
-use crate::request::secret_value::open_value;
-use crate::wire::{base64, json};
 
 /// Most ids in one request.
 const IDS_MAX: usize = 1000;

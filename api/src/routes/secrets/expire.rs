@@ -1,13 +1,12 @@
 //! `POST /secrets/{account}/variable/{id}?expirations`: marks a value as due for rotation.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::id::ResourceKind;
 use http::StatusCode;
-
-use crate::error::ApiError;
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let resource = call.id()?;

@@ -1,15 +1,15 @@
 //! `GET /secrets/{account}/variable/{id}[?version=N]`: returns one value, exactly as it was stored.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::{ApiResponse, secret_into_bytes};
+use conclave_api_core::request::secret_value::open_value;
 use conclave_domain::id::ResourceId;
 use conclave_domain::rbac;
 use conclave_domain::records::Version;
 use http::header::{CONTENT_DISPOSITION, HeaderValue};
 
 use super::{NO_ENGINE, is_dynamic, require_execute};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::{ApiResponse, secret_into_bytes};
-use crate::request::secret_value::open_value;
 
 /// The annotation with a value's media type.
 const MIME_TYPE: &str = "conjur/mime_type";

@@ -6,13 +6,12 @@ pub(crate) mod expire;
 pub(crate) mod get;
 pub(crate) mod set;
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::View;
+use conclave_api_core::settings::Settings;
 use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::rbac::{self, Denial, Permit, Subject};
 use conclave_policy::dynamic;
-
-use crate::error::ApiError;
-use crate::ports::View;
-use crate::settings::Settings;
 
 /// The error for dynamic secrets, which this server does not issue.
 const NO_ENGINE: &str = "No ephemeral secret engine configured for Conjur";

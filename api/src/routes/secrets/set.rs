@@ -1,6 +1,12 @@
 //! `POST /secrets/{account}/{kind}/{id}`: sets a value. It is sealed here, before it leaves this
 //! node.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::Secret;
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::request::secret_value::seal_value;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
 use conclave_domain::id::ResourceKind;
@@ -8,12 +14,6 @@ use http::StatusCode;
 use zeroize::Zeroizing;
 
 use super::is_dynamic;
-use crate::error::ApiError;
-use crate::ports::Secret;
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::request::secret_value::seal_value;
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let resource = call.id()?;

@@ -4,16 +4,15 @@
 
 use std::time::Duration;
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::{FollowerSeedRequest, SeedError};
+use conclave_api_core::request::authorize;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_core::wire::query::Query;
 use conclave_domain::rbac::seed_service_resource;
 use conclave_policy::parse_range;
 use ipnet::IpNet;
-
-use crate::error::ApiError;
-use crate::ports::{FollowerSeedRequest, SeedError};
-use crate::request::authorize;
-use crate::request::context::RequestContext;
-use crate::request::response::{ApiResponse, into_wiped_bytes};
-use crate::wire::query::Query;
 
 /// Default lifetime of a seed.
 const MINUTES_DEFAULT: u32 = 60;

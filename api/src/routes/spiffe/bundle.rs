@@ -1,6 +1,12 @@
 //! `GET /spiffe/{account}/{ca}/bundle`: the roots and keys of a trust domain as a JWK set. A new root or
 //! key is there before it signs.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::rules::ca_settings;
+use conclave_api_core::pki::token_key_id;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::base64;
 use conclave_domain::ca_policy::profile::REFRESH_HINT;
 use conclave_domain::ca_policy::trust::{root_of, trusted_roots};
 use conclave_x509::PublicKeyParts;
@@ -8,14 +14,8 @@ use conclave_x509::file::stored_certificates;
 use http::header::HeaderValue;
 use serde_json::{Value, json};
 
-use crate::certificates::rules::ca_settings;
-use crate::certificates::token_key_id;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 use crate::routes::ca::ca_in_path;
 use crate::routes::ca::lists::active_material;
-use crate::wire::base64;
 
 fn jwk(parts: &PublicKeyParts<'_>) -> Value {
     let encode = base64::encode_url;

@@ -3,19 +3,18 @@
 
 use std::time::Duration;
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::port::TokenOrder;
+use conclave_api_core::pki::rules::{self, Refusal};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::ca_policy::profile::OWN_NAMES;
 use conclave_domain::duration;
 use conclave_domain::pki::records::CaId;
 use conclave_domain::time::Timestamp;
 use http::header::{CACHE_CONTROL, HeaderValue};
 use serde_json::json;
-
-use crate::certificates::port::TokenOrder;
-use crate::certificates::rules::{self, Refusal};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::time::whole_seconds;
 
 const AUDIENCE_BYTES_MAX: usize = 4096;
 const LIFE: Duration = Duration::from_mins(5);

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use conclave_api_core::authenticator_names::DEFAULT;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::View;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_authn::Registry;
 use conclave_domain::id::ResourceKind;
 use serde_json::json;
-
-use crate::authenticator_names::DEFAULT;
-use crate::authn::Registry;
-use crate::error::ApiError;
-use crate::ports::View;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 pub(crate) async fn list(
     call: &mut RequestContext,

@@ -2,22 +2,21 @@
 //!
 //! `/health` is 200 when ready and 502 when not, as load balancers for Conjur expect; it is also
 //! 502 on a node whose role is not in
-//! [`Settings::health_ok_for`](crate::settings::Settings::health_ok_for). `/health/live` is always
+//! [`Settings::health_ok_for`](conclave_api_core::settings::Settings::health_ok_for). `/health/live` is always
 //! 200, `/health/ready` and `/health/leader` are 200 or 503. `/remote_health/{member}` returns the
 //! health of another member.
 //!
 //! When a check is for the leader only, the leader first confirms with a majority that it still
 //! leads. So an old leader that was paused or cut off does not report healthy beside the new one.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::health::{DRAINING, HealthReport, confirm_leadership};
+use conclave_api_core::ports::{HealthError, RaftRole};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use serde_json::json;
-
-use crate::error::ApiError;
-use crate::health::{DRAINING, HealthReport, confirm_leadership};
-use crate::ports::{HealthError, RaftRole};
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 /// The status and header that load balancers check.
 const fn health_status(ok: bool) -> (StatusCode, HeaderValue) {

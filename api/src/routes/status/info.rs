@@ -1,15 +1,15 @@
 //! `GET /info`: shows version, role and authenticators, in the format of Conjur's appliance.
 //! Clients read the version from `services.possum`.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::RaftRole;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::settings::CONJUR_VERSION;
+use conclave_authn::Registry;
 use serde_json::json;
 
 use super::authenticators::configured_authenticators;
-use crate::authn::Registry;
-use crate::error::ApiError;
-use crate::ports::RaftRole;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::settings::CONJUR_VERSION;
 
 pub(crate) async fn show(
     call: &mut RequestContext,

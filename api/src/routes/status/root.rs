@@ -1,13 +1,12 @@
 //! `GET /`: shows the version, as HTML or JSON. Clients poll `OPTIONS /` to see whether the server
 //! is alive.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use http::StatusCode;
 use http::header::{ACCEPT, ALLOW, HeaderValue};
 use serde_json::json;
-
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 /// The version of Conjur's API that this server implements.
 const API_VERSION: &str = "5.3.1";

@@ -1,14 +1,13 @@
 //! `GET /whoami`: shows the caller's identity, as in its token.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::time;
 use conclave_domain::id::Id;
 use conclave_domain::time::Timestamp;
 use http::header::USER_AGENT;
 use serde_json::json;
-
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::time;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let user = call.user();

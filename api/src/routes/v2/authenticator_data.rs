@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_api_core::error::ApiError;
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
@@ -10,7 +11,6 @@ use super::{
     invalid_parameter, reject_unknown_names, require_fields, string_field, unexpected,
     unprocessable,
 };
-use crate::error::ApiError;
 
 /// An authenticator type, with its name in the v2 API and everywhere else.
 pub(super) struct AuthenticatorType {

@@ -5,6 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::{Cipher, Secret, View};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::request::secret_value::{open_value, seal_value};
+use conclave_api_core::wire::collation::collation_key;
+use conclave_api_core::wire::json::{SecretJson, zeroize_strings};
+use conclave_authn::Registry;
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac::{self, Subject};
@@ -22,14 +30,6 @@ use super::{
     plan_and_commit, read_json_object, reject_unknown_names, require_fields, secret_response,
     start_audited, string_field, unexpected, unprocessable,
 };
-use crate::authn::Registry;
-use crate::error::ApiError;
-use crate::ports::{Cipher, Secret, View};
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::request::secret_value::{open_value, seal_value};
-use crate::wire::collation::collation_key;
-use crate::wire::json::{SecretJson, zeroize_strings};
 
 const EMPTY: &str = "Request body is empty";
 const MALFORMED: &str = "Request JSON is malformed";

@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::collation::collation_key;
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac::{self, Subject, root_policy};
@@ -16,10 +20,6 @@ use super::{
     plan_and_commit, read_json_object, record_not_found, reject_unknown_names, require_fields,
     response, start_audited, string_field, unprocessable,
 };
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::collation::collation_key;
 
 const NAME_BYTES_MAX: usize = 60;
 const DEPTH_MAX: usize = 15;

@@ -1,5 +1,8 @@
 //! `/groups/{account}/{id}/members…`: adds and removes members of a group, outside of policies.
 
+use conclave_api_core::error::{ApiError, record_missing};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac::{self, root_policy};
@@ -13,9 +16,6 @@ use super::{
     record_not_found, reject_unknown_names, require_fields, response, start_audited, string_field,
     unexpected, unprocessable,
 };
-use crate::error::{ApiError, record_missing};
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 /// Kinds of roles that can be members.
 const MEMBERS: [ResourceKind; 3] = [ResourceKind::User, ResourceKind::Host, ResourceKind::Group];

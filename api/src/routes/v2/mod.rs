@@ -6,6 +6,14 @@ pub(crate) mod authenticators;
 pub(crate) mod branches;
 pub(crate) mod members;
 
+use conclave_api_core::audit::AuditEvent;
+use conclave_api_core::credentials::access_token::VerifiedToken;
+use conclave_api_core::error::{ApiError, record_missing};
+use conclave_api_core::ports::View;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_core::request::route_info::V2_MEDIA_TYPE;
+use conclave_api_core::wire::json;
 use conclave_domain::command::{Actor, Command, RequiredPrivilege};
 use conclave_domain::digest::sha256;
 use conclave_domain::event::Event;
@@ -18,15 +26,7 @@ use http::header::{ACCEPT, HeaderValue};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use crate::audit::AuditEvent;
-use crate::credentials::access_token::VerifiedToken;
-use crate::error::{ApiError, record_missing};
 use crate::policy_load::plan::check_group_depth;
-use crate::ports::View;
-use crate::request::context::RequestContext;
-use crate::request::response::{ApiResponse, into_wiped_bytes};
-use crate::request::route_info::V2_MEDIA_TYPE;
-use crate::wire::json;
 
 /// Most attempts to plan a change before the client gets 409.
 const PLANS_MAX: usize = 8;

@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_core::wire::json;
+use conclave_api_core::wire::query::Query;
+use conclave_api_core::wire::unread::UnreadFields;
 use conclave_domain::duration;
 use http::header::CONTENT_TYPE;
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
-
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::{ApiResponse, into_wiped_bytes};
-use crate::wire::json;
-use crate::wire::query::Query;
-use crate::wire::unread::UnreadFields;
 
 const FORM: &str = "application/x-www-form-urlencoded";
 const BODY_BYTES_MAX: usize = 64 << 10;

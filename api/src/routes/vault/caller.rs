@@ -1,11 +1,10 @@
 //! The namespace, the token and the CA of a request to Vault's API.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
 use conclave_domain::id::AccountName;
 use conclave_domain::pki::records::CaId;
 use http::StatusCode;
-
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
 
 /// The account: that of the header, of the settings, or the only one.
 pub(crate) fn account(call: &mut RequestContext) -> Result<AccountName, ApiError> {

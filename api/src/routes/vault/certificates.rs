@@ -3,6 +3,13 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::port::{CaCaller, CaError, IssueOrder, KeySource, Lifetime};
+use conclave_api_core::pki::rules::{self, Grant, Refusal};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::ignored::quoted;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::time::parse_iso8601;
 use conclave_domain::ca_policy::profile::{COMMON_NAME_CHARS_MAX, KeyType};
 use conclave_domain::outcome::Rejection;
 use conclave_domain::pki::issuance::Protocol;
@@ -13,13 +20,6 @@ use conclave_x509::Csr;
 use super::body::{Fields, answer, refused};
 use super::caller::{add_event, ca_in_path, denied};
 use super::issued::{Format, document};
-use crate::certificates::port::{CaCaller, CaError, IssueOrder, KeySource, Lifetime};
-use crate::certificates::rules::{self, Grant, Refusal};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::ignored::quoted;
-use crate::request::response::ApiResponse;
-use crate::wire::time::parse_iso8601;
 
 /// How a request is refused. Only what cannot become right by waiting may be a 4xx: clients wait an hour
 /// after one.

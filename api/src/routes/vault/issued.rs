@@ -1,12 +1,12 @@
 //! An issued certificate in the format of Vault's responses.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::port::IssueResult;
 use conclave_domain::ca_policy::profile::KeyType;
 use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
 use super::body::{Fields, refused};
-use crate::certificates::port::IssueResult;
-use crate::error::ApiError;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Encoding {

@@ -2,16 +2,16 @@
 //! `authn-jwt`, with a token, or of `authn-cert`, with a client certificate.
 
 use axum::body::Body;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_authn::{Attempt, Registry};
 use conclave_domain::id::{Id, ResourceKind, RoleId};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 
 use super::body::{Fields, login_answer, refused};
 use super::caller::{account, is_for_now};
-use crate::authn::{Attempt, Registry};
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 use crate::routes::authn::authenticate::{authenticate_attempt, issue_token};
 
 /// The mount of logins with an API key.

@@ -1,5 +1,9 @@
 //! What anybody may read of a CA, in Vault's forms, and the list of its certificates.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::chain::Chain;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::pki::records::{CaId, CertificateId};
 use conclave_domain::rbac::{Subject, is_allowed};
 use conclave_x509::{pem, to_pem};
@@ -8,10 +12,6 @@ use serde_json::json;
 use super::body::answer;
 use super::caller::{add_event, ca_in_path};
 use super::revoke::parse_serial;
-use crate::certificates::chain::Chain;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 use crate::routes::ca::lists::{active_material, find_list, with_type};
 
 const CERTIFICATE_TYPE: &str = "application/pkix-cert";

@@ -1,6 +1,12 @@
 //! `POST /v1/{ca}/revoke`: by serial number, or by showing the certificate, which a restored backup may
 //! not know.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::port::CaError;
+use conclave_api_core::pki::rules::check_revocation;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::outcome::Rejection;
 use conclave_domain::pki::records::{CertificateId, Serial};
 use conclave_x509::file;
@@ -8,12 +14,6 @@ use serde_json::json;
 
 use super::body::{Fields, answer, refused};
 use super::caller::{add_event, ca_in_path, denied};
-use crate::certificates::port::CaError;
-use crate::certificates::rules::check_revocation;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::time::whole_seconds;
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let ca = ca_in_path(call)?;

@@ -1,16 +1,16 @@
 //! `/v1/sys/…`: whether the server can sign, as load balancers and clients of Vault ask.
 
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::RaftRole;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::query::Query;
 use conclave_domain::feature_level;
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::body::answer;
-use crate::error::ApiError;
-use crate::ports::RaftRole;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
-use crate::wire::query::Query;
 
 /// A version of Vault whose API this is; clients choose by it.
 const VERSION: &str = "1.17.0";

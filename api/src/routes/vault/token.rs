@@ -1,5 +1,9 @@
 //! `/v1/auth/token/…-self`: what a token is, and giving it back. Its life cannot be made longer.
 
+use conclave_api_core::credentials::access_token::VerifiedToken;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
 use conclave_domain::pki::acme::command::AcmeCommand;
@@ -11,10 +15,6 @@ use serde_json::json;
 use super::body::{Fields, answer, login_answer, refused};
 use super::caller::token;
 use super::login::TOKEN_SECONDS;
-use crate::credentials::access_token::VerifiedToken;
-use crate::error::ApiError;
-use crate::request::context::RequestContext;
-use crate::request::response::ApiResponse;
 
 /// When the token expires, in seconds; `None` for one with an API key, which does not.
 fn expires_at(caller: &VerifiedToken) -> Option<i64> {
@@ -33,7 +33,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         "creation_ttl": ends.map_or(0, |ends| ends - caller.issued_at),
         "display_name": login,
         "entity_id": caller.role.to_string(),
-        "expire_time": ends.map(|ends| crate::wire::time::whole_seconds(Timestamp(ends * 1000))),
+        "expire_time": ends.map(|ends| conclave_api_core::wire::time::whole_seconds(Timestamp(ends * 1000))),
         "explicit_max_ttl": 0,
         "id": token,
         "meta": { "role": login },

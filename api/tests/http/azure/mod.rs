@@ -2,7 +2,7 @@
 
 mod refusals;
 
-use conclave_api::ports::RaftRole;
+use conclave_api_core::ports::RaftRole;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use conclave_api::credentials::api_keys::seal_api_key;
-use conclave_api::settings::ConnectSettings;
+use conclave_api_core::credentials::api_keys::seal_api_key;
+use conclave_api_core::settings::ConnectSettings;
 use conclave_domain::command::{Actor, Command, Proof};
 use conclave_domain::feature_level;
 use conclave_domain::id::{AccountName, Id};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use conclave_api::Settings;
-use conclave_api::ports::RaftRole;
+use conclave_api_core::ports::RaftRole;
 use http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use conclave_api::ports::{
+use conclave_api_core::ports::{
     Clock, ClusterStatus, Committed, FollowerSeedRequest, HealthError, Leadership, NodeHealth,
     ProposeError, Proposer, RaftRole, ReadError, SeedError, SeedIssuer, StateStore,
 };
@@ -209,7 +209,8 @@ impl SeedIssuer for TestSeedService {
                 expires_at: Timestamp(at.0 + life),
                 cidr: order.cidr.clone(),
             };
-            let id = conclave_api::credentials::api_keys::api_key_digest(order.name.as_bytes());
+            let id =
+                conclave_api_core::credentials::api_keys::api_key_digest(order.name.as_bytes());
             let envelope = command::codec::encode(&Envelope {
                 request_id: RequestId(id.0[..16].try_into().unwrap()),
                 actor: Actor::Role(order.role),

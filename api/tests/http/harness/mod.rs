@@ -18,12 +18,12 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use axum::body::Body;
 use base64::Engine;
-use conclave_api::credentials::api_keys::new_account;
-use conclave_api::ports::{Cipher, Clock, StateStore};
 use conclave_api::{
     App, Dependencies, Durability, HttpService, Peer, Settings, Spool, api_service, health_service,
     openapi,
 };
+use conclave_api_core::credentials::api_keys::new_account;
+use conclave_api_core::ports::{Cipher, Clock, StateStore};
 use conclave_domain::audit::AuditTexts;
 use conclave_domain::command::{self, Actor, Command, Envelope};
 use conclave_domain::id::AccountName;

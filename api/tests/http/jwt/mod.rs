@@ -7,7 +7,7 @@ mod logins;
 mod refusals;
 mod token_review;
 
-use conclave_api::settings::Settings;
+use conclave_api_core::settings::Settings;
 use http::StatusCode;
 use serde_json::{Value, json};
 

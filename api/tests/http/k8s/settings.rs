@@ -1,6 +1,6 @@
 //! The variables of a service and the service account files of this node.
 
-use conclave_api::settings::Kubernetes;
+use conclave_api_core::settings::Kubernetes;
 use http::StatusCode;
 use rcgen::{KeyPair, date_time_ymd};
 

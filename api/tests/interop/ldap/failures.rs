@@ -4,8 +4,8 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api::ports::Secret;
-use conclave_api::settings::LdapDefaults;
+use conclave_api_core::ports::Secret;
+use conclave_api_core::settings::LdapDefaults;
 use http::StatusCode;
 use tokio::time::Instant;
 

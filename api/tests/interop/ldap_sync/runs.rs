@@ -4,7 +4,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use conclave_api::ports::RaftRole;
+use conclave_api::ldap_sync::{due_ldap_syncs, run_ldap_sync};
+use conclave_api_core::ports::RaftRole;
 use conclave_domain::id::ResourceId;
 use http::{Method, StatusCode};
 use serde_json::Value;
@@ -101,10 +102,10 @@ async fn scheduled_sync_is_due_once_per_interval_even_after_a_failure() {
     fixture.add_profile("by-hand", &[]).await;
     let webservice: ResourceId = "demo:webservice:conjur/ldap-sync/corp".parse().unwrap();
     let due = || -> Vec<ResourceId> {
-        fixture.server.app.due_ldap_syncs().into_iter().map(|due| due.webservice).collect()
+        due_ldap_syncs(&fixture.server.app).into_iter().map(|due| due.webservice).collect()
     };
     assert_eq!(due(), std::slice::from_ref(&webservice));
-    fixture.server.app.run_ldap_sync(&webservice).await;
+    run_ldap_sync(&fixture.server.app, &webservice).await;
     assert!(fixture.annotations("user", "ann@ldap-sync-corp").await.is_some());
     // The time of the last run is in the replicated state, so every node knows it.
     assert_eq!(due(), Vec::<ResourceId>::new());
@@ -113,7 +114,7 @@ async fn scheduled_sync_is_due_once_per_interval_even_after_a_failure() {
     fixture.server.clock.advance(Duration::from_mins(2));
     assert_eq!(due(), std::slice::from_ref(&webservice));
     fixture.slapd.signal("KILL");
-    fixture.server.app.run_ldap_sync(&webservice).await;
+    run_ldap_sync(&fixture.server.app, &webservice).await;
     assert_eq!(due(), Vec::<ResourceId>::new(), "a failed run is not repeated at once");
     let runs = fixture.history("corp").await;
     assert_eq!((&runs[0]["outcome"], &runs[0]["by"]), (&"failed".into(), &"schedule".into()));
@@ -125,7 +126,7 @@ async fn scheduled_sync_is_due_once_per_interval_even_after_a_failure() {
     // An invalid schedule is reported.
     fixture.set_annotations("corp", &[("schedule", "daily")]).await;
     fixture.server.clock.advance(Duration::from_hours(1));
-    fixture.server.app.run_ldap_sync(&webservice).await;
+    run_ldap_sync(&fixture.server.app, &webservice).await;
     let message = fixture.server.last_record()["message"].as_str().unwrap().to_owned();
     assert!(message.contains("not a duration such as PT1H"), "{message}");
     assert_eq!(fixture.history("corp").await[0]["outcome"], "failed");
@@ -143,13 +144,13 @@ async fn sync_is_recorded_even_if_its_node_loses_leadership() {
     };
     // The node loses leadership while it reads the directory: the new leader will run the sync.
     *fixture.server.consensus.role.lock().unwrap() = RaftRole::Standby;
-    fixture.server.app.run_ldap_sync(&webservice).await;
+    run_ldap_sync(&fixture.server.app, &webservice).await;
     *fixture.server.consensus.role.lock().unwrap() = RaftRole::Leader;
     assert_eq!((recorded(), fixture.history("corp").await), (Vec::new(), Vec::new()));
     // The job is aborted after the change was committed, but before its reply arrived.
     fixture.server.consensus.lost_replies.store(u32::MAX, Ordering::SeqCst);
     let (app, due) = (fixture.server.app.clone(), webservice.clone());
-    let job = tokio::spawn(async move { app.run_ldap_sync(&due).await });
+    let job = tokio::spawn(async move { run_ldap_sync(&app, &due).await });
     let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
     while fixture.annotations("user", "ann@ldap-sync-corp").await.is_none() {
         assert!(tokio::time::Instant::now() < deadline, "the sync changes nothing");

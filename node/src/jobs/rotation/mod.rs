@@ -22,7 +22,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api::audit::{Outcome, Record, Severity, with_audit};
+use conclave_api_core::audit::{Outcome, Record, Severity, with_audit};
 use conclave_domain::command::Command;
 use conclave_domain::duration;
 use conclave_domain::id::{ResourceId, ResourceKind};

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use conclave_api::certificates::port::{CaError, IssueOrder, KeySource, Lifetime};
+use conclave_api_core::pki::port::{CaError, IssueOrder, KeySource, Lifetime};
 use conclave_domain::ca_policy::annotations::{Annotations, invalid};
 use conclave_domain::ca_policy::profile::{
     COMMON_NAME_CHARS_MAX, CertificateUsage, KeyType, Profile,

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use conclave_api::certificates::port::{CaCaller, CaError};
+use conclave_api_core::pki::port::{CaCaller, CaError};
 use conclave_domain::ca_policy::profile::CaSettings;
 use conclave_domain::ca_policy::trust::retention_state;
 use conclave_domain::pki::command::CaCommand;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_api::certificates::port::CaError;
+use conclave_api_core::pki::port::CaError;
 use conclave_domain::ca_policy::profile::{CaSettings, CertificateUsage, Profile};
 use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::pki::records::CaId;

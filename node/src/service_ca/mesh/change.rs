@@ -7,7 +7,7 @@
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use conclave_api::certificates::port::{CaCaller, CaError, ConfigurationOrder};
+use conclave_api_core::pki::port::{CaCaller, CaError, ConfigurationOrder};
 use conclave_domain::digest::hex;
 use conclave_domain::pki::command::CaCommand;
 use conclave_domain::pki::names::SpiffeId;

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use conclave_api::certificates::port::CaError;
+use conclave_api_core::pki::port::CaError;
 use conclave_domain::pki::records::{CaGeneration, CaId, GenerationId, ServiceCa};
 
 use super::settings::{BUILT_IN, CaSettings, RawSettings, secret, stored};

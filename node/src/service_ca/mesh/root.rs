@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api::certificates::port::CaError;
+use conclave_api_core::pki::port::CaError;
 use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
 use conclave_domain::pki::names::SubjectName;
 use conclave_domain::pki::records::Serial;

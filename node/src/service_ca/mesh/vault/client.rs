@@ -4,8 +4,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_api::certificates::port::CaError;
 use conclave_api::{App, ServerCall};
+use conclave_api_core::pki::port::CaError;
 use http::Method;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::{Map, Value, json};

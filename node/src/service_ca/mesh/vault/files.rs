@@ -4,7 +4,7 @@
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use conclave_api::certificates::port::CaError;
+use conclave_api_core::pki::port::CaError;
 use zeroize::Zeroizing;
 
 use crate::service_ca::error::failed;

@@ -4,7 +4,7 @@
 //! generated itself, and only after the log has recorded its successor.
 
 use conclave_api::App;
-use conclave_api::certificates::port::CaError;
+use conclave_api_core::pki::port::CaError;
 use conclave_x509::file::stored_certificates;
 use conclave_x509::to_pem;
 use serde_json::{Value, json};

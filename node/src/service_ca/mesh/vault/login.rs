@@ -1,6 +1,6 @@
 //! Logins at a Vault, as Consul configures them.
 
-use conclave_api::certificates::port::CaError;
+use conclave_api_core::pki::port::CaError;
 use serde_json::{Map, Value, json};
 
 use super::files::{SettingsFiles, is_pod_file};

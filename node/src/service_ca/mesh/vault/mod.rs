@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use conclave_api::App;
-use conclave_api::certificates::port::CaError;
+use conclave_api_core::pki::port::CaError;
 use conclave_domain::ca_policy::profile::KeyType;
 use conclave_domain::duration::format_go;
 use conclave_domain::pki::records::CrossCertificate;

@@ -1,0 +1,351 @@
+//! Checks the claims of a token against policy: claim names and paths, aliases, and annotations
+//! that must match. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use crate::attempt::Denied;
+use crate::jwt_verification::Claims;
+
+/// Registered claims, which do not identify the client.
+const NON_IDENTITY_CLAIMS: [&str; 6] = ["iss", "exp", "nbf", "iat", "jti", "aud"];
+
+/// The name of a claim, or a path of names to one inside another.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ClaimPath(String);
+
+impl ClaimPath {
+    /// Parses a name. Providers use any characters: `cognito:username`,
+    /// `https://acme.example/team`.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let is_one = !text.is_empty() && text.trim() == text && !text.contains(char::is_control);
+        is_one.then(|| Self(text.to_owned()))
+    }
+
+    /// The claim `sub`, whom a token is about.
+    pub(crate) fn subject() -> Self {
+        Self("sub".to_owned())
+    }
+
+    /// As [`ClaimPath::parse`], but refuses claims that do not identify the client.
+    fn parse_identity_claim(text: &str) -> Option<Self> {
+        Self::parse(text).filter(|name| !NON_IDENTITY_CLAIMS.contains(&name.0.as_str()))
+    }
+
+    /// Finds the claim. One whose own name has slashes wins over a path.
+    pub(crate) fn find<'a>(&self, claims: &'a Claims) -> Option<&'a Value> {
+        find(&self.0, claims)
+    }
+}
+
+fn find<'a>(path: &str, claims: &'a Claims) -> Option<&'a Value> {
+    if let Some(value) = claims.get(path) {
+        return Some(value);
+    }
+    let mut ends = path.rmatch_indices('/');
+    ends.find_map(|(end, _)| find(&path[end + 1..], claims.get(&path[..end])?.as_object()?))
+}
+
+/// An annotation, and whether its claim matches.
+pub(crate) type AnnotationCheck<'a> = (&'a str, Result<(), Denied>);
+
+/// The rules for annotations about claims.
+#[derive(Debug, Default)]
+pub(crate) struct ClaimRules {
+    enforced: Vec<ClaimPath>,
+    /// Claims whose annotations are lists of patterns.
+    patterns: Vec<ClaimPath>,
+    /// Claims by their aliases in annotations.
+    aliases: BTreeMap<String, ClaimPath>,
+}
+
+impl ClaimRules {
+    /// Reads `enforced-claims` and `claim-patterns`, comma lists, and `claim-aliases`, a comma list of `alias:claim`.
+    pub(crate) fn parse(
+        enforced: Option<&str>,
+        patterns: Option<&str>,
+        aliases: Option<&str>,
+    ) -> Result<Self, Denied> {
+        let names = |list: Option<&str>, what: &str| {
+            list_items(list.unwrap_or_default())
+                .map(|text| {
+                    let invalid = || Denied::new(format!("CONJ00105E '{text}' cannot be {what}"));
+                    ClaimPath::parse_identity_claim(text).ok_or_else(invalid)
+                })
+                .collect::<Result<Vec<_>, _>>()
+        };
+        let enforced = names(enforced, "an enforced claim")?;
+        let patterns = names(patterns, "a claim with patterns")?;
+        let mut known = BTreeMap::new();
+        let mut claims = BTreeSet::new();
+        for item in list_items(aliases.unwrap_or_default()) {
+            let invalid = || Denied::new(format!("CONJ00108E '{item}' is not a valid claim alias"));
+            let (alias, claim) = item.split_once(':').ok_or_else(invalid)?;
+            let alias = ClaimPath::parse_identity_claim(alias.trim()).ok_or_else(invalid)?;
+            let claim = ClaimPath::parse_identity_claim(claim.trim()).ok_or_else(invalid)?;
+            if alias.0.contains('/') {
+                return Err(invalid());
+            }
+            // Neither an alias nor a claim may occur twice, or it would be ambiguous.
+            if !claims.insert(claim.clone()) || known.insert(alias.0, claim).is_some() {
+                return Err(Denied::new(format!(
+                    "CONJ00113E '{item}' repeats an alias or a claim"
+                )));
+            }
+        }
+        Ok(Self { enforced, patterns, aliases: known })
+    }
+
+    /// Whether there are claims that need annotations.
+    pub(crate) fn has_enforced_claims(&self) -> bool {
+        !self.enforced.is_empty()
+    }
+
+    /// Checks a token against annotations: claims, by name or alias, and their values.
+    pub(crate) fn check(&self, claims: &Claims, required: &[(&str, &str)]) -> Result<(), Denied> {
+        self.check_each(claims, required)?
+            .into_iter()
+            .try_for_each(|(_annotation, outcome)| outcome)
+    }
+
+    /// The result of each annotation; an error if the annotations themselves are not valid.
+    pub(crate) fn check_each<'a>(
+        &self,
+        claims: &Claims,
+        required: &[(&'a str, &str)],
+    ) -> Result<Vec<AnnotationCheck<'a>>, Denied> {
+        if required.is_empty() {
+            return Err(Denied::new("CONJ00099E No annotation says which claims the token needs"));
+        }
+        let mut named = BTreeSet::new();
+        let mut expected = Vec::new();
+        for (text, value) in required {
+            let invalid = || Denied::new(format!("CONJ00069E Annotation '{text}' is not a claim"));
+            let name = ClaimPath::parse_identity_claim(text).ok_or_else(invalid)?;
+            let claim = match self.aliases.get(&name.0) {
+                Some(claim) => claim.clone(),
+                None if self.aliases.values().any(|claim| *claim == name) => {
+                    let reason = format!("CONJ00104E Use the alias for claim '{text}'");
+                    return Err(Denied::new(reason));
+                }
+                None => name,
+            };
+            named.insert(claim.clone());
+            expected.push((*text, claim, *value));
+        }
+        if let Some(lacking) = self.enforced.iter().find(|claim| !named.contains(claim)) {
+            let reason = format!("CONJ00057E No annotation for the enforced claim '{}'", lacking.0);
+            return Err(Denied::new(reason));
+        }
+        let checks = expected
+            .into_iter()
+            .map(|(text, claim, value)| (text, self.compare(claims, text, &claim, value)));
+        Ok(checks.collect())
+    }
+
+    fn compare(
+        &self,
+        claims: &Claims,
+        text: &str,
+        claim: &ClaimPath,
+        value: &str,
+    ) -> Result<(), Denied> {
+        let Some(found) = claim.find(claims).filter(|found| !found.is_null()) else {
+            return Err(Denied::new(format!("CONJ00051E The token has no claim '{text}'")));
+        };
+        let has_patterns = self.patterns.contains(claim);
+        let is_fit = if has_patterns {
+            list_items(value).any(|pattern| any_matches(found, pattern))
+        } else {
+            equals_text(found, value)
+        };
+        if is_fit {
+            return Ok(());
+        }
+        let hint = if found.is_array() && !has_patterns {
+            ": it is a list; name it in claim-patterns to match one item"
+        } else {
+            ""
+        };
+        let reason = format!("CONJ00049E Claim '{text}' does not match its annotation{hint}");
+        Err(Denied::new(reason))
+    }
+}
+
+/// Whether a claim equals the text of an annotation.
+fn equals_text(found: &Value, text: &str) -> bool {
+    match found {
+        Value::String(found) => found == text,
+        Value::Bool(found) => text == if *found { "true" } else { "false" },
+        Value::Number(found) => found.to_string() == text,
+        Value::Array(_) => {
+            serde_json::from_str::<Value>(text).is_ok_and(|expected| expected == *found)
+        }
+        Value::Null | Value::Object(_) => false,
+    }
+}
+
+/// Whether a claim, or an item of its list, matches a pattern.
+fn any_matches(found: &Value, pattern: &str) -> bool {
+    match found {
+        Value::String(text) => matches_pattern(text, pattern),
+        Value::Array(all) => all.iter().any(|one| !one.is_array() && any_matches(one, pattern)),
+        Value::Bool(_) | Value::Number(_) => matches_pattern(&found.to_string(), pattern),
+        Value::Null | Value::Object(_) => false,
+    }
+}
+
+/// Whether a text matches a pattern, in which `*` stands for any text.
+fn matches_pattern(text: &str, pattern: &str) -> bool {
+    let Some((start, rest)) = pattern.split_once('*') else { return text == pattern };
+    let Some(mut text) = text.strip_prefix(start) else { return false };
+    let (between, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+    for part in between.split('*') {
+        // The first match leaves the most text for the other parts.
+        match text.find(part) {
+            Some(at) => text = &text[at + part.len()..],
+            None => return false,
+        }
+    }
+    text.ends_with(end)
+}
+
+fn list_items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn claims(text: &str) -> Claims {
+        serde_json::from_str(text).unwrap()
+    }
+
+    #[test]
+    fn provider_claim_names_are_accepted() {
+        for good in ["sub", "a/b", "1a", "á b", "cognito:username", "https://acme.example/team"] {
+            assert!(ClaimPath::parse(good).is_some(), "{good}");
+        }
+        for bad in ["", " ", " a", "a\n", "a\u{7f}b"] {
+            assert!(ClaimPath::parse(bad).is_none(), "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn claim_name_with_slashes_wins_over_path() {
+        let name = ClaimPath::parse("a/b").unwrap();
+        assert_eq!(name.find(&claims(r#"{"a/b": 1, "a": {"b": 2}}"#)), Some(&Value::from(1)));
+        assert_eq!(name.find(&claims(r#"{"a": {"b": 2}}"#)), Some(&Value::from(2)));
+        assert_eq!(name.find(&claims(r#"{"a": "b"}"#)), None);
+        assert_eq!(name.find(&claims(r#"{"a": ["b"]}"#)), None);
+        let token = claims(r#"{"https://acme.example/user": {"team": {"id": 7}}, "https:": 1}"#);
+        let name = ClaimPath::parse("https://acme.example/user/team/id").unwrap();
+        assert_eq!(name.find(&token), Some(&Value::from(7)));
+    }
+
+    fn check_error(
+        enforced: &str,
+        aliases: &str,
+        token: &str,
+        required: &[(&str, &str)],
+    ) -> Option<String> {
+        let rules = match ClaimRules::parse(Some(enforced), None, Some(aliases)) {
+            Ok(rules) => rules,
+            Err(denied) => return Some(denied.reason.into_owned()),
+        };
+        rules.check(&claims(token), required).err().map(|denied| denied.reason.into_owned())
+    }
+
+    #[test]
+    fn claim_must_match_one_of_its_patterns() {
+        let token =
+            claims(r#"{"ref": "release/1.2", "groups": ["eng", "ops/db"], "n": 7, "o": {}}"#);
+        let is_fit = |name: &str, value: &str| {
+            let rules = ClaimRules::parse(None, Some("ref, groups, n, o"), None).unwrap();
+            rules.check(&token, &[(name, value)]).is_ok()
+        };
+        for (name, value) in [
+            ("ref", "release/1.2"),
+            ("ref", "main, release/*"),
+            ("ref", "*1.2"),
+            ("ref", "rel*/*.2"),
+            ("ref", "*"),
+            ("ref", "**e*e**"),
+            ("groups", "ops/*"),
+            ("groups", "sales,eng"),
+            ("n", "6, 7"),
+        ] {
+            assert!(is_fit(name, value), "{name}: {value}");
+        }
+        for (name, value) in [
+            ("ref", "release"),
+            ("ref", "release/1.2*2"),
+            ("ref", "main, develop"),
+            ("ref", "release/?.2"),
+            ("ref", "*2*1*"),
+            ("ref", ""),
+            ("groups", "op"),
+            ("groups", r#"["eng","ops/db"]"#),
+            ("n", "70"),
+            ("o", "*"),
+        ] {
+            assert!(!is_fit(name, value), "{name}: {value}");
+        }
+        assert!(ClaimRules::parse(None, Some("ref, aud"), None).is_err());
+    }
+
+    #[test]
+    fn claims_must_match_their_annotations() {
+        let token =
+            r#"{"ns": "prod", "n": 7, "t": true, "l": ["a", "b"], "o": {"p": "q"}, "z": null}"#;
+        for required in [
+            &[("ns", "prod")][..],
+            &[("n", "7"), ("t", "true")][..],
+            &[("l", r#"["a","b"]"#)][..],
+            &[("o/p", "q"), ("ns", "prod")][..],
+        ] {
+            assert_eq!(check_error("", "", token, required), None, "{required:?}");
+        }
+        assert_eq!(check_error("ns, o/p", "", token, &[("ns", "prod"), ("o/p", "q")]), None);
+        assert_eq!(check_error("ns", "where:ns", token, &[("where", "prod")]), None);
+        for (enforced, aliases, required, code) in [
+            ("", "", &[][..], "CONJ00099E"),
+            ("", "", &[("ns", "dev")][..], "CONJ00049E"),
+            ("", "", &[("ns", "prod"), ("n", "8")][..], "CONJ00049E"),
+            ("", "", &[("n", "7.0")][..], "CONJ00049E"),
+            ("", "", &[("l", "a")][..], "CONJ00049E"),
+            ("", "", &[("l", r#"["b","a"]"#)][..], "CONJ00049E"),
+            ("", "", &[("o", "q")][..], "CONJ00049E"),
+            ("", "", &[("o", r#"{"p":"q"}"#)][..], "CONJ00049E"),
+            ("", "", &[("z", "null")][..], "CONJ00051E"),
+            ("", "", &[("gone", "x")][..], "CONJ00051E"),
+            ("", "", &[("ns/x", "prod")][..], "CONJ00051E"),
+            ("", "", &[("iss", "x")][..], "CONJ00069E"),
+            ("", "", &[("a\tb", "x")][..], "CONJ00069E"),
+            ("n", "", &[("ns", "prod")][..], "CONJ00057E"),
+            ("aud", "", &[("ns", "prod")][..], "CONJ00105E"),
+            ("a\tb", "", &[("ns", "prod")][..], "CONJ00105E"),
+            ("", "where:ns", &[("ns", "prod")][..], "CONJ00104E"),
+            ("", "where", &[("ns", "prod")][..], "CONJ00108E"),
+            ("", "where:aud", &[("ns", "prod")][..], "CONJ00108E"),
+            ("", "exp:ns", &[("ns", "prod")][..], "CONJ00108E"),
+            ("", "", &[("nbf", "x")][..], "CONJ00069E"),
+            ("", "", &[("iat", "x")][..], "CONJ00069E"),
+            ("", "", &[("jti", "x")][..], "CONJ00069E"),
+            ("nbf", "", &[("ns", "prod")][..], "CONJ00105E"),
+            ("iat", "", &[("ns", "prod")][..], "CONJ00105E"),
+            ("jti", "", &[("ns", "prod")][..], "CONJ00105E"),
+            ("", "where:nbf", &[("ns", "prod")][..], "CONJ00108E"),
+            ("", "where:iat", &[("ns", "prod")][..], "CONJ00108E"),
+            ("", "where:jti", &[("ns", "prod")][..], "CONJ00108E"),
+            ("", "a/b:ns", &[("ns", "prod")][..], "CONJ00108E"),
+            ("", "a:ns,b:ns", &[("a", "prod")][..], "CONJ00113E"),
+            ("", "a:ns,a:n", &[("a", "prod")][..], "CONJ00113E"),
+        ] {
+            let reason = check_error(enforced, aliases, token, required).unwrap_or_default();
+            assert!(reason.starts_with(code), "{required:?}: {reason:?} is no {code}");
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! `authn-iam`: logs in AWS roles. A client signs a request "who am I" to the AWS Security Token
+//! Service (STS); this node sends it, and the response names the client's AWS account and role.
+//!
+//! The path names the host, whose id must end in that account and role.
+
+mod sigv4;
+
+use std::sync::Arc;
+
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::settings::Clouds;
+use conclave_domain::id::{ResourceId, RoleId};
+use conclave_outbound::client::{OutboundClient, OutboundError, Target};
+use futures::future::BoxFuture;
+use http::header::HOST;
+use http::{HeaderMap, StatusCode};
+use serde_json::Value;
+use tokio::sync::Semaphore;
+
+use crate::attempt::{Attempt, AuthnOutcome, Denied, StatusError, host_from_login};
+use crate::authenticator::Authenticator;
+use crate::iam::sigv4::{SignedRequest, assumed_role, extra_headers, is_account_id, is_role_name};
+use crate::variables::Variables;
+
+const NAME: &str = "authn-iam";
+const VARIABLES: [&str; 1] = ["optional-signed-headers"];
+/// Largest body that is read, in bytes; a session token has about 1 to 2 KB.
+const BODY_BYTES_MAX: usize = 16 << 10;
+/// Largest response of STS that is read, in bytes.
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
+/// Concurrent requests to STS; further ones get a 503.
+const REQUESTS_MAX: usize = 128;
+/// The only request that is sent. If the client signed another one, the signature does not match.
+const GET_CALLER_IDENTITY: &str = "/?Action=GetCallerIdentity&Version=2011-06-15";
+/// The endpoint for the status check.
+const GLOBAL_ENDPOINT: &str = "sts.amazonaws.com";
+
+pub(crate) struct IamAuthenticator {
+    outbound: Arc<OutboundClient>,
+    /// Called instead of the endpoints of AWS.
+    endpoint_override: Option<String>,
+    authorities: Option<String>,
+    permits: Semaphore,
+}
+
+impl IamAuthenticator {
+    pub(crate) fn new(outbound: Arc<OutboundClient>, clouds: &Clouds) -> Self {
+        Self {
+            outbound,
+            endpoint_override: clouds.sts_uri.clone(),
+            authorities: clouds.authorities.clone(),
+            permits: Semaphore::new(REQUESTS_MAX),
+        }
+    }
+
+    /// Sends the request for an endpoint. The `Host` header names it, wherever the request is sent.
+    async fn get_caller_identity(
+        &self,
+        host: &str,
+        mut headers: HeaderMap,
+    ) -> Result<bytes::Bytes, OutboundError> {
+        let name = host.parse().map_err(|_| OutboundError::Url("its host is not valid"))?;
+        headers.insert(HOST, name);
+        let base = match &self.endpoint_override {
+            Some(uri) => uri.trim_end_matches('/').to_owned(),
+            None => format!("https://{host}"),
+        };
+        let target = Target::parse(&format!("{base}{GET_CALLER_IDENTITY}"))?;
+        self.outbound
+            .request(&target, headers, None, self.authorities.as_deref(), RESPONSE_BYTES_MAX)
+            .await
+    }
+
+    /// Checks that STS can be reached. That it refuses an unsigned request shows this.
+    async fn check_status(
+        &self,
+        call: &mut RequestContext,
+        webservice: &ResourceId,
+    ) -> Result<(), StatusError> {
+        extra_signed_headers(call, webservice)?;
+        match self.get_caller_identity(GLOBAL_ENDPOINT, HeaderMap::new()).await {
+            Ok(_) => Ok(()),
+            Err(OutboundError::Status(status) | OutboundError::OAuth(status, _))
+                if status.is_client_error() =>
+            {
+                Ok(())
+            }
+            Err(error) => Err(Denied::new(sts_error(&error)).into()),
+        }
+    }
+
+    async fn check(&self, call: &mut RequestContext, attempt: &Attempt) -> Result<RoleId, Denied> {
+        let webservice = attempt.webservice()?;
+        let login = attempt.login.as_deref().unwrap_or_default();
+        let role = host_from_login(attempt.account()?, login)?;
+        let mut parts = role.identifier().rsplit('/');
+        let (Some(named), Some(number)) = (parts.next(), parts.next()) else {
+            return Err(Denied::new(INVALID_HOST_ID).for_role(&role));
+        };
+        if !is_account_id(number) || !is_role_name(named) {
+            return Err(Denied::new(INVALID_HOST_ID).for_role(&role));
+        }
+        let extra = extra_signed_headers(call, &webservice)?;
+        let body = match call.take_body(BODY_BYTES_MAX).await {
+            Ok(body) => body,
+            Err(ApiError::BodyTooLarge { .. }) => {
+                return Err(Denied::new("CONJ00018E Invalid AWS headers: too long").for_role(&role));
+            }
+            Err(refusal) => return Err(refusal.into()),
+        };
+        let request = SignedRequest::parse(&body, &extra, call.now).map_err(|reason| {
+            Denied::new(format!("CONJ00018E Invalid AWS headers: {reason}")).for_role(&role)
+        })?;
+        let answer = {
+            let _permit = self.permits.try_acquire().map_err(|_| Denied::overloaded("STS"))?;
+            self.get_caller_identity(&request.host, request.headers).await
+        };
+        let answer = answer.map_err(|error| denied_by_sts(&error).for_role(&role))?;
+        let arn = parse_caller_arn(&answer).ok_or_else(|| {
+            Denied::new("CONJ00063E STS sent an invalid response").for_role(&role)
+        })?;
+        match assumed_role(&arn, request.partition) {
+            Some(proven) if proven == (number, named) => {}
+            Some(_) => {
+                let reason = "CONJ00063E The client's AWS role is not the one in the host's id";
+                return Err(Denied::new(reason).for_role(&role));
+            }
+            None => {
+                let reason = "CONJ00063E The client has no AWS role, or uses a user's keys";
+                return Err(Denied::new(reason).for_role(&role));
+            }
+        }
+        Ok(role)
+    }
+}
+
+impl Authenticator for IamAuthenticator {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn authenticate<'a>(
+        &'a self,
+        call: &'a mut RequestContext,
+        attempt: &'a Attempt,
+    ) -> BoxFuture<'a, AuthnOutcome> {
+        Box::pin(async move {
+            if attempt.service.is_none() {
+                return AuthnOutcome::NotHandled;
+            }
+            AuthnOutcome::from(self.check(call, attempt).await)
+        })
+    }
+
+    fn status<'a>(
+        &'a self,
+        call: &'a mut RequestContext,
+        webservice: &'a ResourceId,
+    ) -> BoxFuture<'a, Result<(), StatusError>> {
+        Box::pin(self.check_status(call, webservice))
+    }
+}
+
+const INVALID_HOST_ID: &str = "CONJ00063E The host's id must end in an AWS account id and the \
+                           name of a role";
+
+/// Headers that clients of a service may sign in addition to the default ones.
+fn extra_signed_headers(
+    call: &mut RequestContext,
+    webservice: &ResourceId,
+) -> Result<Vec<http::header::HeaderName>, Denied> {
+    let variables = Variables::read(call, webservice, &VARIABLES)?;
+    let list = variables.optional(VARIABLES[0])?.unwrap_or_default();
+    extra_headers(list).map_err(|reason| {
+        Denied::new(format!("CONJ00079E '{}' cannot be used: {reason}", VARIABLES[0]))
+    })
+}
+
+fn sts_error(error: &OutboundError) -> String {
+    format!("CONJ00063E The request to STS failed: {error}")
+}
+
+/// Tells a rejected signature from a failed request in the audit record. The client gets the same
+/// response.
+fn denied_by_sts(error: &OutboundError) -> Denied {
+    match error {
+        // Clients retry after a 503, but not after a 401.
+        OutboundError::Status(StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) => {
+            let refusal = ApiError::unavailable("STS asks to try again later");
+            Denied::with_refusal(refusal, sts_error(error))
+        }
+        OutboundError::Status(status) | OutboundError::OAuth(status, _)
+            if status.is_client_error() =>
+        {
+            Denied::new(format!("CONJ00063E STS rejects the signature: {error}"))
+        }
+        OutboundError::Url(_)
+        | OutboundError::Authorities(_)
+        | OutboundError::Forbidden(_)
+        | OutboundError::Unreachable(_)
+        | OutboundError::Timeout(_)
+        | OutboundError::Status(_)
+        | OutboundError::OAuth(..)
+        | OutboundError::InvalidResponse(_) => Denied::new(sts_error(error)),
+    }
+}
+
+/// The client's ARN in the response, whose account must match.
+fn parse_caller_arn(answer: &[u8]) -> Option<String> {
+    let answer: Value = serde_json::from_slice(answer).ok()?;
+    let result = answer.get("GetCallerIdentityResponse")?.get("GetCallerIdentityResult")?;
+    let account = result.get("Account")?.as_str()?;
+    let arn = result.get("Arn")?.as_str()?;
+    (arn.split(':').nth(4) == Some(account)).then(|| arn.to_owned())
+}

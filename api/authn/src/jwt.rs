@@ -1,0 +1,395 @@
+//! `authn-jwt`: logs in with a signed token (JWT) of an issuer that the service's variables name.
+//!
+//! A claim of the token names the host, or the path does. In both cases annotations of the host say
+//! which other claims the token must have, so a path alone proves nothing. Kubernetes can also be
+//! asked whether the pod of a token still exists.
+
+use std::sync::Arc;
+
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::wire::query::secret_form_value;
+use conclave_domain::id::{ResourceId, RoleId};
+use conclave_outbound::client::{OutboundClient, Target, parse_ca_certs};
+use futures::future::BoxFuture;
+use serde_json::Value;
+
+use super::attempt::{
+    Attempt, AuthnOutcome, Denied, StatusError, annotations_with_prefix, authorize_login,
+    role_from_login,
+};
+use super::authenticator::Authenticator;
+use super::claim_rules::{ClaimPath, ClaimRules};
+use super::dry_run::LoginDryRun;
+use super::jwt_verification::{
+    Claims, ExpectedClaims, ExpectedIssuer, KeySet, TOKEN_BYTES_MAX, UnverifiedToken,
+};
+use super::k8s::token_review::{ReviewRequest, TokenReviewer};
+use super::key_cache::{KeyCache, KeySource, SourceKind};
+use super::variables::Variables;
+use super::{groups, spiffe};
+
+const NAME: &str = "authn-jwt";
+
+const VARIABLES: [&str; 14] = [
+    "jwks-uri",
+    "provider-uri",
+    "public-keys",
+    "bundle-uri",
+    "trust-domain",
+    "ca-cert",
+    "issuer",
+    "audience",
+    "token-app-property",
+    "identity-path",
+    "enforced-claims",
+    "claim-patterns",
+    "claim-aliases",
+    "groups-claim",
+];
+
+pub(crate) struct JwtAuthenticator {
+    key_cache: Arc<KeyCache>,
+    reviewer: TokenReviewer,
+}
+
+impl JwtAuthenticator {
+    pub(crate) fn new(keys: Arc<KeyCache>, outbound: Arc<OutboundClient>) -> Self {
+        Self { key_cache: keys, reviewer: TokenReviewer::new(outbound) }
+    }
+}
+
+impl Authenticator for JwtAuthenticator {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn authenticate<'a>(
+        &'a self,
+        call: &'a mut RequestContext,
+        attempt: &'a Attempt,
+    ) -> BoxFuture<'a, AuthnOutcome> {
+        Box::pin(async move { AuthnOutcome::from(self.check(call, attempt).await) })
+    }
+
+    fn dry_run<'a>(
+        &'a self,
+        call: &'a mut RequestContext,
+        attempt: &'a Attempt,
+        token: &'a str,
+        report: &'a mut LoginDryRun,
+    ) -> BoxFuture<'a, Option<()>> {
+        Box::pin(async move {
+            let webservice = report.record("service", attempt.webservice())?;
+            let service = report.record("configuration", JwtConfig::read(call, &webservice))?;
+            let expected = service.expected(call);
+            let claims = match &service.keys {
+                JwtKeys::Static(keys) => report.check_token_with_keys(keys, token, &expected)?,
+                JwtKeys::Fetched(source) => {
+                    report
+                        .check_token(&self.key_cache, &webservice, source, token, &expected)
+                        .await?
+                }
+            };
+            let role =
+                report.check_role(call, &webservice, service.role_from_token(attempt, &claims))?;
+            let required = report.record("annotations", required_claims(call, attempt, &role))?;
+            if service.needs_annotations() || !required.is_empty() {
+                report.check_annotations(
+                    &claims,
+                    service.claim_rules.check_each(&claims, &as_str_pairs(&required)),
+                );
+            }
+            let groups = service.groups_claim.as_ref();
+            report.record(
+                "groups",
+                groups::set_groups_from_claim(call, &webservice, groups, &claims),
+            )?;
+            if report.record("token_review", TokenReviewer::is_enabled(call, &webservice))? {
+                let reviewed = self.review(call, &webservice, &service, token, &claims).await;
+                report.record("token_review", reviewed)?;
+            }
+            Some(())
+        })
+    }
+
+    fn status<'a>(
+        &'a self,
+        call: &'a mut RequestContext,
+        webservice: &'a ResourceId,
+    ) -> BoxFuture<'a, Result<(), StatusError>> {
+        Box::pin(self.check_status(call, webservice))
+    }
+}
+
+/// Where the issuer's keys come from.
+enum JwtKeys {
+    /// The variable `public-keys`.
+    Static(KeySet),
+    /// A URL.
+    Fetched(KeySource),
+}
+
+/// What names the host.
+enum IdentitySource {
+    /// A claim of the token.
+    Claim(ClaimPath),
+    /// The SPIFFE id in `sub`, in this trust domain.
+    SpiffeId(String),
+    /// The request path.
+    Path,
+}
+
+/// The configuration of a service, from its variables.
+struct JwtConfig {
+    keys: JwtKeys,
+    /// The required issuer, if it is configured or follows from the URL of the keys.
+    issuer: Option<String>,
+    audience: Option<String>,
+    identity: IdentitySource,
+    identity_path: String,
+    claim_rules: ClaimRules,
+    /// The claim with the user's groups.
+    groups_claim: Option<ClaimPath>,
+}
+
+impl JwtConfig {
+    fn read(call: &mut RequestContext, webservice: &ResourceId) -> Result<Self, Denied> {
+        let variables = Variables::read(call, webservice, &VARIABLES)?;
+        let (keys, host) = read_keys(&variables)?;
+        let issuer = variables.optional("issuer")?.map(str::to_owned).or(host);
+        let kind = match &keys {
+            JwtKeys::Static(_) => SourceKind::Jwks,
+            JwtKeys::Fetched(source) => source.kind,
+        };
+        if issuer.is_none() && kind == SourceKind::Jwks {
+            let reason = "CONJ00078E Set 'issuer': it does not follow from the URL of the keys";
+            return Err(Denied::new(reason));
+        }
+        let audience = variables.optional("audience")?.map(str::to_owned);
+        let identity = identity_source(&variables)?;
+        if kind == SourceKind::TrustBundle && !matches!(&identity, IdentitySource::SpiffeId(_)) {
+            return Err(Denied::new("CONJ00079E 'bundle-uri' also needs 'trust-domain'"));
+        }
+        if matches!(&identity, IdentitySource::SpiffeId(_)) && audience.is_none() {
+            let reason = "CONJ00079E 'trust-domain' also needs 'audience': workloads can get tokens for any audience";
+            return Err(Denied::new(reason));
+        }
+        let rules = ClaimRules::parse(
+            variables.optional("enforced-claims")?,
+            variables.optional("claim-patterns")?,
+            variables.optional("claim-aliases")?,
+        )?;
+        Ok(Self {
+            keys,
+            issuer,
+            audience,
+            identity,
+            identity_path: variables.optional("identity-path")?.unwrap_or_default().to_owned(),
+            claim_rules: rules,
+            groups_claim: groups::groups_claim(&variables)?,
+        })
+    }
+
+    /// What the registered claims of a token must be.
+    fn expected(&self, call: &RequestContext) -> ExpectedClaims<'_> {
+        let issuer = match (&self.issuer, &self.keys) {
+            (Some(issuer), _) => ExpectedIssuer::Named(issuer),
+            (None, JwtKeys::Fetched(source)) if source.kind == SourceKind::TrustBundle => {
+                ExpectedIssuer::Any
+            }
+            (None, _) => ExpectedIssuer::Provider,
+        };
+        ExpectedClaims {
+            issuer,
+            issuer_required: !call.services.settings().jwt_missing_issuer_ignored,
+            audience: self.audience.as_deref(),
+            now: call.now,
+        }
+    }
+
+    /// Whether the host needs annotations. A SPIFFE id is proof enough without them.
+    fn needs_annotations(&self) -> bool {
+        !matches!(self.identity, IdentitySource::SpiffeId(_))
+            || self.claim_rules.has_enforced_claims()
+    }
+
+    /// The role that the token or the path names.
+    fn role_from_token(&self, attempt: &Attempt, claims: &Claims) -> Result<RoleId, Denied> {
+        let account = attempt.account()?;
+        let (name, trust_domain) = match (&self.identity, attempt.login.as_deref()) {
+            (IdentitySource::Claim(name), None) => (name.clone(), None),
+            (IdentitySource::SpiffeId(domain), None) => (ClaimPath::subject(), Some(domain)),
+            (IdentitySource::Path, Some(login)) => return role_from_login(account, login),
+            (_, Some(_)) => {
+                return Err(Denied::new(
+                    "CONJ00098E Both a claim of the token and the path name the role",
+                ));
+            }
+            (IdentitySource::Path, None) => {
+                return Err(Denied::new(
+                    "CONJ00098E Neither a claim of the token nor the path names the role",
+                ));
+            }
+        };
+        let value = name
+            .find(claims)
+            .ok_or(Denied::new("CONJ00081E The token lacks the claim that names the role"))?;
+        let value = value.as_str().map(str::trim).filter(|value| !value.is_empty());
+        let mut value =
+            value.ok_or(Denied::new("CONJ00082E The claim that names the role is not a string"))?;
+        if let Some(trust_domain) = trust_domain {
+            value = spiffe::path_in_trust_domain(value, trust_domain)?;
+        }
+        let path = self.identity_path.trim().trim_matches('/');
+        if path.is_empty() {
+            role_from_login(account, &format!("host/{value}"))
+        } else {
+            role_from_login(account, &format!("host/{path}/{value}"))
+        }
+    }
+}
+
+/// The claims that a host's annotations require at a service.
+fn required_claims(
+    call: &mut RequestContext,
+    attempt: &Attempt,
+    role: &RoleId,
+) -> Result<Vec<(String, String)>, Denied> {
+    let service = attempt.service.as_deref().unwrap_or_default();
+    annotations_with_prefix(call, role, &format!("{NAME}/{service}/"))
+}
+
+fn as_str_pairs(annotations: &[(String, String)]) -> Vec<(&str, &str)> {
+    annotations.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect()
+}
+
+impl JwtAuthenticator {
+    /// Has the cluster review a token.
+    async fn review(
+        &self,
+        call: &mut RequestContext,
+        webservice: &ResourceId,
+        service: &JwtConfig,
+        token: &str,
+        claims: &Claims,
+    ) -> Result<(), Denied> {
+        let subject = claims.get("sub").and_then(Value::as_str).unwrap_or_default();
+        let question = ReviewRequest { token, audience: service.audience.as_deref(), subject };
+        self.reviewer.review(call, webservice, &question).await
+    }
+
+    async fn check_status(
+        &self,
+        call: &mut RequestContext,
+        webservice: &ResourceId,
+    ) -> Result<(), StatusError> {
+        let service = JwtConfig::read(call, webservice)?;
+        if let JwtKeys::Fetched(source) = &service.keys {
+            let fetched = self.key_cache.check_source(webservice, source).await;
+            fetched.map_err(|reason| Denied::new(format!("CONJ00087E {reason}")))?;
+        }
+        if TokenReviewer::is_enabled(call, webservice)? {
+            self.reviewer.check_access(call, webservice).await?;
+        }
+        Ok(())
+    }
+
+    async fn check(&self, call: &mut RequestContext, attempt: &Attempt) -> Result<RoleId, Denied> {
+        let webservice = attempt.webservice()?.clone();
+        let service = JwtConfig::read(call, &webservice)?;
+        let body = call.take_body(TOKEN_BYTES_MAX).await?;
+        let token = secret_form_value(&body, "jwt").ok_or_else(|| Denied::field_missing("jwt"))?;
+        let expected = service.expected(call);
+        let claims = match &service.keys {
+            JwtKeys::Static(keys) => {
+                let claims = UnverifiedToken::parse(&token)?.verify(keys)?;
+                expected.check(&claims)?;
+                claims
+            }
+            JwtKeys::Fetched(source) => {
+                self.key_cache.verify_token(&webservice, source, &token, &expected).await?
+            }
+        };
+        let role = service.role_from_token(attempt, &claims)?;
+        let required = required_claims(call, attempt, &role)?;
+        if service.needs_annotations() || !required.is_empty() {
+            let checked = service.claim_rules.check(&claims, &as_str_pairs(&required));
+            checked.map_err(|denied| denied.for_role(&role))?;
+        }
+        if TokenReviewer::is_enabled(call, &webservice)? {
+            // Check access first: others must not cause requests to the cluster.
+            let from = call.client_ip;
+            call.with_unauthenticated_view(|view| {
+                Ok(authorize_login(view.state, &role, &webservice, Some(from)))
+            })??;
+            let reviewed = self.review(call, &webservice, &service, &token, &claims).await;
+            reviewed.map_err(|denied| denied.for_role(&role))?;
+        }
+        let groups = service.groups_claim.as_ref();
+        groups::set_groups_from_claim(call, &webservice, groups, &claims)?;
+        Ok(role)
+    }
+}
+
+/// What names the host, by the variables.
+fn identity_source(variables: &Variables) -> Result<IdentitySource, Denied> {
+    let claim = variables.optional("token-app-property")?;
+    let trust_domain = variables.optional("trust-domain")?;
+    match (claim, trust_domain) {
+        (None, None) => Ok(IdentitySource::Path),
+        (Some(text), None) => ClaimPath::parse(text.trim())
+            .map(IdentitySource::Claim)
+            .ok_or_else(|| Denied::new("CONJ00117E token-app-property is not a valid claim name")),
+        (None, Some(domain)) => Ok(IdentitySource::SpiffeId(domain.trim().to_owned())),
+        (Some(_), Some(_)) => {
+            Err(Denied::new("CONJ00117E Set either token-app-property or trust-domain, not both"))
+        }
+    }
+}
+
+/// The one source of keys, and the issuer that follows from the URL of a key set.
+fn read_keys(variables: &Variables) -> Result<(JwtKeys, Option<String>), Denied> {
+    let sources = ["jwks-uri", "provider-uri", "public-keys", "bundle-uri"];
+    let mut filled = sources.iter().filter(|name| variables.non_empty(name).is_some());
+    let (Some(name), None) = (filled.next(), filled.next()) else {
+        return Err(Denied::new(
+            "CONJ00122E Exactly one of jwks-uri, provider-uri, public-keys and bundle-uri must have a value",
+        ));
+    };
+    let value = variables.required(name)?.trim();
+    let authorities = variables.optional("ca-cert")?;
+    if *name == "public-keys" {
+        if authorities.is_some() {
+            return Err(Denied::new("CONJ00122E ca-cert cannot be used with public-keys"));
+        }
+        return Ok((JwtKeys::Static(parse_public_keys(value)?), None));
+    }
+    let invalid = |name: &str, reason: &dyn std::fmt::Display| {
+        Denied::new(format!("CONJ00079E '{name}' cannot be used: {reason}"))
+    };
+    let target = Target::parse(value).map_err(|error| invalid(name, &error))?;
+    if let Some(pem) = authorities {
+        parse_ca_certs(pem).map_err(|error| invalid("ca-cert", &error))?;
+    }
+    let kind = match *name {
+        "provider-uri" => SourceKind::OidcProvider,
+        "bundle-uri" => SourceKind::TrustBundle,
+        _ => SourceKind::Jwks,
+    };
+    let issuer = (kind == SourceKind::Jwks).then_some(target.host);
+    let source =
+        KeySource { uri: value.to_owned(), kind, authorities: authorities.map(str::to_owned) };
+    Ok((JwtKeys::Fetched(source), issuer))
+}
+
+/// The keys in `public-keys`.
+fn parse_public_keys(text: &str) -> Result<KeySet, Denied> {
+    let invalid =
+        |reason: &str| Denied::new(format!("CONJ00123E public-keys cannot be used: {reason}"));
+    let document: Value = serde_json::from_str(text).map_err(|_| invalid("it is not JSON"))?;
+    if document.get("type").and_then(Value::as_str) != Some("jwks") {
+        return Err(invalid("its type is not 'jwks'"));
+    }
+    let value = document.get("value").ok_or_else(|| invalid("it has no value"))?;
+    KeySet::from_value(value).map_err(invalid)
+}

@@ -1,0 +1,477 @@
+//! `authn-ldap`: checks passwords with an LDAP directory. A login returns the role's API key; the
+//! key also works to authenticate.
+//!
+//! For unknown users and refused addresses, the directory is only searched and gets no password. So
+//! response times reveal little, and strangers cannot lock accounts.
+//!
+//! A user's name is the login as the directory entry spells it, since most directories accept
+//! `Alice` for `alice`. The webservice can name another attribute with the user's name
+//! ([`LOGIN_ATTRIBUTE_ANNOTATION`]).
+//!
+//! If the webservice requires it, API keys of its users only work while the directory has them,
+//! whichever authenticator is used ([`recheck`]).
+
+mod annotations;
+mod directories;
+mod recheck;
+
+use std::sync::Arc;
+
+use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::rbac;
+use conclave_domain::records::Digest;
+use conclave_domain::state::State;
+use futures::future::BoxFuture;
+use zeroize::Zeroizing;
+
+pub(super) use self::annotations::user_from_login;
+use conclave_api_core::authenticator_names::LDAP;
+use conclave_api_core::credentials::address_rules::{
+    ORIGIN_NOT_ALLOWED, is_address_allowed, is_disabled,
+};
+use conclave_api_core::credentials::api_keys::matches_digest;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_outbound::client::OutboundClient;
+use conclave_outbound::ldap::client::{DirectoryQuery, QueryOutcome};
+use conclave_outbound::ldap::pool::ConnectionPool;
+
+use self::annotations::{
+    GROUP_BASE_DN_ANNOTATION, LOGIN_ATTRIBUTE_ANNOTATION, directory_login, group_base_dn, is_blank,
+    is_valid_login, user_from_directory, validate_annotations,
+};
+use self::directories::{Directories, INVALID_CONFIG, directory_unavailable, read_client};
+use self::recheck::UserRecheck;
+use super::attempt::{Attempt, AuthnOutcome, Denied, StatusError};
+use super::authenticator::Authenticator;
+use super::dry_run::LoginDryRun;
+use super::groups;
+
+const INVALID_CREDENTIALS: &str = "CONJ00002E Invalid credentials";
+/// Largest body that is read, in bytes.
+const PASSWORD_BYTES_MAX: usize = 1024;
+/// A login that nobody has, for the status check.
+const TEST_LOGIN: &str = "conclave-status-check";
+
+pub(crate) struct LdapAuthenticator {
+    directories: Arc<Directories>,
+    /// Whether the directory still has the users of API keys.
+    pub(crate) recheck: UserRecheck,
+}
+
+impl LdapAuthenticator {
+    pub(crate) fn new(outbound: Arc<OutboundClient>) -> Self {
+        let directories = Arc::new(Directories::new(outbound));
+        Self { recheck: UserRecheck::new(directories.clone()), directories }
+    }
+
+    /// Checks that the directory of a service still has a user; returns the user's groups.
+    pub(super) async fn confirm_user(
+        &self,
+        call: &mut RequestContext,
+        attempt: &Attempt,
+        role: &RoleId,
+    ) -> Result<Vec<RoleId>, Denied> {
+        let webservice = &attempt.webservice()?;
+        let name = call
+            .with_unauthenticated_view(|view| Ok(directory_login(view.state, webservice, role)))?;
+        let name = name.ok_or(Denied::new(INVALID_CREDENTIALS))?;
+        let directory = read_client(call, webservice)?;
+        let question = DirectoryQuery::FindUser { name: &name };
+        if let QueryOutcome::Rejected(why) =
+            self.directories.query(webservice, &directory, &question).await?
+        {
+            return Err(Denied::new(format!("{INVALID_CREDENTIALS}: {why}")));
+        }
+        self.load_groups(call, attempt, role).await?;
+        Ok(std::mem::take(&mut call.token_groups))
+    }
+}
+
+impl Authenticator for LdapAuthenticator {
+    fn name(&self) -> &'static str {
+        LDAP
+    }
+
+    fn authenticate<'a>(
+        &'a self,
+        call: &'a mut RequestContext,
+        attempt: &'a Attempt,
+    ) -> BoxFuture<'a, AuthnOutcome> {
+        Box::pin(async move {
+            let password = match call.take_body(PASSWORD_BYTES_MAX).await {
+                Ok(password) => password,
+                Err(ApiError::BodyTooLarge { .. }) => {
+                    return AuthnOutcome::Denied(Denied::new(INVALID_CREDENTIALS));
+                }
+                Err(refusal) => return AuthnOutcome::Denied(refusal.into()),
+            };
+            let role = match self.verify_password(call, attempt, &password).await {
+                Ok(role) => role,
+                Err(denied) => return AuthnOutcome::Denied(denied),
+            };
+            let Err(denied) = self.load_groups(call, attempt, &role).await else {
+                return AuthnOutcome::Authenticated(role);
+            };
+            // An API key also works without the directory, but then without groups.
+            match LdapUser::read(call, role) {
+                Ok(person) if person.is_api_key(&password) => {
+                    tracing::warn!(role = ?person.role, why = ?denied.reason, "authn.groups");
+                    AuthnOutcome::Authenticated(person.role)
+                }
+                Ok(person) => AuthnOutcome::Denied(denied.for_role(&person.role)),
+                Err(denied) => AuthnOutcome::Denied(denied),
+            }
+        })
+    }
+
+    fn login<'a>(
+        &'a self,
+        call: &'a mut RequestContext,
+        attempt: &'a Attempt,
+        password: Zeroizing<Vec<u8>>,
+    ) -> BoxFuture<'a, AuthnOutcome> {
+        Box::pin(
+            async move { AuthnOutcome::from(self.verify_password(call, attempt, &password).await) },
+        )
+    }
+
+    /// The token is the user's password.
+    fn dry_run<'a>(
+        &'a self,
+        call: &'a mut RequestContext,
+        attempt: &'a Attempt,
+        password: &'a str,
+        report: &'a mut LoginDryRun,
+    ) -> BoxFuture<'a, Option<()>> {
+        Box::pin(async move {
+            let webservice = report.record("service", attempt.webservice())?;
+            let status = self.check_servers(call, &webservice).await;
+            report.record("directory", status.map_err(|error| Denied::new(error.message)))?;
+            let role = report.record(
+                "password",
+                self.verify_password(call, attempt, password.as_bytes()).await,
+            )?;
+            report.record("groups", self.load_groups(call, attempt, &role).await);
+            report.check_role(call, &webservice, Ok(role)).map(drop)
+        })
+    }
+
+    fn status<'a>(
+        &'a self,
+        call: &'a mut RequestContext,
+        webservice: &'a ResourceId,
+    ) -> BoxFuture<'a, Result<(), StatusError>> {
+        Box::pin(self.check_status(call, webservice))
+    }
+}
+
+impl LdapAuthenticator {
+    async fn check_status(
+        &self,
+        call: &mut RequestContext,
+        webservice: &ResourceId,
+    ) -> Result<(), StatusError> {
+        if let Some(reason) = call
+            .with_unauthenticated_view(|view| Ok(validate_annotations(view.state, webservice)))
+            .map_err(Denied::from)?
+        {
+            return Err(Denied::new(format!("{INVALID_CONFIG}: {reason}")).into());
+        }
+        self.check_servers(call, webservice).await
+    }
+
+    /// Checks each server by itself, so that a broken one is found before it is needed.
+    async fn check_servers(
+        &self,
+        call: &mut RequestContext,
+        webservice: &ResourceId,
+    ) -> Result<(), StatusError> {
+        let mut directory = read_client(call, webservice)?;
+        let groups =
+            call.with_unauthenticated_view(|view| Ok(group_base_dn(view.state, webservice)));
+        let groups = groups.map_err(Denied::from)?;
+        for server in std::mem::take(&mut directory.servers) {
+            directory.servers = vec![server];
+            let question = DirectoryQuery::FindLogin { login: TEST_LOGIN };
+            let (_, answer) = directory
+                .query(&self.directories.outbound, &ConnectionPool::default(), 0, &question)
+                .await;
+            answer.map_err(|error| Denied::new(directory_unavailable(&error)))?;
+            let Some(base) = &groups else { continue };
+            let people = std::mem::replace(&mut directory.base_dn, base.clone());
+            let (_, answer) = directory
+                .query(&self.directories.outbound, &ConnectionPool::default(), 0, &question)
+                .await;
+            directory.base_dn = people;
+            answer.map_err(|error| {
+                Denied::new(format!(
+                    "{GROUP_BASE_DN_ANNOTATION} = {base:?}: {}",
+                    directory_unavailable(&error)
+                ))
+            })?;
+        }
+        Ok(())
+    }
+
+    async fn verify_password(
+        &self,
+        call: &mut RequestContext,
+        attempt: &Attempt,
+        password: &[u8],
+    ) -> Result<RoleId, Denied> {
+        let webservice = attempt.webservice()?;
+        let login = attempt.login.as_deref().unwrap_or_default();
+        let is_called = |state: &State| {
+            let attribute = state.annotation(&webservice, LOGIN_ATTRIBUTE_ANNOTATION);
+            attribute.is_some_and(|attribute| !attribute.value.trim().is_empty())
+        };
+        if call.with_unauthenticated_view(|view| Ok(is_called(view.state)))? {
+            return self.verify_by_login_attribute(call, &webservice, login, password).await;
+        }
+        let role = user_from_login(call.version().view().state, &webservice, login)
+            .ok_or(Denied::new("CONJ00007E The login does not name a user"))?;
+        refuse_admin(&role)?;
+        let name = call.with_unauthenticated_view(|view| {
+            Ok(directory_login(view.state, &webservice, &role))
+        })?;
+        let name = name.ok_or_else(|| {
+            Denied::new("CONJ00007E The user is not in the directory's policy branch")
+        })?;
+        let text = validate_credentials(&name, password).map_err(|no| no.for_role(&role))?;
+        let person = LdapUser::read(call, role)?;
+        if person.denied_reason.is_none() && person.is_api_key(password) {
+            return Ok(person.role);
+        }
+        let directory = read_client(call, &webservice)?;
+        let question = match person.denied_reason {
+            None => DirectoryQuery::CheckPassword { login: &name, password: text },
+            Some(_) => DirectoryQuery::FindLogin { login: &name },
+        };
+        let answer = self.directories.query(&webservice, &directory, &question).await?;
+        if let Some(role) = find_canonical_user(call, &webservice, &name, &answer)? {
+            let person = LdapUser::read(call, role)?;
+            return self.verify_canonical_login(call, &webservice, person, password, answer).await;
+        }
+        let role = person.into_role()?;
+        self.role_from_outcome(call, &webservice, role, answer)
+    }
+
+    /// Sets the groups of a user, if the service says where they are.
+    async fn load_groups(
+        &self,
+        call: &mut RequestContext,
+        attempt: &Attempt,
+        role: &RoleId,
+    ) -> Result<(), Denied> {
+        let webservice = attempt.webservice()?;
+        let (base, name) = call.with_unauthenticated_view(|view| {
+            let base = group_base_dn(view.state, &webservice);
+            Ok((base, directory_login(view.state, &webservice, role)))
+        })?;
+        let Some((base, name)) = base.zip(name) else { return Ok(()) };
+        let directory = read_client(call, &webservice)?;
+        let question = DirectoryQuery::FindGroups { name: &name, base: &base };
+        match self.directories.query(&webservice, &directory, &question).await? {
+            QueryOutcome::Groups(groups) => {
+                let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
+                groups::set_groups(call, &webservice, &groups)
+            }
+            QueryOutcome::Rejected(why) => {
+                Err(Denied::new(format!("{INVALID_CREDENTIALS}: {why}")))
+            }
+            QueryOutcome::Found(_) | QueryOutcome::Authenticated(_) => {
+                Err(Denied::new(INVALID_CREDENTIALS))
+            }
+        }
+    }
+
+    /// As [`LdapAuthenticator::verify_password`], if the directory spells the login differently and
+    /// policy has a user of that name.
+    async fn verify_canonical_login(
+        &self,
+        call: &mut RequestContext,
+        webservice: &ResourceId,
+        person: LdapUser,
+        password: &[u8],
+        answer: QueryOutcome,
+    ) -> Result<RoleId, Denied> {
+        if person.denied_reason.is_none() && person.is_api_key(password) {
+            return Ok(person.role);
+        }
+        let role = person.into_role()?;
+        // The password was already checked if policy also has a user with the typed name.
+        let QueryOutcome::Found(Some(login)) = answer else {
+            return self.role_from_outcome(call, webservice, role, answer);
+        };
+        let text = validate_credentials(&login, password)?;
+        let question = DirectoryQuery::CheckPassword { login: &login, password: text };
+        let directory = read_client(call, webservice)?;
+        let answer = self.directories.query(webservice, &directory, &question).await?;
+        self.role_from_outcome(call, webservice, role, answer)
+    }
+
+    /// As [`LdapAuthenticator::verify_password`], if an attribute of the entry holds the user's
+    /// name.
+    async fn verify_by_login_attribute(
+        &self,
+        call: &mut RequestContext,
+        webservice: &ResourceId,
+        login: &str,
+        password: &[u8],
+    ) -> Result<RoleId, Denied> {
+        let text = validate_credentials(login, password)?;
+        // With an API key, users may use their own name.
+        if let Some(role) = user_from_login(call.version().view().state, webservice, login)
+            && role != rbac::admin_role(webservice.account())
+        {
+            let person = LdapUser::read(call, role)?;
+            if person.denied_reason.is_none() && person.is_api_key(password) {
+                return Ok(person.role);
+            }
+        }
+        let login = annotations::without_suffix(call.version().view().state, webservice, login);
+        let directory = read_client(call, webservice)?;
+        let found = match self
+            .directories
+            .query(webservice, &directory, &DirectoryQuery::FindLogin { login })
+            .await?
+        {
+            QueryOutcome::Found(found) | QueryOutcome::Authenticated(found) => {
+                found.unwrap_or_default()
+            }
+            QueryOutcome::Groups(_) => String::new(),
+            QueryOutcome::Rejected(why) => {
+                return Err(Denied::new(format!("CONJ00002E Invalid credentials: {why}")));
+            }
+        };
+        let role = call.with_unauthenticated_view(|view| {
+            Ok(user_from_directory(view.state, webservice, &found))
+        })?;
+        let role = role.ok_or_else(|| {
+            Denied::new("CONJ00007E The directory's entry does not have a valid user name")
+        })?;
+        refuse_admin(&role)?;
+        let person = LdapUser::read(call, role)?;
+        if person.denied_reason.is_none() && person.is_api_key(password) {
+            return Ok(person.role);
+        }
+        let role = person.into_role()?;
+        let question = DirectoryQuery::CheckPassword { login, password: text };
+        let answer = self.directories.query(webservice, &directory, &question).await?;
+        // Between the two requests the entry may have been given to another user.
+        if matches!(&answer, QueryOutcome::Authenticated(again) if again.as_deref() != Some(found.as_str()))
+        {
+            return Err(Denied::new(INVALID_CREDENTIALS).for_role(&role));
+        }
+        self.role_from_outcome(call, webservice, role, answer)
+    }
+
+    /// The role, if the result of a password check allows it.
+    fn role_from_outcome(
+        &self,
+        call: &RequestContext,
+        webservice: &ResourceId,
+        role: RoleId,
+        answer: QueryOutcome,
+    ) -> Result<RoleId, Denied> {
+        match answer {
+            QueryOutcome::Authenticated(_) => {
+                self.recheck.cache_user(webservice, &role, call.now.seconds());
+                Ok(role)
+            }
+            QueryOutcome::Found(_) | QueryOutcome::Groups(_) => {
+                Err(Denied::new(INVALID_CREDENTIALS).for_role(&role))
+            }
+            QueryOutcome::Rejected(why) => {
+                Err(Denied::new(format!("CONJ00002E Invalid credentials: {why}")).for_role(&role))
+            }
+        }
+    }
+}
+
+/// A user who tries to log in.
+struct LdapUser {
+    role: RoleId,
+    /// SHA-256 of the API key; `None` for an unknown user.
+    api_key_digest: Option<Digest>,
+    /// Why the user may not log in, whatever the password.
+    denied_reason: Option<String>,
+}
+
+impl LdapUser {
+    fn read(call: &mut RequestContext, role: RoleId) -> Result<Self, Denied> {
+        let from = call.client_ip;
+        let credential =
+            call.with_unauthenticated_view(|view| Ok(view.state.credential(&role).cloned()))?;
+        let refused = match &credential {
+            None => Some(format!("CONJ00007E '{role}' not found")),
+            Some(one) if is_disabled(one) || !is_address_allowed(one, from) => {
+                Some(ORIGIN_NOT_ALLOWED.to_owned())
+            }
+            Some(_) => None,
+        };
+        Ok(Self {
+            role,
+            api_key_digest: credential.map(|one| one.api_key_digest),
+            denied_reason: refused,
+        })
+    }
+
+    /// Whether a password is the API key. Unknown users are compared, too, so that it takes as
+    /// long.
+    fn is_api_key(&self, password: &[u8]) -> bool {
+        matches_digest(password, &self.api_key_digest.unwrap_or(Digest([0; 32])))
+            && self.api_key_digest.is_some()
+    }
+
+    /// The role, if it may log in.
+    fn into_role(self) -> Result<RoleId, Denied> {
+        match self.denied_reason {
+            Some(reason) => Err(Denied::new(reason).for_role(&self.role)),
+            None => Ok(self.role),
+        }
+    }
+}
+
+/// The user that the directory names, if policy has it and it is not the typed one.
+fn find_canonical_user(
+    call: &mut RequestContext,
+    webservice: &ResourceId,
+    typed: &str,
+    answer: &QueryOutcome,
+) -> Result<Option<RoleId>, Denied> {
+    let (QueryOutcome::Authenticated(Some(login)) | QueryOutcome::Found(Some(login))) = answer
+    else {
+        return Ok(None);
+    };
+    if login == typed {
+        return Ok(None);
+    }
+    let role = call.with_unauthenticated_view(|view| {
+        let role = user_from_directory(view.state, webservice, login);
+        Ok(role.filter(|role| view.state.role(role).is_some()))
+    })?;
+    role.map(|role| refuse_admin(&role).map(|()| role)).transpose()
+}
+
+fn refuse_admin(role: &RoleId) -> Result<(), Denied> {
+    if *role == rbac::admin_role(role.account()) {
+        let reason = "CONJ00017E Admin user is not allowed to authenticate with LDAP";
+        return Err(Denied::new(reason));
+    }
+    Ok(())
+}
+
+/// The password as text, if a directory can check it together with this login.
+fn validate_credentials<'a>(login: &str, password: &'a [u8]) -> Result<&'a str, Denied> {
+    if !is_valid_login(login) {
+        return Err(Denied::new("CONJ00002E Invalid credentials: not a valid login"));
+    }
+    let text = std::str::from_utf8(password).unwrap_or_default();
+    // Directories accept an empty password as an anonymous login.
+    if text.trim_matches(is_blank).is_empty() {
+        return Err(Denied::new("CONJ00002E Invalid credentials: no password"));
+    }
+    Ok(text)
+}

@@ -1,0 +1,372 @@
+//! `authn-oidc` with the authorization code flow (OpenID Connect Core, with PKCE, RFC 7636): users
+//! log in at their provider, which sends their browser back with a code. The code is exchanged here
+//! for an ID token.
+//!
+//! The list of providers gives each client its own nonce, verifier and state, see
+//! [`crate::login_state`]. None of them is stored, so any node can finish a login that another one
+//! began.
+
+use std::sync::Arc;
+
+use aws_lc_rs::digest;
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use bytes::Bytes;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::Cipher;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::into_wiped_bytes;
+use conclave_api_core::settings::TOKEN_SECONDS_MAX;
+use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::time::Timestamp;
+use conclave_domain::{duration, rbac};
+use conclave_outbound::client::{OutboundClient, OutboundError, Target};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use http::{HeaderMap, StatusCode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+use zeroize::Zeroizing;
+
+use super::login_state::{LoginState, constant_time_eq};
+use crate::attempt::{Attempt, Denied, role_from_login};
+use crate::claim_rules::ClaimPath;
+use crate::groups;
+use crate::jwt_verification::{Claims, ExpectedClaims, ExpectedIssuer};
+use crate::key_cache::{KeyCache, KeySource, ProviderMetadata};
+use crate::variables::Variables;
+
+pub(super) const NAME: &str = "authn-oidc";
+const VARIABLES: [&str; 11] = [
+    "provider-uri",
+    "ca-cert",
+    "client-id",
+    "client-secret",
+    "claim-mapping",
+    "redirect-uri",
+    "response-type",
+    "provider-scope",
+    "name",
+    "token-ttl",
+    "groups-claim",
+];
+/// Largest response of a provider that is read, in bytes.
+const RESPONSE_BYTES_MAX: usize = 256 << 10;
+/// Longest code, verifier or nonce that is read, in bytes.
+const FIELD_BYTES_MAX: usize = 4 << 10;
+/// An invalid code, for the status check.
+const TEST_CODE: &str = "conclave-status-check";
+/// Concurrent exchanges; further ones get a 503.
+const EXCHANGES_MAX: usize = 64;
+/// Default lifetime of user tokens, in seconds.
+const TOKEN_SECONDS: u32 = 3600;
+/// Characters that are not percent-encoded in URLs (RFC 3986, unreserved).
+const PERCENT_ENCODED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// The role that the login claim of a token names.
+pub(super) fn role_from_login_claim(
+    login_claim: &ClaimPath,
+    claims: &Claims,
+    attempt: &Attempt,
+) -> Result<RoleId, Denied> {
+    let login = login_claim.find(claims).and_then(|value| value.as_str());
+    let login = login.map(str::trim).filter(|login| !login.is_empty());
+    let login = login.ok_or(Denied::new("CONJ00013E The token lacks the claim with the login"))?;
+    let account = attempt.account()?;
+    let role = role_from_login(account, login)?;
+    if role == rbac::admin_role(account) {
+        let reason = "CONJ00017E Admin user is not allowed to authenticate with OIDC";
+        return Err(Denied::new(reason).for_role(&role));
+    }
+    Ok(role)
+}
+
+/// Exchanges authorization codes for ID tokens.
+pub struct OidcCodeFlow {
+    key_cache: Arc<KeyCache>,
+    outbound: Arc<OutboundClient>,
+    permits: Semaphore,
+}
+
+/// The configuration of a service, from its variables.
+pub struct OidcCodeConfig {
+    pub(super) source: KeySource,
+    client_id: String,
+    client_secret: Zeroizing<String>,
+    login_claim: ClaimPath,
+    redirect_uri: String,
+    scope: String,
+    name: Option<String>,
+    token_seconds: u32,
+    /// The claim with the user's groups.
+    groups_claim: Option<ClaimPath>,
+}
+
+impl OidcCodeConfig {
+    /// What people call the provider.
+    pub fn name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
+
+    pub fn read(call: &mut RequestContext, webservice: &ResourceId) -> Result<Self, Denied> {
+        let variables = Variables::read(call, webservice, &VARIABLES)?;
+        let invalid = |name: &str, reason: &str| {
+            Denied::new(format!("CONJ00011E The provider cannot be used: '{name}' {reason}"))
+        };
+        let text = |name: &str| variables.required(name).map(|text| text.trim().to_owned());
+        let mapping = ClaimPath::parse(&text("claim-mapping")?);
+        if variables.non_empty("response-type").is_some_and(|text| text.trim() != "code") {
+            return Err(invalid("response-type", "is not 'code'"));
+        }
+        let redirect_uri = text("redirect-uri")?;
+        // Only browsers use it; a loopback address without TLS is for command line clients.
+        if !redirect_uri.parse::<http::Uri>().is_ok_and(|uri| uri.scheme().is_some()) {
+            return Err(invalid("redirect-uri", "is not a URL"));
+        }
+        let further = variables.non_empty("provider-scope").unwrap_or_default();
+        let mut scope = "openid email profile".to_owned();
+        for word in further.split([' ', ',']).filter(|word| !word.is_empty()) {
+            scope.push(' ');
+            scope.push_str(word);
+        }
+        let token_seconds = match variables.non_empty("token-ttl").map(str::trim) {
+            None => TOKEN_SECONDS,
+            Some(text) => duration::parse(text)
+                .and_then(|life| u32::try_from(life.as_secs()).ok())
+                .filter(|seconds| (1..=TOKEN_SECONDS_MAX).contains(seconds))
+                .ok_or_else(|| {
+                    invalid("token-ttl", "is not a duration such as PT60M, at most PT5H")
+                })?,
+        };
+        Ok(Self {
+            source: KeySource::oidc_provider(&variables)?,
+            client_id: text("client-id")?,
+            client_secret: Zeroizing::new(variables.required("client-secret")?.trim().to_owned()),
+            login_claim: mapping.ok_or_else(|| invalid("claim-mapping", "is not a claim name"))?,
+            redirect_uri,
+            scope,
+            name: variables.non_empty("name").map(|text| text.trim().to_owned()),
+            token_seconds,
+            groups_claim: groups::groups_claim(&variables)?,
+        })
+    }
+}
+
+fn exchange_error(why: &dyn std::fmt::Display) -> Denied {
+    Denied::new(format!("CONJ00133E The code cannot be exchanged: {why}"))
+}
+
+/// Whether the provider refuses the client, not the code.
+fn is_client_rejected(failure: &OutboundError) -> bool {
+    if let OutboundError::OAuth(_, error) = failure {
+        return matches!(error.as_str(), "invalid_client" | "unauthorized_client");
+    }
+    *failure == OutboundError::Status(StatusCode::UNAUTHORIZED)
+}
+
+impl OidcCodeFlow {
+    pub(crate) fn new(keys: Arc<KeyCache>, outbound: Arc<OutboundClient>) -> Self {
+        Self { key_cache: keys, outbound, permits: Semaphore::new(EXCHANGES_MAX) }
+    }
+
+    /// Verifies a code and returns the role that it belongs to.
+    pub(crate) async fn authenticate(
+        &self,
+        call: &mut RequestContext,
+        attempt: &Attempt,
+    ) -> Result<RoleId, Denied> {
+        let webservice = attempt.webservice()?;
+        let service = OidcCodeConfig::read(call, &webservice)?;
+        let field = |name: &str| {
+            let value = call.query.non_blank(name).filter(|text| text.len() <= FIELD_BYTES_MAX);
+            value.map(|text| Zeroizing::new(text.to_owned())).ok_or_else(|| {
+                let reason = format!("CONJ00009E Field '{name}' is missing or empty in the query");
+                Denied::with_refusal(ApiError::Empty(StatusCode::BAD_REQUEST), reason)
+            })
+        };
+        let (code, nonce, verifier) = (field("code")?, field("nonce")?, field("code_verifier")?);
+        let cipher = call.services.cipher()?;
+        let login_state = LoginState::from_nonce(&cipher, &webservice, &nonce, call.now)?;
+        // Conjur's clients do not send the state back. If it is sent, it must match.
+        if call
+            .query
+            .value("state")
+            .is_some_and(|state| !constant_time_eq(&login_state.state, state))
+        {
+            return Err(Denied::new(
+                "CONJ00130E The browser came back from another login: its state differs",
+            ));
+        }
+        let endpoints = self.key_cache.provider_metadata(&webservice, &service.source).await?;
+        let token = self.exchange_code(&service, &endpoints, &code, &verifier).await?;
+        let expected = ExpectedClaims {
+            issuer: ExpectedIssuer::Named(&endpoints.issuer),
+            issuer_required: true,
+            audience: Some(&service.client_id),
+            now: call.now,
+        };
+        let claims =
+            self.key_cache.verify_token(&webservice, &service.source, &token, &expected).await?;
+        check_authorized_party(&service.client_id, &claims)?;
+        if claims.get("nonce").and_then(Value::as_str) != Some(login_state.nonce.as_str()) {
+            return Err(Denied::new(
+                "CONJ00130E The token is of another request: its nonce differs",
+            ));
+        }
+        // The provider has compared it with the code challenge already, if it supports PKCE.
+        if !constant_time_eq(&login_state.verifier, &verifier) {
+            let refusal = ApiError::Empty(StatusCode::BAD_REQUEST);
+            return Err(Denied::with_refusal(
+                refusal,
+                "CONJ00133E The code cannot be exchanged: the verifier is of another login",
+            ));
+        }
+        let role = role_from_login_claim(&service.login_claim, &claims, attempt)?;
+        groups::set_groups_from_claim(call, &webservice, service.groups_claim.as_ref(), &claims)?;
+        call.token_lifetime_seconds = Some(service.token_seconds);
+        Ok(role)
+    }
+
+    /// Sends the provider an invalid code: it checks the client before it checks the code.
+    pub(crate) async fn check_client(
+        &self,
+        webservice: &ResourceId,
+        service: &OidcCodeConfig,
+    ) -> Result<(), Denied> {
+        let endpoints = self.key_cache.provider_metadata(webservice, &service.source).await?;
+        match self.request_token(service, &endpoints, TEST_CODE, TEST_CODE).await? {
+            Err(error) if is_client_rejected(&error) => Err(exchange_error(&error)),
+            // An error about the code says nothing about the service.
+            Ok(_) | Err(OutboundError::OAuth(..) | OutboundError::Status(_)) => Ok(()),
+            Err(error) => Err(exchange_error(&error)),
+        }
+    }
+
+    async fn exchange_code(
+        &self,
+        service: &OidcCodeConfig,
+        endpoints: &ProviderMetadata,
+        code: &str,
+        verifier: &str,
+    ) -> Result<Zeroizing<String>, Denied> {
+        let answer =
+            self.request_token(service, endpoints, code, verifier).await?.map_err(|error| {
+                let denied = exchange_error(&error);
+                // The code is wrong, used or expired, or the provider does not know the client (RFC
+                // 6749, 5.2).
+                if let OutboundError::Status(status) | OutboundError::OAuth(status, _) = error
+                    && status.is_client_error()
+                {
+                    return Denied { refusal: ApiError::Empty(StatusCode::BAD_REQUEST), ..denied };
+                }
+                denied
+            })?;
+        let mut answer: Value = serde_json::from_slice(&answer)
+            .map_err(|_| exchange_error(&"the response is not JSON"))?;
+        match answer.get_mut("id_token").map(Value::take) {
+            Some(Value::String(token)) => Ok(Zeroizing::new(token)),
+            _ => Err(exchange_error(&"the response has no ID token")),
+        }
+    }
+
+    /// The provider's response to a code; the outer error is an internal one.
+    async fn request_token(
+        &self,
+        service: &OidcCodeConfig,
+        endpoints: &ProviderMetadata,
+        code: &str,
+        verifier: &str,
+    ) -> Result<Result<Bytes, OutboundError>, Denied> {
+        let target =
+            Target::parse(&endpoints.token_endpoint).map_err(|error| exchange_error(&error))?;
+        let encode = |text: &str| utf8_percent_encode(text, PERCENT_ENCODED).to_string();
+        let form = Zeroizing::new(
+            format!(
+                "grant_type=authorization_code&code={}&redirect_uri={}&code_verifier={}",
+                encode(code),
+                encode(&service.redirect_uri),
+                encode(verifier),
+            )
+            .into_bytes(),
+        );
+        // Each is form-encoded before they are joined (RFC 6749, 2.3.1).
+        let pair = Zeroizing::new(format!(
+            "{}:{}",
+            encode(&service.client_id),
+            encode(&service.client_secret)
+        ));
+        let basic = Zeroizing::new(format!("Basic {}", STANDARD.encode(pair.as_bytes())));
+        let mut basic = HeaderValue::try_from(basic.as_str())
+            .map_err(|_| exchange_error(&"client-id and client-secret are not a valid header"))?;
+        basic.set_sensitive(true);
+        let mut headers = HeaderMap::new();
+        headers.insert(AUTHORIZATION, basic);
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
+        let _permit = self.permits.try_acquire().map_err(|_| Denied::overloaded("providers"))?;
+        let authorities = service.source.authorities.as_deref();
+        let (form, most) = (Some(into_wiped_bytes(form)), RESPONSE_BYTES_MAX);
+        Ok(self.outbound.request(&target, headers, form, authorities, most).await)
+    }
+
+    /// What a client needs to send a user to the provider; `None` if the provider cannot be used.
+    pub async fn provider_login(
+        &self,
+        webservice: &ResourceId,
+        service: &OidcCodeConfig,
+        cipher: &Cipher,
+        now: Timestamp,
+    ) -> Result<Option<Value>, ApiError> {
+        let Ok(endpoints) = self.key_cache.provider_metadata(webservice, &service.source).await
+        else {
+            return Ok(None);
+        };
+        if Target::parse(&endpoints.authorization_endpoint).is_err()
+            || endpoints.authorization_endpoint.contains('#')
+        {
+            return Ok(None);
+        }
+        let LoginState { nonce, verifier, state } = LoginState::new(cipher, webservice, now)?;
+        let challenge = digest::digest(&digest::SHA256, verifier.as_bytes());
+        let challenge = URL_SAFE_NO_PAD.encode(challenge);
+        let mut uri = endpoints.authorization_endpoint.clone();
+        let mut before = if uri.contains('?') { '&' } else { '?' };
+        for (name, value) in [
+            ("client_id", service.client_id.as_str()),
+            ("response_type", "code"),
+            ("scope", &service.scope),
+            ("nonce", &nonce),
+            ("state", &state),
+            ("code_challenge", &challenge),
+            ("code_challenge_method", "S256"),
+            ("redirect_uri", &service.redirect_uri),
+        ] {
+            uri.push(before);
+            before = '&';
+            uri.push_str(name);
+            uri.push('=');
+            uri.extend(utf8_percent_encode(value, PERCENT_ENCODED));
+        }
+        let id = webservice.identifier().rsplit('/').next().unwrap_or_default();
+        Ok(Some(json!({
+            "service_id": id,
+            "type": NAME,
+            "name": service.name.as_deref().unwrap_or(id),
+            "nonce": nonce.as_str(),
+            "code_verifier": verifier.as_str(),
+            "state": state.as_str(),
+            "redirect_uri": uri,
+        })))
+    }
+}
+
+/// Checks that a token was issued to this client (OpenID Connect Core, 3.1.3.7).
+fn check_authorized_party(client_id: &str, claims: &Claims) -> Result<(), Denied> {
+    let refused = || Denied::new("CONJ00035E The token was made for another client");
+    let has_several = claims.get("aud").and_then(Value::as_array).is_some_and(|all| all.len() > 1);
+    match claims.get("azp") {
+        Some(Value::String(party)) if party == client_id => Ok(()),
+        None if !has_several => Ok(()),
+        _ => Err(refused()),
+    }
+}

@@ -1,0 +1,230 @@
+//! The built-in authenticators, and the checks that every login passes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use conclave_api_core::authenticator_names::{self as names, DEFAULT, LDAP};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::Credential;
+use conclave_api_core::settings::Clouds;
+use conclave_domain::id::{AccountName, ResourceId, RoleId};
+use conclave_domain::state::State;
+use conclave_outbound::client::OutboundClient;
+use zeroize::Zeroizing;
+
+use super::attempt::{Attempt, AuthnOutcome, Denied, authorize_login, role_from_login};
+use super::authenticator::Authenticator;
+use super::oidc::{self, code_flow};
+use super::verifier::Verifier;
+use super::{api_key, azure, cert, gcp, iam, jwt, k8s, key_cache, ldap};
+
+/// The built-in authenticators.
+pub struct Registry {
+    authenticators: Vec<Arc<dyn Authenticator>>,
+    /// The authenticators that the settings enable.
+    enabled: Arc<ArcSwap<Vec<String>>>,
+    /// The part of `authn-oidc` that lists providers.
+    pub oidc_code_flow: Arc<code_flow::OidcCodeFlow>,
+    /// The part of `authn-k8s` that writes certificates into pods.
+    k8s: Arc<k8s::K8sAuthenticator>,
+    pub verifier: Arc<Verifier>,
+}
+
+impl Registry {
+    /// Creates all authenticators. `enabled` names the enabled ones; if empty, only the default one
+    /// is.
+    pub fn new(enabled: &[String], outbound: &Arc<OutboundClient>, clouds: &Clouds) -> Self {
+        let keys = Arc::new(key_cache::KeyCache::new(outbound.clone()));
+        let codes = Arc::new(code_flow::OidcCodeFlow::new(keys.clone(), outbound.clone()));
+        let k8s = Arc::new(k8s::K8sAuthenticator::new(outbound.clone()));
+        let ldap = Arc::new(ldap::LdapAuthenticator::new(outbound.clone()));
+        let names = Arc::<ArcSwap<Vec<String>>>::default();
+        let verifier = Arc::new(Verifier::new(ldap.clone(), names.clone()));
+        let authenticators: Vec<Arc<dyn Authenticator>> = vec![
+            Arc::new(api_key::ApiKeyAuthenticator(verifier.clone())),
+            Arc::new(cert::CertAuthenticator::new(keys.clone())),
+            Arc::new(jwt::JwtAuthenticator::new(keys.clone(), outbound.clone())),
+            Arc::new(oidc::OidcAuthenticator::new(keys.clone(), codes.clone())),
+            Arc::new(azure::AzureAuthenticator::new(keys.clone())),
+            Arc::new(gcp::GcpAuthenticator::new(keys, clouds)),
+            Arc::new(iam::IamAuthenticator::new(outbound.clone(), clouds)),
+            k8s.clone(),
+            ldap,
+        ];
+        let registry =
+            Self { authenticators, enabled: names, oidc_code_flow: codes, k8s, verifier };
+        registry.set_enabled(enabled);
+        registry
+    }
+
+    /// Enables the authenticators that the settings name, or only the default one if they name
+    /// none.
+    pub fn set_enabled(&self, active: &[String]) {
+        let mut enabled = active.to_vec();
+        if enabled.is_empty() {
+            enabled.push(DEFAULT.to_owned());
+        }
+        self.enabled.store(Arc::new(enabled));
+    }
+
+    /// Names of all built-in authenticators, sorted.
+    pub fn installed(&self) -> Vec<&'static str> {
+        let mut names: Vec<_> = self.authenticators.iter().map(|known| known.name()).collect();
+        names.sort_unstable();
+        names
+    }
+
+    /// Finds a built-in authenticator.
+    pub fn find(&self, name: &str) -> Option<Arc<dyn Authenticator>> {
+        self.authenticators.iter().find(|known| known.name() == name).cloned()
+    }
+
+    /// Names of the enabled authenticators, with their services, sorted.
+    pub fn enabled(&self, state: &State) -> BTreeSet<String> {
+        names::all_enabled(&self.enabled.load(), state)
+    }
+
+    /// The webservices of one authenticator that exist in an account and are enabled.
+    pub fn enabled_services(
+        &self,
+        state: &State,
+        account: &AccountName,
+        authenticator: &str,
+    ) -> Vec<ResourceId> {
+        let mut services =
+            names::enabled_services(&self.enabled.load(), state, account, authenticator);
+        services.extend(names::webservice(account, authenticator, None));
+        services.retain(|one| state.resource(one).is_some() && self.is_enabled(state, one));
+        services
+    }
+
+    /// Whether the authenticator of a webservice is enabled.
+    pub fn is_enabled(&self, state: &State, webservice: &ResourceId) -> bool {
+        names::is_enabled(&self.enabled.load(), state, webservice)
+    }
+
+    /// Authenticates a login attempt with the authenticator that it names. The default one needs no
+    /// webservice and is always enabled.
+    pub async fn authenticate(
+        &self,
+        call: &mut RequestContext,
+        attempt: &Attempt,
+    ) -> Result<RoleId, Denied> {
+        let authenticator = self.authenticator_for(attempt)?;
+        if authenticator.name() == DEFAULT {
+            return into_role(attempt, authenticator.authenticate(call, attempt).await);
+        }
+        let webservice = self.enabled_webservice(call, attempt)?;
+        authorize_named_role(call, attempt, &webservice)?;
+        let role = into_role(attempt, authenticator.authenticate(call, attempt).await)?;
+        self.admit(call, attempt, &webservice, role).await
+    }
+
+    /// As [`Registry::authenticate`], for a login with a password.
+    pub async fn login(
+        &self,
+        call: &mut RequestContext,
+        attempt: &Attempt,
+        password: Zeroizing<Vec<u8>>,
+    ) -> Result<RoleId, Denied> {
+        let authenticator = self.authenticator_for(attempt)?;
+        let webservice = self.enabled_webservice(call, attempt)?;
+        authorize_named_role(call, attempt, &webservice)?;
+        let role = into_role(attempt, authenticator.login(call, attempt, password).await)?;
+        self.admit(call, attempt, &webservice, role).await
+    }
+
+    /// Applies the rules for all credentials to a role that an authenticator has identified.
+    async fn admit(
+        &self,
+        call: &mut RequestContext,
+        attempt: &Attempt,
+        webservice: &ResourceId,
+        role: RoleId,
+    ) -> Result<RoleId, Denied> {
+        call.with_unauthenticated_view(|view| {
+            Ok(authorize_login(view.state, &role, webservice, None))
+        })??;
+        let may_be_api_key = attempt.authenticator == LDAP;
+        self.verifier
+            .verify(call, &Credential::Proven { role: role.clone(), may_be_api_key })
+            .await?;
+        Ok(role)
+    }
+
+    /// Writes a certificate into the pod that requested it.
+    pub async fn inject_certificate(
+        &self,
+        call: &mut RequestContext,
+        attempt: &Attempt,
+        injection: &k8s::CertificateInjection,
+    ) -> Result<(), Denied> {
+        let webservice = self.enabled_webservice(call, attempt)?;
+        self.k8s.inject_certificate(call, &webservice, injection).await
+    }
+
+    /// The authenticator that an attempt names.
+    fn authenticator_for(&self, attempt: &Attempt) -> Result<Arc<dyn Authenticator>, Denied> {
+        self.find(&attempt.authenticator).ok_or_else(|| unsupported(attempt))
+    }
+
+    /// The webservice of an attempt's authenticator, which must be enabled.
+    fn enabled_webservice(
+        &self,
+        call: &mut RequestContext,
+        attempt: &Attempt,
+    ) -> Result<ResourceId, Denied> {
+        let webservice = attempt.webservice()?;
+        let name = attempt.full_name();
+        call.with_unauthenticated_view(|view| {
+            let state = view.state;
+            let account = webservice.account();
+            Ok(if !self.is_enabled(state, &webservice) {
+                Err(Denied::new(format!("CONJ00004E '{name}' is not enabled")))
+            } else if state.account(account).is_none() {
+                Err(Denied::new(format!("CONJ00008E Account '{account}' is not defined")))
+            } else if state.resource(&webservice).is_none() {
+                Err(Denied::new(format!("CONJ00005E Webservice '{name}' not found")))
+            } else {
+                Ok(webservice.clone())
+            })
+        })?
+    }
+}
+
+fn into_role(attempt: &Attempt, verdict: AuthnOutcome) -> Result<RoleId, Denied> {
+    match verdict {
+        AuthnOutcome::Authenticated(role) => Ok(role),
+        AuthnOutcome::Denied(denied) => Err(denied),
+        AuthnOutcome::NotHandled => Err(unsupported(attempt)),
+    }
+}
+
+fn unsupported(attempt: &Attempt) -> Denied {
+    let name = &attempt.authenticator;
+    Denied::new(format!("CONJ00001E Authenticator '{name}' is not supported"))
+}
+
+/// Checks the role that the path names before its proof, so that a role without access causes no
+/// requests to other servers. A directory is asked even about unknown users and refused addresses,
+/// so that response times reveal little ([`ldap`]).
+fn authorize_named_role(
+    call: &mut RequestContext,
+    attempt: &Attempt,
+    webservice: &ResourceId,
+) -> Result<(), Denied> {
+    let Some(login) = attempt.login.as_deref() else { return Ok(()) };
+    // The authenticator itself refuses a login that is not a role's name.
+    let Ok(role) = role_from_login(attempt.account()?, login) else { return Ok(()) };
+    let (is_ldap, client_ip) = (attempt.authenticator == LDAP, Some(call.client_ip));
+    call.with_unauthenticated_view(|view| {
+        let in_branch = is_ldap.then(|| ldap::user_from_login(view.state, webservice, login));
+        let role = in_branch.flatten().unwrap_or(role);
+        Ok(match (is_ldap, view.state.role(&role)) {
+            (true, None) => Ok(()),
+            (true, Some(_)) => authorize_login(view.state, &role, webservice, None),
+            (false, _) => authorize_login(view.state, &role, webservice, client_ip),
+        })
+    })?
+}

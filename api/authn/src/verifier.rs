@@ -1,0 +1,312 @@
+//! Verifies every kind of credential, on the view of its request.
+//!
+//! Each kind only proves who the caller is. The rules that follow are the same for all: the staleness
+//! limit, the [`Conditions`] on the role, and the directory's confirmation. Plain access tokens are
+//! exempt from the staleness limit, key rotation and `restricted_to`, as in Conjur: they were checked
+//! when they were issued, and expire soon.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use conclave_api_core::acme::jws::{Jws, PublicKey};
+use conclave_api_core::acme::problem::problem;
+use conclave_api_core::authenticator_names::{self as names, LDAP};
+use conclave_api_core::console::session::Session;
+use conclave_api_core::console::ways::{PASSWORD, ways_in, webservice};
+use conclave_api_core::credentials::access_token::{TokenError, VerifiedToken};
+use conclave_api_core::credentials::api_keys::matches_digest;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::RaftRole;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::{Basis, Conditions, Credential, REPLACED};
+use conclave_domain::id::{AccountName, Id, ResourceId, RoleId};
+use conclave_domain::pki::acme::records::AcmeId;
+use conclave_domain::rbac::is_allowed;
+use conclave_domain::records::Digest;
+use conclave_domain::state::State;
+use http::StatusCode;
+use zeroize::Zeroizing;
+
+use super::attempt::{Attempt, Denied};
+use super::ldap::LdapAuthenticator;
+
+const INVALID_CREDENTIALS: &str = "CONJ00002E Invalid credentials";
+/// Longest password that is hashed, in bytes: 128 characters of at most four bytes each.
+const PASSWORD_BYTES_MAX: usize = 512;
+
+/// Verifies credentials.
+pub struct Verifier {
+    ldap: Arc<LdapAuthenticator>,
+    /// The authenticators that the settings enable.
+    enabled: Arc<ArcSwap<Vec<String>>>,
+}
+
+/// Who a credential names, and what it depends on.
+type Identity = (Arc<VerifiedToken>, Basis);
+
+impl Verifier {
+    pub(super) fn new(ldap: Arc<LdapAuthenticator>, enabled: Arc<ArcSwap<Vec<String>>>) -> Self {
+        Self { ldap, enabled }
+    }
+
+    /// The caller that a credential names, with the conditions that any later view must meet.
+    pub async fn verify(
+        &self,
+        call: &mut RequestContext,
+        credential: &Credential,
+    ) -> Result<(Arc<VerifiedToken>, Conditions), Denied> {
+        let version = call.version();
+        let state = version.view().state;
+        if !matches!(credential, Credential::Token { .. }) {
+            call.check_staleness()?;
+        }
+        let (mut caller, basis) = match credential {
+            Credential::Token { header, accepts_audience, account } => {
+                identify_token(call, state, header, *accepts_audience, account.as_ref())?
+            }
+            Credential::ApiKey { account, login, key } => identify_key(state, account, login, key)?,
+            Credential::Password { account, login, password } => {
+                identify_password(call, state, account, login, password).await?
+            }
+            Credential::Session(session) => self.identify_session(call, state, session)?,
+            Credential::AcmeAccount { id, request } => identify_acme_account(state, id, request)?,
+            Credential::Proven { role, .. } => (caller_of(state, role)?, Basis::None),
+        };
+        let is_token = matches!(credential, Credential::Token { .. });
+        let is_access_token = is_token && caller.audience.is_none();
+        if is_token && !is_access_token {
+            call.check_staleness().map_err(|error| Denied::from(error).for_role(&caller.role))?;
+        }
+        let conditions =
+            Conditions { basis, address: (!is_access_token).then_some(call.client_ip) };
+        conditions.check(state, &caller).map_err(|(response, reason)| {
+            Denied::with_refusal(response, reason).for_role(&caller.role)
+        })?;
+        if !is_access_token {
+            // Boxed, or every request would carry room for a call of a directory.
+            let confirmed =
+                Box::pin(self.confirm_with_directory(call, credential, &mut caller)).await;
+            confirmed.map_err(|denied| denied.for_role(&caller.role))?;
+        }
+        Ok((caller, conditions))
+    }
+
+    /// The role that a credential names, if its signature shows that the cluster has issued it.
+    pub fn signed_role(call: &mut RequestContext, credential: &Credential) -> Option<RoleId> {
+        if let Credential::Session(session) = credential {
+            return session.role.parse().ok();
+        }
+        let Credential::Token { header, .. } = credential else { return None };
+        let version = call.version();
+        check_signature(call, version.view().state, header).ok().map(|token| token.role.clone())
+    }
+
+    fn identify_session(
+        &self,
+        call: &RequestContext,
+        state: &State,
+        session: &Session,
+    ) -> Result<Identity, Denied> {
+        let role: RoleId = session.role.parse().map_err(|_| Denied::new(INVALID_CREDENTIALS))?;
+        let refused = |reason| Denied::new(reason).for_role(&role);
+        if session.seconds_left(call.now) <= 0 {
+            return Err(refused("the session has expired"));
+        }
+        let cipher = call.services.cipher()?;
+        let stored = state.credential(&role).filter(|stored| session.is_based_on(&cipher, stored));
+        let stored = stored.ok_or_else(|| refused(REPLACED))?;
+        if !self.is_login_method_open(call, state, &role, session) {
+            return Err(refused("the session's login method is no longer available to the role"));
+        }
+        let caller = session.caller(state, &role).ok_or_else(|| refused(INVALID_CREDENTIALS))?;
+        let basis = Basis::KeyAndPassword(stored.api_key_digest, stored.password_hash.clone());
+        Ok((Arc::new(caller), basis))
+    }
+
+    /// Whether the role could still sign in to the console as it did for this session.
+    fn is_login_method_open(
+        &self,
+        call: &RequestContext,
+        state: &State,
+        role: &RoleId,
+        session: &Session,
+    ) -> bool {
+        let (enabled, account) = (self.enabled.load(), role.account());
+        let is_enabled = |service: &ResourceId| names::is_enabled(&enabled, state, service);
+        let may = |privilege, service: &ResourceId| is_allowed(state, role, privilege, service);
+        let own = webservice(account, &session.way);
+        if own.is_some_and(|own| !is_enabled(&own) || !may("authenticate", &own)) {
+            return false;
+        }
+        let configured = &call.services.settings().console.log_in;
+        let open = ways_in(state, account, configured, is_enabled);
+        // Enabling a directory closes the other methods. Its administrators keep their sessions, so that
+        // they can repair or disable it.
+        let administers =
+            |way: &String| webservice(account, way).is_some_and(|one| may("update", &one));
+        session.is_new(call.now)
+            || open.contains(&session.way)
+            || configured.is_empty() && open.iter().all(administers)
+    }
+
+    /// Asks the directory whether it still has the user, where that is required and not cached.
+    async fn confirm_with_directory(
+        &self,
+        call: &mut RequestContext,
+        credential: &Credential,
+        caller: &mut Arc<VerifiedToken>,
+    ) -> Result<(), Denied> {
+        let needs_recheck = match credential {
+            Credential::Session(session) => {
+                if let Some((LDAP, service)) = session.way.split_once('/') {
+                    let groups =
+                        self.directory_groups(call, session, service, &caller.role).await?;
+                    Arc::make_mut(caller).groups = groups;
+                }
+                session.way == PASSWORD
+            }
+            Credential::Proven { may_be_api_key, .. } => *may_be_api_key,
+            Credential::AcmeAccount { .. } => false,
+            Credential::Token { .. } | Credential::ApiKey { .. } | Credential::Password { .. } => {
+                true
+            }
+        };
+        if needs_recheck {
+            self.ldap.recheck.check(call, &caller.role, &self.enabled.load_full()).await?;
+        }
+        Ok(())
+    }
+
+    async fn directory_groups(
+        &self,
+        call: &mut RequestContext,
+        session: &Session,
+        service: &str,
+        role: &RoleId,
+    ) -> Result<Vec<RoleId>, Denied> {
+        if let Some(groups) = call.services.directory_checks.groups(&session.id, call.now) {
+            return Ok(groups);
+        }
+        let (service, account) = (Some(service.to_owned()), Some(role.account().clone()));
+        let attempt = Attempt { authenticator: LDAP.to_owned(), service, account, login: None };
+        let groups = self.ldap.confirm_user(call, &attempt, role).await.map_err(|denied| {
+            Denied { refusal: explain_directory_error(denied.refusal), ..denied }
+        })?;
+        call.services.directory_checks.record(&session.id, groups.clone(), call.now);
+        Ok(groups)
+    }
+}
+
+/// Conjur's clients get an empty response when a directory fails; the console shows a sentence.
+pub fn explain_directory_error(error: ApiError) -> ApiError {
+    if matches!(error, ApiError::Empty(StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT)) {
+        return ApiError::unavailable(
+            "the directory is unreachable or misconfigured; an administrator can run `conclave \
+             authenticator status` for the cause, or `conclave authenticator disable`",
+        );
+    }
+    error
+}
+
+fn caller_of(state: &State, role: &RoleId) -> Result<Arc<VerifiedToken>, Denied> {
+    let caller = VerifiedToken::of_role(state, role).map(Arc::new);
+    caller.ok_or_else(|| Denied::new(format!("CONJ00007E '{role}' not found")))
+}
+
+fn check_signature(
+    call: &RequestContext,
+    state: &State,
+    header: &[u8],
+) -> Result<Arc<VerifiedToken>, TokenError> {
+    call.services.tokens.check(header, call.now, call.client_ip, |key_id| {
+        let (name, account) = state.account_by_key_id(key_id)?;
+        Some((name.clone(), account.signing_key.public.clone()))
+    })
+}
+
+fn identify_token(
+    call: &RequestContext,
+    state: &State,
+    header: &[u8],
+    accepts_audience: bool,
+    account: Option<&AccountName>,
+) -> Result<Identity, Denied> {
+    let token = check_signature(call, state, header).map_err(|error| {
+        // A joining node does not have all accounts yet, so it cannot tell that a token is invalid.
+        if error == TokenError::Invalid && call.services.proposer.role() == RaftRole::Joining {
+            ApiError::unavailable("this node is still joining; use another node")
+        } else {
+            error.into()
+        }
+    })?;
+    let refused =
+        |reason| Denied::with_refusal(TokenError::Invalid.into(), reason).for_role(&token.role);
+    if account.is_some_and(|account| *account != token.account) {
+        return Err(refused("the token is of another account"));
+    }
+    if token.audience.is_none() {
+        return Ok((token, Basis::None));
+    }
+    if !accepts_audience {
+        return Err(refused("the token is only valid for the Vault and Consul APIs"));
+    }
+    let stored = state.credential(&token.role).filter(|stored| token.is_based_on(stored));
+    let basis = Basis::ApiKey(stored.ok_or_else(|| refused(REPLACED))?.api_key_digest);
+    Ok((token, basis))
+}
+
+/// For an unknown role the key is compared with a digest that no key has, so that it takes the same steps.
+fn identify_key(
+    state: &State,
+    account: &AccountName,
+    login: &str,
+    key: &[u8],
+) -> Result<Identity, Denied> {
+    let role = Id::from_login(account, login).ok();
+    let stored = role.as_ref().and_then(|role| state.credential(role));
+    let digest = stored.map_or(Digest([0; 32]), |stored| stored.api_key_digest);
+    let is_right = matches_digest(key, &digest) && !key.is_empty();
+    match (role, stored) {
+        (Some(role), Some(_)) if is_right => Ok((caller_of(state, &role)?, Basis::ApiKey(digest))),
+        (Some(role), Some(_)) => Err(Denied::new(INVALID_CREDENTIALS).for_role(&role)),
+        (Some(role), None) => Err(Denied::new(format!("CONJ00007E '{role}' not found"))),
+        (None, _) => Err(Denied::new(INVALID_CREDENTIALS)),
+    }
+}
+
+/// Whatever is not an API key costs one password hash, whether or not the role exists and has a password.
+async fn identify_password(
+    call: &mut RequestContext,
+    state: &State,
+    account: &AccountName,
+    login: &str,
+    password: &Zeroizing<Vec<u8>>,
+) -> Result<Identity, Denied> {
+    let denied = match identify_key(state, account, login, password) {
+        Ok(identity) => return Ok(identity),
+        Err(denied) => denied,
+    };
+    if password.len() > PASSWORD_BYTES_MAX {
+        // Too long for any password. Skipping the hash reveals nothing about the role.
+        return Err(denied);
+    }
+    let role = denied.claimed_role.as_deref();
+    let stored = role.and_then(|role| state.credential(role));
+    let hash = stored.and_then(|stored| stored.password_hash.clone());
+    let is_right = call.services.passwords.check(password.clone(), hash.clone()).await?;
+    match role.zip(stored).filter(|_| is_right) {
+        Some((role, stored)) => {
+            Ok((caller_of(state, role)?, Basis::KeyAndPassword(stored.api_key_digest, hash)))
+        }
+        None => Err(denied),
+    }
+}
+
+fn identify_acme_account(state: &State, id: &AcmeId, request: &Jws) -> Result<Identity, Denied> {
+    let account = state.service_cas().acme().account(id);
+    let account =
+        account.ok_or_else(|| problem(400, "accountDoesNotExist", "there is no such account"))?;
+    let verified = PublicKey::from_stored(&account.jwk).and_then(|key| request.verify(&key));
+    verified.map_err(|error| Denied::from(error).for_role(&account.host))?;
+    Ok((caller_of(state, &account.host)?, Basis::AcmeAccount(id.clone())))
+}

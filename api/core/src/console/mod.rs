@@ -1,0 +1,5 @@
+//! The sessions of the web console, and the ways to start one.
+
+pub mod directory_checks;
+pub mod session;
+pub mod ways;

@@ -1,0 +1,423 @@
+//! The format of access tokens: RS256 with RSA-2048, in Conjur's three-field envelope or as a
+//! compact JWT.
+//!
+//! ```text
+//! {"protected":"<b64url>","payload":"<b64url>","signature":"<b64url>"}      envelope, padded
+//!  protected = {"alg":"RS256","kid":"<hex SHA-256 of the SubjectPublicKeyInfo>"}
+//!  payload   = {"iat":N,"sub":"<login>","exp":N[,"aud":"/v1"][,"cidr":[…]][,"groups":["<id>",…]]}
+//!  signature = RS256 over protected "." payload
+//! ```
+//! Both texts are padded with spaces to a multiple of three bytes, so that base64 needs no padding
+//! and the envelope's signature is also valid for the compact JWT. The payload contains no byte
+//! that becomes `-` or `_` in base64, because the Go client decodes it with the standard alphabet.
+
+use std::collections::HashMap;
+use std::fmt::Write as _;
+use std::net::IpAddr;
+
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::rsa::KeyPair as RsaKeyPair;
+use aws_lc_rs::signature::RSA_PKCS1_SHA256;
+use conclave_domain::digest::{hex, sha256};
+use conclave_domain::id::{AccountName, Id, ResourceKind, RoleId};
+use conclave_domain::pki::acme::records::SpentId;
+use conclave_domain::rbac::Subject;
+use conclave_domain::records::Credential;
+use conclave_domain::state::State;
+use conclave_domain::time::Timestamp;
+use http::StatusCode;
+use ipnet::IpNet;
+use jsonwebtoken::{Algorithm, DecodingKey};
+use serde_json::Value;
+
+use crate::error::ApiError;
+use crate::wire::base64;
+
+/// Claims that a token may have.
+const CLAIMS: [&str; 8] = ["iat", "exp", "sub", "cidr", "groups", "iss", "aud", "jti"];
+/// Lifetime in seconds of a token without `exp`.
+const LIFE_WITHOUT_EXPIRY: i64 = 480;
+/// Length of an RSA-2048 signature, in bytes.
+const SIGNATURE_BYTES: usize = 256;
+
+/// Why a token is refused. The response texts are Conjur's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TokenError {
+    /// There is no token.
+    Missing,
+    /// It cannot be decoded.
+    Malformed,
+    /// Unknown key, bad signature, expired, or the wrong algorithm.
+    Invalid,
+    /// It has unknown claims.
+    UnrecognizedClaims,
+    /// The client's address is outside the token's `cidr`.
+    Address,
+}
+
+impl From<TokenError> for ApiError {
+    fn from(error: TokenError) -> Self {
+        let unauthorized = |text| Self::Text(StatusCode::UNAUTHORIZED, text);
+        match error {
+            TokenError::Missing => unauthorized("Authorization missing"),
+            TokenError::Malformed => unauthorized("Malformed authorization token"),
+            TokenError::Invalid => unauthorized("Unauthorized: Invalid token"),
+            TokenError::UnrecognizedClaims => unauthorized("token contains unrecognized claims"),
+            TokenError::Address => Self::Text(StatusCode::FORBIDDEN, "IP address rejected"),
+        }
+    }
+}
+
+/// A caller: the content of a token whose signature is valid, or the same for another credential.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VerifiedToken {
+    /// The account whose key signed it.
+    pub account: AccountName,
+    /// The role: the account with the token's `sub`.
+    pub role: RoleId,
+    /// The role's id as text.
+    pub role_text: String,
+    /// The token's `sub`, unchanged.
+    pub subject: String,
+    /// The key that signed it.
+    pub(crate) key_id: String,
+    /// When it was issued, in seconds.
+    pub issued_at: i64,
+    /// When it expires, in seconds; it is invalid from this second on.
+    pub expires_at: i64,
+    /// Addresses it may come from; empty means any.
+    pub cidr: Vec<IpNet>,
+    /// Groups that an identity provider asserts for the role, while the token lives.
+    pub groups: Vec<RoleId>,
+    /// The part of the API that it is for; without one, all of it.
+    pub audience: Option<String>,
+    /// Its `jti`; see [`token_id`].
+    pub id: Option<String>,
+    /// The id under which the log records its revocation; `None` if it cannot be revoked by itself.
+    pub revocation_id: Option<SpentId>,
+}
+
+/// The id of a token that ends with its role's API key: a random part, and a digest of that and the key.
+pub fn token_id(random: &str, credential: &Credential) -> String {
+    let digest = sha256(&[random.as_bytes(), &credential.api_key_digest.0].concat());
+    format!("{random}.{}", hex(&digest[..16]))
+}
+
+impl VerifiedToken {
+    /// A caller that has no token; `None` if its account does not exist.
+    pub fn of_role(state: &State, role: &RoleId) -> Option<Self> {
+        Some(Self {
+            account: role.account().clone(),
+            role: role.clone(),
+            role_text: role.to_string(),
+            subject: role.to_login(),
+            key_id: state.account(role.account())?.signing_key.id.clone(),
+            issued_at: 0,
+            expires_at: i64::MAX,
+            cidr: Vec::new(),
+            groups: Vec::new(),
+            audience: None,
+            id: None,
+            revocation_id: None,
+        })
+    }
+
+    /// Whether the role had this API key when the token was issued.
+    pub fn is_based_on(&self, credential: &Credential) -> bool {
+        match self.id.as_deref().and_then(|id| Some((id, id.split_once('.')?.0))) {
+            Some((id, random)) => id == token_id(random, credential),
+            // Earlier releases issue ids without a digest.
+            None => self.issued_at >= credential.rotated_at.seconds(),
+        }
+    }
+
+    /// The subject for permission checks.
+    pub fn as_subject(&self) -> Subject<'_> {
+        Subject { role: &self.role, groups: &self.groups }
+    }
+
+    /// Checks expiry and address, at every use.
+    pub(super) fn check_expiry_and_address(
+        &self,
+        now: Timestamp,
+        from: IpAddr,
+    ) -> Result<(), TokenError> {
+        if now.seconds() >= self.expires_at {
+            return Err(TokenError::Invalid);
+        }
+        if !self.cidr.is_empty() && !self.cidr.iter().any(|range| range.contains(&from)) {
+            return Err(TokenError::Address);
+        }
+        Ok(())
+    }
+
+    /// Whether the key that signed the token is still its account's key.
+    pub(crate) fn is_signing_key_active(&self, state: &State) -> bool {
+        state.account(&self.account).is_some_and(|account| account.signing_key.id == self.key_id)
+    }
+}
+
+/// The three parts of a token, decoded.
+pub(super) struct TokenParts {
+    protected: Vec<u8>,
+    pub(super) payload: Vec<u8>,
+    signature: Vec<u8>,
+}
+
+impl TokenParts {
+    /// From `Authorization: Token token="<base64 of the envelope>"`.
+    pub(super) fn from_envelope_header(encoded: &[u8]) -> Result<Self, TokenError> {
+        let text = base64::decode_lenient(encoded).ok_or(TokenError::Malformed)?;
+        let document: HashMap<String, Value> =
+            serde_json::from_slice(&text).map_err(|_not_json| TokenError::Malformed)?;
+        let part = |name: &str| {
+            let text = document.get(name).and_then(Value::as_str).ok_or(TokenError::Invalid)?;
+            base64::decode_url(text).ok_or(TokenError::Invalid)
+        };
+        if document.len() != 3 {
+            return Err(TokenError::Invalid);
+        }
+        Ok(Self {
+            protected: part("protected")?,
+            payload: part("payload")?,
+            signature: part("signature")?,
+        })
+    }
+
+    /// From `Authorization: Bearer <compact JWT>`.
+    pub(super) fn from_compact(text: &[u8]) -> Result<Self, TokenError> {
+        let text = std::str::from_utf8(text).map_err(|_foreign| TokenError::Malformed)?;
+        let mut parts = text.split('.');
+        let mut part = || {
+            let text = parts.next().ok_or(TokenError::Malformed)?;
+            base64::decode_url(text).ok_or(TokenError::Malformed)
+        };
+        let decoded = Self { protected: part()?, payload: part()?, signature: part()? };
+        if parts.next().is_some() { Err(TokenError::Malformed) } else { Ok(decoded) }
+    }
+
+    /// The key id in the header, if the header is one that this server writes.
+    pub(super) fn key_id(&self) -> Result<String, TokenError> {
+        let header: HashMap<String, Value> =
+            serde_json::from_slice(&self.protected).map_err(|_not_json| TokenError::Invalid)?;
+        // Only RS256 is accepted, and the key is chosen by its id alone: never by `jwk`, `jku` or
+        // `x5u`.
+        let only_known = header.keys().all(|name| matches!(name.as_str(), "alg" | "kid" | "typ"));
+        if !only_known || header.get("alg").and_then(Value::as_str) != Some("RS256") {
+            return Err(TokenError::Invalid);
+        }
+        let id = header.get("kid").and_then(Value::as_str).ok_or(TokenError::Invalid)?;
+        Ok(id.to_owned())
+    }
+
+    fn signed_text(&self) -> String {
+        format!("{}.{}", base64::encode_url(&self.protected), base64::encode_url(&self.payload))
+    }
+
+    /// The same for every form of a token, since it leaves out the signature.
+    pub(super) fn revocation_id(&self, account: AccountName) -> SpentId {
+        let mut value = [0; 16];
+        value.copy_from_slice(&sha256(self.signed_text().as_bytes())[..16]);
+        SpentId { account, value }
+    }
+
+    /// Verifies the signature over both parts, encoded again.
+    pub(super) fn is_signed_by(&self, key: &DecodingKey) -> bool {
+        if self.signature.len() != SIGNATURE_BYTES {
+            return false;
+        }
+        let message = self.signed_text();
+        let signature = base64::encode_url(&self.signature);
+        jsonwebtoken::crypto::verify(&signature, message.as_bytes(), key, Algorithm::RS256)
+            .unwrap_or(false)
+    }
+}
+
+/// A token in an `Authorization` header.
+pub(super) enum PresentedToken<'a> {
+    Envelope(&'a [u8]),
+    Compact(&'a [u8]),
+}
+
+/// Finds the token in the header; `None` for other schemes.
+pub(super) fn parse_authorization(header: &[u8]) -> Option<PresentedToken<'_>> {
+    let scheme_end = header.iter().position(u8::is_ascii_whitespace)?;
+    let (scheme, rest) = header.split_at(scheme_end);
+    let rest = rest.trim_ascii();
+    if scheme.eq_ignore_ascii_case(b"bearer") {
+        return Some(PresentedToken::Compact(rest));
+    }
+    if scheme != b"Token" {
+        return None;
+    }
+    let quoted = rest.strip_prefix(b"token=\"")?;
+    let end = memchr::memchr(b'"', quoted)?;
+    Some(PresentedToken::Envelope(quoted[..end].trim_ascii()))
+}
+
+/// Whether a header has a token, in either form.
+pub fn is_token(header: &[u8]) -> bool {
+    parse_authorization(header).is_some()
+}
+
+/// A new token in both forms.
+#[derive(Debug)]
+pub struct IssuedToken {
+    /// The envelope's JSON.
+    pub envelope: String,
+    /// The compact JWT.
+    pub compact: String,
+}
+
+/// Optional restrictions and groups of a token.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct TokenRestrictions<'a> {
+    /// Addresses it may come from; empty means any.
+    pub cidr: &'a [IpNet],
+    /// Groups that its role belongs to while it lives.
+    pub groups: &'a [RoleId],
+    /// The part of the API that it is for, and an id that no other token has, so that it can be given
+    /// back alone.
+    pub audience: Option<(&'a str, &'a str)>,
+}
+
+/// Header and payload as JSON, each padded to a multiple of three bytes.
+pub fn header_and_payload(
+    key_id: &str,
+    login: &str,
+    (issued_at, expires_at): (i64, i64),
+    bounds: &TokenRestrictions<'_>,
+) -> (Vec<u8>, Vec<u8>) {
+    let protected = format!("{{\"alg\":\"RS256\",\"kid\":\"{key_id}\"}}");
+    let mut payload = format!("{{\"iat\":{issued_at},\"sub\":\"");
+    escape(login, &mut payload);
+    let _infallible = write!(payload, "\",\"exp\":{expires_at}");
+    if let Some((audience, id)) = bounds.audience {
+        payload.push_str(",\"aud\":\"");
+        escape(audience, &mut payload);
+        payload.push_str("\",\"jti\":\"");
+        escape(id, &mut payload);
+        payload.push('"');
+    }
+    for (at, range) in bounds.cidr.iter().enumerate() {
+        let start = if at == 0 { ",\"cidr\":[" } else { "," };
+        let _infallible = write!(payload, "{start}\"{range}\"");
+    }
+    payload.push_str(if bounds.cidr.is_empty() { "" } else { "]" });
+    for (at, group) in bounds.groups.iter().enumerate() {
+        payload.push_str(if at == 0 { ",\"groups\":[\"" } else { ",\"" });
+        escape(group.identifier(), &mut payload);
+        payload.push('"');
+    }
+    payload.push_str(if bounds.groups.is_empty() { "}" } else { "]}" });
+    (pad_json(protected), pad_json(payload))
+}
+
+/// Appends a text to a JSON string, escaping everything that JSON or the standard base64 alphabet
+/// cannot take.
+fn escape(text: &str, json: &mut String) {
+    for unit in text.encode_utf16() {
+        match u8::try_from(unit).ok().filter(u8::is_ascii).map(char::from) {
+            Some(plain)
+                if plain.is_ascii_alphanumeric()
+                    || " !#$%'()*+,-./:;=@[]^_`{|}".contains(plain) =>
+            {
+                json.push(plain);
+            }
+            _ => {
+                let _infallible = write!(json, "\\u{unit:04x}");
+            }
+        }
+    }
+}
+
+/// Pads a JSON object with spaces before its closing brace.
+fn pad_json(mut text: String) -> Vec<u8> {
+    text.pop();
+    while text.len() % 3 != 2 {
+        text.push(' ');
+    }
+    text.push('}');
+    text.into_bytes()
+}
+
+pub(super) fn sign(signer: &RsaKeyPair, protected: &[u8], payload: &[u8]) -> Option<IssuedToken> {
+    let mut message = String::with_capacity(1024);
+    base64::encode_url_padded(protected, &mut message);
+    let dot = message.len();
+    message.push('.');
+    base64::encode_url_padded(payload, &mut message);
+    let mut signature = vec![0; signer.public_modulus_len()];
+    signer
+        .sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), message.as_bytes(), &mut signature)
+        .ok()?;
+    let mut padded = String::new();
+    base64::encode_url_padded(&signature, &mut padded);
+    let envelope = format!(
+        "{{\"protected\":\"{}\",\"payload\":\"{}\",\"signature\":\"{padded}\"}}",
+        &message[..dot],
+        &message[dot + 1..],
+    );
+    let compact = format!("{message}.{}", padded.trim_end_matches('='));
+    Some(IssuedToken { envelope, compact })
+}
+
+/// Parses the claims of a token whose signature is valid.
+pub fn parse_claims(
+    payload: &[u8],
+    account: AccountName,
+    key_id: String,
+) -> Result<VerifiedToken, TokenError> {
+    let claims: serde_json::Map<String, Value> =
+        serde_json::from_slice(payload).map_err(|_not_json| TokenError::Invalid)?;
+    if claims.keys().any(|name| !CLAIMS.contains(&name.as_str())) {
+        return Err(TokenError::UnrecognizedClaims);
+    }
+    let issued_at = claims.get("iat").and_then(Value::as_i64).ok_or(TokenError::Invalid)?;
+    let expires_at = match claims.get("exp") {
+        Some(value) => value.as_i64().ok_or(TokenError::Invalid)?,
+        None => issued_at.saturating_add(LIFE_WITHOUT_EXPIRY),
+    };
+    let subject = claims.get("sub").and_then(Value::as_str).ok_or(TokenError::Invalid)?;
+    let cidr = match claims.get("cidr") {
+        None => Vec::new(),
+        Some(Value::Array(ranges)) => ranges
+            .iter()
+            .map(|range| range.as_str().and_then(parse_range))
+            .collect::<Option<Vec<_>>>()
+            .ok_or(TokenError::Invalid)?,
+        Some(_) => return Err(TokenError::Invalid),
+    };
+    // An empty list would mean "any address", which is not what the token says.
+    if claims.contains_key("cidr") && cidr.is_empty() {
+        return Err(TokenError::Invalid);
+    }
+    let role = Id::from_login(&account, subject).map_err(|_no_role| TokenError::Invalid)?;
+    let groups = match claims.get("groups") {
+        None => Vec::new(),
+        Some(Value::Array(ids)) => ids
+            .iter()
+            .map(|id| Id::new(account.clone(), ResourceKind::Group, id.as_str()?).ok())
+            .collect::<Option<Vec<_>>>()
+            .ok_or(TokenError::Invalid)?,
+        Some(_) => return Err(TokenError::Invalid),
+    };
+    Ok(VerifiedToken {
+        role_text: role.to_string(),
+        account,
+        role,
+        subject: subject.to_owned(),
+        key_id,
+        issued_at,
+        expires_at,
+        cidr,
+        groups,
+        audience: claims.get("aud").and_then(Value::as_str).map(str::to_owned),
+        id: claims.get("jti").and_then(Value::as_str).map(str::to_owned),
+        revocation_id: None,
+    })
+}
+
+fn parse_range(text: &str) -> Option<IpNet> {
+    text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
+}

@@ -1,0 +1,13 @@
+//! Credentials that this API issues and checks: access tokens, API keys and passwords.
+
+pub mod access_token;
+pub mod address_rules;
+pub mod api_keys;
+pub mod error;
+pub mod passwords;
+pub mod random;
+pub mod resealing;
+pub mod seal_labels;
+pub(crate) mod signing_keys;
+pub mod token_service;
+pub(crate) mod work_queue;

@@ -1,0 +1,19 @@
+//! Labels that bind sealed values to what they belong to, for values without a resource of their own.
+
+use conclave_domain::id::{AccountName, ResourceId};
+use conclave_domain::records::IssuerKey;
+
+/// The label of an account's private token-signing key.
+pub(crate) fn signing_key_label(account: &AccountName) -> String {
+    format!("token-signing key of {account}")
+}
+
+/// The label of a host factory's tokens.
+pub fn host_factory_token_label(factory: &ResourceId) -> String {
+    format!("host factory token of {factory}")
+}
+
+/// The label of an issuer's credentials.
+pub fn issuer_label(key: &IssuerKey) -> String {
+    format!("issuer {} of {}", key.issuer, key.account)
+}

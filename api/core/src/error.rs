@@ -1,0 +1,523 @@
+//! Every error that the API can respond with, and the one table from errors to statuses and bodies.
+//!
+//! Inner crates know no HTTP statuses. An error has one text for the client and, where that would
+//! reveal too much, another for the log ([`ApiError::reason`]).
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use axum::body::Body;
+use conclave_domain::budget::Exhausted;
+use conclave_domain::id::{AccountName, Id, IdError, ResourceId, RoleId};
+use conclave_domain::outcome::Rejection;
+use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
+use http::{Response, StatusCode};
+use serde_json::{Value, json};
+
+use crate::ports::{ProposeError, ReadError};
+use crate::wire::json;
+
+/// JSON bodies.
+pub const JSON: HeaderValue = HeaderValue::from_static("application/json; charset=utf-8");
+/// Text bodies.
+pub const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
+/// URL of the leader's API, on responses that refuse a write.
+pub(crate) const LEADER_HEADER: HeaderName = HeaderName::from_static("x-conclave-leader");
+
+/// An error response.
+#[derive(Debug, Clone, PartialEq)]
+pub enum ApiError {
+    /// Only a status, without a body.
+    Empty(StatusCode),
+    /// Plain text, as Conjur's token middleware sends it.
+    Text(StatusCode, &'static str),
+    /// A status with a plain text that is made for the request.
+    Plain(StatusCode, String),
+    /// The record does not exist, or the caller may not see it.
+    RecordMissing {
+        /// Kind as text; can be unknown, where requests name any kind.
+        kind: String,
+        /// The account asked for.
+        account: String,
+        /// The identifier asked for.
+        identifier: String,
+    },
+    /// The secret does not exist, has no value, or the caller may not see it.
+    SecretMissing {
+        /// The full id asked for.
+        id: String,
+    },
+    /// The role whose credentials were requested does not exist, or the caller may not see it.
+    CredentialMissing {
+        /// The role asked for.
+        target: String,
+        /// The caller.
+        role: String,
+    },
+    /// The caller's credential is not valid.
+    Credential {
+        /// What Conjur's clients get. Other protocols have one response for all such refusals.
+        response: Box<Self>,
+        /// Why, for the audit record.
+        reason: Cow<'static, str>,
+    },
+    /// 401 with JSON, whose text clients print.
+    Unauthorized(&'static str),
+    /// An error of the v2 API with its own text.
+    V2(StatusCode, String),
+    /// The request is malformed; the text says how.
+    BadRequest(String),
+    /// The issuer does not exist, or the caller may not read it.
+    IssuerMissing {
+        /// Its name.
+        id: String,
+    },
+    /// An authenticator cannot be used.
+    AuthenticatorStatus {
+        /// The status.
+        status: StatusCode,
+        /// What is wrong, in the form that clients know.
+        error: String,
+    },
+    /// A parameter is invalid.
+    InvalidArgument(String),
+    /// A required parameter is missing.
+    ParameterMissing {
+        /// Which.
+        name: &'static str,
+    },
+    /// The account does not exist.
+    AccountMissing {
+        /// Its name.
+        account: String,
+    },
+    /// The values are well-formed, but break a rule.
+    Unprocessable(String),
+    /// A field of the request is invalid.
+    InvalidField {
+        /// The field.
+        field: &'static str,
+        /// What is wrong with it.
+        message: String,
+    },
+    /// The policy is invalid.
+    InvalidPolicy {
+        /// What is wrong with it.
+        message: String,
+        /// Line and column as the parser counts them, if the text itself is malformed.
+        position: Option<(usize, usize)>,
+    },
+    /// A dry run of an invalid policy.
+    DryRunFailed {
+        /// The response document, in the same form as for a valid policy.
+        document: Value,
+        /// What is wrong with the text.
+        message: String,
+    },
+    /// The account kept changing while the policy was being planned.
+    PolicyConflict {
+        /// Seconds to wait before a retry.
+        retry_after: u64,
+    },
+    /// Something with this name already exists.
+    Conflict {
+        /// Its type.
+        what: String,
+        /// Its name.
+        id: String,
+    },
+    /// The operation is not supported for this resource.
+    MethodNotAllowed(String),
+    /// This node accepts no writes.
+    ReadOnly {
+        /// URL of the leader's API, where known.
+        leader: Option<String>,
+    },
+    /// A batch has a value that is not UTF-8, which JSON cannot represent.
+    NotUtf8,
+    /// The body is larger than allowed.
+    BodyTooLarge {
+        /// The bound.
+        bytes_max: usize,
+    },
+    /// Path and query are longer than allowed.
+    UriTooLong {
+        /// Their length.
+        bytes: usize,
+        /// The bound.
+        bytes_max: usize,
+    },
+    /// Too many failed logins from this address.
+    TooManyFailures {
+        /// When to try again.
+        retry_after: Duration,
+    },
+    /// An LDAP directory failed or timed out.
+    Directory {
+        /// Whether it timed out.
+        is_slow: bool,
+        /// What was wrong.
+        message: String,
+    },
+    /// The request would remove more than the guard allows without `force`.
+    ConfirmationRequired(String),
+    /// An error of ACME.
+    Acme {
+        /// The status.
+        status: StatusCode,
+        /// Its type, such as `badNonce`.
+        kind: &'static str,
+        /// A text for people.
+        detail: String,
+        /// Seconds to wait before a retry.
+        retry_after: Option<u64>,
+        /// URL of what is in the way.
+        location: Option<String>,
+    },
+    /// Temporarily unavailable: sealed, overloaded, without a leader, or the outcome of a write is
+    /// unknown.
+    Unavailable {
+        /// Why, for the log and the header `X-Conclave-Reason`.
+        reason: Cow<'static, str>,
+    },
+    /// Disks are nearly full: writes are refused, reads still work.
+    DiskFull(String),
+    /// An internal error, such as a failed disk. The text goes to the log only.
+    Internal(String),
+}
+
+impl ApiError {
+    /// The resource is visible, but the privilege is missing.
+    pub const FORBIDDEN: Self = Self::Empty(StatusCode::FORBIDDEN);
+    /// Invalid or missing credentials.
+    pub const UNAUTHENTICATED: Self = Self::Empty(StatusCode::UNAUTHORIZED);
+    /// The route does not exist.
+    pub const NOT_FOUND: Self = Self::Empty(StatusCode::NOT_FOUND);
+
+    /// The record does not exist or is not visible.
+    pub fn not_found(id: &Id) -> Self {
+        Self::RecordMissing {
+            kind: id.kind().as_str().to_owned(),
+            account: id.account().as_str().to_owned(),
+            identifier: id.identifier().to_owned(),
+        }
+    }
+
+    /// As [`ApiError::not_found`], for an id that is only text.
+    pub fn not_found_text(text: &str) -> Self {
+        let mut tokens = text.splitn(3, ':');
+        let mut next = || tokens.next().unwrap_or_default().to_owned();
+        Self::RecordMissing { account: next(), kind: next(), identifier: next() }
+    }
+
+    /// A secret that has no value or is not visible.
+    pub fn secret_missing(id: &ResourceId) -> Self {
+        Self::SecretMissing { id: id.to_string() }
+    }
+
+    /// Credentials of a role that does not exist or is not visible.
+    pub fn credential_missing(target: &str, role: &RoleId) -> Self {
+        Self::CredentialMissing { target: target.to_owned(), role: role.to_string() }
+    }
+
+    /// Refuses the caller's credential.
+    pub fn credential(response: Self, reason: impl Into<Cow<'static, str>>) -> Self {
+        Self::Credential { response: Box::new(response), reason: reason.into() }
+    }
+
+    /// Temporarily unavailable; clients may retry.
+    pub fn unavailable(reason: impl Into<Cow<'static, str>>) -> Self {
+        Self::Unavailable { reason: reason.into() }
+    }
+
+    /// The status.
+    pub fn status(&self) -> StatusCode {
+        match self {
+            Self::Empty(status)
+            | Self::Text(status, _)
+            | Self::Plain(status, _)
+            | Self::V2(status, _)
+            | Self::Acme { status, .. }
+            | Self::AuthenticatorStatus { status, .. } => *status,
+            Self::Credential { response, .. } => response.status(),
+            Self::BadRequest(_) => StatusCode::BAD_REQUEST,
+            Self::RecordMissing { .. }
+            | Self::IssuerMissing { .. }
+            | Self::SecretMissing { .. }
+            | Self::CredentialMissing { .. }
+            | Self::AccountMissing { .. } => StatusCode::NOT_FOUND,
+            Self::Unauthorized(_) => StatusCode::UNAUTHORIZED,
+            Self::InvalidArgument(_)
+            | Self::ParameterMissing { .. }
+            | Self::Unprocessable(_)
+            | Self::InvalidField { .. }
+            | Self::InvalidPolicy { .. }
+            | Self::DryRunFailed { .. } => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::PolicyConflict { .. } | Self::Conflict { .. } | Self::ConfirmationRequired(_) => {
+                StatusCode::CONFLICT
+            }
+            Self::Directory { is_slow: true, .. } => StatusCode::GATEWAY_TIMEOUT,
+            Self::Directory { is_slow: false, .. } => StatusCode::BAD_GATEWAY,
+            Self::MethodNotAllowed(_) | Self::ReadOnly { .. } => StatusCode::METHOD_NOT_ALLOWED,
+            Self::NotUtf8 => StatusCode::NOT_ACCEPTABLE,
+            Self::BodyTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::UriTooLong { .. } => StatusCode::URI_TOO_LONG,
+            Self::TooManyFailures { .. } => StatusCode::TOO_MANY_REQUESTS,
+            Self::Unavailable { .. } => StatusCode::SERVICE_UNAVAILABLE,
+            Self::DiskFull(_) => StatusCode::INSUFFICIENT_STORAGE,
+            Self::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        }
+    }
+
+    /// The reason, as it appears in the audit record.
+    pub fn reason(&self) -> Cow<'_, str> {
+        match self {
+            Self::Empty(status) => status.canonical_reason().unwrap_or("refused").into(),
+            Self::V2(_, text)
+            | Self::Plain(_, text)
+            | Self::BadRequest(text)
+            | Self::DiskFull(text)
+            | Self::InvalidArgument(text)
+            | Self::Unprocessable(text)
+            | Self::MethodNotAllowed(text) => text.into(),
+            Self::IssuerMissing { .. } => ISSUER_MISSING.into(),
+            Self::AuthenticatorStatus { error, .. } => error.into(),
+            Self::Text(_, text) | Self::Unauthorized(text) => (*text).into(),
+            Self::RecordMissing { kind, account, identifier } => {
+                record_missing(kind, account, identifier).into()
+            }
+            Self::SecretMissing { id } => secret_missing(id).into(),
+            Self::CredentialMissing { target, role } => credential_missing(target, role).into(),
+            Self::ParameterMissing { name } => {
+                format!("param is missing or the value is empty: {name}").into()
+            }
+            Self::AccountMissing { account } => format!("Account '{account}' not found").into(),
+            Self::InvalidField { field, message } => format!("{field} {message}").into(),
+            Self::InvalidPolicy { message, .. }
+            | Self::DryRunFailed { message, .. }
+            | Self::Directory { message, .. }
+            | Self::ConfirmationRequired(message) => message.into(),
+            Self::PolicyConflict { .. } => POLICY_CONFLICT.into(),
+            Self::Conflict { what, id } => format!("{what} \"{id}\" already exists").into(),
+            Self::ReadOnly { .. } => READ_ONLY.into(),
+            Self::Acme { detail, .. } => detail.into(),
+            Self::NotUtf8 => NOT_UTF8.into(),
+            Self::BodyTooLarge { bytes_max } => {
+                format!("the request body exceeds the limit of {bytes_max} bytes").into()
+            }
+            Self::UriTooLong { bytes, bytes_max } => format!(
+                "path and query have {bytes} bytes; the limit is {bytes_max}: request fewer items"
+            )
+            .into(),
+            Self::TooManyFailures { .. } => "too many failed attempts".into(),
+            Self::Unavailable { reason } | Self::Credential { reason, .. } => {
+                reason.as_ref().into()
+            }
+            Self::Internal(_) => "internal error".into(),
+        }
+    }
+
+    fn document(&self) -> Option<Value> {
+        let plain = |code: &str| json!({"error": {"code": code, "message": self.reason()}});
+        Some(match self {
+            Self::Empty(_)
+            | Self::Acme { .. }
+            | Self::Credential { .. }
+            | Self::Text(..)
+            | Self::Plain(..)
+            | Self::BodyTooLarge { .. }
+            | Self::TooManyFailures { .. }
+            | Self::Unavailable { .. }
+            | Self::Internal(_) => return None,
+            Self::BadRequest(_) => plain("bad_request"),
+            Self::IssuerMissing { id } => json!({"error": {
+                "code": "not_found",
+                "message": ISSUER_MISSING,
+                "target": null,
+                "details": {"code": "not_found", "target": "id", "message": id},
+            }}),
+            Self::V2(status, text) => json!({"code": status.as_str(), "message": text}),
+            Self::AuthenticatorStatus { error, .. } => json!({"status": "error", "error": error}),
+            Self::RecordMissing { kind, account, identifier } => json!({"error": {
+                "code": "not_found",
+                "message": self.reason(),
+                "target": kind,
+                "details": {
+                    "code": "not_found",
+                    "target": "id",
+                    "message": format!("{account}:{kind}:{identifier}"),
+                },
+            }}),
+            Self::SecretMissing { .. } | Self::CredentialMissing { .. } => plain("not_found"),
+            Self::Unauthorized(_) => plain("unauthorized"),
+            Self::InvalidArgument(_) => plain("argument_error"),
+            Self::ParameterMissing { .. } => plain("parameter_missing"),
+            Self::AccountMissing { .. } => json!({"error": {
+                "code": "not_found",
+                "message": self.reason(),
+                "target": "accounts",
+            }}),
+            Self::Unprocessable(_) => plain("unprocessable_entity"),
+            Self::InvalidField { field, message } => json!({"error": {
+                "code": "validation_failed",
+                "message": self.reason(),
+                "details": [
+                    {"code": "validation_failed", "target": field, "message": message},
+                ],
+            }}),
+            Self::InvalidPolicy { message, position: None } => {
+                json!({"error": {"code": "policy_invalid", "message": message}})
+            }
+            Self::InvalidPolicy { message, position: Some((line, column)) } => json!({"error": {
+                "code": "policy_invalid",
+                "message": message,
+                "innererror": {
+                    "code": "policy_invalid",
+                    "filename": "policy",
+                    "line": line,
+                    "column": column,
+                },
+            }}),
+            Self::DryRunFailed { document, .. } => document.clone(),
+            Self::PolicyConflict { .. } => plain("policy_conflict"),
+            Self::Conflict { what, id } => json!({"error": {
+                "code": "conflict",
+                "message": self.reason(),
+                "target": what,
+                "details": {"code": "conflict", "target": "id", "message": id},
+            }}),
+            Self::MethodNotAllowed(_) => plain("method_not_allowed"),
+            Self::ReadOnly { .. } => json!({"error": {"code": 405, "message": READ_ONLY}}),
+            Self::NotUtf8 => plain("not_acceptable"),
+            Self::UriTooLong { .. } => plain("uri_too_long"),
+            Self::Directory { .. } => plain("directory"),
+            Self::ConfirmationRequired(_) => plain("guarded"),
+            Self::DiskFull(_) => plain("insufficient_storage"),
+        })
+    }
+
+    /// Seconds to wait before a retry, if that makes sense.
+    fn retry_after(&self) -> Option<u64> {
+        if let Self::PolicyConflict { retry_after } = self {
+            Some(*retry_after)
+        } else if let Self::Acme { retry_after, .. } = self {
+            *retry_after
+        } else if let Self::TooManyFailures { retry_after } = self {
+            Some(retry_after.as_secs().max(1))
+        } else {
+            matches!(self, Self::Unavailable { .. }).then_some(1)
+        }
+    }
+
+    /// The response for the client.
+    pub fn into_response(self) -> Response<Body> {
+        if let Self::Credential { response, .. } = self {
+            return response.into_response();
+        }
+        let status = self.status();
+        let (body, content_type) = match (self.document(), &self) {
+            (Some(document), _) => (Body::from(json::to_vec(&document)), Some(JSON)),
+            (None, Self::Text(_, text)) => (Body::from(*text), Some(TEXT)),
+            (None, Self::Plain(_, text)) => (Body::from(text.clone()), Some(TEXT)),
+            (None, _) => (Body::empty(), None),
+        };
+        let mut response = Response::new(body);
+        if let Some(content_type) = content_type {
+            response.headers_mut().insert(CONTENT_TYPE, content_type);
+        }
+        *response.status_mut() = status;
+        let headers = response.headers_mut();
+        if let Some(seconds) = self.retry_after() {
+            headers.insert(RETRY_AFTER, HeaderValue::from(seconds));
+        }
+        let reason = if let Self::Unavailable { reason } = &self {
+            Some(&**reason)
+        } else if let Self::DiskFull(reason) = &self {
+            Some(reason.as_str())
+        } else {
+            None
+        };
+        if let Some(Ok(reason)) = reason.map(HeaderValue::from_str) {
+            headers.insert(HeaderName::from_static("x-conclave-reason"), reason);
+        }
+        if let Self::ReadOnly { leader: Some(leader) } = &self
+            && let Ok(leader) = HeaderValue::from_str(leader)
+        {
+            headers.insert(LEADER_HEADER, leader);
+        }
+        response
+    }
+}
+
+const ISSUER_MISSING: &str = "Issuer not found";
+const POLICY_CONFLICT: &str = "Concurrent policy load in progress, please retry";
+const READ_ONLY: &str = "Write operations are not allowed";
+const NOT_UTF8: &str = "CONJ00074E Issue encoding secret into JSON format, try including \
+                        'Accept-Encoding: base64' header in request.";
+
+/// `Variable 'x' not found in account 'acct'`, with the first letter of the kind capitalised.
+pub fn record_missing(kind: &str, account: &str, identifier: &str) -> String {
+    let kind = if kind.is_empty() { "unknown kind" } else { kind };
+    let mut letters = kind.chars();
+    let first = letters.next().map(|letter| letter.to_ascii_uppercase());
+    let kind: String = first.into_iter().chain(letters).collect();
+    format!("{kind} '{identifier}' not found in account '{account}'")
+}
+
+fn secret_missing(id: &str) -> String {
+    format!("CONJ00076E Variable {id} is empty or not found.")
+}
+
+fn credential_missing(target: &str, role: &str) -> String {
+    format!("CONJ00123E Resource '{target}' requested by role '{role}' not found")
+}
+
+impl From<Rejection> for ApiError {
+    fn from(rejection: Rejection) -> Self {
+        match rejection {
+            Rejection::NotFound { resource } => Self::not_found(&resource),
+            Rejection::Forbidden { .. } | Rejection::JoinTokenRefused(_) => Self::FORBIDDEN,
+            Rejection::Unauthenticated | Rejection::NoCredentials { .. } => Self::UNAUTHENTICATED,
+            Rejection::Stale { .. } => Self::PolicyConflict { retry_after: 1 },
+            Rejection::Exists { what, id } => Self::Conflict { what, id },
+            Rejection::Invalid(text) => Self::Unprocessable(text),
+        }
+    }
+}
+
+impl From<ProposeError> for ApiError {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::TooLarge => Self::Empty(StatusCode::PAYLOAD_TOO_LARGE),
+            ProposeError::Unreadable(_) => Self::Unprocessable(error.to_string()),
+            ProposeError::DiskFull => Self::DiskFull(error.to_string()),
+            ProposeError::NoLeader
+            | ProposeError::Overloaded
+            | ProposeError::OutcomeUnknown
+            | ProposeError::Stopped => Self::unavailable(error.to_string()),
+        }
+    }
+}
+
+impl From<ReadError> for ApiError {
+    fn from(error: ReadError) -> Self {
+        Self::unavailable(error.to_string())
+    }
+}
+
+impl From<Exhausted> for ApiError {
+    fn from(error: Exhausted) -> Self {
+        Self::unavailable(error.to_string())
+    }
+}
+
+impl From<IdError> for ApiError {
+    fn from(error: IdError) -> Self {
+        Self::InvalidArgument(error.to_string())
+    }
+}
+
+/// Parses an account name in a URL; an invalid name is 404 like an unknown route.
+pub fn parse_account(text: &str) -> Result<AccountName, ApiError> {
+    AccountName::new(text).map_err(|_not_a_name| ApiError::NOT_FOUND)
+}

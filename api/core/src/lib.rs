@@ -1,0 +1,23 @@
+//! What every route and authenticator works with: the context of a request, the services that requests share,
+//! credentials, audit records, errors and the listener. This crate must not know about any route or authenticator.
+//!
+//! Start with [`request`], which gives a handler its view of the state, its permits, and a way to propose commands.
+//! [`services`] holds what outlives a request. [`ports`] and [`pki::port`] define what the server must provide.
+
+pub mod acme;
+pub mod audit;
+pub mod authenticator_names;
+pub mod capacity;
+pub mod console;
+pub mod credentials;
+pub mod disk_space;
+pub mod error;
+pub mod health;
+pub mod http;
+pub mod metrics;
+pub mod pki;
+pub mod ports;
+pub mod request;
+pub mod services;
+pub mod settings;
+pub mod wire;

@@ -1,0 +1,39 @@
+//! The certificates above one that a CA has issued, in the order in which each is signed by the next.
+
+use conclave_domain::pki::records::SigningMaterial;
+use conclave_domain::time::Timestamp;
+use conclave_x509::file::stored_certificates;
+use conclave_x509::{Certificate, to_pem};
+
+/// The chain of a generation of a CA.
+#[derive(Debug, Clone)]
+pub struct Chain {
+    /// From the CA that signs to the root.
+    pub with_root: Vec<Certificate>,
+    /// Certificates that lead from older roots to this one, as PEM.
+    pub cross_pem: String,
+}
+
+impl Chain {
+    pub fn new(material: &SigningMaterial, now: Timestamp) -> Self {
+        Self {
+            with_root: stored_certificates(&material.chain_pem()),
+            cross_pem: material.cross_pems(now).collect(),
+        }
+    }
+
+    /// The CA that signs, as PEM.
+    pub fn issuer_pem(&self) -> String {
+        to_pem(self.with_root.first())
+    }
+
+    /// All but the root, as PEM.
+    pub fn intermediates_pem(&self) -> String {
+        to_pem(self.with_root.split_last().map_or(&[][..], |(_, below)| below))
+    }
+
+    /// What a server sends after its own certificate. Clients that trust only an older root accept it too.
+    pub fn for_servers(&self) -> String {
+        self.intermediates_pem() + &self.cross_pem
+    }
+}

@@ -1,0 +1,105 @@
+//! Limits the work, the waiting and the output of one request.
+
+use conclave_domain::budget::Budget;
+use serde::Serialize;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::time::Instant;
+
+use crate::capacity::{Client, RESPONSE_BYTES_MAX, Share, response_too_large};
+use crate::credentials::access_token::VerifiedToken;
+use crate::error::ApiError;
+use crate::ports::View;
+use crate::request::context::RequestContext;
+use crate::wire::json;
+
+/// Runs work that may take long. The other tasks of this thread, such as Raft's, move to another
+/// thread meanwhile.
+pub fn off_runtime<R>(work: impl FnOnce() -> R) -> R {
+    let has_many_threads = |handle: Handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread;
+    if Handle::try_current().is_ok_and(has_many_threads) {
+        tokio::task::block_in_place(work)
+    } else {
+        work()
+    }
+}
+
+impl RequestContext {
+    fn client(&self) -> Client {
+        Client::new(self.principal.as_ref().map(|caller| &caller.role), self.client_ip)
+    }
+
+    /// As [`RequestContext::with_view`], with a budget that is exhausted when the request times out.
+    pub fn with_budget<R>(
+        &mut self,
+        work: impl FnOnce(&View<'_>, &VerifiedToken, Budget<'_>) -> Result<R, ApiError>,
+    ) -> Result<R, ApiError> {
+        let deadline = self.deadline;
+        let is_late = || Instant::now() >= deadline;
+        self.with_view(|view, caller| work(view, caller, Budget::until(&is_late)))
+    }
+
+    /// As [`RequestContext::with_budget`], for long work in a route that is not a scan as a whole.
+    pub async fn scan<R>(
+        &mut self,
+        work: impl FnOnce(&View<'_>, &VerifiedToken, Budget<'_>) -> Result<R, ApiError>,
+    ) -> Result<R, ApiError> {
+        let _turn = self.scan_turn().await?;
+        off_runtime(|| self.with_budget(work))
+    }
+
+    /// Waits until this request is one of the few that may scan.
+    pub async fn scan_turn(&mut self) -> Result<Share, ApiError> {
+        let turn = self.services.capacity.scans.acquire(self.client());
+        tokio::time::timeout_at(self.deadline, turn).await.ok().flatten().ok_or_else(|| {
+            ApiError::unavailable("too many searches, lists and policy loads are in progress")
+        })
+    }
+
+    /// Whether the handler may wait for a change. It may not when it is called again after a wait.
+    pub fn may_wait(&self) -> bool {
+        !self.progress.has_waited
+    }
+
+    /// Call this before waiting for a change. From then on each view is the newest one. When the handler
+    /// returns, the pipeline discards its response, verifies the caller again, and calls the handler
+    /// once more.
+    ///
+    /// Returns `true` the first time. The handler should then look at the state again before it sleeps,
+    /// since the view that it has just released may be outdated.
+    pub fn begin_waiting(&mut self) -> Result<bool, ApiError> {
+        let is_first = self.progress.waiting.is_none();
+        if is_first {
+            self.progress.waiting = Some(self.services.capacity.start_waiting(self.client())?);
+            self.progress.permit = None;
+            self.release_view();
+        }
+        Ok(is_first)
+    }
+
+    /// Whether the handler has waited.
+    pub fn end_waiting(&mut self) -> bool {
+        self.progress.has_waited = self.progress.waiting.is_some();
+        self.progress.has_waited
+    }
+}
+
+/// Appends a JSON array to a response body, one item at a time, within the limits on time and size.
+pub fn write_array<T: Serialize>(
+    body: &mut Vec<u8>,
+    items: impl IntoIterator<Item = T>,
+    budget: Budget<'_>,
+) -> Result<(), ApiError> {
+    body.push(b'[');
+    for (at, item) in items.into_iter().enumerate() {
+        budget.check()?;
+        if at > 0 {
+            body.push(b',');
+        }
+        json::write(body, &item);
+        if body.len() > RESPONSE_BYTES_MAX {
+            return Err(response_too_large());
+        }
+    }
+    body.push(b']');
+    Ok(())
+}

@@ -1,0 +1,214 @@
+//! Consistency of reads: linearizable on voters; local on followers and for clients that send
+//! `X-Conclave-Consistency: local`.
+//!
+//! A request reads one immutable version of the state, so nothing can change between check and use. If it
+//! moves on to a newer one, its caller is checked again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::header::HeaderName;
+use tokio::time::Instant;
+
+use crate::credentials::access_token::VerifiedToken;
+use crate::error::ApiError;
+use crate::ports::{RaftRole, ReadError, StateVersion, View};
+use crate::request::context::RequestContext;
+use crate::request::run_to_end::Cancellation;
+
+/// The newest log index that a response depends on. A client that sends it back gets a response
+/// that is at least as new.
+pub const INDEX_HEADER: HeaderName = HeaderName::from_static("x-conclave-index");
+/// Header that asks for the local view.
+const CONSISTENCY_HEADER: &str = "x-conclave-consistency";
+/// How long a read waits for a new leader before it fails.
+const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(2);
+/// How long a read that can do without a leader waits for one that does not respond.
+const BEST_EFFORT_TIME_MAX: Duration = Duration::from_secs(10);
+/// Pause between attempts, unless a new leader is known earlier.
+const LEADERLESS_PAUSE: Duration = Duration::from_millis(50);
+
+impl RequestContext {
+    /// Whether the client asked for the local view.
+    fn wants_local_read(&self) -> bool {
+        self.header(CONSISTENCY_HEADER)
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case("local"))
+    }
+
+    /// Waits until the local view contains every write that was acknowledged before now.
+    pub async fn read_barrier(&mut self) -> Result<(), ApiError> {
+        if self.services.proposer.role() == RaftRole::Follower || self.wants_local_read() {
+            return self.wait_for_first_sync().await;
+        }
+        self.linearizable_barrier().await
+    }
+
+    /// Waits until this node has caught up with a leader once since it started. Before that, the
+    /// local view may be older than what this node returned before a power failure.
+    async fn wait_for_first_sync(&mut self) -> Result<(), ApiError> {
+        let give_up = self.deadline.min(Instant::now() + LEADERLESS_TIME_MAX);
+        while self.services.proposer.staleness().is_none() {
+            if Instant::now() + LEADERLESS_PAUSE > give_up {
+                let text = "this node has not heard from a leader since it started";
+                return Err(ApiError::unavailable(text));
+            }
+            tokio::time::sleep(LEADERLESS_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// As [`RequestContext::read_barrier`], but without a leader the view stays unconfirmed.
+    pub async fn best_effort_barrier(&mut self) {
+        let deadline = self.deadline;
+        self.deadline = deadline.min(Instant::now() + BEST_EFFORT_TIME_MAX);
+        let _unconfirmed = self.read_barrier().await;
+        self.deadline = deadline;
+    }
+
+    /// As [`RequestContext::read_barrier`], even when the client asked for the local view.
+    pub async fn linearizable_barrier(&mut self) -> Result<(), ApiError> {
+        self.barrier_until(self.deadline.min(Instant::now() + LEADERLESS_TIME_MAX)).await
+    }
+
+    /// As [`RequestContext::linearizable_barrier`], but waits for a leader for as long as a write does.
+    pub async fn barrier_across_election(&mut self) -> Result<(), ApiError> {
+        self.barrier_until(self.deadline).await
+    }
+
+    /// The barrier before a write. If the client has left meanwhile, the write is dropped: it may have
+    /// sent a later one to another node.
+    pub async fn write_barrier(&mut self) -> Result<(), ApiError> {
+        self.barrier_across_election().await?;
+        if self.progress.cancellation.as_ref().is_some_and(Cancellation::is_cancelled) {
+            return Err(ApiError::unavailable(
+                "the client disconnected before the write was proposed",
+            ));
+        }
+        Ok(())
+    }
+
+    async fn barrier_until(&mut self, give_up: Instant) -> Result<(), ApiError> {
+        loop {
+            let leadership = self.services.proposer.leadership();
+            let barrier = self.services.proposer.read_barrier();
+            match tokio::time::timeout_at(self.deadline, barrier).await {
+                Ok(Ok(index)) => {
+                    self.log_index = self.log_index.max(index);
+                    self.progress.is_confirmed = true;
+                    self.refresh_view();
+                    return Ok(());
+                }
+                Ok(Err(ReadError::NoLeader)) if Instant::now() + LEADERLESS_PAUSE < give_up => {
+                    let next_leadership =
+                        self.services.proposer.wait_for_new_leadership(leadership);
+                    // Retry, whether the wait ended with a new leader or timed out.
+                    drop(tokio::time::timeout(LEADERLESS_PAUSE, next_leadership).await);
+                }
+                Ok(Err(error)) => return Err(error.into()),
+                Err(_elapsed) => {
+                    return Err(ApiError::unavailable("no leader could confirm the read in time"));
+                }
+            }
+        }
+    }
+
+    /// Makes the newest version of the state the one that this request reads.
+    pub fn fix_view(&mut self) {
+        self.progress.version = Some(self.services.state.current());
+        self.progress.is_caller_checked = false;
+    }
+
+    /// Moves on to the newest version, after this request or another has changed the state.
+    pub fn refresh_view(&mut self) {
+        if self.progress.version.is_some() {
+            self.fix_view();
+        }
+    }
+
+    /// Lets go of the version, whose memory could otherwise not be freed.
+    pub fn release_view(&mut self) {
+        self.progress.version = None;
+        self.progress.is_confirmed = false;
+        self.progress.is_caller_checked = false;
+    }
+
+    /// Whether a leader has confirmed the view since the request began, or since it last waited.
+    pub fn is_view_confirmed(&self) -> bool {
+        self.progress.is_confirmed
+    }
+
+    /// The version of the state that this request reads.
+    pub fn version(&mut self) -> Arc<StateVersion> {
+        let version = self.progress.version.clone();
+        let version = version.unwrap_or_else(|| self.services.state.current());
+        self.log_index = self.log_index.max(version.view().applied.0);
+        version
+    }
+
+    /// Runs `decide` on the request's view, with a caller whose credential is valid in that view.
+    pub fn with_view<R>(
+        &mut self,
+        decide: impl FnOnce(&View<'_>, &VerifiedToken) -> Result<R, ApiError>,
+    ) -> Result<R, ApiError> {
+        let version = self.version();
+        let (view, caller) = (version.view(), self.caller()?);
+        if !self.progress.is_caller_checked {
+            let checked = self.progress.conditions.check(view.state, caller);
+            checked.map_err(|(response, reason)| ApiError::credential(response, reason))?;
+        }
+        decide(&view, caller)
+    }
+
+    /// Runs `decide` on the request's view, without a caller.
+    pub fn with_unauthenticated_view<R>(
+        &mut self,
+        decide: impl FnOnce(&View<'_>) -> Result<R, ApiError>,
+    ) -> Result<R, ApiError> {
+        decide(&self.version().view())
+    }
+
+    /// Checks a write before it is proposed. A refusal on an unconfirmed view is checked again on a
+    /// confirmed one. The log repeats the check, so an outdated "yes" does no harm.
+    pub async fn check_write<R>(
+        &mut self,
+        decide: impl Fn(&View<'_>, &VerifiedToken) -> Result<R, ApiError>,
+    ) -> Result<R, ApiError> {
+        let outcome = self.with_view(&decide);
+        if outcome.is_ok() || self.is_view_confirmed() {
+            return outcome;
+        }
+        self.linearizable_barrier().await?;
+        self.with_view(&decide)
+    }
+
+    /// Waits until this node has applied the index that the client says it has already seen.
+    pub async fn wait_for_requested_index(&mut self) -> Result<(), ApiError> {
+        match self.header(INDEX_HEADER.as_str()).and_then(|text| text.trim().parse().ok()) {
+            Some(index) => self.wait_for_index(index).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Waits until this node has applied an index, and moves on to a view that has it.
+    pub async fn wait_for_index(&mut self, index: u64) -> Result<(), ApiError> {
+        if self.services.state.applied_index() < index {
+            let limit = self.services.settings().index_wait_max;
+            self.services.proposer.wait_applied(index, limit).await?;
+        }
+        self.refresh_view();
+        Ok(())
+    }
+
+    /// Refuses to verify a credential when the view may be too old to know about its revocation.
+    pub fn check_staleness(&self) -> Result<(), ApiError> {
+        let services = &self.services;
+        let is_recent = |age: Duration| age <= services.settings().staleness_max;
+        if self.is_view_confirmed() || services.proposer.staleness().is_some_and(is_recent) {
+            Ok(())
+        } else {
+            Err(ApiError::unavailable(
+                "this node has been out of touch with the leader for too long",
+            ))
+        }
+    }
+}

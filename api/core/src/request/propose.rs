@@ -1,0 +1,216 @@
+//! Turns a checked request into a command, and proposes it until the outcome is known or the
+//! request times out.
+
+use std::time::Duration;
+
+use conclave_domain::command::{self, Actor, Command, Envelope};
+use conclave_domain::digest::sha256;
+use conclave_domain::feature_level;
+use conclave_domain::id::RoleId;
+use conclave_domain::outcome::{self, Reply};
+use conclave_domain::records::RequestId;
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+use crate::credentials::api_keys::{api_key_digest, open_api_key};
+use crate::credentials::random::unique_id;
+use crate::error::ApiError;
+use crate::ports::{Cipher, ProposeError};
+use crate::request::context::RequestContext;
+use crate::request::run_to_end::Cancellation;
+use crate::services::Services;
+
+/// Header by which clients mark retries of the same request.
+const IDEMPOTENCY_KEY_HEADER: &str = "idempotency-key";
+/// First pause before proposing again, unless a new leader is known earlier. Doubles each time.
+const PAUSE_FIRST: Duration = Duration::from_millis(10);
+/// Longest such pause.
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+
+impl RequestContext {
+    /// Whether the client sent an idempotency key.
+    pub fn has_idempotency_key(&self) -> bool {
+        self.headers.contains_key(IDEMPOTENCY_KEY_HEADER)
+    }
+
+    /// The role's API key after this command: `fresh`, unless the log had already applied this
+    /// request. In that case it is the key from the first attempt.
+    pub async fn active_api_key(
+        &mut self,
+        cipher: &Cipher,
+        role: &RoleId,
+        fresh: Zeroizing<String>,
+    ) -> Result<Zeroizing<String>, ApiError> {
+        if !self.has_idempotency_key() {
+            return Ok(fresh);
+        }
+        self.wait_for_index(self.log_index).await?;
+        let stored =
+            self.with_unauthenticated_view(|view| Ok(view.state.credential(role).cloned()))?;
+        let digest = api_key_digest(fresh.as_bytes());
+        let Some(stored) = stored.filter(|stored| stored.api_key_digest != digest) else {
+            return Ok(fresh);
+        };
+        open_api_key(cipher, role, &stored.api_key)
+    }
+
+    /// The reply to an earlier attempt of this request, if this node's state has it; `None` without
+    /// an idempotency key.
+    pub fn previous_reply(&mut self, id: &RequestId) -> Result<Option<Reply>, ApiError> {
+        if !self.has_idempotency_key() {
+            return Ok(None);
+        }
+        let stored = self.with_unauthenticated_view(|view| {
+            Ok(view.state.stored_reply(id).map(|one| one.reply.clone()))
+        })?;
+        stored
+            .map(|reply| outcome::codec::decode(&reply))
+            .transpose()
+            .map_err(|error| ApiError::Internal(format!("reply of the log: {error}")))
+    }
+
+    /// Creates the command's id: random, or derived from the idempotency key, caller, route, query and
+    /// body, so that no other caller or request can get its reply. `body_digest` replaces the digest
+    /// of the body, unless it is all zeros.
+    pub fn command_id(&self, body_digest: &[u8; 32]) -> Result<RequestId, ApiError> {
+        let mut id = [0_u8; 16];
+        match self.headers.get(IDEMPOTENCY_KEY_HEADER) {
+            None => id = unique_id()?,
+            Some(key) => {
+                let own_digest =
+                    self.progress.body_digest.as_ref().filter(|_| *body_digest == [0; 32]);
+                let query = (!self.query.is_empty()).then(|| self.query.canonical_text());
+                let mut text = Vec::with_capacity(256);
+                for part in [
+                    self.user().as_bytes(),
+                    self.method.as_str().as_bytes(),
+                    self.path.as_bytes(),
+                    key.as_bytes(),
+                    own_digest.unwrap_or(body_digest),
+                ]
+                .into_iter()
+                .chain(query.as_ref().map(String::as_bytes))
+                {
+                    // Length prefixes make the encoding unambiguous.
+                    text.extend_from_slice(&(part.len() as u64).to_be_bytes());
+                    text.extend_from_slice(part);
+                }
+                id.copy_from_slice(&sha256(&text)[..16]);
+            }
+        }
+        Ok(RequestId(id))
+    }
+
+    /// Proposes a command and waits for its reply.
+    ///
+    /// While no leader is known, or the outcome is unknown, the command is proposed again with the
+    /// same id: the log replies to a repeated id as it did the first time. The next attempt starts
+    /// as soon as a new leader is known, so that a leadership transfer adds little delay.
+    pub async fn propose(
+        &mut self,
+        request_id: RequestId,
+        actor: Actor,
+        body: Command,
+    ) -> Result<Reply, ApiError> {
+        self.refuse_ignored_protections()?;
+        let body = self.with_token_groups(&actor, body);
+        let envelope = Envelope {
+            request_id,
+            actor,
+            at: self.now,
+            client_ip: self.client_ip.to_string(),
+            body,
+        };
+        let services = self.services.clone();
+        let (index, reply) = services
+            .propose(&envelope, self.deadline, self.progress.cancellation.as_ref())
+            .await
+            .inspect_err(|refusal| {
+                let reason = refusal.reason();
+                tracing::warn!(%reason, request_id = %self.request_id, "write.propose gave up");
+            })?;
+        self.log_index = self.log_index.max(index);
+        self.refresh_view();
+        Ok(reply)
+    }
+}
+
+impl RequestContext {
+    /// Adds the groups in the caller's token to a command, if the caller itself is the actor and
+    /// all members support this.
+    fn with_token_groups(&self, actor: &Actor, command: Command) -> Command {
+        let caller = self.principal.as_ref().filter(|caller| !caller.groups.is_empty());
+        let Some(caller) = caller.filter(|caller| *actor == Actor::Role(caller.role.clone()))
+        else {
+            return command;
+        };
+        if self.services.state.read(|view| view.state.feature_level()) < feature_level::TOKEN_GROUPS
+        {
+            return command;
+        }
+        Command::AsMember { groups: caller.groups.clone(), command: Box::new(command) }
+    }
+}
+
+impl Services {
+    /// As [`RequestContext::propose`], for any actor. Also returns the command's log index.
+    ///
+    /// A command that no leader has received is dropped once its caller is cancelled: the client may
+    /// already have sent a later write to another node, which this one would overwrite.
+    pub async fn propose(
+        &self,
+        envelope: &Envelope,
+        deadline: Instant,
+        mut cancellation: Option<&Cancellation>,
+    ) -> Result<(u64, Reply), ApiError> {
+        if let Some(reason) = &self.storage_status().writes_refused {
+            return Err(ApiError::DiskFull(reason.clone()));
+        }
+        let needed = feature_level::required_level(envelope);
+        if needed > self.state.read(|view| view.state.feature_level()) {
+            let text =
+                format!("this needs feature level {needed}, which some members do not support yet");
+            return Err(ApiError::unavailable(text));
+        }
+        let bytes = command::codec::encode(envelope);
+        let mut pause = PAUSE_FIRST;
+        loop {
+            let leadership = self.proposer.leadership();
+            let attempt = self.proposer.propose(bytes.clone());
+            let error = match tokio::time::timeout_at(deadline, attempt).await {
+                Ok(Ok(committed)) => {
+                    return outcome::codec::decode(&committed.reply)
+                        .map(|reply| (committed.index, reply))
+                        .map_err(|error| ApiError::Internal(format!("reply of the log: {error}")));
+                }
+                Ok(Err(error)) => error,
+                Err(_elapsed) => ProposeError::OutcomeUnknown,
+            };
+            match &error {
+                ProposeError::NoLeader => {}
+                // It may be in the log, and the audit record must say whether it is.
+                ProposeError::OutcomeUnknown => cancellation = None,
+                ProposeError::Overloaded
+                | ProposeError::DiskFull
+                | ProposeError::TooLarge
+                | ProposeError::Unreadable(_)
+                | ProposeError::Stopped => {
+                    return Err(error.into());
+                }
+            }
+            let next = Instant::now() + pause;
+            if next >= deadline {
+                return Err(error.into());
+            }
+            tokio::select! {
+                () = self.proposer.wait_for_new_leadership(leadership) => pause = PAUSE_FIRST,
+                () = tokio::time::sleep_until(next) => pause = (pause * 2).min(PAUSE_MAX),
+            }
+            if cancellation.is_some_and(Cancellation::is_cancelled) {
+                return Err(ApiError::unavailable(
+                    "the client disconnected while there was no leader",
+                ));
+            }
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Opens stored values and private keys, and seals new values.
+//!
+//! Whatever is opened for a client needs a [`Permit`]. The server's own settings need none, and are
+//! confined to the branch that holds them. Clippy forbids other modules of this crate to open anything.
+#![expect(clippy::disallowed_methods, reason = "this is the module that opens values")]
+
+use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::pki::records::LeafId;
+use conclave_domain::rbac::Permit;
+use conclave_domain::records::{Digest, Fingerprint, Sealed, Version};
+
+use crate::credentials::api_keys::matches_digest;
+use crate::credentials::seal_labels::host_factory_token_label;
+use crate::error::ApiError;
+use crate::ports::{Cipher, Secret, View};
+
+/// The branch whose variables configure authenticators and LDAP Sync.
+const SETTINGS_BRANCH: &str = "conjur/";
+
+/// A version of the permitted variable, or its newest; `None` when it does not exist.
+pub fn open_value(
+    view: &View<'_>,
+    cipher: &Cipher,
+    permit: &Permit,
+    version: Option<Version>,
+) -> Result<Option<Secret>, ApiError> {
+    require(permit.privilege() == "execute", permit.resource())?;
+    open(view, cipher, permit.resource(), version)
+}
+
+/// The private key of a service's certificate.
+pub fn open_leaf_key(
+    view: &View<'_>,
+    cipher: &Cipher,
+    permit: &Permit,
+    id: &LeafId,
+) -> Result<Secret, ApiError> {
+    let covering = [id.ca.resource(), id.ca.profile_resource(&id.profile)];
+    let is_covered = covering.iter().flatten().any(|resource| resource == permit.resource());
+    require(permit.privilege() == "issue" && is_covered, permit.resource())?;
+    let leaf = view.state.service_cas().leaf(id).ok_or(ApiError::NOT_FOUND)?;
+    let key = cipher.open_labelled(&id.key_label(), &leaf.key);
+    key.map_err(|fault| ApiError::Internal(format!("the key of {}: {fault}", id.profile)))
+}
+
+/// A token of the permitted host factory; `None` when it does not exist or cannot be opened.
+pub fn open_host_factory_token(
+    view: &View<'_>,
+    cipher: &Cipher,
+    permit: &Permit,
+    digest: &Digest,
+) -> Option<Secret> {
+    let factory = permit.resource();
+    let token = view.state.host_factory_token(digest).filter(|token| token.factory == *factory)?;
+    require(matches!(permit.privilege(), "execute" | "update"), factory).ok()?;
+    match cipher.open_labelled(&host_factory_token_label(factory), &token.sealed) {
+        Ok(token) => Some(token).filter(|token| matches_digest(token.expose_secret(), digest)),
+        Err(error) => {
+            tracing::error!(%factory, %error, "host_factory.token cannot be opened");
+            None
+        }
+    }
+}
+
+/// A version of a variable that the server itself uses, or its newest.
+pub fn open_setting(
+    view: &View<'_>,
+    cipher: &Cipher,
+    variable: &ResourceId,
+    version: Option<Version>,
+) -> Result<Option<Secret>, ApiError> {
+    require(variable.identifier().starts_with(SETTINGS_BRANCH), variable)?;
+    open(view, cipher, variable, version)
+}
+
+/// An SSH public key, which anyone may read.
+pub fn open_public_key(
+    view: &View<'_>,
+    cipher: &Cipher,
+    key: &ResourceId,
+) -> Result<Option<Secret>, ApiError> {
+    require(key.kind() == ResourceKind::PublicKey, key)?;
+    open(view, cipher, key, None)
+}
+
+fn require(is_allowed: bool, resource: &ResourceId) -> Result<(), ApiError> {
+    if is_allowed {
+        Ok(())
+    } else {
+        Err(ApiError::Internal(format!("a handler tried to open {resource} without a permit")))
+    }
+}
+
+fn open(
+    view: &View<'_>,
+    cipher: &Cipher,
+    resource: &ResourceId,
+    version: Option<Version>,
+) -> Result<Option<Secret>, ApiError> {
+    let Some(versions) = view.state.secret(resource).map(|secret| &secret.versions) else {
+        return Ok(None);
+    };
+    let version = version.or_else(|| versions.keys().next_back().copied());
+    let Some(version) = version.filter(|version| versions.contains_key(version)) else {
+        return Ok(None);
+    };
+    let failed =
+        |fault: &dyn std::fmt::Display| ApiError::Internal(format!("value of {resource}: {fault}"));
+    let sealed = view.secret_value(resource, version).map_err(|fault| failed(&fault))?;
+    sealed.map(|sealed| cipher.open(resource, &sealed).map_err(|fault| failed(&fault))).transpose()
+}
+
+/// Seals a new value of a resource. The fingerprint tells whether the value changes.
+pub fn seal_value(
+    cipher: &Cipher,
+    resource: &ResourceId,
+    secret: &Secret,
+) -> Result<(Sealed, Fingerprint), ApiError> {
+    let sealed = cipher
+        .seal(resource, secret)
+        .map_err(|fault| ApiError::Internal(format!("sealing {resource}: {fault}")))?;
+    Ok((sealed, cipher.fingerprint(resource, secret)))
+}

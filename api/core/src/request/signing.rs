@@ -1,0 +1,62 @@
+//! Gives handlers the node's certificate authorities, with the checks that every use of them needs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_domain::pki::records::CaId;
+use conclave_domain::time::Timestamp;
+use conclave_x509::Certificate;
+use http::StatusCode;
+
+use crate::error::ApiError;
+use crate::pki::port::{CaCaller, CertificateIssuer};
+use crate::request::context::RequestContext;
+use crate::wire::time::whole_seconds;
+
+/// Certificates have whole seconds, and follow the median clock of the cluster rather than this node's.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
+
+impl RequestContext {
+    /// The caller, as the certificate authorities take it.
+    pub fn ca_caller(&self) -> Result<CaCaller, ApiError> {
+        let caller = self.caller()?;
+        Ok(CaCaller {
+            role: caller.role.clone(),
+            groups: caller.groups.clone(),
+            client_ip: self.client_ip.to_string(),
+        })
+    }
+
+    /// The issuer for the CAs that policy declares.
+    pub fn certificate_issuer(&self) -> Result<Arc<dyn CertificateIssuer>, ApiError> {
+        self.refuse_ignored_protections()?;
+        self.services.certificate_issuer()
+    }
+
+    /// Warns the client if its certificate expires before the time that it asked for.
+    pub fn warn_if_capped(&mut self, wanted_end: Timestamp, certificate: &Certificate) {
+        if certificate.not_after.after(CLOCK_TOLERANCE) < wanted_end {
+            self.warn(format!(
+                "the requested TTL is longer than the profile or the CA allows, so the certificate expires at {}",
+                whole_seconds(certificate.not_after)
+            ));
+        }
+    }
+
+    /// Refuses a caller that has as many certificates in a CA's inventory as the settings allow.
+    pub fn check_certificate_quota(&mut self, ca: &CaId) -> Result<(), ApiError> {
+        let limit = self.services.settings().certificates_per_host_max;
+        self.with_view(|view, caller| {
+            let count = view.state.service_cas().certificate_count_of(ca, &caller.role);
+            if count < limit {
+                return Ok(());
+            }
+            let text = format!(
+                "{} has {count} certificates from {ca}, and the limit is {limit}; expired ones count while \
+                 the inventory keeps them: request fewer, or raise api.certificates_per_host_max",
+                caller.role
+            );
+            Err(ApiError::Plain(StatusCode::TOO_MANY_REQUESTS, text))
+        })
+    }
+}

@@ -1,0 +1,276 @@
+//! The services that handlers and background jobs share: state, consensus, keys, tokens, audit,
+//! metrics.
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::{ArcSwap, ArcSwapOption, Guard};
+use bytes::Bytes;
+use conclave_outbound::client::OutboundClient;
+use conclave_outbound::client::server_call::ServerCall;
+use conclave_storage::StorageError;
+use tokio::sync::watch;
+
+use crate::audit::Spool;
+use crate::capacity::Capacity;
+use crate::console::directory_checks::DirectoryChecks;
+use crate::credentials::error::CredentialError;
+use crate::credentials::passwords::PasswordService;
+use crate::credentials::token_service::TokenService;
+use crate::disk_space::StorageStatus;
+use crate::error::ApiError;
+use crate::http::limits::FailureLimiter;
+use crate::metrics::{ApiMetrics, RequestCounts};
+use crate::pki::fetches::FetchLog;
+use crate::pki::inventory::count_behind;
+use crate::pki::port::CertificateIssuer;
+use crate::ports::{
+    Cipher, CipherSource, Clock, ClusterReporter, Proposer, RaftRole, SeedIssuer, StateStore,
+};
+use crate::settings::{Settings, SettingsError};
+
+/// Renders the metrics of the whole process as Prometheus text.
+pub type MetricsText = dyn Fn() -> String + Send + Sync;
+
+/// Everything that the application is built from.
+pub struct Dependencies {
+    /// The state store.
+    pub state: StateStore,
+    /// Proposes commands to the cluster.
+    pub proposer: Arc<dyn Proposer>,
+    /// Opens and seals values; unavailable until the node is unsealed.
+    pub ciphers: Arc<dyn CipherSource>,
+    /// The wall clock.
+    pub clock: Arc<dyn Clock>,
+    /// Stores audit records.
+    pub spool: Arc<Spool>,
+    /// Renders `/metrics`; without it that path returns 404.
+    pub metrics_text: Option<Arc<MetricsText>>,
+    /// The settings.
+    pub settings: Settings,
+}
+
+/// Why the application could not be built.
+#[derive(Debug, thiserror::Error)]
+pub enum AppError {
+    /// The settings are invalid.
+    #[error(transparent)]
+    Settings(#[from] SettingsError),
+    /// The dummy password hash could not be computed.
+    #[error(transparent)]
+    Credentials(#[from] CredentialError),
+    /// The token-signing threads could not be started.
+    #[error("cannot start the token-signing threads: {0}")]
+    Signers(#[from] std::io::Error),
+}
+
+/// Shared by request handlers and background jobs.
+pub struct Services {
+    pub state: StateStore,
+    pub proposer: Arc<dyn Proposer>,
+    pub ciphers: Arc<dyn CipherSource>,
+    pub clock: Arc<dyn Clock>,
+    pub spool: Arc<Spool>,
+    pub metrics_text: Option<Arc<MetricsText>>,
+    settings: ArcSwap<Settings>,
+    pub tokens: TokenService,
+    pub passwords: PasswordService,
+    pub login_failures: FailureLimiter,
+    pub capacity: Capacity,
+    /// Calls servers that policies name.
+    pub outbound: Arc<OutboundClient>,
+    pub metrics: ApiMetrics,
+    /// Renders the OpenAPI document.
+    pub openapi: fn() -> Bytes,
+    /// Set while the node shuts down: `/health` then reports not ready.
+    draining: AtomicBool,
+    /// Why the node is stuck, if it is.
+    stuck: ArcSwapOption<&'static str>,
+    storage_status: ArcSwap<StorageStatus>,
+    seed_issuer: OnceLock<Arc<dyn SeedIssuer>>,
+    certificate_issuer: OnceLock<Arc<dyn CertificateIssuer>>,
+    cluster_reporter: OnceLock<Arc<dyn ClusterReporter>>,
+    /// What directories last said about people in the web console.
+    pub directory_checks: DirectoryChecks,
+    /// Who has fetched declared certificates.
+    pub fetches: FetchLog,
+    /// The index of the last change of the mesh's CA, for those who wait for one.
+    pub ca_changes: watch::Sender<u64>,
+}
+
+impl fmt::Debug for Services {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Services").finish_non_exhaustive()
+    }
+}
+
+impl Services {
+    /// Starts the services; `routes` are the route names for metrics.
+    pub fn new(
+        parts: Dependencies,
+        routes: Vec<&'static str>,
+        openapi: fn() -> Bytes,
+    ) -> Result<Arc<Self>, AppError> {
+        let Dependencies { state, proposer, ciphers, clock, spool, metrics_text, settings } = parts;
+        settings.check()?;
+        Ok(Arc::new(Self {
+            tokens: TokenService::new(settings.signing_parallel_max, settings.signing_queue_max)?,
+            passwords: PasswordService::new(
+                settings.hashing_parallel_max,
+                settings.hashing_queue_max,
+            )?,
+            login_failures: FailureLimiter::new(settings.failures_max, settings.failure_window),
+            capacity: Capacity::new(&settings),
+            outbound: Arc::new(OutboundClient::new(
+                settings.outbound_networks.clone(),
+                settings.outbound_time_max,
+                settings.outbound_proxy.as_ref(),
+            )),
+            metrics: ApiMetrics::new(routes),
+            openapi,
+            draining: AtomicBool::new(false),
+            stuck: ArcSwapOption::empty(),
+            storage_status: ArcSwap::default(),
+            seed_issuer: OnceLock::new(),
+            certificate_issuer: OnceLock::new(),
+            cluster_reporter: OnceLock::new(),
+            directory_checks: DirectoryChecks::default(),
+            fetches: FetchLog::default(),
+            ca_changes: watch::Sender::default(),
+            state,
+            proposer,
+            ciphers,
+            clock,
+            spool,
+            metrics_text,
+            settings: ArcSwap::from_pointee(settings),
+        }))
+    }
+
+    pub fn store_settings(&self, settings: Settings) {
+        self.settings.store(Arc::new(settings));
+    }
+
+    /// Sends a request to a server that an operator has configured.
+    ///
+    /// # Errors
+    /// Why there is no response.
+    pub async fn call_server(&self, call: ServerCall) -> Result<(u16, Bytes), String> {
+        self.outbound.call_server(call).await.map_err(|error| error.to_string())
+    }
+
+    /// The active settings.
+    pub fn settings(&self) -> Guard<Arc<Settings>> {
+        self.settings.load()
+    }
+
+    /// Makes `/health` report that this node is about to stop, so that load balancers stop using
+    /// it.
+    pub fn drain(&self) {
+        self.draining.store(true, Ordering::Relaxed);
+        // Requests that wait for a change end now.
+        self.ca_changes.send_modify(|_index| {});
+    }
+
+    /// Reverts [`Self::drain`].
+    pub fn cancel_drain(&self) {
+        self.draining.store(false, Ordering::Relaxed);
+    }
+
+    /// Makes the health checks fail with this reason, or succeed again.
+    pub fn set_stuck(&self, reason: Option<&'static str>) {
+        self.stuck.store(reason.map(Arc::new));
+    }
+
+    pub(crate) fn stuck_reason(&self) -> Option<&'static str> {
+        self.stuck.load().as_deref().copied()
+    }
+
+    /// Updates the free disk space and the reason why writes are refused, if they are.
+    pub fn set_storage_status(&self, room: StorageStatus) {
+        self.storage_status.store(Arc::new(room));
+    }
+
+    /// The status last set with [`Self::set_storage_status`].
+    pub fn storage_status(&self) -> Arc<StorageStatus> {
+        self.storage_status.load_full()
+    }
+
+    /// Whether the node is draining.
+    pub fn is_draining(&self) -> bool {
+        self.draining.load(Ordering::Relaxed)
+    }
+
+    /// Sets the issuer of seeds. Only the first call has an effect.
+    pub fn set_seed_issuer(&self, seeds: Arc<dyn SeedIssuer>) {
+        if self.seed_issuer.set(seeds).is_err() {
+            tracing::error!("a seed issuer is already set; ignoring the new one");
+        }
+    }
+
+    /// Sets who tells about the cluster. Only the first call has an effect.
+    pub fn set_cluster_reporter(&self, reporter: Arc<dyn ClusterReporter>) {
+        if self.cluster_reporter.set(reporter).is_err() {
+            tracing::error!("a cluster reporter is already set; ignoring the new one");
+        }
+    }
+
+    pub fn cluster_reporter(&self) -> Result<Arc<dyn ClusterReporter>, ApiError> {
+        let reporter = self.cluster_reporter.get().cloned();
+        reporter.ok_or(ApiError::unavailable("this node is still starting"))
+    }
+
+    /// The requests since the last call, without health checks.
+    pub fn take_request_counts(&self) -> RequestCounts {
+        self.metrics.take_counts()
+    }
+
+    /// The refusal of writes by a follower that does not forward them.
+    pub fn check_takes_writes(&self) -> Result<(), ApiError> {
+        if self.proposer.role() == RaftRole::Follower && !self.settings().forward_writes {
+            return Err(ApiError::ReadOnly { leader: self.proposer.status().leader_url });
+        }
+        Ok(())
+    }
+
+    /// Counts the consumers of declared certificates that still use the one before. Reads from disk.
+    ///
+    /// # Errors
+    /// When the audit chain cannot be read.
+    pub fn count_consumers_behind(&self) -> Result<usize, StorageError> {
+        let fetches = self.fetches.update(&self.state)?;
+        let now = self.clock.now();
+        Ok(self.state.read(|view| count_behind(view.state, &fetches, now)))
+    }
+
+    /// Sets the issuer for CAs that policy declares. Only the first call has an effect.
+    pub fn set_certificate_issuer(&self, issuer: Arc<dyn CertificateIssuer>) {
+        if self.certificate_issuer.set(issuer).is_err() {
+            tracing::error!("an issuer of certificates is already set; ignoring the new one");
+        }
+    }
+
+    pub(crate) fn certificate_issuer(&self) -> Result<Arc<dyn CertificateIssuer>, ApiError> {
+        let issuer = self.certificate_issuer.get().cloned();
+        issuer.ok_or(ApiError::unavailable("this node is still starting"))
+    }
+
+    /// Wakes requests that wait for a change of the mesh's CA, if its index is another one.
+    pub fn publish_ca_index(&self, index: u64) {
+        self.ca_changes.send_if_modified(|known| {
+            let has_changed = *known != index;
+            *known = index;
+            has_changed
+        });
+    }
+
+    pub fn seed_issuer(&self) -> Option<Arc<dyn SeedIssuer>> {
+        self.seed_issuer.get().cloned()
+    }
+
+    /// The cipher, or an error while this node is sealed.
+    pub fn cipher(&self) -> Result<Arc<Cipher>, ApiError> {
+        self.ciphers.cipher().ok_or(ApiError::unavailable("this node is sealed"))
+    }
+}

@@ -1,0 +1,507 @@
+//! Client for servers that administrators name in policy: key servers, identity providers,
+//! directories.
+//!
+//! Whoever can set such a variable must not be able to attack this node's network with it (SSRF).
+//! So requests use TLS, except for signed documents; redirects are not followed; addresses of this
+//! machine and its link are refused unless the operator allows them; time and size are limited. If
+//! the operator configures an HTTP proxy, the proxy resolves the names.
+
+pub mod proxy;
+pub mod server_call;
+pub mod system_roots;
+pub mod target;
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use conclave_x509::{file, rustls_chain};
+use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HOST, USER_AGENT};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
+use http_body::{Body, Frame};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
+use ipnet::IpNet;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, RootCertStore};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use zeroize::Zeroizing;
+
+use crate::client::system_roots::system_roots;
+use proxy::{OutboundProxy, ProxyRules, ProxyServer};
+pub use target::{BoxedStream, OutboundError, Target, parse_ca_certs};
+
+/// Limit of addresses that are tried for one name.
+const ADDRESSES_MAX: usize = 4;
+/// The `Accept` header. The Kubernetes API server only returns its keys if their type is named.
+const ACCEPTED_DOCUMENTS: &str = "application/json, application/jwk-set+json, */*;q=0.1";
+/// How much of an error response is read.
+const ERROR_BODY_BYTES_MAX: usize = 4 << 10;
+
+/// Connects to other servers.
+pub struct OutboundClient {
+    /// The only networks that may be called; if empty, all addresses that are not local.
+    allowed_networks: Vec<IpNet>,
+    timeout: Duration,
+    /// The proxy for HTTP requests.
+    proxy_rules: Option<ProxyRules>,
+    cached_system_roots: OnceLock<Arc<RootCertStore>>,
+}
+
+impl OutboundClient {
+    /// `networks` are the only ones that may be called; if empty, all addresses that are not local.
+    pub fn new(networks: Vec<IpNet>, time_max: Duration, proxy: Option<&OutboundProxy>) -> Self {
+        Self {
+            allowed_networks: networks,
+            timeout: time_max,
+            proxy_rules: proxy.map(ProxyRules::new),
+            cached_system_roots: OnceLock::new(),
+        }
+    }
+
+    /// Opens a TLS connection to a target.
+    pub async fn connect_tls(
+        &self,
+        target: &Target,
+        authorities: Option<&str>,
+        protocols: &[&[u8]],
+    ) -> Result<TlsStream<BoxedStream>, OutboundError> {
+        self.connect_tls_with(target, authorities, protocols, &ClientIdentity::default()).await
+    }
+
+    /// As [`OutboundClient::connect_tls`], with a certificate of this client.
+    async fn connect_tls_with(
+        &self,
+        target: &Target,
+        authorities: Option<&str>,
+        protocols: &[&[u8]],
+        identity: &ClientIdentity,
+    ) -> Result<TlsStream<BoxedStream>, OutboundError> {
+        let hop = self.proxy_for(target)?;
+        let mut roots = self.roots(authorities).await?;
+        let mut line: BoxedStream = match &hop {
+            None => Box::new(self.connect(&target.host, target.port).await?),
+            Some(hop) => self.connect_proxy(hop).await?,
+        };
+        if let Some(hop) = &hop {
+            line = hop.tunnel(line, target).await?;
+            // A proxy that inspects TLS traffic presents certificates of its own CA.
+            if let (None, Some(pem)) = (authorities, hop.authorities) {
+                let mut all = RootCertStore::clone(&roots);
+                all.extend(parse_ca_certs(pem)?.roots);
+                roots = Arc::new(all);
+            }
+        }
+        let name = identity.server_name.as_deref().unwrap_or(&target.host);
+        tls_handshake(line, name, identity.client_config(roots, protocols)?).await
+    }
+
+    /// The proxy for a target, if any. Forbidden addresses are refused with a proxy, too, and local
+    /// ones are never reached through one.
+    fn proxy_for(&self, target: &Target) -> Result<Option<ProxyServer<'_>>, OutboundError> {
+        let proxy = self.proxy_rules.as_ref().filter(|_| !target.bypasses_proxy);
+        let Some(hop) = proxy.and_then(|proxy| proxy.find(target)) else {
+            return Ok(None);
+        };
+        match target.host.parse::<IpAddr>() {
+            Ok(address) if is_local(address.to_canonical()) => Ok(None),
+            Ok(address) if !self.is_allowed(address) => Err(OutboundError::Forbidden(address)),
+            Ok(_) | Err(_) => Ok(Some(hop)),
+        }
+    }
+
+    /// Connects to a proxy. The operator has configured it, so every address is allowed.
+    async fn connect_proxy(&self, hop: &ProxyServer<'_>) -> Result<BoxedStream, OutboundError> {
+        let addresses = resolve(&hop.host, hop.port).await.map_err(|error| hop.error(&error))?;
+        let stream = TcpStream::connect(addresses.as_slice()).await;
+        let stream = stream.map_err(|error| hop.error(&error))?;
+        stream.set_nodelay(true)?;
+        if !hop.uses_tls {
+            return Ok(Box::new(stream));
+        }
+        let config = client_config(self.roots(hop.authorities).await?, &[])?;
+        let covered = tls_handshake(Box::new(stream), &hop.host, config).await;
+        Ok(Box::new(covered.map_err(|error| hop.error(&error))?))
+    }
+
+    /// As [`OutboundClient::get`], for a signed document, which may come over plain HTTP.
+    pub async fn get_signed(
+        &self,
+        url: &str,
+        authorities: Option<&str>,
+        bytes_max: usize,
+    ) -> Result<Bytes, OutboundError> {
+        let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static("*/*"))]);
+        self.request(&Target::parse_http_or_https(url)?, headers, None, authorities, bytes_max)
+            .await
+    }
+
+    /// Fetches a document of at most `bytes_max` bytes. Every status but 200 is an error.
+    pub async fn get(
+        &self,
+        url: &str,
+        authorities: Option<&str>,
+        bytes_max: usize,
+    ) -> Result<Bytes, OutboundError> {
+        let headers =
+            HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(ACCEPTED_DOCUMENTS))]);
+        self.request(&Target::parse(url)?, headers, None, authorities, bytes_max).await
+    }
+
+    /// As [`OutboundClient::get`], with headers that replace the default ones. With a body it sends
+    /// a POST, for which 201 is a success, too.
+    pub async fn request(
+        &self,
+        target: &Target,
+        headers: HeaderMap,
+        body: Option<Bytes>,
+        authorities: Option<&str>,
+        bytes_max: usize,
+    ) -> Result<Bytes, OutboundError> {
+        let calling = self.send(target, headers, body, authorities, bytes_max);
+        match tokio::time::timeout(self.timeout, calling).await {
+            Ok(answer) => answer,
+            Err(_elapsed) => Err(OutboundError::Timeout(self.timeout)),
+        }
+    }
+
+    async fn send(
+        &self,
+        target: &Target,
+        headers: HeaderMap,
+        body: Option<Bytes>,
+        authorities: Option<&str>,
+        bytes_max: usize,
+    ) -> Result<Bytes, OutboundError> {
+        let is_post = body.is_some();
+        let method = if is_post { Method::POST } else { Method::GET };
+        let body = body.unwrap_or_default();
+        let identity = ClientIdentity::default();
+        let answer = self.exchange(target, method, headers, body, authorities, &identity).await?;
+        let status = answer.status();
+        if status != StatusCode::OK && !(is_post && status == StatusCode::CREATED) {
+            let error_body = Limited::new(answer.into_body(), ERROR_BODY_BYTES_MAX).collect().await;
+            let error_bytes =
+                error_body.map(http_body_util::Collected::to_bytes).unwrap_or_default();
+            if is_throttled(&error_bytes) {
+                return Err(OutboundError::Status(StatusCode::TOO_MANY_REQUESTS));
+            }
+            if let Some(error) = oauth_error(&error_bytes) {
+                return Err(OutboundError::OAuth(status, error));
+            }
+            return Err(OutboundError::Status(status));
+        }
+        if answer.headers().contains_key(CONTENT_ENCODING) {
+            return Err(OutboundError::InvalidResponse(
+                "its response is compressed, which is not supported",
+            ));
+        }
+        let body = Limited::new(answer.into_body(), bytes_max).collect().await;
+        let body = body.map_err(|_| {
+            OutboundError::InvalidResponse("its response is too large or was cut off")
+        })?;
+        Ok(body.to_bytes())
+    }
+
+    /// Sends a request; returns the response, whatever its status.
+    async fn exchange(
+        &self,
+        target: &Target,
+        method: Method,
+        headers: HeaderMap,
+        body: Bytes,
+        authorities: Option<&str>,
+        identity: &ClientIdentity,
+    ) -> Result<http::Response<Response>, OutboundError> {
+        let (mut uri, mut headers) = (target.path.clone(), headers);
+        let stream: BoxedStream = if !target.is_http {
+            let protocols: &[&[u8]] = &[b"http/1.1"];
+            Box::new(self.connect_tls_with(target, authorities, protocols, identity).await?)
+        } else if let Some(hop) = self.proxy_for(target)? {
+            uri = format!("{}{}", target.origin(), target.path);
+            headers.extend(hop.authorization_header());
+            self.connect_proxy(&hop).await?
+        } else {
+            Box::new(self.connect(&target.host, target.port).await?)
+        };
+        let connection_closed =
+            |_: hyper::Error| OutboundError::InvalidResponse("its response was cut off");
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
+            .await
+            .map_err(connection_closed)?;
+        // Ends with the response, whatever happens.
+        let mut driver = JoinSet::new();
+        driver.spawn(connection);
+        let mut request = Request::builder()
+            .method(method)
+            .uri(uri)
+            .header(HOST, &target.authority)
+            .header(ACCEPT, "application/json")
+            .header(ACCEPT_ENCODING, "identity")
+            .header(USER_AGENT, "conclave")
+            .body(Full::new(body))
+            .map_err(|_| OutboundError::Url("it is not valid in a request"))?;
+        request.headers_mut().extend(headers);
+        let answer = sender.send_request(request).await.map_err(connection_closed)?;
+        Ok(answer.map(|body| Response { body, _driver: driver }))
+    }
+
+    /// Connects to a host, at one of its allowed addresses.
+    pub(crate) async fn connect(&self, host: &str, port: u16) -> Result<TcpStream, OutboundError> {
+        let mut last = OutboundError::Unreachable(format!("{host} has no address"));
+        let mut tried = 0;
+        for address in resolve(host, port).await? {
+            if !self.is_allowed(address.ip()) {
+                if tried == 0 {
+                    last = OutboundError::Forbidden(address.ip());
+                }
+                continue;
+            }
+            if tried == ADDRESSES_MAX {
+                break;
+            }
+            tried += 1;
+            // One dead address must not use up the time for the others.
+            let timeout = self.timeout / 2;
+            match tokio::time::timeout(timeout, TcpStream::connect(address)).await {
+                Ok(Ok(stream)) => {
+                    stream.set_nodelay(true)?;
+                    return Ok(stream);
+                }
+                Ok(Err(error)) => last = OutboundError::Unreachable(format!("{address}: {error}")),
+                Err(_elapsed) => last = OutboundError::Timeout(timeout),
+            }
+        }
+        Err(last)
+    }
+
+    /// Whether an address may be called.
+    pub fn is_allowed(&self, address: IpAddr) -> bool {
+        let address = address.to_canonical();
+        if self.allowed_networks.is_empty() {
+            !is_local(address)
+        } else {
+            self.allowed_networks.iter().any(|network| network.contains(&address))
+        }
+    }
+
+    /// TLS settings for a client, with the given CA certificates or those of the system.
+    pub(crate) async fn tls_config(
+        &self,
+        authorities: Option<&str>,
+        protocols: &[&[u8]],
+    ) -> Result<Arc<ClientConfig>, OutboundError> {
+        client_config(self.roots(authorities).await?, protocols).map(Arc::new)
+    }
+
+    /// The given CA certificates, or those of the system.
+    async fn roots(&self, authorities: Option<&str>) -> Result<Arc<RootCertStore>, OutboundError> {
+        match authorities {
+            Some(pem) => Ok(Arc::new(parse_ca_certs(pem)?)),
+            None => self.system_roots().await,
+        }
+    }
+
+    async fn system_roots(&self) -> Result<Arc<RootCertStore>, OutboundError> {
+        if let Some(roots) = self.cached_system_roots.get() {
+            return Ok(roots.clone());
+        }
+        let loaded = tokio::task::spawn_blocking(system_roots).await;
+        let loaded = loaded.map_err(|error| OutboundError::Unreachable(error.to_string()))?;
+        let no_roots =
+            |_| OutboundError::Authorities("this system has no CA certificates; set ca-cert");
+        let roots = loaded.map_err(no_roots)?;
+        Ok(self.cached_system_roots.get_or_init(|| Arc::new(roots)).clone())
+    }
+
+    /// When a request that starts now times out.
+    pub(crate) fn deadline(&self) -> Instant {
+        Instant::now() + self.timeout
+    }
+}
+
+fn client_config(
+    roots: Arc<RootCertStore>,
+    protocols: &[&[u8]],
+) -> Result<ClientConfig, OutboundError> {
+    ClientIdentity::default().client_config(roots, protocols)
+}
+
+/// What this client shows to a server, and which name it expects.
+#[derive(Default)]
+struct ClientIdentity {
+    /// Chain and key, as PEM.
+    certificate: Option<(String, Zeroizing<String>)>,
+    /// The name in the server's certificate, if it is not the host.
+    server_name: Option<String>,
+}
+
+impl ClientIdentity {
+    fn client_config(
+        &self,
+        roots: Arc<RootCertStore>,
+        protocols: &[&[u8]],
+    ) -> Result<ClientConfig, OutboundError> {
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let unusable =
+            |error: &dyn std::fmt::Display| OutboundError::Unreachable(error.to_string());
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(|error| unusable(&error))?
+            .with_root_certificates(roots);
+        let mut config = match &self.certificate {
+            None => builder.with_no_client_auth(),
+            Some((chain, key)) => {
+                let chain = file::certificates(chain.as_bytes());
+                let key = file::private_key(key.as_bytes());
+                let (Ok(chain), Ok(key)) = (chain, key) else {
+                    return Err(OutboundError::Authorities("the client certificate is not PEM"));
+                };
+                builder
+                    .with_client_auth_cert(rustls_chain(&chain), key.to_rustls())
+                    .map_err(|error| unusable(&error))?
+            }
+        };
+        config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
+        Ok(config)
+    }
+}
+
+/// The body of a response, with the connection that it comes from.
+struct Response {
+    body: Incoming,
+    _driver: JoinSet<Result<(), hyper::Error>>,
+}
+
+impl Body for Response {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut std::task::Context<'_>,
+    ) -> std::task::Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+}
+
+/// Starts TLS on a connection. The server needs a certificate for the host.
+async fn tls_handshake(
+    line: BoxedStream,
+    host: &str,
+    config: ClientConfig,
+) -> Result<TlsStream<BoxedStream>, OutboundError> {
+    let name = ServerName::try_from(host.to_owned())
+        .map_err(|_| OutboundError::Url("its host is not a valid name for a certificate"))?;
+    let covered = TlsConnector::from(Arc::new(config)).connect(name, line).await;
+    covered.map_err(|error| OutboundError::Unreachable(format!("TLS: {error}")))
+}
+
+/// Whether an error response means "try again later": AWS also sends that with status 400.
+fn is_throttled(error_body: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(error_body);
+    ["Throttling", "RequestLimitExceeded", "SlowDown"].iter().any(|code| text.contains(code))
+}
+
+/// The error code of an OAuth 2.0 error response.
+fn oauth_error(error_body: &[u8]) -> Option<String> {
+    let document: serde_json::Value = serde_json::from_slice(error_body).ok()?;
+    let error = document.get("error")?.as_str()?;
+    let is_code = error.len() <= 64 && error.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
+    is_code.then(|| error.to_owned())
+}
+
+async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, OutboundError> {
+    if let Ok(address) = host.parse::<IpAddr>() {
+        return Ok(vec![SocketAddr::new(address, port)]);
+    }
+    match tokio::net::lookup_host((host, port)).await {
+        Ok(found) => Ok(found.collect()),
+        Err(error) => Err(OutboundError::Unreachable(format!("{host}: {error}"))),
+    }
+}
+
+/// Whether an address is loopback, link-local, multicast, unspecified or reserved, or belongs to
+/// the metadata service of a cloud.
+fn is_local(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(v4) => {
+            v4.is_loopback()
+                || v4.is_link_local()
+                || v4.is_multicast()
+                || matches!(v4.octets(), [0 | 240..=255, ..] | [100, 100, 100, 200])
+        }
+        IpAddr::V6(v6) => {
+            let embedded = match v6.segments() {
+                // NAT64 and 6to4 addresses contain an IPv4 address.
+                [0x64, 0xff9b, 0, 0, 0, 0, high, low] | [0x2002, high, low, ..] => {
+                    let [a, b] = high.to_be_bytes();
+                    let [c, d] = low.to_be_bytes();
+                    Some(Ipv4Addr::new(a, b, c, d))
+                }
+                _ => None,
+            };
+            v6.is_loopback()
+                || v6.is_unspecified()
+                || v6.is_multicast()
+                || v6.is_unicast_link_local()
+                || v6 == Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)
+                || embedded.is_some_and(|v4| is_local(IpAddr::V4(v4)))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn outbound(networks: &[&str]) -> OutboundClient {
+        let networks = networks.iter().map(|text| text.parse().unwrap()).collect();
+        OutboundClient::new(networks, Duration::from_secs(5), None)
+    }
+
+    #[test]
+    fn local_addresses_are_blocked_unless_allowed() {
+        let by_default = outbound(&[]);
+        for denied in [
+            "127.0.0.1",
+            "127.9.9.9",
+            "::1",
+            "::ffff:127.0.0.1",
+            "0.0.0.0",
+            "::",
+            "169.254.169.254",
+            "fe80::1",
+            "224.0.0.1",
+            "255.255.255.255",
+            "ff02::1",
+            "fd00:ec2::254",
+            "100.100.100.200",
+            "64:ff9b::7f00:1",
+            "64:ff9b::a9fe:a9fe",
+            "2002:7f00:1::",
+        ] {
+            assert!(!by_default.is_allowed(denied.parse().unwrap()), "{denied}");
+        }
+        for allowed in ["10.1.2.3", "192.0.2.7", "2001:db8::1", "fd12::1", "64:ff9b::c000:207"] {
+            assert!(by_default.is_allowed(allowed.parse().unwrap()), "{allowed}");
+        }
+        let listed = outbound(&["127.0.0.0/8", "10.0.0.0/8"]);
+        for (address, may) in [
+            ("127.0.0.1", true),
+            ("::ffff:127.0.0.1", true),
+            ("10.1.2.3", true),
+            ("192.0.2.7", false),
+            ("::1", false),
+        ] {
+            assert_eq!(listed.is_allowed(address.parse().unwrap()), may, "{address}");
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Requests of the node to servers that operators configure through the API, such as a Vault. They follow
+//! the same rules as those to servers that policies name.
+
+use bytes::Bytes;
+use http::{HeaderMap, Method};
+use http_body_util::{BodyExt, Limited};
+use zeroize::Zeroizing;
+
+use super::{ClientIdentity, OutboundClient, OutboundError, Target};
+
+/// Most bytes of a response.
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
+
+/// A request to such a server.
+pub struct ServerCall {
+    /// The method.
+    pub method: Method,
+    /// The whole URL. Plain HTTP is only for servers on this machine.
+    pub url: String,
+    /// Headers besides the usual ones.
+    pub headers: HeaderMap,
+    /// The body.
+    pub body: Bytes,
+    /// CA certificates of the server as PEM; by default those of the system.
+    pub ca_pem: Option<String>,
+    /// A certificate of this client and its key, as PEM.
+    pub client_certificate: Option<(String, Zeroizing<String>)>,
+    /// The name in the server's certificate, if it is not the host in the URL.
+    pub server_name: Option<String>,
+}
+
+impl OutboundClient {
+    /// Sends a request. Returns status and body, whatever the status.
+    ///
+    /// # Errors
+    /// Why there is no response.
+    pub async fn call_server(&self, call: ServerCall) -> Result<(u16, Bytes), OutboundError> {
+        let target = Target::parse_http_or_https(&call.url)?;
+        let is_local = target.host == "localhost" || target.host.parse().is_ok_and(super::is_local);
+        if target.is_http && !is_local {
+            return Err(OutboundError::Url("it does not start with https://"));
+        }
+        let (certificate, server_name) = (call.client_certificate, call.server_name);
+        let identity = ClientIdentity { certificate, server_name };
+        let exchange = async {
+            let (ca_pem, body) = (call.ca_pem.as_deref(), call.body);
+            let answer =
+                self.exchange(&target, call.method, call.headers, body, ca_pem, &identity).await?;
+            let status = answer.status().as_u16();
+            let body = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX).collect().await;
+            let cut =
+                |_| OutboundError::InvalidResponse("its response is too large or was cut off");
+            Ok((status, body.map_err(cut)?.to_bytes()))
+        };
+        match tokio::time::timeout(self.timeout, exchange).await {
+            Ok(answer) => answer,
+            Err(_elapsed) => Err(OutboundError::Timeout(self.timeout)),
+        }
+    }
+}

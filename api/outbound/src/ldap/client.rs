@@ -1,0 +1,627 @@
+//! LDAP client: finds the one entry for a login and checks its password. Requests have a deadline
+//! and use TLS unless both policy and operator allow plain text. If a server fails, the next one is
+//! tried. Referrals and aliases are not followed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use crate::ldap::connection::{
+    DirectoryError, LdapConnection, LdapServer, TlsMode, servers_from_annotations,
+};
+use conclave_domain::digest::sha256;
+use ldap3::adapters::PagedResults;
+use ldap3::{
+    DerefAliases, Ldap, LdapError, Scope, SearchEntry, SearchOptions, SearchResult, ldap_escape,
+    parse_filter,
+};
+use rustls::ClientConfig;
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+use crate::client::OutboundClient;
+use crate::ldap::connection::{connect, with_deadline};
+use crate::ldap::dn::common_name;
+use crate::ldap::pool::{BoundAs, ConnectionPool, PoolKey};
+use crate::ldap::ranged_attributes;
+
+/// The placeholder for the login in a filter.
+pub(crate) const LOGIN_PLACEHOLDER: &str = "%s";
+/// Deepest nesting of a filter.
+const FILTER_DEPTH_MAX: usize = 32;
+/// How long the check of a reused connection may take before a new one is opened.
+const REUSE_CHECK_TIMEOUT_MAX: Duration = Duration::from_secs(1);
+/// The least time that a server gets to respond before the next one is tried.
+const SERVER_TIMEOUT_MIN: Duration = Duration::from_millis(250);
+
+/// Limits of one listing: entries, and values in them.
+const ENTRIES_MAX: usize = 200_000;
+const VALUES_MAX: usize = 4_000_000;
+
+/// Whether a text is a valid filter.
+pub fn is_valid_filter(text: &str) -> bool {
+    // The parser recurses for each level.
+    let mut depths = text.bytes().scan(0_usize, |depth, byte| {
+        *depth = (*depth + usize::from(byte == b'(')).saturating_sub(usize::from(byte == b')'));
+        Some(*depth)
+    });
+    depths.all(|depth| depth <= FILTER_DEPTH_MAX) && parse_filter(text).is_ok()
+}
+
+/// Removes the white space between the parts of a filter, which may be written on several lines.
+/// Values cannot contain a literal parenthesis, so they are not changed.
+pub fn compact_filter(text: &str) -> String {
+    let mut compact = String::with_capacity(text.len());
+    for c in text.trim().chars() {
+        if c == '(' {
+            compact.truncate(compact.trim_end().len());
+        }
+        if !(c.is_whitespace() && compact.ends_with(['(', ')'])) {
+            compact.push(c);
+        }
+    }
+    compact
+}
+
+/// The filter for one login, which is escaped, so that it can only be a value (RFC 4515).
+pub(crate) fn login_filter(template: &str, login: &str) -> String {
+    template.replace(LOGIN_PLACEHOLDER, &ldap_escape(login))
+}
+
+/// Why a filter template is not valid; `None` if it is.
+pub fn validate_template(template: &str, has_login_attribute: bool) -> Option<&'static str> {
+    match template.matches(LOGIN_PLACEHOLDER).count() {
+        0 => Some("the filter has no %s; write it where the login belongs, as in (uid=%s)"),
+        // Otherwise one person's mail address could be another's user name.
+        2.. if !has_login_attribute => Some(
+            "the filter has more than one %s; set login_attribute to the attribute that holds the user's name",
+        ),
+        _ => (!is_valid_filter(&login_filter(template, "x"))).then_some("the filter is not valid"),
+    }
+}
+
+/// The filter for an attribute value, among the entries that a template can find.
+fn attribute_filter(template: &str, attribute: &str, value: &str) -> String {
+    let anybody = template.replace(LOGIN_PLACEHOLDER, "*");
+    format!("(&{anybody}({attribute}={}))", ldap_escape(value))
+}
+
+/// Why a login attribute is not valid with a template (RFC 4512, 2.5); `None` if it is.
+pub fn validate_login_attribute(template: &str, attribute: &str) -> Option<&'static str> {
+    let is_fit = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.');
+    if !attribute.starts_with(|c: char| c.is_ascii_alphanumeric()) || !attribute.chars().all(is_fit)
+    {
+        return Some("login_attribute is not an attribute such as uid");
+    }
+    let is_filter = parse_filter(attribute_filter(template, attribute, "x")).is_ok();
+    (!is_filter).then_some("login_attribute needs a filter that is valid with * for %s")
+}
+
+/// How entries spell a login: the attribute that a template compares logins with, and the text
+/// around the login in its values.
+struct LoginPattern<'a> {
+    attribute: &'a str,
+    prefix: &'a str,
+    suffix: &'a str,
+}
+
+impl<'a> LoginPattern<'a> {
+    /// `None` if a template compares more than one whole value.
+    fn from_template(template: &'a str) -> Option<Self> {
+        let (head, tail) = template.split_once(LOGIN_PLACEHOLDER)?;
+        let (_, comparison) = head.rsplit_once('(')?;
+        let (attribute, before) = comparison.split_once('=')?;
+        let (after, _) = tail.split_once(')')?;
+        let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.');
+        let is_whole = !attribute.is_empty()
+            && attribute.chars().all(is_name)
+            && !before.contains(['*', '\\'])
+            && !after.contains(['*', '\\']);
+        is_whole.then_some(Self { attribute, prefix: before, suffix: after })
+    }
+
+    /// The login as the entry spells it. Case may differ from what the user typed.
+    fn find_login(&self, entry: &SearchEntry, typed: &str) -> Option<String> {
+        let typed = typed.to_lowercase();
+        let named =
+            entry.attrs.iter().filter(|(name, _)| name.eq_ignore_ascii_case(self.attribute));
+        let mut logins = named.flat_map(|(_, values)| values).filter_map(|value| {
+            let start = value.get(..self.prefix.len())?;
+            let rest = value.get(self.prefix.len()..)?;
+            let end = rest.len().checked_sub(self.suffix.len())?;
+            let is_framed = start.eq_ignore_ascii_case(self.prefix)
+                && rest.get(end..)?.eq_ignore_ascii_case(self.suffix);
+            is_framed.then(|| &rest[..end])
+        });
+        logins.find(|login| login.to_lowercase() == typed).map(str::to_owned)
+    }
+}
+
+/// An LDAP directory and how to search it.
+pub struct LdapClient {
+    pub servers: Vec<LdapServer>,
+    /// The DN below which users are.
+    pub base_dn: String,
+    /// Name and password for searches; `None` for anonymous ones.
+    pub search_user: Option<(String, Zeroizing<String>)>,
+    /// With at least one [`LOGIN_PLACEHOLDER`].
+    pub filter_template: String,
+    /// The attribute with the user's name in policy; `None` if that is the login.
+    pub login_attribute: Option<String>,
+    /// The CA certificates for the servers; `None` for those of the system.
+    pub authorities: Option<String>,
+}
+
+/// The result of a query.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum QueryOutcome {
+    /// The password is right. With the value of [`LdapClient::login_attribute`], or without such an
+    /// attribute the login as the entry spells it, if it does.
+    Authenticated(Option<String>),
+    /// There is one entry for the login, with the same value. No password was checked.
+    Found(Option<String>),
+    /// There is one entry for the user, who is in the groups with these common names.
+    Groups(Vec<String>),
+    /// There is no entry, or several, or the password is wrong; with the reason for the audit
+    /// record.
+    Rejected(String),
+}
+
+/// The result of a search for a login.
+enum SearchMatch {
+    /// The one entry: its DN, and the user's name in policy.
+    One(String, Option<String>),
+    /// No usable entry, for this reason.
+    NoMatch(String),
+    Several,
+}
+
+const SEVERAL_ENTRIES: &str = "the directory has several entries for it";
+
+/// A query to a directory.
+pub enum DirectoryQuery<'a> {
+    /// Checks the password of a login.
+    CheckPassword { login: &'a str, password: &'a str },
+    /// Only searches for a login. Also done for unknown users, so that response times do not reveal
+    /// them and nobody's entry gets locked.
+    FindLogin { login: &'a str },
+    /// Searches for the entry of a user by the name in policy.
+    FindUser { name: &'a str },
+    /// Finds the groups of a user below a DN.
+    FindGroups { name: &'a str, base: &'a str },
+}
+
+impl LdapConnection {
+    /// All entries below a DN that match a filter, with these attributes, fetched in pages (RFC
+    /// 2696). If any limit cuts the result short, that is an error.
+    pub async fn search_all(
+        &mut self,
+        outbound: &OutboundClient,
+        base: &str,
+        filter: &str,
+        attributes: &[String],
+        page: i32,
+    ) -> Result<Vec<SearchEntry>, DirectoryError> {
+        let options = SearchOptions::new().deref(DerefAliases::Never);
+        let adapter = PagedResults::new(page);
+        let searching = self.ldap.with_search_options(options).streaming_search_with(
+            adapter,
+            base,
+            Scope::Subtree,
+            filter,
+            attributes.to_vec(),
+        );
+        let mut search = with_deadline(outbound, searching).await??;
+        let mut entries = Vec::new();
+        let mut values = 0_usize;
+        while let Some(entry) = with_deadline(outbound, search.next()).await?? {
+            if entry.is_ref() || entry.is_intermediate() {
+                continue;
+            }
+            let entry = SearchEntry::construct(entry);
+            values += entry.attrs.values().map(Vec::len).sum::<usize>();
+            entries.push(entry);
+            if entries.len() > ENTRIES_MAX || values > VALUES_MAX {
+                let reason = format!(
+                    "it has more than {ENTRIES_MAX} entries or {VALUES_MAX} values for {filter}"
+                );
+                return Err(DirectoryError::new(reason));
+            }
+        }
+        match with_deadline(outbound, search.finish()).await?.rc {
+            0 => {
+                let mut room = VALUES_MAX - values;
+                for entry in &mut entries {
+                    ranged_attributes::fetch_missing_values(
+                        &mut self.ldap,
+                        outbound,
+                        entry,
+                        &mut room,
+                    )
+                    .await?;
+                }
+                Ok(entries)
+            }
+            4 => Err(DirectoryError::new(format!(
+                "it returns only {} entries for {filter} (sizeLimitExceeded): raise the limit for paged \
+                 searches of this user",
+                entries.len()
+            ))),
+            code => Err(DirectoryError::new(format!("it answers {code} to {filter}"))),
+        }
+    }
+}
+
+impl LdapClient {
+    /// Connects to the first server that accepts the search user.
+    pub async fn open(&self, outbound: &OutboundClient) -> Result<LdapConnection, DirectoryError> {
+        let tls = self.tls_config(outbound).await?;
+        let mut last = DirectoryError::new("no server is named");
+        for server in &self.servers {
+            let attempt = async {
+                let session = connect(outbound, server, tls.clone()).await?;
+                self.bind_search_user(&session.ldap).await??;
+                Ok::<_, DirectoryError>(session)
+            };
+            match with_deadline(outbound, attempt).await {
+                Ok(Ok(session)) => return Ok(session),
+                Ok(Err(error)) | Err(error) => last = error,
+            }
+            last.reason = format!("{server}: {}", last.reason);
+            tracing::warn!(%server, why = %last.reason, "ldap_sync.directory");
+        }
+        Err(last)
+    }
+
+    /// The TLS settings for the servers, if any of them uses TLS.
+    async fn tls_config(
+        &self,
+        outbound: &OutboundClient,
+    ) -> Result<Option<Arc<ClientConfig>>, DirectoryError> {
+        if self.servers.iter().all(|server| server.tls_mode == TlsMode::Plain) {
+            return Ok(None);
+        }
+        outbound
+            .tls_config(self.authorities.as_deref(), &[])
+            .await
+            .map(Some)
+            .map_err(DirectoryError::new)
+    }
+
+    /// Sends a query to the servers in turn, beginning with `first`, until one responds. Also
+    /// returns which one did.
+    pub async fn query(
+        &self,
+        outbound: &OutboundClient,
+        pool: &ConnectionPool,
+        first: usize,
+        request: &DirectoryQuery<'_>,
+    ) -> (usize, Result<QueryOutcome, DirectoryError>) {
+        let deadline = outbound.deadline();
+        let count = self.servers.len();
+        let mut last = DirectoryError::new("no server is named");
+        for turn in 0..count {
+            let at = (first + turn) % count;
+            let server = &self.servers[at];
+            let left = deadline.saturating_duration_since(Instant::now());
+            let servers_left = u32::try_from(count - turn).unwrap_or(u32::MAX);
+            let timeout = (left / servers_left).max(SERVER_TIMEOUT_MIN);
+            let attempt = self.query_server(outbound, pool, server, timeout, request);
+            match tokio::time::timeout(timeout, attempt).await {
+                Ok(Ok(outcome)) => return (at, Ok(outcome)),
+                Ok(Err(error)) => last = error,
+                Err(_elapsed) => {
+                    let reason = format!("no answer within {} ms", timeout.as_millis());
+                    last = DirectoryError { reason, is_timeout: true };
+                }
+            }
+            last.reason = format!("{server}: {}", last.reason);
+            tracing::warn!(%server, why = %last.reason, "authn.directory");
+        }
+        (first, Err(last))
+    }
+
+    async fn query_server(
+        &self,
+        outbound: &OutboundClient,
+        pool: &ConnectionPool,
+        server: &LdapServer,
+        timeout: Duration,
+        request: &DirectoryQuery<'_>,
+    ) -> Result<QueryOutcome, DirectoryError> {
+        let filter = self.filter(request);
+        let searcher = self.search_user.as_ref();
+        let searcher = searcher.map(|(name, password)| (name.clone(), sha256(password.as_bytes())));
+        let key = PoolKey {
+            server: server.clone(),
+            authorities: self.authorities.clone(),
+            search_user: searcher,
+        };
+        let context = QueryContext { outbound, pool, key, timeout };
+        let searching = |ldap| self.find_entry(ldap, &filter, request, timeout);
+        let (found, session) =
+            self.with_connection(&context, BoundAs::SearchUser, searching).await?;
+        let found = found?;
+        // A search with too many results is cut off, and the rest may still arrive.
+        if !matches!(found, SearchMatch::Several) {
+            pool.put(context.key.clone(), BoundAs::SearchUser, session);
+        }
+        let (name, called, password) = match (found, request) {
+            (SearchMatch::Several, _) => {
+                return Ok(QueryOutcome::Rejected(SEVERAL_ENTRIES.to_owned()));
+            }
+            (SearchMatch::NoMatch(reason), _) => return Ok(QueryOutcome::Rejected(reason)),
+            (
+                SearchMatch::One(_, called),
+                DirectoryQuery::FindLogin { .. } | DirectoryQuery::FindUser { .. },
+            ) => {
+                return Ok(QueryOutcome::Found(called));
+            }
+            (SearchMatch::One(entry, uid), DirectoryQuery::FindGroups { base, .. }) => {
+                let looking = |ldap| find_groups(ldap, base, &entry, uid.as_deref(), timeout);
+                let (groups, session) =
+                    self.with_connection(&context, BoundAs::SearchUser, looking).await?;
+                pool.put(context.key, BoundAs::SearchUser, session);
+                return groups.map(QueryOutcome::Groups);
+            }
+            (SearchMatch::One(name, called), DirectoryQuery::CheckPassword { password, .. }) => {
+                (name, called, password)
+            }
+        };
+        let trying = |ldap| bind(ldap, &name, password);
+        let (code, session) = self.with_connection(&context, BoundAs::AnyUser, trying).await?;
+        let outcome = match code {
+            0 => QueryOutcome::Authenticated(called),
+            // Wrong password, entry gone, account locked or expired, or login not allowed.
+            19 | 32 | 34 | 48 | 49 | 50 | 53 => {
+                QueryOutcome::Rejected(format!("the directory refuses its password ({code})"))
+            }
+            code => {
+                return Err(DirectoryError::new(format!(
+                    "the directory answers {code} to a password"
+                )));
+            }
+        };
+        pool.put(context.key, BoundAs::AnyUser, session);
+        Ok(outcome)
+    }
+
+    /// Runs an operation on a pooled connection, or on a new one if there is none or it turns out
+    /// to be closed. So the operation runs twice at most. Returns the connection with the result.
+    async fn with_connection<T, D: Future<Output = Result<T, LdapError>>>(
+        &self,
+        context: &QueryContext<'_>,
+        bound_as: BoundAs,
+        operation: impl Fn(Ldap) -> D,
+    ) -> Result<(T, LdapConnection), DirectoryError> {
+        if let Some(session) = self.pooled_connection(context, bound_as).await?
+            && let Ok(done) = operation(session.ldap.clone()).await
+        {
+            return Ok((done, session));
+        }
+        let tls = self.tls_config(context.outbound).await?;
+        let session = connect(context.outbound, &context.key.server, tls).await?;
+        if bound_as == BoundAs::SearchUser {
+            self.bind_search_user(&session.ldap).await??;
+        }
+        let done = operation(session.ldap.clone()).await?;
+        Ok((done, session))
+    }
+
+    /// A pooled connection that still works, if there is one.
+    async fn pooled_connection(
+        &self,
+        context: &QueryContext<'_>,
+        bound_as: BoundAs,
+    ) -> Result<Option<LdapConnection>, DirectoryError> {
+        while let Some((session, is_fresh)) = context.pool.take(&context.key, bound_as) {
+            if is_fresh {
+                return Ok(Some(session));
+            }
+            // An anonymous connection cannot be tested by logging in again.
+            if self.search_user.is_none() {
+                continue;
+            }
+            // A firewall may have dropped the connection silently: leave time to open another one.
+            let trying = self.bind_search_user(&session.ldap);
+            let check_timeout = REUSE_CHECK_TIMEOUT_MAX.min(context.timeout / 4);
+            match tokio::time::timeout(check_timeout, trying).await {
+                Ok(Ok(logged_in)) => return logged_in.map(|()| Some(session)),
+                // The server closed it.
+                Ok(Err(_)) => {}
+                // The others are as old or older.
+                Err(_elapsed) => {
+                    context.pool.remove_all(&context.key);
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Logs in the search user; the outer error is that of the connection.
+    async fn bind_search_user(&self, ldap: &Ldap) -> Result<Result<(), DirectoryError>, LdapError> {
+        let Some((name, password)) = &self.search_user else { return Ok(Ok(())) };
+        Ok(match bind(ldap.clone(), name, password).await? {
+            0 => Ok(()),
+            code => Err(DirectoryError::new(format!("the search user cannot log in ({code})"))),
+        })
+    }
+
+    /// The filter that finds the user of a query.
+    fn filter(&self, request: &DirectoryQuery<'_>) -> String {
+        match (request, &self.login_attribute) {
+            (
+                DirectoryQuery::CheckPassword { login, .. } | DirectoryQuery::FindLogin { login },
+                _,
+            )
+            | (
+                DirectoryQuery::FindUser { name: login }
+                | DirectoryQuery::FindGroups { name: login, .. },
+                None,
+            ) => login_filter(&self.filter_template, login),
+            (
+                DirectoryQuery::FindUser { name } | DirectoryQuery::FindGroups { name, .. },
+                Some(attribute),
+            ) => attribute_filter(&self.filter_template, attribute, name),
+        }
+    }
+
+    /// Searches for the one entry of a user; the outer error is that of the connection.
+    async fn find_entry(
+        &self,
+        mut ldap: Ldap,
+        filter: &str,
+        request: &DirectoryQuery<'_>,
+        timeout: Duration,
+    ) -> Result<Result<SearchMatch, DirectoryError>, LdapError> {
+        let seconds = i32::try_from(timeout.as_secs()).unwrap_or(i32::MAX).max(1);
+        let options =
+            SearchOptions::new().deref(DerefAliases::Never).sizelimit(2).timelimit(seconds);
+        let spelling = match request {
+            DirectoryQuery::CheckPassword { login, .. } | DirectoryQuery::FindLogin { login } => {
+                LoginPattern::from_template(&self.filter_template)
+                    .map(|spelling| (spelling, *login))
+            }
+            DirectoryQuery::FindUser { .. } | DirectoryQuery::FindGroups { .. } => None,
+        };
+        // Groups may list their members by `uid`.
+        let is_for_groups = matches!(request, DirectoryQuery::FindGroups { .. });
+        let attribute = if is_for_groups { Some("uid") } else { self.login_attribute.as_deref() };
+        let required = attribute.or(spelling.as_ref().map(|(spelling, _)| spelling.attribute));
+        let mut search = ldap
+            .with_search_options(options)
+            .streaming_search(
+                &self.base_dn,
+                Scope::Subtree,
+                filter,
+                vec![required.unwrap_or("1.1")],
+            )
+            .await?;
+        let mut names = Vec::new();
+        while let Some(entry) = search.next().await? {
+            if entry.is_ref() || entry.is_intermediate() {
+                continue;
+            }
+            names.push(SearchEntry::construct(entry));
+            if names.len() > 1 {
+                return Ok(Ok(SearchMatch::Several));
+            }
+        }
+        let ended = search.finish().await;
+        Ok(match ended.rc {
+            0 => Ok(match names.pop() {
+                // With an empty DN, servers would accept any password, as an anonymous login.
+                Some(entry) if !entry.dn.trim().is_empty() => match (attribute, spelling) {
+                    (Some(attribute), _) => match single_value(&entry, attribute) {
+                        Ok(value) => SearchMatch::One(entry.dn, Some(value)),
+                        Err(_) if is_for_groups => SearchMatch::One(entry.dn, None),
+                        Err(reason) => SearchMatch::NoMatch(reason),
+                    },
+                    (None, Some((spelling, typed))) => {
+                        let login = spelling.find_login(&entry, typed);
+                        SearchMatch::One(entry.dn, login)
+                    }
+                    (None, None) => SearchMatch::One(entry.dn, None),
+                },
+                Some(_) => {
+                    SearchMatch::NoMatch("the directory's entry for it has no name".to_owned())
+                }
+                None => SearchMatch::NoMatch("the directory has no entry for it".to_owned()),
+            }),
+            4 => Ok(SearchMatch::Several),
+            code => Err(DirectoryError::new(format!("the directory answers {code} to a search"))),
+        })
+    }
+}
+
+/// The one value that an entry must have of an attribute.
+fn single_value(entry: &SearchEntry, attribute: &str) -> Result<String, String> {
+    // Attribute names are case-insensitive.
+    let named = entry.attrs.iter().filter(|(name, _)| name.eq_ignore_ascii_case(attribute));
+    let mut values = named.flat_map(|(_, values)| values);
+    match (values.next(), values.next()) {
+        (Some(value), None) => Ok(value.clone()),
+        (Some(_), Some(_)) => {
+            Err(format!("the directory's entry for it has several values of {attribute}"))
+        }
+        (None, _) => Err(format!("the directory's entry for it has no {attribute}")),
+    }
+}
+
+/// The common names of the groups below a DN that an entry is in, by its own DN or, as in RFC 2307,
+/// by its `uid`. The outer error is that of the connection.
+async fn find_groups(
+    mut ldap: Ldap,
+    base: &str,
+    entry: &str,
+    uid: Option<&str>,
+    timeout: Duration,
+) -> Result<Result<Vec<String>, DirectoryError>, LdapError> {
+    let entry = ldap_escape(entry);
+    let by_uid = uid.map_or_else(String::new, |uid| format!("(memberUid={})", ldap_escape(uid)));
+    let filter = format!("(|(member={entry})(uniqueMember={entry}){by_uid})");
+    let seconds = i32::try_from(timeout.as_secs()).unwrap_or(i32::MAX).max(1);
+    let options = SearchOptions::new().deref(DerefAliases::Never).timelimit(seconds);
+    let found = ldap.with_search_options(options).search(base, Scope::Subtree, &filter, ["1.1"]);
+    let SearchResult(entries, ended) = found.await?;
+    if ended.rc != 0 {
+        let reason = format!("the directory answers {} to a search for groups", ended.rc);
+        return Ok(Err(DirectoryError::new(reason)));
+    }
+    let entries = entries.into_iter().filter(|entry| !entry.is_ref() && !entry.is_intermediate());
+    Ok(Ok(entries.filter_map(|entry| common_name(&SearchEntry::construct(entry).dn)).collect()))
+}
+
+/// The result code of a login with name and password.
+async fn bind(mut ldap: Ldap, name: &str, password: &str) -> Result<u32, LdapError> {
+    Ok(ldap.simple_bind(name, password).await?.rc)
+}
+
+/// The context of a query to one server.
+struct QueryContext<'a> {
+    outbound: &'a OutboundClient,
+    pool: &'a ConnectionPool,
+    key: PoolKey,
+    timeout: Duration,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logins_are_escaped_and_invalid_filters_refused() {
+        let template = "(&(objectClass=posixAccount)(uid=%s))";
+        assert_eq!(validate_template(template, false), None);
+        let either = compact_filter(" (|\r\n  (uid=%s)\n  ( mail=%s a )\n)\n");
+        assert_eq!(validate_template(&either, true), None);
+        assert_eq!(login_filter(&either, "x"), "(|(uid=x)(mail=x a ))");
+        for (login, escaped) in [
+            ("alice", "alice"),
+            ("*", "\\2a"),
+            ("a)(uid=*", "a\\29\\28uid=\\2a"),
+            ("a\\2a", "a\\5c2a"),
+            ("\0", "\\00"),
+            ("ümlaut", "ümlaut"),
+            ("%s", "%s"),
+        ] {
+            let expected = format!("(&(objectClass=posixAccount)(uid={escaped}))");
+            assert_eq!(login_filter(template, login), expected, "{login:?}");
+            assert!(parse_filter(expected).is_ok(), "{login:?}");
+        }
+        let mail = "(&(objectClass=person)(mail=%s@example.org))";
+        assert_eq!(
+            attribute_filter(mail, "uid", "a*"),
+            "(&(&(objectClass=person)(mail=*@example.org))(uid=a\\2a))"
+        );
+        for attribute in ["uid", "sAMAccountName", "x-login", "1.2.840.113556.1.4.221"] {
+            assert_eq!(validate_login_attribute(mail, attribute), None, "{attribute}");
+        }
+        for bad in ["", "u id", "uid)(x", "-uid", "uid;binary", "ü"] {
+            assert!(validate_login_attribute(mail, bad).is_some(), "{bad}");
+        }
+        for bad in ["", "(uid=x)", "(|(uid=%s)(cn=%s))", "uid=%s)", "(uid=%s", "%s(", "(%s"] {
+            assert!(validate_template(bad, false).is_some(), "{bad}");
+        }
+    }
+}
