@@ -6,7 +6,7 @@
 //! - [`process`]: real nodes as child processes, and faults for them; [`drill`]: the tests with
 //!   them, and the report
 //! - [`sim`]: whole clusters in one thread, with simulated network, disks and time
-//! - [`rng`]: the seed of every run; `poll`: waits for a condition
+//! - [`rng`]: the seed of every run
 //!
 //! A *drill* injects faults into real processes, a *simulation* into simulated ones. A *trial* is
 //! one fault and the recovery from it. A verdict is *valid*, *invalid* (an invariant was violated)
@@ -16,7 +16,6 @@ pub mod checker;
 pub mod drill;
 pub mod history;
 pub mod node_client;
-mod poll;
 pub mod process;
 pub mod retrying_load;
 pub mod rng;

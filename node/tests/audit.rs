@@ -10,19 +10,19 @@ mod in_process;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave::clock::SystemClock;
-use conclave::config::Config;
-use conclave::jobs;
-use conclave::join::join;
-use conclave::peer_service::{PeerService, SERVICE_AUDIT};
-use conclave::running_node::RunningNode;
-use conclave::seed::{Seed, SeedRole};
 use conclave_api_core::audit::{SpoolError, SpoolReader};
+use conclave_common::clock::SystemClock;
 use conclave_domain::audit::{AuditTexts, ChainVerifier};
 use conclave_domain::command::{self, Actor, Envelope, codec};
 use conclave_domain::records::RequestId;
 use conclave_domain::time::{Clock, Timestamp};
 use conclave_raft::{PeerIdentity, PeerKind, Service};
+use conclave_server::cluster::join::join;
+use conclave_server::cluster::peer_service::{PeerService, SERVICE_AUDIT};
+use conclave_server::config::Config;
+use conclave_server::jobs;
+use conclave_server::membership::seed::{Seed, SeedRole};
+use conclave_server::running_node::RunningNode;
 
 use self::in_process::{issue_seed, record, start_single_node, wait_until, write_config};
 

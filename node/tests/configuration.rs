@@ -8,9 +8,9 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use conclave::config::environment::ServerEnvironment;
-use conclave::config::{Config, ConfigError, LoadPurpose};
-use conclave::seed::Seed;
+use conclave_server::config::environment::ServerEnvironment;
+use conclave_server::config::{Config, ConfigError, LoadPurpose};
+use conclave_server::membership::seed::Seed;
 use proptest::prelude::*;
 
 const SAMPLE: &str = include_str!("../deploy/conclave.toml");
@@ -373,7 +373,7 @@ fn unseal_section_with_missing_or_unneeded_keys_is_refused() {
 
 #[test]
 fn reload_knows_every_key_of_the_sample() {
-    let known = conclave::config::key_names(&parse(SAMPLE).unwrap());
+    let known = conclave_server::config::key_names(&parse(SAMPLE).unwrap());
     let mut section = "";
     for line in SAMPLE.lines() {
         if let Some(header) = line.strip_prefix('[') {
@@ -476,10 +476,10 @@ proptest! {
 
     #[test]
     fn no_text_makes_a_conjurrc_or_netrc_panic(text in DOTFILE_PATTERN) {
-        drop(conclave::client::conjurrc::Conjurrc::parse(&text));
+        drop(conclave_client::conjurrc::Conjurrc::parse(&text));
         let machines = ["https://h/authn".to_owned()];
-        drop(conclave::client::netrc::find(&text, &machines));
-        let without = conclave::client::netrc::remove_entries(&text, &machines);
+        drop(conclave_client::netrc::find(&text, &machines));
+        let without = conclave_client::netrc::remove_entries(&text, &machines);
         prop_assert!(without.len() <= text.len());
     }
 }

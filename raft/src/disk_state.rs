@@ -6,10 +6,10 @@ use conclave_storage::marker::{DiskCheck, DiskState, LogProgress, StorageId};
 use conclave_storage::{LogStore, StorageError};
 
 use crate::adapter::convert;
+use crate::codec::{WireReader, WireWriter};
 use crate::transport::AdmissionError;
 use crate::types::{EngineLogId, to_log_index};
 use crate::wire::DecodeError;
-use crate::wire::codec::{WireReader, WireWriter};
 
 const VERSION: u8 = 1;
 

@@ -31,6 +31,7 @@
 
 mod adapter;
 mod clock;
+mod codec;
 pub mod config;
 mod confirmation;
 mod crash_detection;
@@ -79,7 +80,7 @@ pub use members::{MemberList, Members};
 pub use node::{CommandCheck, Leadership};
 pub use node_info::{KnownMember, NodeInfo, NodeRole};
 pub use reinitialize::{INDEX_GAP, reinitialize};
-pub use service::{SERVICE_JOIN, Service, ServiceError};
+pub use service::{Service, ServiceError};
 pub use start::{NodeParts, StartError};
 pub use status::{MemberStatus, NodeState, NodeStatus};
 pub use transport::{
@@ -88,4 +89,5 @@ pub use transport::{
     TlsMaterial, Transport, join_call,
 };
 pub use waiting::CommittedCommand;
+pub use wire::SERVICE_JOIN;
 pub use wire::Versions;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::wire::codec::{DecodeError, WireReader, WireWriter};
+use crate::codec::{DecodeError, WireReader, WireWriter};
 
 /// The role a member is meant to have. A future voter replicates as a follower until it is promoted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -26,11 +26,12 @@ use crate::disk_state;
 use crate::members::MemberList;
 use crate::node::RaftNode;
 use crate::runtime::run_blocking;
-use crate::service::{SERVICE_CONFIRM_TERM, SERVICE_JOIN};
+use crate::service::SERVICE_CONFIRM_TERM;
 use crate::transport::{
     AdmissionError, Lane, PeerIdentity, PeerKind, PeerServer, Pipe, RefusedOperation, RefusedPeer,
 };
 use crate::types::{EngineVote, TypeConfig, to_log_index};
+use crate::wire::SERVICE_JOIN;
 use crate::wire::latest::{
     Append, AppendReply, Refusal, Request, Response, SnapshotFrame, Vote, VoteRequest,
 };

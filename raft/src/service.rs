@@ -5,8 +5,6 @@ use futures::future::BoxFuture;
 
 use crate::transport::peer::{PeerIdentity, RefusedPeer};
 
-/// The only kind of call that a joining node may make.
-pub const SERVICE_JOIN: u8 = 1;
 /// The kind that this crate answers itself; see `confirmation`. Earlier versions refuse it.
 pub(crate) const SERVICE_CONFIRM_TERM: u8 = u8::MAX;
 
@@ -18,7 +16,7 @@ pub struct ServiceError(pub String);
 /// Answers node-level calls.
 pub trait Service: Send + Sync + 'static {
     /// Handles one call. The identity `from` is verified; the service must check what it may do (a
-    /// joining node can only call [`SERVICE_JOIN`]).
+    /// joining node can only call [`crate::SERVICE_JOIN`]).
     fn call(
         &self,
         from: PeerIdentity,

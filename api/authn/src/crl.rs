@@ -24,7 +24,7 @@ pub(crate) fn newest_first(mut lists: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
 }
 
 /// When the first CRL expires, in seconds since 1970. CRLs that a newer one replaces do not count.
-pub fn expires_at(newest_first: &[Vec<u8>]) -> Option<i64> {
+pub(crate) fn expires_at(newest_first: &[Vec<u8>]) -> Option<i64> {
     let mut seen = std::collections::BTreeSet::new();
     let lists =
         newest_first.iter().filter_map(|list| CertificateRevocationList::from_der(list).ok());

@@ -33,7 +33,7 @@ const CURVE_ALGORITHMS: [(&str, &str, Algorithm); 3] = [
 ];
 
 /// The claims of a token.
-pub type Claims = Map<String, Value>;
+pub(crate) type Claims = Map<String, Value>;
 
 /// Why a token is not valid. The text starts with its code.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -56,7 +56,7 @@ pub(crate) enum SourceKind {
 
 /// Where an issuer's keys or other documents are fetched.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct KeySource {
+pub(crate) struct KeySource {
     pub(crate) uri: String,
     pub(crate) kind: SourceKind,
     /// The CA certificates for the server's certificate; `None` for those of the system.

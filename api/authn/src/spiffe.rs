@@ -16,7 +16,7 @@ const REFRESH_MIN: Duration = Duration::from_mins(1);
 const REFRESH_MAX: Duration = Duration::from_hours(1);
 
 /// The certificates and keys of a trust domain.
-pub struct TrustBundle {
+pub(crate) struct TrustBundle {
     /// CA certificates for its workloads, in DER.
     pub(crate) authorities: Vec<Vec<u8>>,
     /// Keys of its tokens.

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use conclave::admin::client as admin;
-use conclave::admin::protocol::Request as AdminRequest;
 use conclave::dev::DevCluster;
+use conclave_server::admin::client as admin;
+use conclave_server::admin::protocol::Request as AdminRequest;
 use futures::future::try_join_all;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};

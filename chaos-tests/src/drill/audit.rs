@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use conclave::admin::client::send;
-use conclave::admin::protocol::{AuditPage, Request, Response};
+use conclave_server::admin::client::send;
+use conclave_server::admin::protocol::{AuditPage, Request, Response};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bytes::Bytes;
-use conclave::admin::client as admin;
-use conclave::admin::protocol::Request;
 use conclave_domain::digest::hex;
+use conclave_server::admin::client as admin;
+use conclave_server::admin::protocol::Request;
 use futures::{StreamExt as _, stream};
 use http::{Method, StatusCode};
 
@@ -72,7 +72,7 @@ pub(super) async fn run(
         admin::send(&data, &Request::Snapshot).await?;
         // Beside the data, where it is searched, too.
         let backup = cluster.nodes[position].spec.folder.join("canary.backup");
-        conclave::backup::create(&data, &backup, |_, _| {}).await?;
+        conclave_server::backup::create(&data, &backup, |_, _| {}).await?;
         let metrics = Asked::new(Method::GET, "/metrics", Bytes::new());
         let metrics = client.request(cluster.admin.authorize(metrics)).await;
         let metrics = metrics.map_err(|error| HarnessError(format!("metrics: {error}")))?;

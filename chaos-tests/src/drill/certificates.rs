@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use conclave::admin::client::send;
-use conclave::admin::protocol::{Request, Response};
-use conclave::certificates::inventory::CertificateInfo;
+use conclave_server::admin::client::send;
+use conclave_server::admin::protocol::{Request, Response};
+use conclave_server::cluster_ca::inventory::CertificateInfo;
 use futures::future::join_all;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -20,9 +20,9 @@ use super::results::Percentiles;
 use super::steps::{DrillOptions, finish};
 use crate::checker::Violation;
 use crate::node_client::{Identity, NodeClient, RequestError};
-use crate::poll::poll_until;
 use crate::process::cluster::{Cluster, ClusterConfig};
 use crate::process::command::HarnessError;
+use crate::process::poll::poll_until;
 use crate::rng::Rng;
 
 /// What is rotated, in turn.

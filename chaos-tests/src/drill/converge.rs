@@ -11,10 +11,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave::admin::client::send;
-use conclave::admin::protocol::Request;
-use conclave::exit::Exit;
-use conclave::seed::SeedRole;
+use conclave_common::exit::Exit;
+use conclave_server::admin::client::send;
+use conclave_server::admin::protocol::Request;
+use conclave_server::membership::seed::SeedRole;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -7,7 +7,7 @@ use aws_lc_rs::signature::{KeyPair as _, RSA_PKCS1_SHA256, RsaKeyPair};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use conclave::clock::SystemClock;
+use conclave_common::clock::SystemClock;
 use conclave_domain::time::Clock as _;
 use http::Method;
 use serde_json::json;

@@ -10,8 +10,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave::admin::client::send;
-use conclave::admin::protocol::{AdminStatus, Request};
+use conclave_server::admin::client::send;
+use conclave_server::admin::protocol::{AdminStatus, Request};
 use http::StatusCode;
 use rustix::process::Signal;
 use tokio::time::{Instant, sleep};

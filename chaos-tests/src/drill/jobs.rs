@@ -8,10 +8,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use conclave::admin::client::send;
-use conclave::admin::protocol::{AdminStatus, PrivateText, Request, Response};
-use conclave::certificates::inventory::CertificateInfo;
-use conclave::seed::SeedRole;
+use conclave_server::admin::client::send;
+use conclave_server::admin::protocol::{AdminStatus, PrivateText, Request, Response};
+use conclave_server::cluster_ca::inventory::CertificateInfo;
+use conclave_server::membership::seed::SeedRole;
 use tokio::time::sleep;
 
 use super::certificates::{certificate_rows, newest_generation, wait_rotated};
@@ -22,12 +22,12 @@ use super::results::{JobResult, Percentiles};
 use super::steps::{DrillOptions, RECOVERY_TIMEOUT, finish, secret_names, verify};
 use super::upgrade::load_config;
 use crate::checker::Violation;
-use crate::poll::poll_until;
 use crate::process::balancer::Balancer;
 use crate::process::ca::CertificateAuthority;
 use crate::process::cluster::{Cluster, HEALTH_TIMEOUT, join_cluster, run_conclave};
 use crate::process::command::HarnessError;
 use crate::process::node::Program;
+use crate::process::poll::poll_until;
 use crate::retrying_load::{RequestRecord, RequestStats, RetryingLoad};
 use crate::rng::Rng;
 use crate::workload::{RunClock, secrets_needed};

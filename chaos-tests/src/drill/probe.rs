@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use conclave::admin::protocol::AdminStatus;
+use conclave_server::admin::protocol::AdminStatus;
 use futures::future::join_all;
 use http::StatusCode;
 use tokio::task::JoinHandle;

@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave::admin::protocol::AdminStatus;
-use futures::StreamExt as _;
-use futures::stream;
+use conclave_server::admin::protocol::AdminStatus;
+use futures::{StreamExt as _, stream};
 use http::StatusCode;
 
 use super::report::{DrillReport, Verdict};

@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave::admin::client::send;
-use conclave::admin::protocol::{AdminStatus, Request};
 use conclave_domain::feature_level;
+use conclave_server::admin::client::send;
+use conclave_server::admin::protocol::{AdminStatus, Request};
 use tokio::time::{Instant, sleep};
 
 use super::probe::{FollowerProbe, TermMonitor};

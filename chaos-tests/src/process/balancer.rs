@@ -12,7 +12,7 @@ use tokio::net::UnixStream;
 use tokio::process::Child;
 
 use super::command::{HarnessError, child_command};
-use crate::poll::poll_until;
+use super::poll::poll_until;
 
 /// The configuration for operators.
 const HAPROXY_CONFIG: &str = include_str!("../../../node/deploy/haproxy/voters.cfg");

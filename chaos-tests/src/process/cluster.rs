@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave::admin::client as admin;
-use conclave::admin::protocol::AdminStatus;
-use conclave::node_dir::NodeDir;
-use conclave::seed::SeedRole;
+use conclave_server::admin::client as admin;
+use conclave_server::admin::protocol::AdminStatus;
+use conclave_server::data_dir::NodeDir;
+use conclave_server::membership::seed::SeedRole;
 use futures::future::join_all;
 use rustix::process::Signal;
 use rustls_pki_types::pem::PemObject as _;

@@ -29,8 +29,8 @@ impl From<conclave_toolbox::MissingTool> for HarnessError {
     }
 }
 
-impl From<conclave::exit::Failure> for HarnessError {
-    fn from(failure: conclave::exit::Failure) -> Self {
+impl From<conclave_common::exit::Failure> for HarnessError {
+    fn from(failure: conclave_common::exit::Failure) -> Self {
         Self(failure.to_string())
     }
 }

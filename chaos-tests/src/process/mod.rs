@@ -20,4 +20,5 @@ pub mod disk;
 pub mod ldap_server;
 pub mod network;
 pub mod node;
+pub(crate) mod poll;
 mod setup;

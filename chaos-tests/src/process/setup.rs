@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
 
-use conclave::admin::client as admin;
-use conclave::admin::protocol::Request;
-use conclave::seed::SeedRole;
+use conclave_server::admin::client as admin;
+use conclave_server::admin::protocol::Request;
+use conclave_server::membership::seed::SeedRole;
 
 use super::command::HarnessError;
 use super::node::{API_PORT, DiskDelay, NodeSpec, PEER_PORT, Program};

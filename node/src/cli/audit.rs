@@ -7,18 +7,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use conclave_client::output::{OutputFormat, check_write, print, print_note};
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_common::text::Text;
 use conclave_domain::audit::{AuditChainError, AuditCheckpoint, AuditRecord, ChainVerifier};
 use conclave_domain::digest::unhex;
+use conclave_server::admin::client;
+use conclave_server::audit::export::{self, VerifiedChain};
 use conclave_storage::seal::is_checkpoint_signed;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::config_arg::ConfigArg;
-use super::output::{OutputFormat, check_write, print, print_note};
-use crate::admin::client;
-use crate::audit_export::{self, VerifiedChain};
-use crate::exit::{Context, Exit, Failure};
-use crate::text::Text;
 
 /// How often `tail --follow` checks for new records.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
@@ -164,10 +164,10 @@ fn verify_file(
 ) -> Result<Result<VerifiedChain, AuditChainError>, Failure> {
     let what = path.display();
     let verified = if path == Path::new("-") {
-        audit_export::verify(std::io::stdin().lock().lines(), trusted)
+        export::verify(std::io::stdin().lock().lines(), trusted)
     } else {
         let file = File::open(path).context(Exit::Configuration, &what)?;
-        audit_export::verify(BufReader::new(file).lines(), trusted)
+        export::verify(BufReader::new(file).lines(), trusted)
     };
     verified.context(Exit::Configuration, &what)
 }
@@ -237,12 +237,12 @@ async fn export(args: ExportArgs) -> Result<(), Failure> {
     let mut page = client::audit_page(&data, 0).await?;
     // The signature covers the head at the first page, so leave out records that arrive later.
     let (head, end) = (page.head, page.end.clone());
-    write(&audit_export::header_line(&page.cluster_id, &page.key, head.first, &head.base))?;
+    write(&export::header_line(&page.cluster_id, &page.key, head.first, &head.base))?;
     let mut next = head.first;
     while next <= head.last {
         let before = next;
         for (number, record) in page.records.iter().filter(|(number, _)| *number <= head.last) {
-            write(&audit_export::record_line(*number, record))?;
+            write(&export::record_line(*number, record))?;
             next = number + 1;
         }
         if next == before {
@@ -314,7 +314,7 @@ fn show(number: u64, record: &AuditRecord, output: OutputFormat) -> Result<(), F
     let (node, sequence) = record.origin();
     let record = &AuditRecord { node, sequence, ..record.clone() };
     if matches!(output, OutputFormat::Json) {
-        return print(audit_export::record_line(number, record));
+        return print(export::record_line(number, record));
     }
     let value: Value = serde_json::from_str(&record.text).unwrap_or_default();
     let text = |field: &str| value[field].as_str().unwrap_or_default().to_owned();

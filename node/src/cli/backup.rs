@@ -4,20 +4,20 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use conclave_client::input;
+use conclave_client::output::{OutputFormat, print_note};
+use conclave_client::progress::Progress;
+use conclave_common::exit::{Exit, Failure};
+use conclave_common::text::Text;
+use conclave_server::backup::{self, BackupInfo};
+use conclave_server::config::Config;
+use conclave_server::setup::restore;
+use conclave_server::unseal::{BackupKeySource, SealConfig, backup_master_key};
 use conclave_storage::seal::{MasterKey, Secret};
 use serde_json::json;
 
 use super::config_arg::ConfigArg;
-use super::output::{OutputFormat, print_note};
-use super::progress::Progress;
 use super::unseal::PassphraseArg;
-use crate::backup::{self, BackupInfo};
-use crate::client::input;
-use crate::config::Config;
-use crate::exit::{Exit, Failure};
-use crate::restore;
-use crate::text::Text;
-use crate::unseal::{BackupKeySource, SealConfig, backup_master_key};
 
 /// What the operator does with backups.
 #[derive(Debug, Subcommand)]

@@ -5,21 +5,21 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use conclave_client::cas::{self, CaArgs, CaImportArgs};
+use conclave_client::certificates::{self, BindingArgs, IssuedArgs, RevokeArgs};
+use conclave_client::follow::{FollowArgs, follow};
+use conclave_client::output::OutputFormat;
+use conclave_client::print_key_token;
+use conclave_client::x509_files::X509File;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_common::text::Text;
 use conclave_domain::cluster_ca::{CLUSTER_CA, CLUSTER_CERT, ROOT_CA};
+use conclave_server::admin::client;
+use conclave_server::admin::protocol::{PrivateText, Request, Response};
+use conclave_server::cluster_ca::inventory::{CertificateInfo, ClockOffset};
 use serde_json::json;
 
 use super::config_arg::ConfigArg;
-use super::output::OutputFormat;
-use crate::admin::client;
-use crate::admin::protocol::{PrivateText, Request, Response};
-use crate::certificates::inventory::{CertificateInfo, ClockOffset};
-use crate::client::cas::{self, CaArgs, CaImportArgs};
-use crate::client::certificates::{self, BindingArgs, IssuedArgs, RevokeArgs};
-use crate::client::follow::{FollowArgs, follow};
-use crate::client::print_key_token;
-use crate::client::x509_files::X509File;
-use crate::exit::{Context, Exit, Failure};
-use crate::text::Text;
 
 /// The exit code of `cert list` when a certificate expires soon, or cannot be renewed.
 const EXPIRES_SOON: u8 = 2;

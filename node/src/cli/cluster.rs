@@ -6,21 +6,22 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use conclave_client::input;
+use conclave_client::output::{OutputFormat, print_note, refuse_journal};
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_common::text::Text;
 use conclave_policy::parse_range;
+use conclave_server::admin::client;
+use conclave_server::admin::protocol::{AdminStatus, MemberStatus, Request, Response};
+use conclave_server::cluster::join;
+use conclave_server::config::validate_node_name;
+use conclave_server::membership::seed::{Seed, SeedRole};
+use conclave_server::setup::{bootstrap, recover};
 use serde_json::json;
 
 use super::cluster_history;
 use super::config_arg::ConfigArg;
-use super::output::{OutputFormat, print_note, refuse_journal};
 use super::unseal::PassphraseArg;
-use crate::admin::client;
-use crate::admin::protocol::{AdminStatus, MemberStatus, Request, Response};
-use crate::client::input;
-use crate::config::validate_node_name;
-use crate::exit::{Context, Exit, Failure};
-use crate::seed::{Seed, SeedRole};
-use crate::text::Text;
-use crate::{bootstrap, join, recover};
 
 /// What the operator does with a cluster.
 #[derive(Debug, Subcommand)]

@@ -1,15 +1,16 @@
 //! `conclave cluster history`: the last day of the cluster, as one node saw it.
 
+use conclave_client::api::parse_response;
+use conclave_client::output::OutputFormat;
+use conclave_client::session;
+use conclave_common::exit::Failure;
+use conclave_common::text::Text;
+use conclave_server::admin::client;
+use conclave_server::admin::cluster_history::ClusterHistory;
+use conclave_server::admin::protocol::{Request, Response};
+use conclave_server::config::environment;
+
 use super::config_arg::ConfigArg;
-use super::output::OutputFormat;
-use crate::admin::client;
-use crate::admin::protocol::{Request, Response};
-use crate::client::api::parse_response;
-use crate::client::session;
-use crate::config::environment;
-use crate::exit::Failure;
-use crate::monitor::history::ClusterHistory;
-use crate::text::Text;
 
 pub(super) async fn show(config: &ConfigArg, output: OutputFormat) -> Result<(), Failure> {
     let history = if config.config.is_some() || environment::config_file().is_some() {

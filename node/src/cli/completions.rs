@@ -1,9 +1,8 @@
 //! `conclave completions`: completion scripts for shells, generated from the commands.
 
 use clap::{Args, Command, ValueEnum};
-
-use super::output::print_bytes;
-use crate::exit::Failure;
+use conclave_client::output::print_bytes;
+use conclave_common::exit::Failure;
 
 pub(super) const EXAMPLES: &str = "\
 The packages install these scripts. Without a package, for the current shell:

@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use conclave_client::output::{OutputFormat, print_note};
+use conclave_common::exit::Failure;
+use conclave_common::text::Text;
+use conclave_server::admin::client;
+use conclave_server::admin::protocol::{Request, Response};
+use conclave_server::config::{ConfigChange, ReloadResult, upgrade_notes};
 use serde_json::json;
 
 use super::config_arg::ConfigArg;
-use super::output::{OutputFormat, print_note};
-use crate::admin::client;
-use crate::admin::protocol::{Request, Response};
-use crate::config::{ConfigChange, ReloadResult, upgrade_notes};
-use crate::exit::Failure;
-use crate::text::Text;
 
 /// What the operator does with a configuration.
 #[derive(Debug, Subcommand)]

@@ -3,10 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
-
-use crate::config::{Config, LoadPurpose, environment};
-use crate::exit::{Exit, Failure};
-use crate::reload;
+use conclave_common::exit::{Exit, Failure};
+use conclave_server::config::{Config, LoadPurpose, environment};
+use conclave_server::operations::reload;
 
 /// The option `--config`.
 #[derive(Debug, Args)]

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 
 use clap::Args;
+use conclave_client::output::{OutputFormat, print, print_note};
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_common::text::Text;
+use conclave_server::admin::client;
+use conclave_server::operations::history::{HistoryFilter, HistoryItem};
 use serde_json::Value;
 
 use super::config_arg::ConfigArg;
-use super::output::{OutputFormat, print, print_note};
-use crate::admin::client;
-use crate::exit::{Context, Exit, Failure};
-use crate::history::{HistoryFilter, HistoryItem};
-use crate::text::Text;
 
 /// Arguments of `history`.
 #[derive(Debug, Args)]

@@ -1,14 +1,14 @@
 //! `conclave keys …`: manages the data keys that encrypt secret values, and a node's master key.
 
 use clap::{Args, Subcommand};
+use conclave_client::output::OutputFormat;
+use conclave_common::exit::Failure;
+use conclave_common::text::Text;
+use conclave_server::admin::client;
+use conclave_server::admin::protocol::{KeysStatus, Request, Response};
 
 use super::config_arg::ConfigArg;
-use super::output::OutputFormat;
 use super::unseal::PassphraseArg;
-use crate::admin::client;
-use crate::admin::protocol::{KeysStatus, Request, Response};
-use crate::exit::Failure;
-use crate::text::Text;
 
 /// What the operator does with data keys.
 #[derive(Debug, Subcommand)]

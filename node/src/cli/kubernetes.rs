@@ -1,12 +1,12 @@
 //! `conclave kubernetes …`: the commands with which the pods of the Helm chart form a cluster.
 
 use clap::{Args, Subcommand};
+use conclave_common::exit::{Exit, Failure};
+use conclave_server::process::shutdown::watch_stop_signals;
+use conclave_server::process::telemetry;
 
 use super::config_arg::ConfigArg;
-use crate::exit::{Exit, Failure};
 use crate::kubernetes::{SeedSecret, issue_seeds, set_up};
-use crate::shutdown::watch_stop_signals;
-use crate::telemetry;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KubernetesCommand {

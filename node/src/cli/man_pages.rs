@@ -6,10 +6,9 @@ use std::{fs, io};
 use clap::{Args, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
+use conclave_client::output::OutputFormat;
+use conclave_common::exit::{Context, Exit, Failure};
 use serde_json::json;
-
-use super::output::OutputFormat;
-use crate::exit::{Context, Exit, Failure};
 
 const SAMPLE: &str = include_str!("../../deploy/conclave.toml");
 const SOURCE: &str = concat!("conclave-", env!("CARGO_PKG_VERSION"));

@@ -12,8 +12,6 @@ pub mod history;
 pub mod keys;
 mod kubernetes;
 mod man_pages;
-pub mod output;
-pub(crate) mod progress;
 pub mod unseal;
 mod version;
 
@@ -22,12 +20,14 @@ use std::path::PathBuf;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, CommandFactory, Parser, Subcommand};
+use conclave_client as client;
+use conclave_client::output::OutputFormat;
+use conclave_client::output::print_note;
+use conclave_common::exit::{EXIT_CODES, Exit, Failure};
+use conclave_common::text::Text;
+use conclave_server::runtime::lifecycle;
 
-use crate::client;
 use crate::dev;
-use crate::exit::{EXIT_CODES, Exit, Failure};
-use crate::lifecycle;
-use crate::text::Text;
 use audit::AuditCommand;
 use backup::{BackupCommand, RestoreArgs};
 use cert::CertCommand;
@@ -36,7 +36,6 @@ use config::ConfigCommand;
 use config_arg::ConfigArg;
 use history::HistoryArgs;
 use keys::KeysCommand;
-use output::OutputFormat;
 use unseal::UnsealArgs;
 
 /// The arguments of `conclave`.
@@ -415,8 +414,8 @@ pub fn fail(output: OutputFormat, failure: &Failure) -> std::process::ExitCode {
     match output {
         // The reader of the output has gone, which is not worth a message.
         _ if failure.exit == Exit::BrokenPipe => {}
-        OutputFormat::Text => output::print_note(Text::document(&format!("conclave: {failure}"))),
-        OutputFormat::Json => output::print_note(Text::line(serde_json::json!({
+        OutputFormat::Text => print_note(Text::document(&format!("conclave: {failure}"))),
+        OutputFormat::Json => print_note(Text::line(serde_json::json!({
             "error": { "exit": failure.exit as u8, "message": failure.message }
         }))),
     }

@@ -3,17 +3,17 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use conclave_client::input;
+use conclave_client::output::OutputFormat;
+use conclave_common::exit::Failure;
+use conclave_server::admin::client;
+use conclave_server::admin::protocol::{PrivateText, Request, Response};
+use conclave_server::config::{Config, SecretSource};
 use conclave_storage::seal::Secret;
 use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::config_arg::ConfigArg;
-use super::output::OutputFormat;
-use crate::admin::client;
-use crate::admin::protocol::{PrivateText, Request, Response};
-use crate::client::input;
-use crate::config::{Config, SecretSource};
-use crate::exit::Failure;
 
 /// Arguments of `unseal`.
 #[derive(Debug, Args)]
@@ -96,7 +96,7 @@ impl PassphraseArg {
             }
         };
         let text = std::str::from_utf8(secret.expose_secret()).map_err(|_| {
-            Failure::new(crate::exit::Exit::Configuration, "the secret is not UTF-8 text")
+            Failure::new(conclave_common::exit::Exit::Configuration, "the secret is not UTF-8 text")
         })?;
         Ok(Some(PrivateText::new(text.to_owned())))
     }

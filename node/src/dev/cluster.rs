@@ -8,6 +8,12 @@ use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use conclave_client::settings::replace_private_file;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_common::text::Text;
+use conclave_server::admin::client as admin;
+use conclave_server::admin::protocol::{AdminStatus, Request, StateHash};
+use conclave_server::membership::seed::SeedRole;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -15,12 +21,6 @@ use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::layout::{Layout, NodeLayout, RaftTiming, create_private_dir, free_addresses};
-use crate::admin::client as admin;
-use crate::admin::protocol::{AdminStatus, Request, StateHash};
-use crate::client::settings::replace_private_file;
-use crate::exit::{Context, Exit, Failure};
-use crate::seed::SeedRole;
-use crate::text::Text;
 
 /// Time limit from the start of a node to its first response.
 const START_DEADLINE: Duration = Duration::from_secs(30);
@@ -236,13 +236,14 @@ impl DevCluster {
         let account = self.account.clone();
         let args = ["cluster", "init", "--output", "json", "--account", &account, "--config"];
         let out = self.run_command(0, &args, &[self.nodes[0].layout.config()]).await?;
-        let founded: crate::bootstrap::InitResult =
+        let founded: conclave_server::setup::bootstrap::InitResult =
             serde_json::from_slice(&out).context(Exit::Failed, "output of `cluster init`")?;
         let key = founded
             .account
             .map(|account| account.api_key)
             .ok_or_else(|| Failure::new(Exit::Failed, "`cluster init` created no account"))?;
-        let root = crate::node_dir::NodeDir::new(&self.nodes[0].layout.data()).root_certificate();
+        let root = conclave_server::data_dir::NodeDir::new(&self.nodes[0].layout.data())
+            .root_certificate();
         std::fs::copy(root, self.cert_file()).context(Exit::Failed, "root certificate")?;
         self.admin_key.clone_from(&key);
         let mut layout = self.layout();

@@ -9,6 +9,13 @@ use std::path::PathBuf;
 use std::process::{ExitCode, ExitStatus};
 use std::time::Duration;
 
+use conclave_client::api::{HttpsClient, TrustedRoots};
+use conclave_client::output::{OutputFormat, print, print_document, print_note};
+use conclave_client::settings::replace_private_file;
+use conclave_common::clock::monotonic;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_common::text::Text;
+use conclave_server::config::environment;
 use reqwest::Method;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -16,13 +23,6 @@ use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 use super::cluster::{ClusterOptions, DevCluster, NodeSnapshot, Reexec};
-use crate::cli::output::{OutputFormat, print, print_document, print_note};
-use crate::client::api::{HttpsClient, TrustedRoots};
-use crate::client::settings::replace_private_file;
-use crate::clock::monotonic;
-use crate::config::environment;
-use crate::exit::{Context, Exit, Failure};
-use crate::text::Text;
 
 /// The policy that is loaded at the first start.
 const SAMPLE_POLICY: &str = include_str!("../../deploy/sample-policy.yml");
@@ -308,7 +308,7 @@ fn welcome_text(
     let account = cluster.account();
     let key = cluster.admin_key();
     let (secret, value) = SAMPLE_SECRET;
-    let escaped = crate::client::api::escape_segment(secret);
+    let escaped = conclave_client::api::escape_segment(secret);
     let program = program_name();
 
     let mut text = format!(

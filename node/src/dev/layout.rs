@@ -4,11 +4,10 @@
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 
+use conclave_client::settings::replace_private_file;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_server::membership::seed::SeedRole;
 use serde::{Deserialize, Serialize};
-
-use crate::client::settings::replace_private_file;
-use crate::exit::{Context, Exit, Failure};
-use crate::seed::SeedRole;
 
 /// Fixed ports for nodes in network namespaces, where this process cannot find free ones.
 const PEER_PORT: u16 = 7443;

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
+use conclave_common::exit::{Exit, Failure};
+use conclave_server::admin::client;
+use conclave_server::admin::protocol::{AdminStatus, Request};
+use conclave_server::membership::seed::{Seed, SeedRole};
 use tokio::time::sleep;
 
 use super::seed_secret::{POLL_EVERY, SeedSecret};
-use crate::admin::client;
-use crate::admin::protocol::{AdminStatus, Request};
-use crate::exit::{Exit, Failure};
-use crate::seed::{Seed, SeedRole};
 
 const SEED_LIFE_S: u32 = 600;
 

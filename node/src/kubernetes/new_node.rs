@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use conclave_common::exit::Failure;
+use conclave_server::cluster::join;
+use conclave_server::config::Config;
+use conclave_server::data_dir::NodeDir;
+use conclave_server::membership::seed::Seed;
+use conclave_server::setup::bootstrap;
 use tokio::time::{sleep, timeout};
 
 use super::seed_secret::{POLL_EVERY, SeedSecret};
-use crate::config::Config;
-use crate::exit::Failure;
-use crate::node_dir::NodeDir;
-use crate::seed::Seed;
-use crate::{bootstrap, join};
 
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(10);
 

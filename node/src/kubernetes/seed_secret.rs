@@ -7,17 +7,16 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use conclave_client::api::{
+    Caller, ClientRequest, HttpsClient, TrustedRoots, escape_segment, parse_response,
+};
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_server::config::environment::KubernetesEnvironment;
+use conclave_server::membership::seed::Seed;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
-
-use crate::client::api::{
-    Caller, ClientRequest, HttpsClient, TrustedRoots, escape_segment, parse_response,
-};
-use crate::config::environment::KubernetesEnvironment;
-use crate::exit::{Context, Exit, Failure};
-use crate::seed::Seed;
 
 /// How often both sides read the Secret.
 pub(super) const POLL_EVERY: Duration = Duration::from_secs(2);

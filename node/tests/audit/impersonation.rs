@@ -6,18 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave::certificates::template::peer_name;
-use conclave::config::Config;
-use conclave::join::{JoinResult, join};
-use conclave::members::known_members;
-use conclave::node_dir::NodeDir;
-use conclave::running_node::RunningNode;
-use conclave::seed::Seed;
-use conclave::{jobs, unseal};
 use conclave_raft::{
     CallError, Identity, Lane, NodeKey, NodeParts, Peer, Priority, Quic, QuicSettings, RaftHandle,
     Tls, TlsMaterial, Transport,
 };
+use conclave_server::cluster::join::{JoinResult, join};
+use conclave_server::cluster_ca::template::peer_name;
+use conclave_server::config::Config;
+use conclave_server::data_dir::NodeDir;
+use conclave_server::jobs;
+use conclave_server::membership::members::known_members;
+use conclave_server::membership::seed::Seed;
+use conclave_server::running_node::RunningNode;
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
@@ -164,7 +164,7 @@ async fn a_stolen_cluster_key_without_a_node_key_is_refused_and_recorded() {
 async fn a_follower_that_asks_for_a_vote_or_appends_is_refused_and_recorded() {
     let scene = Fixture::new().await;
     let disk = tempfile::tempdir().unwrap();
-    let master = unseal::master_key_now(&scene.config).await.unwrap();
+    let master = conclave_server::startup::master_key::master_key_now(&scene.config).await.unwrap();
     let key = NodeDir::new(&scene.config.node.data).node_key(&master).unwrap();
     let (quic, handle) = scene.connect_as_follower(key, disk.path()).await;
     let term = scene.node.core.raft.status().term;

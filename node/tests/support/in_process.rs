@@ -5,13 +5,13 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave::config::Config;
-use conclave::running_node::RunningNode;
-use conclave::seed::{Seed, SeedRole};
-use conclave::seed_service::{self, SeedRequest};
 use conclave_api_core::audit::{Outcome, Record, Severity};
 use conclave_domain::command::Actor;
 use conclave_domain::time::Timestamp;
+use conclave_server::config::Config;
+use conclave_server::membership::seed::{Seed, SeedRole};
+use conclave_server::operations::seeds::{self, SeedRequest};
+use conclave_server::running_node::RunningNode;
 
 /// Waits until a condition is true.
 pub(crate) async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
@@ -68,7 +68,7 @@ pub(crate) async fn issue_seed(node: &Arc<RunningNode>, name: &str, role: SeedRo
         cidr: Vec::new(),
         groups: Vec::new(),
     };
-    seed_service::issue(node, Actor::Node, String::new(), request).await.unwrap()
+    seeds::issue(node, Actor::Node, String::new(), request).await.unwrap()
 }
 
 /// An audit record without meaning.

@@ -18,11 +18,11 @@ use conclave_storage::{Manifest, SnapshotFiles, StateStore};
 use openraft::Snapshot;
 
 use super::convert;
+use crate::codec::len_u32;
 use crate::error::CallError;
 use crate::runtime::run_blocking;
 use crate::transport::{Lane, Peer, Pipe, Transport};
 use crate::types::{EngineSnapshotMeta, EngineVote, TypeConfig};
-use crate::wire::codec::len_u32;
 use crate::wire::latest::{Refusal, SnapshotFrame};
 use crate::wire::{DecodeError, SEND_BUFFER_BYTES, SNAPSHOT_CHUNK_BYTES, transfer_time_max};
 

@@ -6,14 +6,13 @@
 //! that have negotiated it, and convert received messages of the old one. Never edit a released
 //! version: `tests` has its golden bytes.
 
-pub(crate) mod codec;
 #[cfg(test)]
 mod tests;
 pub(crate) mod v1;
 
 use std::time::Duration;
 
-pub use codec::DecodeError;
+pub use crate::codec::DecodeError;
 pub(crate) use v1 as latest;
 
 /// The range of protocol versions that a node supports, inclusive. The handshake of a connection
@@ -45,6 +44,8 @@ impl std::fmt::Display for Versions {
 /// Maximum length of a frame. An append has at most [`APPEND_BYTES_TARGET`] bytes of entries, or a
 /// single longer entry.
 pub const FRAME_BYTES_MAX: usize = 24 * 1024 * 1024;
+/// The only kind of service call that a joining node may make.
+pub const SERVICE_JOIN: u8 = 1;
 /// Maximum length of a command.
 pub const COMMAND_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Bytes of entries that are batched into one append.

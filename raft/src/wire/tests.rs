@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 
-use super::codec::DecodeError;
 use super::v1::*;
+use crate::codec::DecodeError;
 use crate::message_kind::MessageKind;
 use crate::node_info::{KnownMember, NodeInfo, NodeRole};
 

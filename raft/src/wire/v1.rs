@@ -9,7 +9,7 @@
 
 use bytes::Bytes;
 
-use super::codec::{DecodeError, WireReader, WireWriter, len_u32};
+use crate::codec::{DecodeError, WireReader, WireWriter, len_u32};
 use crate::node_info::{KnownMember, NODE_INFO_BYTES_MIN, NodeInfo};
 
 /// The version written by this module.

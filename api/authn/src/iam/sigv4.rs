@@ -59,7 +59,7 @@ const PARTITIONS: [(&str, &str, &str); 6] = [
 
 /// A validated request, as it is sent to STS.
 #[derive(Debug)]
-pub struct SignedRequest {
+pub(super) struct SignedRequest {
     /// The endpoint that it was signed for.
     pub(crate) host: String,
     /// The partition of that endpoint, as in ARNs.

@@ -2,7 +2,7 @@
 
 use conclave_api_core::credentials::access_token::VerifiedToken;
 use conclave_api_core::error::ApiError;
-use conclave_api_core::pki::port::{CaCaller, CaError};
+use conclave_api_core::pki::port::CaCaller;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::settings::ConnectSettings;
 use conclave_domain::pki::records::CaId;

@@ -11,10 +11,10 @@ use crate::drill::report::DrillReport;
 use crate::drill::results::RoutesResult;
 use crate::drill::steps::RECOVERY_TIMEOUT;
 use crate::node_client::Asked;
-use crate::poll::poll_until;
 use crate::process::cluster::Cluster;
 use crate::process::command::HarnessError;
 use crate::process::node::NodeProcess;
+use crate::process::poll::poll_until;
 
 /// Allocations beyond this fail. It also counts memory that is mapped but not used, such as stacks.
 const DATA_BYTES_MAX: u64 = 4 << 30;

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use super::endpoint::QuicEndpoint;
 use super::settings::QuicSettings;
 use crate::error::CallError;
-use crate::service::SERVICE_JOIN;
 use crate::transport::identity::Identity;
 use crate::transport::peer::{Lane, Peer, Priority};
 use crate::transport::tls::Tls;
+use crate::wire::SERVICE_JOIN;
 use crate::wire::latest::{Refusal, Request, Response};
 
 /// Sends a join request, a service call of kind [`SERVICE_JOIN`], to the first of

@@ -26,9 +26,7 @@ use crate::pki::names::SubjectName;
 use crate::pki::records::{
     CaFailure, CaId, CertificateId, GenerationId, IssuedCertificate, Serial,
 };
-use crate::rbac::is_allowed;
 use crate::records::{Fingerprint, Version};
-use crate::state::State;
 use crate::time::LogIndex;
 
 /// Certificates may start so much before they are issued.

@@ -2,7 +2,7 @@
 
 mod acme;
 mod certificates;
-pub mod decision;
+pub(super) mod decision;
 
 use crate::ca_policy::profile::RESERVED_CAS;
 use crate::command::Actor;

@@ -1,0 +1,585 @@
+//! HTTPS client for the public API. It turns error responses into exit codes and messages. `conclave dev`
+//! uses it, too, to load its sample policy.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use conclave_common::exit::{Context, Exit, Failure, error_chain};
+use conclave_x509::{file, rustls_chain};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, WARNING};
+use reqwest::{Method, StatusCode, Url};
+use rustls::crypto::aws_lc_rs::default_provider;
+use zeroize::Zeroizing;
+
+use crate::output::print_note;
+
+/// Everything but the unreserved characters is escaped, slashes too.
+const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+/// Default time limit of a request.
+const DEADLINE: Duration = Duration::from_secs(30);
+/// The encoding in which the server can send binary values in a JSON document.
+const BASE64: &str = "base64";
+/// The header with the reason of an error response that has no body.
+const REASON: &str = "x-conclave-reason";
+/// Time limit for opening a connection.
+const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
+
+/// Percent-encodes one segment of a path.
+pub fn escape_segment(text: &str) -> String {
+    utf8_percent_encode(text, SEGMENT).to_string()
+}
+
+/// The certificates that a client trusts.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub enum TrustedRoots {
+    /// Those of the system.
+    #[default]
+    System,
+    /// Those of a PEM file.
+    File(PathBuf),
+    /// Those of a PEM text.
+    Text(String),
+}
+
+impl From<Option<&Path>> for TrustedRoots {
+    fn from(file: Option<&Path>) -> Self {
+        file.map_or(Self::System, |file| Self::File(file.to_owned()))
+    }
+}
+
+/// A client for one account on one server.
+#[derive(Clone)]
+pub struct HttpsClient {
+    http: reqwest::Client,
+    url: String,
+    account: String,
+}
+
+/// An access token, ready for the header.
+#[derive(Clone)]
+pub struct Token {
+    /// The token document as the server sent it.
+    pub json: Zeroizing<String>,
+}
+
+impl Token {
+    /// The value of the `Authorization` header.
+    pub fn header(&self) -> Zeroizing<String> {
+        Zeroizing::new(format!("Token token=\"{}\"", STANDARD.encode(self.json.as_bytes())))
+    }
+}
+
+/// How a request authenticates.
+#[derive(Clone, Copy)]
+pub enum Caller<'a> {
+    /// Not at all: the route needs no token.
+    Anonymous,
+    /// With an access token.
+    Token(&'a Token),
+    /// With HTTP Basic: login, and password or API key.
+    Basic(&'a str, &'a str),
+    /// With a token in the header of Consul's clients.
+    Consul(&'a str),
+    /// A bearer token of another kind of server.
+    Bearer(&'a str),
+    /// With a host factory token, which is sent unencoded.
+    HostFactory(&'a str),
+}
+
+/// Builder for one request.
+#[derive(Clone)]
+pub struct ClientRequest {
+    method: Method,
+    /// Path and query, escaped.
+    target: String,
+    body: Option<(&'static str, Zeroizing<Vec<u8>>)>,
+    media_type: Option<&'static str>,
+    accepts_base64: bool,
+    timeout: Duration,
+}
+
+impl ClientRequest {
+    /// Starts a request to a path whose segments are escaped already; see [`escape_segment`].
+    pub fn new(method: Method, path: impl Into<String>) -> Self {
+        Self {
+            method,
+            target: path.into(),
+            body: None,
+            media_type: None,
+            accepts_base64: false,
+            timeout: DEADLINE,
+        }
+    }
+
+    /// Adds a query parameter.
+    #[must_use]
+    pub fn query(mut self, name: &str, value: &str) -> Self {
+        self.target.push(if self.target.contains('?') { '&' } else { '?' });
+        self.target.extend([&escape_segment(name), "=", &escape_segment(value)]);
+        self
+    }
+
+    /// Adds a query parameter if there is a value.
+    #[must_use]
+    pub fn query_opt(self, name: &str, value: Option<impl ToString>) -> Self {
+        match value {
+            Some(value) => self.query(name, &value.to_string()),
+            None => self,
+        }
+    }
+
+    /// Sends these bytes as the body.
+    #[must_use]
+    pub fn bytes(self, bytes: Zeroizing<Vec<u8>>) -> Self {
+        self.body("text/plain", bytes)
+    }
+
+    /// Sets a body of this media type.
+    #[must_use]
+    pub fn body(mut self, media_type: &'static str, bytes: Zeroizing<Vec<u8>>) -> Self {
+        self.body = Some((media_type, bytes));
+        self
+    }
+
+    /// Sends these fields as a URL-encoded form.
+    #[must_use]
+    pub fn form(mut self, fields: &[(&str, &str)]) -> Self {
+        let mut text = Zeroizing::new(Vec::new());
+        for (name, value) in fields {
+            if !text.is_empty() {
+                text.push(b'&');
+            }
+            for part in [escape_segment(name).as_str(), "=", escape_segment(value).as_str()] {
+                text.extend_from_slice(part.as_bytes());
+            }
+        }
+        self.body = Some(("application/x-www-form-urlencoded", text));
+        self
+    }
+
+    /// Changes the time limit of the request.
+    #[must_use]
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Allows the server to send values as base64, which binary values need; see [`ClientResponse::is_base64`].
+    #[must_use]
+    pub fn accepts_base64(mut self) -> Self {
+        self.accepts_base64 = true;
+        self
+    }
+
+    /// Sends a content type without a body, for routes that choose the format of the response by it.
+    #[must_use]
+    pub fn media_type(mut self, media_type: &'static str) -> Self {
+        self.media_type = Some(media_type);
+        self
+    }
+}
+
+/// A response of any status.
+pub struct ClientResponse {
+    /// The status.
+    pub status: StatusCode,
+    /// The body.
+    pub body: Zeroizing<Vec<u8>>,
+    /// Whether the values in it are base64.
+    pub is_base64: bool,
+    /// The reason of an error without a body.
+    reason: Option<String>,
+}
+
+impl ClientResponse {
+    /// Returns the body of a successful response.
+    ///
+    /// # Errors
+    /// Any other status, with the server's message.
+    pub fn success(self) -> Result<Zeroizing<Vec<u8>>, Failure> {
+        if self.status.is_success() {
+            return Ok(self.body);
+        }
+        Err(self.to_failure())
+    }
+
+    /// This response as a failure with the server's message.
+    pub fn to_failure(&self) -> Failure {
+        let body = String::from_utf8_lossy(&self.body);
+        let text = if body.trim().is_empty() { self.reason.as_deref() } else { None };
+        failure_from_response(self.status, text.unwrap_or(&body))
+    }
+
+    /// Line and column of the error in a refused policy.
+    pub fn error_position(&self) -> Option<(u64, u64)> {
+        let document: serde_json::Value = serde_json::from_slice(&self.body).ok()?;
+        parse_position(&document["error"])
+    }
+}
+
+impl HttpsClient {
+    /// A client for exactly this URL, which keeps a slash at its end.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub(super) fn with_exact_url(
+        url: &str,
+        account: &str,
+        roots: impl Into<TrustedRoots>,
+    ) -> Result<Self, Failure> {
+        Ok(Self { url: url.to_owned(), ..Self::new(url, account, roots)? })
+    }
+
+    /// A client that trusts these root certificates: a PEM file, or by default those of the system.
+    ///
+    /// # Errors
+    /// When the root certificates cannot be read or the URL is invalid.
+    pub fn new(url: &str, account: &str, roots: impl Into<TrustedRoots>) -> Result<Self, Failure> {
+        check_url(url)?;
+        let tls = tls_config(&roots.into())?;
+        let http = reqwest::Client::builder()
+            .tls_backend_preconfigured(tls)
+            .https_only(true)
+            .no_proxy()
+            .redirect(reqwest::redirect::Policy::none())
+            .connect_timeout(CONNECT_DEADLINE)
+            .build()
+            .context(Exit::Configuration, "cannot build the HTTPS client")?;
+        Ok(Self { http, url: url.trim_end_matches('/').to_owned(), account: account.to_owned() })
+    }
+
+    /// The account.
+    pub fn account(&self) -> &str {
+        &self.account
+    }
+
+    /// The server's URL, without a slash at the end.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Exchanges a password (or API key) for the role's API key, at the authenticator with this route.
+    ///
+    /// # Errors
+    /// When the server refuses, or does not answer.
+    pub(super) async fn login_at(
+        &self,
+        route: &str,
+        login: &str,
+        password: &str,
+    ) -> Result<Zeroizing<String>, Failure> {
+        let path = format!("/{route}/{}/login", escape_segment(&self.account));
+        let answer = self
+            .send(Caller::Basic(login, password), ClientRequest::new(Method::GET, path))
+            .await?;
+        body_text(&answer.success().map_err(credentials_refused)?)
+    }
+
+    /// Exchanges an API key for an access token.
+    ///
+    /// # Errors
+    /// When the server refuses, or does not answer.
+    pub async fn authenticate(&self, login: &str, api_key: &str) -> Result<Token, Failure> {
+        self.authenticate_at("authn", login, api_key).await
+    }
+
+    /// As [`Self::authenticate`], at the authenticator with this route.
+    ///
+    /// # Errors
+    /// When the server refuses, or does not answer.
+    pub(super) async fn authenticate_at(
+        &self,
+        route: &str,
+        login: &str,
+        api_key: &str,
+    ) -> Result<Token, Failure> {
+        let account = escape_segment(&self.account);
+        let path = format!("/{route}/{account}/{}/authenticate", escape_segment(login));
+        let key = Zeroizing::new(api_key.as_bytes().to_vec());
+        self.request_token(ClientRequest::new(Method::POST, path).bytes(key)).await
+    }
+
+    /// Sends a login request and returns the access token of its response.
+    ///
+    /// # Errors
+    /// When the server refuses, or does not answer.
+    pub(super) async fn request_token(&self, ask: ClientRequest) -> Result<Token, Failure> {
+        let answer = self.send(Caller::Anonymous, ask).await?;
+        Ok(Token { json: body_text(&answer.success().map_err(credentials_refused)?)? })
+    }
+
+    /// Sends a request with a token and returns the body of a successful response.
+    ///
+    /// # Errors
+    /// When the server refuses, or does not answer.
+    pub async fn call(
+        &self,
+        token: &Token,
+        method: Method,
+        path: &str,
+        query: &[(&str, String)],
+        body: Option<Vec<u8>>,
+    ) -> Result<Zeroizing<Vec<u8>>, Failure> {
+        let mut ask = ClientRequest::new(method, path);
+        for (name, value) in query {
+            ask = ask.query(name, value);
+        }
+        if let Some(body) = body {
+            ask = ask.bytes(Zeroizing::new(body));
+        }
+        self.send(Caller::Token(token), ask).await?.success()
+    }
+
+    /// Sends a request and returns the response, whatever its status.
+    ///
+    /// # Errors
+    /// When the server does not answer.
+    pub async fn send(
+        &self,
+        caller: Caller<'_>,
+        ask: ClientRequest,
+    ) -> Result<ClientResponse, Failure> {
+        let mut request = self.http.request(ask.method, format!("{}{}", self.url, ask.target));
+        request = request.timeout(ask.timeout);
+        request = match caller {
+            Caller::Anonymous => request,
+            Caller::Token(token) => request.header(AUTHORIZATION, token.header().as_str()),
+            Caller::Basic(login, password) => request.basic_auth(login, Some(password)),
+            Caller::Bearer(token) => request.bearer_auth(token),
+            Caller::Consul(token) => request.header("X-Consul-Token", token),
+            Caller::HostFactory(token) => {
+                let header = Zeroizing::new(format!("Token token=\"{token}\""));
+                request.header(AUTHORIZATION, header.as_str())
+            }
+        };
+        if let Some((media_type, mut body)) = ask.body {
+            request = request.header(CONTENT_TYPE, media_type).body(std::mem::take(&mut *body));
+        } else if let Some(media_type) = ask.media_type {
+            request = request.header(CONTENT_TYPE, media_type);
+        }
+        if ask.accepts_base64 {
+            request = request.header(ACCEPT_ENCODING, BASE64);
+        }
+        let request_failure = |error: reqwest::Error| {
+            // A request that could not be built will not work on a retry either.
+            let exit = if error.is_builder() { Exit::Usage } else { Exit::Unavailable };
+            Failure::new(exit, error_chain(&error.without_url()))
+        };
+        let response = request.send().await.map_err(request_failure)?;
+        let status = response.status();
+        let header = |name: &str| response.headers().get(name)?.to_str().ok();
+        let is_base64 = header(CONTENT_ENCODING.as_str()) == Some(BASE64);
+        let reason = header(REASON).map(str::to_owned);
+        for warning in response
+            .headers()
+            .get_all(WARNING)
+            .iter()
+            .filter_map(|value| warning_text(value.to_str().ok()?))
+        {
+            print_note(format_args!("Warning: {warning}"));
+        }
+        let body = response.bytes().await.map_err(request_failure)?;
+        Ok(ClientResponse { status, body: Zeroizing::new(body.to_vec()), is_base64, reason })
+    }
+
+    /// Loads a policy text; `method` says how: POST appends, PATCH updates, PUT replaces.
+    ///
+    /// # Errors
+    /// When the server does not answer.
+    pub async fn load_policy(
+        &self,
+        token: &Token,
+        method: Method,
+        branch: &str,
+        text: Zeroizing<Vec<u8>>,
+        dry_run: bool,
+    ) -> Result<ClientResponse, Failure> {
+        let path = format!(
+            "/policies/{}/policy/{}",
+            escape_segment(&self.account),
+            escape_segment(branch)
+        );
+        let ask = ClientRequest::new(method, path).bytes(text);
+        let ask = if dry_run { ask.query("dryRun", "true").query("access", "true") } else { ask };
+        self.send(Caller::Token(token), ask).await
+    }
+
+    /// Sets a variable's value.
+    ///
+    /// # Errors
+    /// When the server refuses, or does not answer.
+    pub async fn set_secret(&self, token: &Token, id: &str, value: &[u8]) -> Result<(), Failure> {
+        let path = self.secret_path(id);
+        self.call(token, Method::POST, &path, &[], Some(value.to_vec())).await.map(drop)
+    }
+
+    /// Reads a variable's value, the current one or a version.
+    ///
+    /// # Errors
+    /// When the server refuses, or does not answer.
+    pub async fn secret(
+        &self,
+        token: &Token,
+        id: &str,
+        version: Option<u32>,
+    ) -> Result<Zeroizing<Vec<u8>>, Failure> {
+        let query: Vec<_> =
+            version.map(|number| ("version", number.to_string())).into_iter().collect();
+        self.call(token, Method::GET, &self.secret_path(id), &query, None).await
+    }
+
+    fn secret_path(&self, id: &str) -> String {
+        format!("/secrets/{}/variable/{}", escape_segment(&self.account), escape_segment(id))
+    }
+}
+
+/// Parses the JSON document in a successful response.
+///
+/// # Errors
+/// When it is not such a document.
+pub fn parse_response<'a, T: serde::Deserialize<'a>>(body: &'a [u8]) -> Result<T, Failure> {
+    serde_json::from_slice(body).context(Exit::Failed, "invalid response from the server")
+}
+
+/// Converts a body to text.
+fn body_text(body: &[u8]) -> Result<Zeroizing<String>, Failure> {
+    match std::str::from_utf8(body) {
+        Ok(text) => Ok(Zeroizing::new(text.to_owned())),
+        Err(_) => Err(Failure::new(Exit::Failed, "the server's response is not UTF-8 text")),
+    }
+}
+
+/// Replaces the message of a 401 response to a login, which would suggest to log in.
+fn credentials_refused(failure: Failure) -> Failure {
+    if failure.exit == Exit::Unauthenticated {
+        return Failure::new(
+            Exit::Unauthenticated,
+            "401 Unauthorized. Unable to authenticate: check the login and its password or API key",
+        );
+    }
+    failure
+}
+
+/// Checks the URL of a server.
+///
+/// # Errors
+/// When it is not `https://` and a host.
+pub(super) fn check_url(url: &str) -> Result<(), Failure> {
+    let parsed = Url::parse(url).ok().filter(|parsed| parsed.scheme() == "https");
+    match parsed {
+        Some(parsed) if parsed.has_host() => Ok(()),
+        _ => Err(Failure::new(Exit::Usage, format!("{url:?} is not a valid https:// URL"))),
+    }
+}
+
+fn tls_config(trusted: &TrustedRoots) -> Result<rustls::ClientConfig, Failure> {
+    let source = match trusted {
+        TrustedRoots::System => "this system's certificates".to_owned(),
+        TrustedRoots::File(path) => path.display().to_string(),
+        TrustedRoots::Text(_) => "CONJUR_SSL_CERTIFICATE".to_owned(),
+    };
+    let unusable = |reason: &dyn std::fmt::Display| {
+        Failure::new(
+            Exit::Configuration,
+            format!(
+                "cannot load trusted root certificates from {source}: {reason}; set cert_file in \
+                 .conjurrc or CONJUR_CERT_FILE"
+            ),
+        )
+    };
+    let mut roots = rustls::RootCertStore::empty();
+    let mut add = |bytes: &[u8]| -> Result<(), Failure> {
+        for certificate in
+            rustls_chain(&file::certificates(bytes).map_err(|error| unusable(&error))?)
+        {
+            roots.add(certificate).map_err(|error| unusable(&error))?;
+        }
+        Ok(())
+    };
+    match trusted {
+        TrustedRoots::System => {
+            let found = rustls_native_certs::load_native_certs();
+            roots.add_parsable_certificates(found.certs);
+            if let (true, Some(error)) = (roots.is_empty(), found.errors.first()) {
+                return Err(unusable(error));
+            }
+        }
+        TrustedRoots::File(path) => {
+            let bytes = std::fs::read(path).map_err(|error| unusable(&error))?;
+            add(&bytes)?;
+        }
+        TrustedRoots::Text(pem) => add(pem.as_bytes())?,
+    }
+    if roots.is_empty() {
+        return Err(unusable(&"it contains no certificate"));
+    }
+    let builder = rustls::ClientConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| unusable(&error))?;
+    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+}
+
+/// The quoted text of a `Warning` header.
+fn warning_text(header: &str) -> Option<&str> {
+    header.split_once('"')?.1.strip_suffix('"')
+}
+
+/// Turns an error response into an exit code and a one-line message, in the format of other Conjur clients.
+fn failure_from_response(status: StatusCode, body: &str) -> Failure {
+    let exit = match status {
+        StatusCode::UNAUTHORIZED => Exit::Unauthenticated,
+        StatusCode::FORBIDDEN => Exit::Forbidden,
+        StatusCode::NOT_FOUND => Exit::NotFound,
+        StatusCode::SERVICE_UNAVAILABLE
+        | StatusCode::GATEWAY_TIMEOUT
+        | StatusCode::TOO_MANY_REQUESTS
+        | StatusCode::BAD_GATEWAY
+        | StatusCode::INSUFFICIENT_STORAGE => Exit::Unavailable,
+        status if status.is_client_error() => Exit::Refused,
+        _ => Exit::Failed,
+    };
+    let document = serde_json::from_str::<serde_json::Value>(body).ok();
+    let error = document.as_ref().and_then(|document| document.get("error"));
+    let mut text = status.to_string();
+    match error.and_then(|error| error.get("message")).and_then(|message| message.as_str()) {
+        Some(message) => text.extend([". ", message]),
+        None if !body.trim().is_empty() => text.extend([". ", body.trim()]),
+        None => {}
+    }
+    if let Some((line, column)) = error.and_then(parse_position) {
+        text.extend([" (line ", &line.to_string(), ", column ", &column.to_string(), ")"]);
+    }
+    if exit == Exit::Unauthenticated {
+        text.push_str("; run `conclave login`");
+    }
+    Failure::new(exit, text)
+}
+
+/// Line and column in the `error` object of a refused policy.
+fn parse_position(error: &serde_json::Value) -> Option<(u64, u64)> {
+    let position = error.get("innererror")?;
+    Some((position.get("line")?.as_u64()?, position.get("column")?.as_u64()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failure_contains_status_message_and_position() {
+        let body = r#"{"error":{"code":"policy_invalid","message":"no such tag",
+            "innererror":{"line":3,"column":5}}}"#;
+        let failure = failure_from_response(StatusCode::UNPROCESSABLE_ENTITY, body);
+        assert_eq!(failure.exit, Exit::Refused);
+        assert_eq!(failure.message, "422 Unprocessable Entity. no such tag (line 3, column 5)");
+        assert_eq!(failure_from_response(StatusCode::NOT_FOUND, "").exit, Exit::NotFound);
+    }
+
+    #[test]
+    fn slashes_in_ids_are_escaped() {
+        assert_eq!(escape_segment("app/db pass+1"), "app%2Fdb%20pass%2B1");
+    }
+}

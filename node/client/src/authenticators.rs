@@ -1,0 +1,205 @@
+//! `authenticator list|enable|disable|status|try`: manages authenticators and tests logins.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use conclave_common::exit::{Exit, Failure};
+use conclave_common::text::Text;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::api::{Caller, ClientRequest, HttpsClient, escape_segment, parse_response};
+use super::{input, session};
+use crate::output::{self, OutputFormat};
+
+/// What can be done with authenticators.
+#[derive(Debug, Subcommand)]
+pub enum AuthenticatorCommand {
+    /// List the installed, configured and enabled authenticators.
+    List,
+    /// Enable an authenticator.
+    #[command(after_help = "\
+Example:
+  conclave authenticator enable -i authn-jwt/ci")]
+    Enable(AuthenticatorArgs),
+    /// Disable an authenticator.
+    Disable(AuthenticatorArgs),
+    /// Check the configuration of an authenticator.
+    Status(AuthenticatorArgs),
+    /// Test an authenticator, also before it is enabled. With a token or a password, show each check
+    /// of a login and its result.
+    #[command(after_help = "\
+Examples:
+  conclave authenticator try authn-ldap/corp
+  conclave authenticator try authn-ldap/corp --login alice --password-file password
+  conclave authenticator try authn-jwt/ci --token token.jwt")]
+    Try(TryArgs),
+}
+
+/// Names an authenticator.
+#[derive(Debug, Args)]
+pub struct AuthenticatorArgs {
+    /// Type and service, such as authn-jwt/ci; authn-gcp has no service.
+    #[arg(short, long)]
+    id: String,
+}
+
+/// Names an authenticator, and optionally a login to test.
+#[derive(Debug, Args)]
+pub struct TryArgs {
+    /// Type and service, such as authn-jwt/ci; authn-gcp has no service.
+    #[arg(value_name = "SERVICE")]
+    id: String,
+    /// File with the token; - is standard input.
+    #[arg(long, value_name = "FILE")]
+    token: Option<PathBuf>,
+    /// File with the directory password of --login, for authn-ldap; - is standard input.
+    #[arg(long, value_name = "FILE", conflicts_with = "token", requires = "login")]
+    password_file: Option<PathBuf>,
+    /// The login, such as host/apps/web, if no token names it.
+    #[arg(long)]
+    login: Option<String>,
+}
+
+impl AuthenticatorArgs {
+    fn path(&self, api: &HttpsClient) -> String {
+        // The first slash separates type and service; a service id can contain more.
+        match self.id.split_once('/') {
+            Some((kind, service)) => {
+                format!(
+                    "/{}/{}/{}",
+                    escape_segment(kind),
+                    escape_segment(service),
+                    escape_segment(api.account())
+                )
+            }
+            None => format!("/{}/{}", escape_segment(&self.id), escape_segment(api.account())),
+        }
+    }
+}
+
+/// `conclave authenticator …`.
+///
+/// # Errors
+/// When the server refuses.
+pub async fn authenticator(
+    command: AuthenticatorCommand,
+    output: OutputFormat,
+) -> Result<(), Failure> {
+    match command {
+        AuthenticatorCommand::List => {
+            let api = session::anonymous()?;
+            let ask = ClientRequest::new(Method::GET, "/authenticators");
+            let answer = api.send(Caller::Anonymous, ask).await?.success()?;
+            output::show_document(&answer, output, |document| {
+                let names = |list: &Value| -> Vec<String> {
+                    let names = list.as_array().into_iter().flatten();
+                    names.filter_map(|name| name.as_str().map(str::to_owned)).collect()
+                };
+                let rows: Vec<Vec<String>> = ["installed", "configured", "enabled"]
+                    .iter()
+                    .map(|part| vec![(*part).to_owned(), names(&document[*part]).join(", ")])
+                    .collect();
+                Text::table(&rows)
+            })
+        }
+        AuthenticatorCommand::Enable(args) => set_enabled(&args, true, output).await,
+        AuthenticatorCommand::Disable(args) => set_enabled(&args, false, output).await,
+        AuthenticatorCommand::Try(args) => try_login(args, output).await,
+        AuthenticatorCommand::Status(args) => show_status(&args, false, output).await,
+    }
+}
+
+async fn show_status(
+    args: &AuthenticatorArgs,
+    allows_disabled: bool,
+    output: OutputFormat,
+) -> Result<(), Failure> {
+    let answer = session::send(|api| {
+        let request = ClientRequest::new(Method::GET, format!("{}/status", args.path(api)));
+        Ok(if allows_disabled { request.query("allow_disabled", "true") } else { request })
+    })
+    .await?;
+    let Ok(document) = serde_json::from_slice::<Value>(&answer.body) else {
+        return Err(answer.to_failure());
+    };
+    let is_ok = answer.status.is_success();
+    let failure = answer.to_failure();
+    let text = document["error"].as_str().unwrap_or("ok").to_owned();
+    output.show(&document, || text)?;
+    if is_ok { Ok(()) } else { Err(Failure::new(failure.exit, answer.status)) }
+}
+
+/// Shows the checks of a login. Fails if the login would be refused.
+async fn try_login(args: TryArgs, output: OutputFormat) -> Result<(), Failure> {
+    let service = AuthenticatorArgs { id: args.id };
+    let (field, file) = match (args.token, args.password_file, &args.login) {
+        (Some(file), _, _) => ("jwt", file),
+        (None, Some(file), _) => ("password", file),
+        (None, None, None) => return show_status(&service, true, output).await,
+        (None, None, Some(_)) => {
+            return Err(Failure::new(Exit::Usage, "--login also needs --token or --password-file"));
+        }
+    };
+    let secret = input::decode_secret_text(&file, &input::read_bytes(&file)?)?;
+    let answer = session::send(|api| {
+        let mut form = vec![(field, secret.trim_end_matches(['\r', '\n']))];
+        form.extend(args.login.as_deref().map(|login| ("login", login)));
+        let request = ClientRequest::new(Method::POST, format!("{}/status", service.path(api)));
+        Ok(request.query("allow_disabled", "true").form(&form))
+    })
+    .await?;
+    let answer = answer.success()?;
+    let document: Value = parse_response(&answer)?;
+    let fits = document["fits"] == true;
+    output.show(&document, || {
+        let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let steps = document["steps"].as_array().into_iter().flatten();
+        let rows: Vec<Vec<String>> = steps
+            .map(|step| {
+                let word = if step["fits"] == true { "ok" } else { "no" };
+                let about = ["found", "why"].iter().filter_map(|part| step.get(*part)).map(text);
+                vec![word.to_owned(), text(&step["check"]), about.collect::<Vec<_>>().join("  ")]
+            })
+            .collect();
+        Text::table(&rows)
+    })?;
+    if fits {
+        Ok(())
+    } else {
+        Err(Failure::new(
+            Exit::Unauthenticated,
+            format!(
+                "a login with this {} would be refused",
+                if field == "jwt" { "token" } else { field }
+            ),
+        ))
+    }
+}
+
+async fn set_enabled(
+    args: &AuthenticatorArgs,
+    on: bool,
+    output: OutputFormat,
+) -> Result<(), Failure> {
+    let enabled = if on { "true" } else { "false" };
+    let answer = session::send(|api| {
+        Ok(ClientRequest::new(Method::PATCH, args.path(api)).form(&[("enabled", enabled)]))
+    })
+    .await?;
+    if answer.status == reqwest::StatusCode::UNAUTHORIZED {
+        // This route also returns 401 if the webservice does not exist.
+        return Err(Failure::new(
+            Exit::NotFound,
+            format!(
+                "401 Unauthorized. The webservice conjur/{} does not exist, or you may not see it",
+                args.id
+            ),
+        ));
+    }
+    answer.success().map(drop)?;
+    let word = if on { "enabled" } else { "disabled" };
+    output.show(&json!({ "authenticator": args.id, "enabled": on }), || {
+        format!("Authenticator {} is {word}", args.id)
+    })
+}

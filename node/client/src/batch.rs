@@ -1,0 +1,111 @@
+//! Reads the values of many variables, in as few requests as possible.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use conclave_common::exit::{Exit, Failure};
+use reqwest::Method;
+use serde_json::{Map, Value, json};
+use zeroize::Zeroizing;
+
+use super::api::{Caller, ClientRequest, HttpsClient, Token, escape_segment, parse_response};
+
+/// Most ids that a server accepts in one request.
+const BATCH_IDS_MAX: usize = 1000;
+/// Maximum total length of the ids in one request; proxies limit the length of URLs.
+const BATCH_BYTES_MAX: usize = 7000;
+
+/// The values of variables by their full ids: as text, or as `{"base64": …}` for binary values.
+///
+/// # Errors
+/// When the server refuses one of them.
+pub(super) async fn values(
+    api: &HttpsClient,
+    token: &Token,
+    ids: &[String],
+) -> Result<Map<String, Value>, Failure> {
+    let full = ids.iter().map(|id| escape_segment(&format!("{}:variable:{id}", api.account())));
+    let mut values = Map::new();
+    for list in batch_ids(full) {
+        let path = format!("/secrets?variable_ids={list}");
+        let ask = ClientRequest::new(Method::GET, path).accepts_base64();
+        let answer = api.send(Caller::Token(token), ask).await?;
+        let is_base64 = answer.is_base64;
+        let body = answer.success()?;
+        let document: Map<String, Value> = parse_response(&body)?;
+        for (id, value) in document {
+            let value = if is_base64 { decode_value(&value)? } else { value };
+            values.insert(id, value);
+        }
+    }
+    Ok(values)
+}
+
+/// Joins escaped ids to comma lists that each fit into one request.
+fn batch_ids(ids: impl Iterator<Item = String>) -> Vec<String> {
+    let mut lists: Vec<String> = Vec::new();
+    let mut count = 0;
+    for id in ids {
+        match lists.last_mut() {
+            Some(list) if count < BATCH_IDS_MAX && list.len() + id.len() < BATCH_BYTES_MAX => {
+                list.extend([id.as_str(), ","]);
+                count += 1;
+            }
+            _ => {
+                lists.push(id + ",");
+                count = 1;
+            }
+        }
+    }
+    for list in &mut lists {
+        // A comma at the end tells the server that escaped commas are part of ids.
+        if !list.contains("%2C") {
+            list.pop();
+        }
+    }
+    lists
+}
+
+/// Decodes a value from base64, which may contain line breaks.
+fn decode_value(value: &Value) -> Result<Value, Failure> {
+    let unreadable =
+        || Failure::new(Exit::Failed, "the server sent a value that is not valid base64");
+    let packed: Zeroizing<String> = Zeroizing::new(
+        value.as_str().ok_or_else(unreadable)?.chars().filter(|c| !c.is_whitespace()).collect(),
+    );
+    let bytes = STANDARD.decode(packed.as_bytes()).map_err(|_| unreadable())?;
+    Ok(match String::from_utf8(bytes) {
+        Ok(text) => Value::String(text),
+        Err(_not_text) => json!({ "base64": packed.as_str() }),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn id_batches_respect_count_and_size_limits() {
+        let lists_of = |ids: usize, length: usize| batch_ids((0..ids).map(|_| "x".repeat(length)));
+        assert_eq!(lists_of(3, 2), ["xx,xx,xx"]);
+        let many = lists_of(2500, 3);
+        let counts: Vec<usize> = many.iter().map(|list| list.split(',').count()).collect();
+        assert_eq!(counts, [1000, 1000, 500]);
+        let long = lists_of(1000, 120);
+        assert!(long.iter().all(|list| list.len() <= BATCH_BYTES_MAX));
+        assert_eq!(long.iter().map(|list| list.split(',').count()).sum::<usize>(), 1000);
+        assert_eq!(lists_of(2, 2 * BATCH_BYTES_MAX).len(), 2);
+    }
+
+    #[test]
+    fn trailing_comma_marks_ids_that_contain_commas() {
+        let ids = ["a, b", "c"].map(escape_segment);
+        assert_eq!(batch_ids(ids.into_iter()), ["a%2C%20b,c,"]);
+    }
+
+    #[test]
+    fn base64_values_are_decoded_if_they_are_utf8() {
+        assert_eq!(decode_value(&json!("w7xu\nw68=\n")).unwrap(), json!("ünï"));
+        assert_eq!(decode_value(&json!("AP8=\n")).unwrap(), json!({"base64": "AP8="}));
+        assert!(decode_value(&json!("?")).is_err());
+    }
+}

@@ -1,0 +1,144 @@
+//! `cert ca-…`: lists the CAs that policy declares, and manages their keys.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use conclave_common::exit::Failure;
+use conclave_common::text::Text;
+use reqwest::Method;
+use serde_json::{Value, json};
+use zeroize::Zeroizing;
+
+use super::api::{ClientRequest, escape_segment, parse_response};
+use super::session::send;
+use super::x509_files::X509File;
+use crate::output::{OutputFormat, print_note};
+
+/// Arguments of commands about a CA.
+#[derive(Debug, Args)]
+pub struct CaArgs {
+    /// The CA: its webservice is conjur/NAME/ca.
+    name: String,
+}
+
+/// Arguments of `cert ca-import`.
+#[derive(Debug, Args)]
+pub struct CaImportArgs {
+    #[command(flatten)]
+    ca: CaArgs,
+    /// The CA's certificate and its chain (PEM, DER or PKCS #7).
+    #[arg(long, value_name = "FILE")]
+    chain: PathBuf,
+}
+
+/// `cert ca-list`.
+///
+/// # Errors
+/// When the server refuses.
+pub async fn list(output: OutputFormat) -> Result<(), Failure> {
+    let response = send(|api| {
+        Ok(ClientRequest::new(Method::GET, format!("/ca/{}", escape_segment(api.account()))))
+    });
+    let document: Value = parse_response(&response.await?.success()?)?;
+    output.show(&document["cas"], || table(&document["cas"]))
+}
+
+fn table(cas: &Value) -> Text {
+    fn items(list: &Value) -> &[Value] {
+        list.as_array().map_or(&[], Vec::as_slice)
+    }
+    let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
+    let mut rows =
+        vec![["CA", "GENERATION", "STATUS", "EXPIRES", "ROOT"].map(str::to_owned).to_vec()];
+    let mut notes = Vec::new();
+    for ca in items(cas) {
+        let name = text(&ca["name"]);
+        for generation in items(&ca["generations"]) {
+            let chain = items(&generation["chain"]);
+            let (root, own) =
+                (chain.first().unwrap_or(&Value::Null), chain.last().unwrap_or(&Value::Null));
+            let expiry = text(&own["not_after"]).split('T').next().unwrap_or_default().to_owned();
+            rows.push(vec![
+                name.clone(),
+                generation["generation"].to_string(),
+                text(&generation["status"]),
+                expiry,
+                text(&root["subject"]),
+            ]);
+        }
+        if items(&ca["generations"]).is_empty() {
+            rows.push([&name, "-", "no key", "-", "-"].map(str::to_owned).to_vec());
+        }
+        let deletion = ca["keys_deleted_at"]
+            .as_str()
+            .map(|at| format!("no policy declares it; its keys will be deleted at {at}"));
+        let problems = deletion
+            .is_none()
+            .then_some(&ca["failure"])
+            .into_iter()
+            .chain(items(&ca["warnings"]))
+            .filter_map(Value::as_str);
+        notes.extend(
+            problems.chain(deletion.as_deref()).map(|problem| format!("{name}: {problem}")),
+        );
+    }
+    Text::table(&rows).then(Text::lines(notes))
+}
+
+async fn change_ca(
+    method: Method,
+    ca: &str,
+    what: &str,
+    body: Option<Zeroizing<Vec<u8>>>,
+) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    let answer = send(|api| {
+        let (account, ca) = (escape_segment(api.account()), escape_segment(ca));
+        let ask = ClientRequest::new(method, format!("/ca/{account}/{ca}/{what}"));
+        Ok(match body {
+            Some(body) => ask.bytes(body),
+            None => ask,
+        })
+    });
+    answer.await?.success()
+}
+
+/// `cert ca-rotate`.
+///
+/// # Errors
+/// When the server refuses.
+pub async fn rotate(args: CaArgs, output: OutputFormat) -> Result<(), Failure> {
+    change_ca(Method::POST, &args.name, "rotate", None).await?;
+    output.show(&json!({ "rotated": args.name }), || {
+        let name = &args.name;
+        if name.rsplit(':').next() == Some("root") {
+            return format!(
+                "Published a new key for {name}. It is used once all members have it; follow the \
+                 rotation with `conclave cert ca-list`."
+            );
+        }
+        format!("{name} has a new key; certificates of the old key stay valid until they expire")
+    })
+}
+
+/// `cert ca-request`.
+///
+/// # Errors
+/// When the server refuses.
+pub async fn request(args: CaArgs, output: OutputFormat) -> Result<(), Failure> {
+    let pem = change_ca(Method::POST, &args.name, "request", None).await?;
+    let pem = String::from_utf8_lossy(&pem).into_owned();
+    print_note("Have it signed as a CA, then run `conclave cert ca-import`");
+    output.show(&json!({ "pem": pem }), || Text::document(&pem))
+}
+
+/// `cert ca-import`.
+///
+/// # Errors
+/// When the server refuses.
+pub async fn import(args: CaImportArgs, output: OutputFormat) -> Result<(), Failure> {
+    let chain = Zeroizing::new(X509File::read(&args.chain)?.into_certificates()?.into_bytes());
+    change_ca(Method::PUT, &args.ca.name, "chain", Some(chain)).await?;
+    output.show(&json!({ "imported": args.ca.name }), || {
+        format!("{} signs from now on", args.ca.name)
+    })
+}

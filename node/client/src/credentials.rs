@@ -1,0 +1,216 @@
+//! `user rotate-api-key|change-password` and `host rotate-api-key`: replace API keys and passwords.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use conclave_common::exit::{Exit, Failure};
+use reqwest::Method;
+use serde_json::{Value, json};
+use zeroize::Zeroizing;
+
+use super::api::{Caller, ClientRequest, HttpsClient, escape_segment, parse_response};
+use super::ids::FullId;
+use super::settings::{PrivateFile, Settings};
+use super::{input, netrc, session};
+use crate::environment::ClientEnvironment;
+use crate::output::{self, OutputFormat};
+
+/// What can be done with users.
+#[derive(Debug, Subcommand)]
+pub enum UserCommand {
+    /// Replace an API key; the old one becomes invalid at once.
+    #[command(after_help = "\
+Examples:
+  conclave user rotate-api-key                  your own; you stay logged in
+  conclave user rotate-api-key -i alice         another user's, if you may update that user
+  conclave user rotate-api-key -i alice --key-file alice.key")]
+    RotateApiKey(RotateArgs),
+    /// Change your own password.
+    #[command(after_help = "\
+A password has 12 to 128 characters, with at least two upper-case letters, two lower-case letters, one digit
+and one special character.
+
+Examples:
+  conclave user change-password                             prompts for it twice, without echo
+  conclave user change-password --password-file new         reads it from a file, - for standard input")]
+    ChangePassword(ChangePasswordArgs),
+}
+
+/// What can be done with hosts.
+#[derive(Debug, Subcommand)]
+pub enum HostCommand {
+    /// Replace an API key; the old one becomes invalid at once.
+    #[command(after_help = "\
+Examples:
+  conclave host rotate-api-key -i app/web-01 --key-file web-01.key
+  conclave host rotate-api-key                  its own, if a host is logged in")]
+    RotateApiKey(RotateArgs),
+}
+
+/// Arguments of `rotate-api-key`.
+#[derive(Debug, Args)]
+pub struct RotateArgs {
+    /// Id of the user or host; by default the one that is logged in.
+    #[arg(short, long)]
+    id: Option<String>,
+    /// Write the new key to this file (mode 0600) instead of standard output.
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+}
+
+/// Arguments of `user change-password`.
+#[derive(Debug, Args)]
+pub struct ChangePasswordArgs {
+    /// Read the new password from this file (`-` for standard input) instead of prompting for it.
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+}
+
+/// `conclave user …`.
+///
+/// # Errors
+/// When the server refuses.
+pub async fn user(command: UserCommand, output: OutputFormat) -> Result<(), Failure> {
+    match command {
+        UserCommand::RotateApiKey(args) => rotate("user", args, output).await,
+        UserCommand::ChangePassword(args) => change_password(&args, output).await,
+    }
+}
+
+/// `conclave host …`.
+///
+/// # Errors
+/// When the server refuses.
+pub async fn host(command: HostCommand, output: OutputFormat) -> Result<(), Failure> {
+    let HostCommand::RotateApiKey(args) = command;
+    rotate("host", args, output).await
+}
+
+async fn rotate(kind: &str, args: RotateArgs, output: OutputFormat) -> Result<(), Failure> {
+    let environment = ClientEnvironment::read();
+    let settings = Settings::load(&environment)?;
+    let from_environment = environment.login.is_some();
+    let entry = session::credentials(environment, &settings)?;
+    let api = session::api(&settings)?;
+    let own_login = own_login(&settings, &api, &entry).await?;
+    let me = id_of_login(api.account(), &own_login);
+    let target = match &args.id {
+        Some(id) => FullId::parse(api.account(), Some(kind), id)?,
+        None if me.kind == kind => me.clone(),
+        None => {
+            return Err(Failure::new(
+                Exit::Usage,
+                format!(
+                    "{} is logged in, which is not a {kind}; pass the id of a {kind} with \
+                    -i",
+                    entry.login
+                ),
+            ));
+        }
+    };
+    let path = format!("/authn/{}/api_key", escape_segment(api.account()));
+    let ask = ClientRequest::new(Method::PUT, path);
+    // Nobody else has the new key, so make sure that it can be written before it is created.
+    let key_file = args.key_file.as_deref().map(PrivateFile::open).transpose()?;
+    let key = if target == me {
+        // To rotate its own key, a role must authenticate with the key; a token is not enough.
+        let caller = Caller::Basic(&own_login, &entry.api_key);
+        api.send(caller, ask).await?.success()?
+    } else {
+        let route = settings.authn.route(&entry.login);
+        let token = api.authenticate_at(&route, &entry.login, &entry.api_key).await?;
+        let ask = ask.query("role", &target.to_string());
+        api.send(Caller::Token(&token), ask).await?.success()?
+    };
+    let key = Zeroizing::new(String::from_utf8_lossy(&key).into_owned());
+    // Output the key before anything else can fail, because the old one is invalid now.
+    let written = match key_file {
+        Some(file) => file.replace(Zeroizing::new(format!("{}\n", key.as_str())).as_bytes()),
+        None => match output {
+            OutputFormat::Text => output::print_verbatim_line(key.as_bytes()),
+            OutputFormat::Json => output
+                .show(&json!({ "role": target.to_string(), "api_key": key.as_str() }), String::new),
+        },
+    };
+    if target == me && !from_environment {
+        update_saved_key(&settings, &api, &entry.login, &key)?;
+    }
+    written?;
+    match &args.key_file {
+        Some(file) => output.show(&json!({ "role": target.to_string(), "key_file": file }), || {
+            format!("Wrote the new API key of {target} to {}", file.display())
+        }),
+        None => Ok(()),
+    }
+}
+
+/// The login of the role itself. A name in a directory can differ from it.
+async fn own_login(
+    settings: &Settings,
+    api: &HttpsClient,
+    entry: &netrc::NetrcEntry,
+) -> Result<String, Failure> {
+    let route = settings.authn.route(&entry.login);
+    if route == "authn" {
+        return Ok(entry.login.clone());
+    }
+    let token = api.authenticate_at(&route, &entry.login, &entry.api_key).await?;
+    let answer =
+        api.send(Caller::Token(&token), ClientRequest::new(Method::GET, "/whoami")).await?;
+    let identity: Value = parse_response(&answer.success()?)?;
+    Ok(identity["username"].as_str().unwrap_or(&entry.login).to_owned())
+}
+
+/// Updates the saved login with the new key, so that the user stays logged in.
+fn update_saved_key(
+    settings: &Settings,
+    api: &HttpsClient,
+    login: &str,
+    key: &str,
+) -> Result<(), Failure> {
+    let before = netrc::read(&settings.netrc)?;
+    let mut machines = settings.own_machines();
+    if !netrc::has_entry(&before, &machines) {
+        machines = settings.machines();
+    }
+    let known =
+        netrc::has_entry(&before, &machines).then(|| netrc::find(&before, &machines)).flatten();
+    if known.is_none_or(|known| known.login != login) {
+        return Ok(());
+    }
+    let entry =
+        netrc::NetrcEntry { login: login.to_owned(), api_key: Zeroizing::new(key.to_owned()) };
+    netrc::write(&settings.netrc, &netrc::set_entry(&before, &machines, &entry)).map_err(|failure| {
+        Failure::new(
+            failure.exit,
+            format!(
+                "the API key of {login} in account {} was changed, but the saved login was not: \
+                 {failure}; log in with the new key",
+                api.account()
+            ),
+        )
+    })
+}
+
+async fn change_password(args: &ChangePasswordArgs, output: OutputFormat) -> Result<(), Failure> {
+    let environment = ClientEnvironment::read();
+    let settings = Settings::load(&environment)?;
+    let entry = session::credentials(environment, &settings)?;
+    let api = session::api(&settings)?;
+    let prompt = format!("New password of {}: ", entry.login);
+    let password = input::read_new_secret_line(args.password_file.as_deref(), &prompt)?;
+    let path = format!("/authn/{}/password", escape_segment(api.account()));
+    let ask =
+        ClientRequest::new(Method::PUT, path).bytes(Zeroizing::new(password.as_bytes().to_vec()));
+    let own_login = own_login(&settings, &api, &entry).await?;
+    api.send(Caller::Basic(&own_login, &entry.api_key), ask).await?.success()?;
+    output.show(&json!({ "login": entry.login, "password_changed": true }), || {
+        "Password changed".to_owned()
+    })
+}
+
+/// The role id of a login: `host/app` is the host `app`, `alice` is the user `alice`.
+fn id_of_login(account: &str, login: &str) -> FullId {
+    let (kind, identifier) = login.split_once('/').unwrap_or(("user", login));
+    FullId { account: account.to_owned(), kind: kind.to_owned(), identifier: identifier.to_owned() }
+}

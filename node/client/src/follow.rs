@@ -1,0 +1,203 @@
+//! `cert follow`: keeps files of a declared certificate fresh, and runs a command after each change.
+//!
+//! As in volumes of Kubernetes, the files are links through one folder that is replaced as a whole: who
+//! opens them after a change finds key and certificate of the same version.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::Write as _;
+use std::os::unix::fs::{OpenOptionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use conclave_common::exit::{Context, Exit, Failure};
+use serde_json::{Map, Value};
+use tokio::process::Command;
+use tokio::time::sleep;
+use zeroize::Zeroizing;
+
+use super::batch;
+use super::session::Session;
+use crate::output::print_note;
+
+/// The files; the last one may be missing in policy.
+const FILES: [&str; 3] = ["tls.crt", "tls.key", "ca.crt"];
+/// The link to the folder with the present version.
+const CURRENT: &str = "..data";
+/// Shows that the command has not run for the present files yet.
+const PENDING: &str = "..pending";
+/// Longest pause after an error.
+const PAUSE_MAX: Duration = Duration::from_mins(1);
+
+/// Arguments of `cert follow`.
+#[derive(Debug, Args)]
+pub struct FollowArgs {
+    /// The policy that declares the certificate.
+    policy: String,
+    /// Write tls.crt, tls.key and ca.crt into this directory.
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+    /// Run this by `sh -c` after each change, such as 'nginx -s reload'.
+    #[arg(long, value_name = "COMMAND")]
+    exec: Option<String>,
+    /// Seconds between two looks.
+    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
+    every: u64,
+    /// Write the files once and end.
+    #[arg(long)]
+    once: bool,
+}
+
+/// `cert follow`.
+///
+/// # Errors
+/// With `--once` any; otherwise only those of the start, and of the disk.
+pub async fn follow(args: FollowArgs) -> Result<(), Failure> {
+    let mut session = Session::open().await?;
+    fs::create_dir_all(&args.dir).context(Exit::Configuration, args.dir.display())?;
+    let every = Duration::from_secs(args.every);
+    let mut pause = Duration::from_secs(1);
+    // Files that are there and right need no reload.
+    let mut known = read_present(&args.dir);
+    loop {
+        let found = fetch(&mut session, &args.policy).await;
+        let found = match found {
+            Ok(found) => found,
+            Err(error) if args.once || !is_temporary(&error) => return Err(error),
+            Err(error) => {
+                print_note(format!("{error}; the files stay as they are"));
+                sleep(pause).await;
+                pause = (pause * 2).min(PAUSE_MAX);
+                continue;
+            }
+        };
+        pause = Duration::from_secs(1);
+        let pending = args.dir.join(PENDING);
+        if found != known {
+            if args.exec.is_some() {
+                fs::write(&pending, "").context(Exit::Configuration, pending.display())?;
+            }
+            write_version(&args.dir, &found)?;
+            known = found;
+            print_note(format!("{} has a new certificate", args.policy));
+        }
+        // A command that has failed, or was cut short, runs again.
+        if let Some(command) = &args.exec
+            && pending.exists()
+            && run(command).await?
+        {
+            fs::remove_file(&pending).context(Exit::Configuration, pending.display())?;
+        }
+        if args.once && args.exec.is_some() && pending.exists() {
+            return Err(Failure::new(
+                Exit::Failed,
+                "the files are written, but the command has failed",
+            ));
+        }
+        if args.once {
+            return Ok(());
+        }
+        sleep(every).await;
+    }
+}
+
+type Files = BTreeMap<&'static str, Zeroizing<String>>;
+
+fn is_temporary(error: &Failure) -> bool {
+    matches!(error.exit, Exit::Unavailable | Exit::Failed | Exit::NotFound)
+}
+
+/// Reads all files at one moment, so that they belong together.
+async fn fetch(session: &mut Session, policy: &str) -> Result<Files, Failure> {
+    session.renew().await?;
+    let id = |name: &str| format!("{policy}/{name}");
+    let read = async |names: &[&str]| {
+        let ids: Vec<String> = names.iter().map(|name| id(name)).collect();
+        batch::values(&session.api, &session.token, &ids).await
+    };
+    let values: Map<String, Value> = match read(&FILES).await {
+        Err(missing) if missing.exit == Exit::NotFound => read(&FILES[..2]).await?,
+        values => values?,
+    };
+    let account = session.api.account();
+    let found = FILES.iter().filter_map(|name| {
+        let value = values.get(&format!("{account}:variable:{}", id(name)))?.as_str()?;
+        Some((*name, Zeroizing::new(value.to_owned())))
+    });
+    Ok(found.collect())
+}
+
+fn read_present(dir: &Path) -> Files {
+    let read = |name: &&'static str| {
+        Some((*name, Zeroizing::new(fs::read_to_string(dir.join(name)).ok()?)))
+    };
+    FILES.iter().filter_map(read).collect()
+}
+
+/// Writes the files into a folder of their own, then lets the link point to it.
+fn write_version(dir: &Path, files: &Files) -> Result<(), Failure> {
+    let before = fs::read_link(dir.join(CURRENT)).ok();
+    let folder = tempfile::Builder::new().prefix("..version-").tempdir_in(dir);
+    let folder = folder.context(Exit::Configuration, dir.display())?.keep();
+    let failed = |error: std::io::Error| {
+        Failure::new(Exit::Configuration, format!("{}: {error}", dir.display()))
+    };
+    for (name, text) in files {
+        let mode = if *name == "tls.key" { 0o600 } else { 0o644 };
+        let mut options = fs::OpenOptions::new();
+        let file = options.write(true).create_new(true).mode(mode).open(folder.join(name));
+        let mut file = file.map_err(failed)?;
+        file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
+    }
+    let name = folder.file_name().unwrap_or_default();
+    let next = dir.join("..data_next");
+    let _leftover = fs::remove_file(&next);
+    symlink(name, &next).map_err(failed)?;
+    fs::rename(&next, dir.join(CURRENT)).map_err(failed)?;
+    for name in FILES {
+        let path = dir.join(name);
+        let target = Path::new(CURRENT).join(name);
+        if files.contains_key(name) && fs::read_link(&path).ok().as_ref() != Some(&target) {
+            let link = dir.join(format!("..{name}.next"));
+            let _leftover = fs::remove_file(&link);
+            symlink(&target, &link).and_then(|()| fs::rename(&link, &path)).map_err(failed)?;
+        }
+    }
+    if let Some(before) = before {
+        let _removed = fs::remove_dir_all(dir.join(before));
+    }
+    Ok(())
+}
+
+/// Runs a command; whether it was successful.
+async fn run(command: &str) -> Result<bool, Failure> {
+    let status = Command::new("sh").arg("-c").arg(command).status().await;
+    let status = status.context(Exit::Configuration, "sh")?;
+    if !status.success() {
+        print_note(format!("{command:?} ended with {status}; it runs again soon"));
+    }
+    Ok(status.success())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_version_replaces_all_files_at_once_and_leaves_no_old_folder() {
+        let folder = tempfile::tempdir().unwrap();
+        let files = |text: &str| -> Files {
+            FILES.iter().map(|name| (*name, Zeroizing::new(format!("{name} {text}")))).collect()
+        };
+        for text in ["1", "2", "3"] {
+            write_version(folder.path(), &files(text)).unwrap();
+            assert_eq!(read_present(folder.path()), files(text));
+        }
+        let names = fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().file_name());
+        let mut names: Vec<String> = names.map(|name| name.into_string().unwrap()).collect();
+        names.sort();
+        assert_eq!(names.len(), 5, "{names:?}");
+        assert_eq!(names.last().map(String::as_str), Some("tls.key"));
+    }
+}

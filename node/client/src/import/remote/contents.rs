@@ -1,0 +1,126 @@
+//! What a source contains, in Conclave's terms.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use zeroize::Zeroizing;
+
+use crate::ids::FullId;
+use crate::import::values::ValueEntry;
+
+/// An id without the account, which may have another name in the copy.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LocalId {
+    /// For an id of another account it begins with that account, so that it equals no record.
+    pub(super) kind: String,
+    pub(super) identifier: String,
+}
+
+#[derive(Default)]
+pub(super) struct Contents {
+    pub(super) records: BTreeMap<LocalId, Record>,
+    /// Each with the policy that declared it.
+    pub(super) relations: BTreeMap<Relation, LocalId>,
+    pub(super) values: BTreeMap<LocalId, Zeroizing<Vec<u8>>>,
+    /// What has no counterpart in the copy, and why.
+    pub(super) not_copied: Vec<String>,
+}
+
+/// A resource, which may also be a role.
+pub(super) struct Record {
+    pub(super) owner: LocalId,
+    /// The policy that it was loaded into: only loads into that one can change it later.
+    pub(super) policy: LocalId,
+    pub(super) annotations: BTreeMap<String, String>,
+    pub(super) restricted_to: BTreeSet<String>,
+    pub(super) layers: Vec<LocalId>,
+    pub(super) public_keys: Vec<String>,
+    pub(super) has_value: bool,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Relation {
+    Grant { role: LocalId, member: LocalId, is_admin: bool },
+    Permit { resource: LocalId, role: LocalId, privilege: String },
+}
+
+impl LocalId {
+    pub(super) fn new(kind: &str, identifier: &str) -> Self {
+        Self { kind: kind.to_owned(), identifier: identifier.to_owned() }
+    }
+
+    pub(super) fn parse(full_id: &str, own_account: &str) -> Self {
+        let (account, rest) = full_id.split_once(':').unwrap_or_default();
+        let (kind, identifier) = rest.split_once(':').unwrap_or_default();
+        if account == own_account {
+            Self::new(kind, identifier)
+        } else {
+            Self::new(&format!("{account}:{kind}"), identifier)
+        }
+    }
+
+    pub(super) fn root() -> Self {
+        Self::new("policy", "root")
+    }
+
+    pub(super) fn admin() -> Self {
+        Self::new("user", "admin")
+    }
+
+    pub(super) fn in_account(&self, account: &str) -> FullId {
+        let Self { kind, identifier } = self.clone();
+        FullId { account: account.to_owned(), kind, identifier }
+    }
+}
+
+impl Contents {
+    /// Takes out the values of those variables that are copied.
+    pub(super) fn take_values(&mut self, account: &str) -> Vec<ValueEntry> {
+        std::mem::take(&mut self.values)
+            .into_iter()
+            .filter(|(id, _)| self.records.contains_key(id))
+            .map(|(id, value)| ValueEntry { id: id.in_account(account), value, line: 0 })
+            .collect()
+    }
+}
+
+impl Record {
+    pub(super) fn new(owner: LocalId, policy: LocalId) -> Self {
+        Self {
+            owner,
+            policy,
+            annotations: BTreeMap::new(),
+            restricted_to: BTreeSet::new(),
+            layers: Vec::new(),
+            public_keys: Vec::new(),
+            has_value: false,
+        }
+    }
+}
+
+impl Relation {
+    /// What is given, and who gets it.
+    pub(super) fn ids(&self) -> [&LocalId; 2] {
+        match self {
+            Self::Grant { role, member, .. } => [role, member],
+            Self::Permit { resource, role, .. } => [resource, role],
+        }
+    }
+}
+
+impl fmt::Display for LocalId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.kind, self.identifier)
+    }
+}
+
+impl fmt::Display for Relation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Grant { role, member, .. } => write!(f, "membership of {member} in {role}"),
+            Self::Permit { resource, role, privilege } => {
+                write!(f, "privilege {privilege} of {role} on {resource}")
+            }
+        }
+    }
+}

@@ -1,0 +1,278 @@
+//! Sends the policies and values of an import to the server, and saves the API keys of new roles.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::time::Duration;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::digest::hex;
+use futures::stream::{self, StreamExt};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+use zeroize::Zeroizing;
+
+use super::journal::Journal;
+use super::policy_files::PolicyFile;
+use super::values::{self, ValueEntry};
+use crate::api::{HttpsClient, Token, parse_response};
+use crate::output;
+use crate::progress::Progress;
+use crate::session::Session;
+
+/// Number of values that are sent concurrently.
+pub(super) const IN_FLIGHT: usize = 8;
+/// Number of values after which the token is renewed and the journal is synced.
+pub(super) const CHUNK_SIZE: usize = 256;
+/// Pauses between the attempts of a request that no server answers.
+const RETRY_DELAYS_MS: [u64; 7] = [100, 300, 1000, 2000, 4000, 8000, 8000];
+
+/// The result of an import.
+#[derive(Default)]
+pub(super) struct ImportSummary {
+    policies_loaded: usize,
+    policies_done_before: usize,
+    values_set: usize,
+    values_equal: usize,
+    values_done_before: usize,
+    keys: usize,
+    pub(super) refused: Vec<String>,
+}
+
+impl ImportSummary {
+    pub(super) fn print_notes(&self, keys_file: &Path) {
+        for line in &self.refused {
+            output::print_note(line.as_str());
+        }
+        if self.keys > 0 {
+            output::print_note(format_args!(
+                "API keys of {} new users and hosts are in {}; distribute them, then delete the file",
+                self.keys,
+                keys_file.display()
+            ));
+        }
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        json!({
+            "policies_loaded": self.policies_loaded,
+            "policies_done_before": self.policies_done_before,
+            "values_set": self.values_set,
+            "values_equal": self.values_equal,
+            "values_done_before": self.values_done_before,
+            "api_keys": self.keys,
+            "refused": self.refused,
+        })
+    }
+
+    pub(super) fn to_text(&self) -> String {
+        format!(
+            "Policies: {} loaded, {} done before. Values: {} set, {} equal already, {} done before, {} refused.",
+            self.policies_loaded,
+            self.policies_done_before,
+            self.values_set,
+            self.values_equal,
+            self.values_done_before,
+            self.refused.len()
+        )
+    }
+}
+
+/// A validated policy file.
+pub(super) struct PolicySource {
+    pub(super) step: PolicyFile,
+    pub(super) bytes: Zeroizing<Vec<u8>>,
+}
+
+pub(super) async fn load_texts(
+    session: &mut Session,
+    texts: &[PolicySource],
+    mut journal: Option<&mut Journal>,
+    keys_file: &Path,
+    tally: &mut ImportSummary,
+) -> Result<(), Failure> {
+    for (number, text) in texts.iter().enumerate() {
+        let PolicySource { step, bytes } = text;
+        let sha256 = hex(digest(&SHA256, bytes).as_ref());
+        if journal.as_ref().is_some_and(|done| done.has_policy(&step.name, &step.branch, &sha256)) {
+            tally.policies_done_before += 1;
+            continue;
+        }
+        session.renew().await?;
+        output::print_note(format_args!(
+            "[{} of {}] {} into {}",
+            number + 1,
+            texts.len(),
+            step.name,
+            step.branch
+        ));
+        let (api, token) = (&session.api, &session.token);
+        let answer = retry_while_unavailable(async || {
+            let load =
+                api.load_policy(token, step.mode.method(), &step.branch, bytes.clone(), false);
+            let answer = load.await?;
+            // Retry temporary errors: there is no leader, or another policy load is running.
+            if matches!(answer.status.as_u16(), 409 | 429 | 502..=504) {
+                return Err(Failure::new(Exit::Unavailable, answer.to_failure().message));
+            }
+            Ok(answer)
+        })
+        .await
+        .map_err(|failure| with_file_position(&step.file, None, &failure))?;
+        let position = answer.error_position();
+        let body = answer
+            .success()
+            .map_err(|failure| with_file_position(&step.file, position, &failure))?;
+        tally.keys += save_api_keys(keys_file, &body)?;
+        if let Some(journal) = &mut journal {
+            journal.record_policy(&step.name, &step.branch, &sha256)?;
+        }
+        tally.policies_loaded += 1;
+    }
+    Ok(())
+}
+
+/// Adds file, line and column to the server's error for a policy.
+fn with_file_position(file: &Path, position: Option<(u64, u64)>, failure: &Failure) -> Failure {
+    let position = position.map_or_else(String::new, |(line, column)| format!(":{line}:{column}"));
+    Failure::new(failure.exit, format!("{}{position}: {}", file.display(), failure.message))
+}
+
+/// Opens the file of API keys, or creates it.
+fn open_keys_file(path: &Path) -> io::Result<File> {
+    OpenOptions::new().create(true).append(true).mode(0o600).open(path)
+}
+
+/// Checks that API keys can be saved, before the server creates the first one. Leaves no new file behind.
+pub(super) fn ensure_appendable(path: &Path) -> Result<(), Failure> {
+    let is_new = !path.exists();
+    let opened = open_keys_file(path).map(drop);
+    let checked = if is_new { opened.and_then(|()| fs::remove_file(path)) } else { opened };
+    checked.context(Exit::Configuration, path.display())
+}
+
+/// Appends the API keys of new roles to the file and syncs it, because the server does not show them again.
+fn save_api_keys(path: &Path, body: &[u8]) -> Result<usize, Failure> {
+    let document: Value = parse_response(body)?;
+    let Some(roles) = document["created_roles"].as_object().filter(|roles| !roles.is_empty())
+    else {
+        return Ok(0);
+    };
+    let mut lines = Zeroizing::new(Vec::new());
+    for role in roles.values() {
+        serde_json::to_writer(&mut *lines, role).context(Exit::Failed, "keys")?;
+        lines.push(b'\n');
+    }
+    let write = || -> io::Result<()> {
+        let mut file = open_keys_file(path)?;
+        file.write_all(&lines)?;
+        file.sync_data()
+    };
+    write().context(Exit::Configuration, path.display())?;
+    Ok(roles.len())
+}
+
+/// The result of setting one value.
+enum ValueOutcome {
+    Set,
+    Unchanged,
+    Refused(String),
+    Failed(Failure),
+}
+
+pub(super) async fn set_values(
+    session: &mut Session,
+    file: &Path,
+    entries: &[ValueEntry],
+    mut journal: Option<&mut Journal>,
+    tally: &mut ImportSummary,
+) -> Result<(), Failure> {
+    let before = entries.len();
+    let mut left: Vec<&ValueEntry> = entries.iter().collect();
+    if let Some(journal) = &journal {
+        left.retain(|entry| !journal.has_value(&entry.id.identifier));
+    }
+    tally.values_done_before = before - left.len();
+    let mut progress = Progress::new("values", left.len());
+    let mut ended = Ok(());
+    for chunk in left.chunks(CHUNK_SIZE) {
+        session.renew().await?;
+        let (api, token) = (&session.api, &session.token);
+        let mut fates = stream::iter(chunk)
+            .map(async |entry| (entry, set_value(api, token, file, entry).await))
+            .buffer_unordered(IN_FLIGHT);
+        while let Some((entry, fate)) = fates.next().await {
+            match fate {
+                ValueOutcome::Set => tally.values_set += 1,
+                ValueOutcome::Unchanged => tally.values_equal += 1,
+                ValueOutcome::Refused(why) => {
+                    tally.refused.push(why);
+                    continue;
+                }
+                ValueOutcome::Failed(failure) => {
+                    ended = Err(failure);
+                    continue;
+                }
+            }
+            if let Some(journal) = &mut journal {
+                journal.record_value(&entry.id.identifier)?;
+            }
+            progress.advance(1);
+        }
+        drop(fates);
+        if let Some(journal) = &mut journal {
+            journal.sync()?;
+        }
+        if ended.is_err() {
+            break;
+        }
+    }
+    progress.finish();
+    ended
+}
+
+async fn set_value(
+    api: &HttpsClient,
+    token: &Token,
+    file: &Path,
+    entry: &ValueEntry,
+) -> ValueOutcome {
+    let id = &entry.id.identifier;
+    let done = retry_while_unavailable(async || {
+        match api.secret(token, id, None).await {
+            Ok(value) if *value == *entry.value => return Ok(ValueOutcome::Unchanged),
+            Err(failure) if failure.exit == Exit::Unavailable => return Err(failure),
+            // The variable has another value, none, or may not be read.
+            Ok(_) | Err(_) => {}
+        }
+        api.set_secret(token, id, &entry.value).await.map(|()| ValueOutcome::Set)
+    })
+    .await;
+    match done {
+        Ok(fate) => fate,
+        Err(failure) if matches!(failure.exit, Exit::Unavailable | Exit::Unauthenticated) => {
+            ValueOutcome::Failed(failure)
+        }
+        Err(failure) => ValueOutcome::Refused(
+            values::error_at(file, entry.line, &format!("{id}: {failure}")).message,
+        ),
+    }
+}
+
+/// Retries while the server is unavailable, up to a limit.
+pub(super) async fn retry_while_unavailable<T>(
+    mut work: impl AsyncFnMut() -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    for pause in RETRY_DELAYS_MS {
+        match work().await {
+            Err(failure) if failure.exit == Exit::Unavailable => {
+                tracing::debug!(%failure, "import.retry");
+                sleep(Duration::from_millis(pause)).await;
+            }
+            done => return done,
+        }
+    }
+    work().await
+}

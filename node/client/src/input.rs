@@ -1,0 +1,150 @@
+//! Reads input of commands (lines, passwords and values) from a prompt, a file or standard input. Secrets are not
+//! echoed, and need not be arguments, which other users can see in the process list.
+
+use std::io::{IsTerminal, Read, Write};
+use std::path::Path;
+
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_common::text::Text;
+use conclave_domain::text::{self, EncodingError};
+use zeroize::Zeroizing;
+
+/// Maximum size of input from a file or standard input.
+const INPUT_BYTES_MAX: u64 = 16 << 20;
+
+/// Reads a file, or standard input for `-`.
+///
+/// # Errors
+/// When it cannot be read, or is too long.
+pub(crate) fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    let is_stdin = path == Path::new("-");
+    let what = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
+    let mut bytes = Zeroizing::new(Vec::new());
+    let read = if is_stdin {
+        std::io::stdin().lock().take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes)
+    } else {
+        std::fs::File::open(path)
+            .and_then(|file| file.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes))
+    };
+    read.context(Exit::Configuration, &what)?;
+    if bytes.len() as u64 > INPUT_BYTES_MAX {
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("{what} is longer than {INPUT_BYTES_MAX} bytes"),
+        ));
+    }
+    Ok(bytes)
+}
+
+/// Decodes the contents of a text file, which may be UTF-8 or UTF-16.
+///
+/// # Errors
+/// When it is not text; the message has the line and quotes what precedes the invalid byte.
+pub(crate) fn decode_text(path: &Path, bytes: &[u8]) -> Result<Zeroizing<String>, Failure> {
+    decode(path, bytes, |odd| odd.message(bytes))
+}
+
+/// As [`decode_text`], but errors do not quote the file, because it contains secrets.
+///
+/// # Errors
+/// When it is not text; the message has the line.
+pub(crate) fn decode_secret_text(path: &Path, bytes: &[u8]) -> Result<Zeroizing<String>, Failure> {
+    decode(path, bytes, |_| EncodingError::GENERIC_MESSAGE.to_owned())
+}
+
+fn decode(
+    path: &Path,
+    bytes: &[u8],
+    describe: impl FnOnce(EncodingError) -> String,
+) -> Result<Zeroizing<String>, Failure> {
+    text::decode(bytes).map(|text| Zeroizing::new(text.into_owned())).map_err(|odd| {
+        let location = format!("{}:{}", path.display(), odd.location.line);
+        Failure::new(Exit::Configuration, format!("{location}: {}", describe(odd)))
+    })
+}
+
+/// Reads a line that is not secret: from a prompt on a terminal, otherwise from standard input.
+///
+/// # Errors
+/// When there is no input.
+pub fn read_line(prompt: &str) -> Result<String, Failure> {
+    if std::io::stdin().is_terminal() {
+        let mut out = std::io::stderr().lock();
+        write!(out, "{}", Text::line(prompt))
+            .and_then(|()| out.flush())
+            .context(Exit::Usage, "cannot show a prompt")?;
+    }
+    let mut text = String::new();
+    std::io::stdin().read_line(&mut text).context(Exit::Usage, "standard input")?;
+    match text.trim() {
+        "" => Err(Failure::new(Exit::Usage, format!("no input for {prompt:?}"))),
+        line => Ok(line.to_owned()),
+    }
+}
+
+/// Reads a password, key or token: the first line of the file (`-` for standard input) if there is one, otherwise
+/// from a prompt without echo on a terminal, otherwise the first line of standard input.
+///
+/// # Errors
+/// When there is no input.
+pub fn read_secret_line(file: Option<&Path>, prompt: &str) -> Result<Zeroizing<String>, Failure> {
+    match file {
+        Some(file) => first_line(&read_bytes(file)?),
+        None if std::io::stdin().is_terminal() => prompt_secret(prompt),
+        None => first_line(&read_bytes(Path::new("-"))?),
+    }
+}
+
+/// As [`read_secret_line`], but a prompt asks twice, because a typing error would lock the user out.
+///
+/// # Errors
+/// When there is no input, or the two differ.
+pub fn read_new_secret_line(
+    file: Option<&Path>,
+    prompt: &str,
+) -> Result<Zeroizing<String>, Failure> {
+    if file.is_some() || !std::io::stdin().is_terminal() {
+        return read_secret_line(file, prompt);
+    }
+    let first = prompt_secret(prompt)?;
+    let second = prompt_secret("Again: ")?;
+    if *first != *second {
+        return Err(Failure::new(Exit::Usage, "the two are not the same"));
+    }
+    Ok(first)
+}
+
+/// Reads a value: unchanged from the file or standard input, or as one line from a prompt without echo.
+///
+/// # Errors
+/// When there is no input.
+pub(crate) fn read_value(file: Option<&Path>, prompt: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    match file {
+        Some(file) => read_bytes(file),
+        None if std::io::stdin().is_terminal() => {
+            Ok(Zeroizing::new(prompt_secret(prompt)?.as_bytes().to_vec()))
+        }
+        None => read_bytes(Path::new("-")),
+    }
+}
+
+fn prompt_secret(prompt: &str) -> Result<Zeroizing<String>, Failure> {
+    let answer = rpassword::prompt_password(Text::line(prompt))
+        .context(Exit::Usage, "cannot show a prompt")?;
+    if answer.is_empty() {
+        return Err(Failure::new(Exit::Usage, "the input is empty"));
+    }
+    Ok(Zeroizing::new(answer))
+}
+
+/// The first line of a password file, without the newline that editors add.
+fn first_line(bytes: &[u8]) -> Result<Zeroizing<String>, Failure> {
+    let text = text::decode(bytes)
+        .map(|text| Zeroizing::new(text.into_owned()))
+        .map_err(|_| Failure::new(Exit::Usage, "the password is not UTF-8 text"))?;
+    let line = text.lines().next().unwrap_or_default();
+    if line.is_empty() {
+        return Err(Failure::new(Exit::Usage, "the password is empty"));
+    }
+    Ok(Zeroizing::new(line.to_owned()))
+}

@@ -1,0 +1,289 @@
+//! `list`, `resource show|exists|permitted-roles`, `check` and `pubkeys show`: resources and permissions.
+
+use clap::{Args, Subcommand};
+use conclave_common::exit::{Exit, Failure};
+use conclave_common::text::Text;
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
+
+use super::api::{Caller, ClientRequest, HttpsClient, Token, escape_segment, parse_response};
+use super::ids::FullId;
+use super::session::{self, session};
+use crate::output::{self, OutputFormat};
+
+/// Arguments of `list`.
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    /// Only resources of this kind: variable, host, user, group, layer, policy, webservice, host_factory.
+    #[arg(short, long)]
+    kind: Option<String>,
+    /// Only resources that match this full-text search.
+    #[arg(short, long)]
+    search: Option<String>,
+    /// Only resources with words that begin like these, in their id or an annotation.
+    #[arg(short, long)]
+    words: Option<String>,
+    /// Only resources below this branch, such as app/db.
+    #[arg(short, long, value_name = "BRANCH")]
+    under: Option<String>,
+    /// Maximum number of results; all by default.
+    #[arg(short, long)]
+    limit: Option<u32>,
+    /// Number of results to skip.
+    #[arg(short, long)]
+    offset: Option<u32>,
+    /// Only resources that this role can see, such as `group:ops`; you must hold the role.
+    #[arg(short, long, visible_alias = "acting-as")]
+    role: Option<String>,
+    /// Print full documents instead of ids.
+    #[arg(short = 'i', long, conflicts_with = "count")]
+    inspect: bool,
+    /// Print only the number of results.
+    #[arg(short, long)]
+    count: bool,
+}
+
+/// What can be asked about a resource.
+#[derive(Debug, Subcommand)]
+pub enum ResourceCommand {
+    /// Print everything about a resource except its values.
+    Show(IdArg),
+    /// Check whether it exists and you may see it: prints true or false.
+    Exists(ExistsArgs),
+    /// List the roles that have a privilege on a resource.
+    PermittedRoles(PermittedRolesArgs),
+}
+
+/// Names a resource or role.
+#[derive(Debug, Args)]
+pub struct IdArg {
+    /// KIND:ID, such as variable:app/db/password.
+    pub(super) id: String,
+}
+
+/// Arguments of `exists`.
+#[derive(Debug, Args)]
+pub struct ExistsArgs {
+    #[command(flatten)]
+    pub(super) id: IdArg,
+    #[command(flatten)]
+    pub(super) verdict: ExitCodeArgs,
+}
+
+/// The option `--exit-code`.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct ExitCodeArgs {
+    /// End with exit code 6 if the result is false.
+    #[arg(short, long)]
+    exit_code: bool,
+}
+
+impl ExitCodeArgs {
+    /// Prints the result.
+    pub(super) fn show_result(
+        self,
+        output: OutputFormat,
+        name: &str,
+        verdict: bool,
+    ) -> Result<(), Failure> {
+        output.show(&json!({ name: verdict }), || verdict.to_string())?;
+        if self.exit_code && !verdict {
+            return Err(Failure::new(Exit::NotFound, format!("{name}: false")));
+        }
+        Ok(())
+    }
+}
+
+/// Arguments of `resource permitted-roles`.
+#[derive(Debug, Args)]
+pub struct PermittedRolesArgs {
+    /// KIND:ID, such as variable:app/db/password.
+    id: String,
+    /// The privilege: read, execute, update, …
+    privilege: String,
+}
+
+/// Arguments of `check`.
+#[derive(Debug, Args)]
+pub struct CheckArgs {
+    /// KIND:ID, such as variable:app/db/password.
+    id: String,
+    /// The privilege: read, execute, update, …
+    privilege: String,
+    /// Check this role instead of yourself, such as host:app/web-01; you must hold the role.
+    #[arg(short, long)]
+    role: Option<String>,
+    #[command(flatten)]
+    verdict: ExitCodeArgs,
+}
+
+/// What can be done with public keys.
+#[derive(Debug, Subcommand)]
+pub enum PubkeysCommand {
+    /// Print a user's public keys, one per line.
+    Show {
+        /// Login of the user.
+        login: String,
+    },
+}
+
+/// `conclave list`.
+///
+/// # Errors
+/// When the server refuses.
+pub async fn list(args: ListArgs, output: OutputFormat) -> Result<(), Failure> {
+    let (api, token) = session().await?;
+    let mut path = format!("/resources/{}", escape_segment(api.account()));
+    if let Some(kind) = &args.kind {
+        path.push('/');
+        path.push_str(&escape_segment(kind));
+    }
+    let role = args.role.map(|role| FullId::parse(api.account(), None, &role)).transpose()?;
+    let ask = ClientRequest::new(Method::GET, path)
+        .query_opt("search", args.search)
+        .query_opt("words", args.words)
+        .query_opt("under", args.under)
+        .query_opt("acting_as", role);
+    if args.count {
+        let ask = ask
+            .query_opt("limit", args.limit)
+            .query_opt("offset", args.offset)
+            .query("count", "true");
+        let answer = api.send(Caller::Token(&token), ask).await?.success()?;
+        return output::show_document(&answer, output, |document| document["count"].to_string());
+    }
+    let documents = fetch_all(&api, &token, &ask, args.offset.unwrap_or(0), args.limit).await?;
+    if args.inspect {
+        return output.show(&documents, || output::pretty_json(&Value::Array(documents.clone())));
+    }
+    let ids: Vec<&str> = documents.iter().filter_map(|document| document["id"].as_str()).collect();
+    output.show(&ids, || Text::lines(&ids))
+}
+
+/// Page size for long lists. Servers with a lower limit still accept exactly this number.
+const PAGE_SIZE: u32 = 10_000;
+/// Up to this limit a single request is used; servers may refuse larger limits other than the page size.
+const SINGLE_REQUEST_MAX: u32 = 1_000;
+/// Attempts to read a consistent list while resources are added or deleted.
+const ATTEMPTS_MAX: u32 = 5;
+
+/// Lists up to `limit` resources (by default all) from an offset on, in several pages if necessary.
+async fn fetch_all(
+    api: &HttpsClient,
+    token: &Token,
+    ask: &ClientRequest,
+    offset: u32,
+    limit: Option<u32>,
+) -> Result<Vec<Value>, Failure> {
+    let page = async |limit: u32, offset: u32| -> Result<Vec<Value>, Failure> {
+        let ask = ask.clone().query("limit", &limit.to_string());
+        let ask = ask.query_opt("offset", (offset > 0).then_some(offset));
+        let answer = api.send(Caller::Token(token), ask).await?.success()?;
+        parse_response(&answer)
+    };
+    if let Some(limit) = limit.filter(|limit| *limit <= SINGLE_REQUEST_MAX) {
+        return page(limit, offset).await;
+    }
+    let max_count = limit.map_or(usize::MAX, |limit| limit as usize);
+    for _ in 0..ATTEMPTS_MAX {
+        let mut found = page(PAGE_SIZE, offset).await?;
+        let mut is_whole = true;
+        let mut is_last = found.len() < PAGE_SIZE as usize;
+        while !is_last && is_whole && found.len() < max_count {
+            // Pages overlap by one resource, to detect changes between the requests.
+            let so_far = u32::try_from(found.len()).unwrap_or(u32::MAX);
+            let next = page(PAGE_SIZE, offset.saturating_add(so_far - 1)).await?;
+            is_last = next.len() < PAGE_SIZE as usize;
+            is_whole = next.first().map(|one| &one["id"]) == found.last().map(|one| &one["id"]);
+            found.extend(next.into_iter().skip(1));
+        }
+        if is_whole {
+            found.truncate(max_count);
+            return Ok(found);
+        }
+    }
+    Err(Failure::new(
+        Exit::Unavailable,
+        "resources were added or deleted during every attempt to list them; list fewer with \
+         --kind or --search",
+    ))
+}
+
+/// `conclave resource …`.
+///
+/// # Errors
+/// When the server refuses.
+pub async fn resource(command: ResourceCommand, output: OutputFormat) -> Result<(), Failure> {
+    let path = |account: &str, id: &str| -> Result<String, Failure> {
+        Ok(format!("/resources/{}", FullId::parse(account, None, id)?.path()))
+    };
+    match command {
+        ResourceCommand::Show(IdArg { id }) => {
+            let answer = session::get(|api| path(api.account(), &id)).await?;
+            output::show_document(&answer, output, output::pretty_json)
+        }
+        ResourceCommand::Exists(args) => {
+            let exists = exists(|account| path(account, &args.id.id)).await?;
+            args.verdict.show_result(output, "exists", exists)
+        }
+        ResourceCommand::PermittedRoles(args) => {
+            let answer = session::send(|api| {
+                Ok(ClientRequest::new(Method::GET, path(api.account(), &args.id)?)
+                    .query("permitted_roles", "true")
+                    .query("privilege", &args.privilege))
+            })
+            .await?
+            .success()?;
+            output::show_document(&answer, output, output::sorted_lines)
+        }
+    }
+}
+
+/// Whether the object at this path exists, even if the caller may not read it.
+pub(super) async fn exists(
+    path: impl FnOnce(&str) -> Result<String, Failure>,
+) -> Result<bool, Failure> {
+    let answer =
+        session::send(|api| Ok(ClientRequest::new(Method::HEAD, path(api.account())?))).await?;
+    match answer.status {
+        StatusCode::NOT_FOUND => Ok(false),
+        StatusCode::FORBIDDEN => Ok(true),
+        _ => answer.success().map(|_| true),
+    }
+}
+
+/// `conclave check`.
+///
+/// # Errors
+/// When the server refuses the request.
+pub async fn check(args: CheckArgs, output: OutputFormat) -> Result<(), Failure> {
+    let answer = session::send(|api| {
+        let id = FullId::parse(api.account(), None, &args.id)?;
+        let role = args.role.map(|role| FullId::parse(api.account(), None, &role)).transpose()?;
+        Ok(ClientRequest::new(Method::GET, format!("/resources/{}", id.path()))
+            .query("check", "true")
+            .query("privilege", &args.privilege)
+            .query_opt("role", role))
+    })
+    .await?;
+    let allowed = match answer.status {
+        StatusCode::NOT_FOUND | StatusCode::FORBIDDEN => false,
+        _ => answer.success().map(|_| true)?,
+    };
+    args.verdict.show_result(output, "allowed", allowed)
+}
+
+/// `conclave pubkeys show`.
+///
+/// # Errors
+/// When no server answers.
+pub async fn pubkeys(command: PubkeysCommand, output: OutputFormat) -> Result<(), Failure> {
+    let PubkeysCommand::Show { login } = command;
+    let api = session::anonymous()?;
+    let id = FullId::parse(api.account(), Some("user"), &login)?;
+    let ask = ClientRequest::new(Method::GET, format!("/public_keys/{}", id.path()));
+    let answer = api.send(Caller::Anonymous, ask).await?.success()?;
+    let text = String::from_utf8_lossy(&answer);
+    let keys: Vec<&str> = text.lines().filter(|line| !line.is_empty()).collect();
+    output.show(&keys, || Text::lines(&keys))
+}

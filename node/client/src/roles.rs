@@ -1,0 +1,101 @@
+//! `role show|exists|members|memberships`: shows roles and their grants.
+
+use clap::{Args, Subcommand};
+use conclave_common::exit::Failure;
+use conclave_common::text::Text;
+use reqwest::Method;
+use serde_json::Value;
+
+use super::api::{ClientRequest, parse_response};
+use super::ids::FullId;
+use super::resources::{ExistsArgs, IdArg, exists};
+use super::session;
+use crate::output::{self, OutputFormat};
+
+/// What can be asked about a role.
+#[derive(Debug, Subcommand)]
+pub enum RoleCommand {
+    /// Print everything about a role.
+    Show(IdArg),
+    /// Whether it is there and may be seen: prints true or false.
+    Exists(ExistsArgs),
+    /// List its direct members.
+    Members(GrantsArgs),
+    /// List all roles that it holds, directly or indirectly, including itself.
+    Memberships(MembershipsArgs),
+}
+
+/// Arguments of `role members`.
+#[derive(Debug, Args)]
+pub struct GrantsArgs {
+    /// KIND:ID, such as group:ops.
+    id: String,
+    /// Print the full grants instead of ids.
+    #[arg(short, long)]
+    verbose: bool,
+}
+
+/// Arguments of `role memberships`.
+#[derive(Debug, Args)]
+pub struct MembershipsArgs {
+    #[command(flatten)]
+    grants: GrantsArgs,
+    /// Only roles that were granted to it directly.
+    #[arg(short, long)]
+    direct: bool,
+}
+
+/// `conclave role …`.
+///
+/// # Errors
+/// When the server refuses.
+pub async fn role(command: RoleCommand, output: OutputFormat) -> Result<(), Failure> {
+    match command {
+        RoleCommand::Show(IdArg { id }) => {
+            let answer = session::get(|api| path(api.account(), &id)).await?;
+            output::show_document(&answer, output, output::pretty_json)
+        }
+        RoleCommand::Exists(args) => {
+            let exists = exists(|account| path(account, &args.id.id)).await?;
+            args.verdict.show_result(output, "exists", exists)
+        }
+        RoleCommand::Members(args) => grants(&args, "members", "member", output).await,
+        RoleCommand::Memberships(MembershipsArgs { grants: args, direct }) => {
+            if direct || args.verbose {
+                grants(&args, "memberships", "role", output).await
+            } else {
+                let answer = session::send(|api| {
+                    Ok(ClientRequest::new(Method::GET, path(api.account(), &args.id)?)
+                        .query("all", "true"))
+                });
+                output::show_document(&answer.await?.success()?, output, output::sorted_lines)
+            }
+        }
+    }
+}
+
+async fn grants(
+    args: &GrantsArgs,
+    what: &str,
+    column: &str,
+    output: OutputFormat,
+) -> Result<(), Failure> {
+    let answer = session::send(|api| {
+        Ok(ClientRequest::new(Method::GET, path(api.account(), &args.id)?).query(what, "true"))
+    })
+    .await?
+    .success()?;
+    if args.verbose {
+        return output::show_document(&answer, output, output::pretty_json);
+    }
+    let rows: Vec<Value> = parse_response(&answer)?;
+    let mut ids: Vec<&str> = rows.iter().filter_map(|row| row[column].as_str()).collect();
+    ids.sort_unstable();
+    // An owner that is also a member has two rows.
+    ids.dedup();
+    output.show(&ids, || Text::lines(&ids))
+}
+
+fn path(account: &str, id: &str) -> Result<String, Failure> {
+    Ok(format!("/roles/{}", FullId::parse(account, None, id)?.path()))
+}

@@ -1,0 +1,143 @@
+//! Commits the commands of CAs, waits for the other members to apply them, and seals keys.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::port::Node;
+use conclave_api_core::audit::{Outcome, Record, Severity, with_audit};
+use conclave_api_core::pki::port::{CaCaller, CaError};
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::feature_level;
+use conclave_domain::pki::certificate_command::CertificateCommand;
+use conclave_domain::pki::command::CaCommand;
+use conclave_domain::records::Sealed;
+use conclave_domain::time::Clock;
+use conclave_storage::seal::{Cipher, Secret};
+use conclave_x509::{PrivateKey, file};
+use futures::future::join_all;
+use tokio::time::{sleep, timeout};
+
+use super::error::failed;
+
+/// How long to wait for members to apply an entry.
+const APPLY_MAX: Duration = Duration::from_secs(3);
+
+/// Proposes a command for a caller, or for the cluster itself. Returns its log index.
+pub(crate) async fn submit(
+    node: &Node,
+    caller: Option<&CaCaller>,
+    command: CaCommand,
+) -> Result<u64, CaError> {
+    let command = Command::ServiceCa(command);
+    let Some(CaCaller { role, groups, client_ip }) = caller.cloned() else {
+        return node.propose(Actor::Node, String::new(), command).await;
+    };
+    let command = if groups.is_empty() {
+        command
+    } else {
+        Command::AsMember { groups, command: Box::new(command) }
+    };
+    node.propose(Actor::Role(role), client_ip, command).await
+}
+
+/// As [`submit`], and waits until this node has applied the command.
+pub async fn commit(
+    node: &Node,
+    caller: Option<&CaCaller>,
+    command: CaCommand,
+) -> Result<u64, CaError> {
+    let index = submit(node, caller, command).await?;
+    node.wait_applied(index, APPLY_MAX).await.map(|()| index)
+}
+
+/// Wraps a command of the CAs that policy declares.
+pub(crate) fn of_declared(command: CertificateCommand) -> CaCommand {
+    CaCommand::Certificate(Box::new(command))
+}
+
+/// What the cluster does by itself, for the audit trail.
+pub(crate) struct Action {
+    pub(crate) operation: &'static str,
+    pub(crate) subject: (&'static str, String),
+    pub(crate) message: String,
+}
+
+/// Proposes a command of the cluster itself together with its audit record.
+pub(crate) async fn submit_audited(
+    node: &Node,
+    command: CaCommand,
+    action: Action,
+) -> Result<(), CaError> {
+    let records = [Record {
+        at: node.now(),
+        request_id: String::new(),
+        message_id: "certificate",
+        operation: action.operation.into(),
+        outcome: Outcome::Success,
+        severity: Severity::Info,
+        user: None,
+        authenticator: None,
+        service: None,
+        subject: vec![(action.subject.0.into(), action.subject.1)],
+        client_ip: String::new(),
+        policy: None,
+        message: action.message,
+    }];
+    let (command, is_recorded) =
+        with_audit(node.state(), node.id(), &records, Command::ServiceCa(command));
+    node.propose(Actor::Node, String::new(), command).await?;
+    if !is_recorded && let Err(error) = node.services().spool.append(&records).await {
+        tracing::error!(%error, "certificate.audit");
+    }
+    Ok(())
+}
+
+/// Waits for a few seconds at most, until every member that responds has applied an entry.
+pub(super) async fn wait_for_members(node: &Node, index: u64) {
+    let waits = other_members(node).into_iter().map(|(id, _)| async move {
+        while node.applied_by(id).await.is_some_and(|applied| applied < index) {
+            sleep(Duration::from_millis(20)).await;
+        }
+    });
+    let _all_or_late = timeout(APPLY_MAX, join_all(waits)).await;
+}
+
+/// The names of the other members that have not applied an entry, or do not respond.
+pub(crate) async fn members_behind(node: &Node, index: u64) -> Vec<String> {
+    let checks = other_members(node).into_iter().map(|(id, name)| async move {
+        node.applied_by(id).await.is_none_or(|applied| applied < index).then_some(name)
+    });
+    join_all(checks).await.into_iter().flatten().collect()
+}
+
+fn other_members(node: &Node) -> Vec<(u64, String)> {
+    node.state().read(|view| {
+        let others = view.state.cluster_members().iter().filter(|(id, _)| **id != node.id());
+        others.map(|(id, member)| (*id, member.name.clone())).collect()
+    })
+}
+
+/// Refuses to use declared CAs before all members support them.
+pub(super) fn check_level(node: &Node) -> Result<(), CaError> {
+    if node.state().read(|view| view.state.feature_level()) >= feature_level::CERTIFICATE_SERVICE {
+        return Ok(());
+    }
+    let text = "not all members of the cluster support this yet: see `conclave cluster status`";
+    Err(CaError::Unavailable(text.to_owned()))
+}
+
+pub(super) fn cipher_of(node: &Node) -> Result<Arc<Cipher>, CaError> {
+    node.cipher().ok_or_else(|| CaError::Unavailable("this node is sealed".to_owned()))
+}
+
+/// Encrypts a private key in PEM for the state.
+pub(super) fn seal_key(node: &Node, label: &str, pem: &str) -> Result<Sealed, CaError> {
+    cipher_of(node)?.seal_labelled(label, &Secret::new(pem.as_bytes().to_vec())).map_err(failed)
+}
+
+/// Decrypts what [`seal_key`] has encrypted.
+pub(super) fn open_key(node: &Node, label: &str, sealed: &Sealed) -> Result<PrivateKey, CaError> {
+    let pem = cipher_of(node)?.open_labelled(label, sealed).map_err(failed)?;
+    file::private_key(pem.expose_secret())
+        .map_err(|error| failed(format!("the {label} cannot be read: {error}")))
+}

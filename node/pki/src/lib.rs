@@ -1,0 +1,22 @@
+//! The certificate authorities for services: the one of the service mesh ([`mesh`]), and those that policy declares.
+//! This crate must not know about HTTP routes, Raft, or the cluster's own CA; it reaches its node through [`port`].
+//!
+//! The two kinds of CA differ in how they get their keys, and share everything else: `generation` publishes a new key,
+//! `authority` opens and validates it, `issuing` signs with it, and `revocation` revokes. [`CaService`] offers this to
+//! the HTTP API, and [`job`] does on the leader what `schedule` says is due.
+
+mod authority;
+pub mod cluster;
+pub mod declared;
+pub mod error;
+mod generation;
+mod issuing;
+pub mod job;
+pub mod mesh;
+pub mod metrics;
+pub mod port;
+pub mod revocation;
+pub mod schedule;
+mod service;
+
+pub use service::CaService;

@@ -1,0 +1,24 @@
+//! The admin interface of a running node: a Unix socket in its data directory, accessible to its owner
+//! only. Request and response are one JSON line each ([`protocol`]); [`server`] handles requests that
+//! arrive on `socket`, [`client`] sends them.
+
+pub mod client;
+pub mod cluster_history;
+pub mod protocol;
+mod results;
+pub(crate) mod socket;
+
+use std::fs::File;
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+
+/// File name of the socket in the data directory.
+const SOCKET: &str = "admin.sock";
+
+/// Path of the socket through an open descriptor of its directory, because the system limits socket
+/// paths to 108 bytes. Keep the returned file open for as long as the path is in use.
+fn socket_path(data: &Path) -> std::io::Result<(File, PathBuf)> {
+    let folder = File::open(data)?;
+    let path = PathBuf::from(format!("/proc/self/fd/{}/{SOCKET}", folder.as_raw_fd()));
+    Ok((folder, path))
+}

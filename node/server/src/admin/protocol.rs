@@ -1,0 +1,395 @@
+//! Requests and responses of the admin socket. Both sides are the same program, so messages carry no
+//! version number; only ever add fields.
+
+use std::fmt;
+
+use conclave_domain::audit::{AuditHead, AuditRecord};
+use conclave_domain::digest::{hex, unhex};
+use conclave_domain::records::Digest;
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroize;
+
+pub use super::results::{
+    AdminStatus, BackupInfo, CertificateInfo, ClockOffset, Consumer, CreatedAccount, HistoryEvent,
+    HistoryFilter, HistoryItem, HistoryPage, KeysStatus, MemberReport, MemberStatus, ResealStatus,
+    RotationStatus, StateHash,
+};
+use conclave_common::exit::{Exit, Failure};
+use conclave_common::text::Text;
+
+use super::cluster_history::ClusterHistory;
+use crate::config::ReloadResult;
+use crate::membership::seed::{Seed, SeedRole};
+
+/// A request to a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "ask", rename_all = "kebab-case")]
+pub enum Request {
+    /// The status of this node and its cluster.
+    Status,
+    /// The last day of the cluster, as this node saw it.
+    ClusterHistory,
+    /// Issues a seed for one node.
+    Seed {
+        /// The name the node must take.
+        name: String,
+        /// Its role in the cluster.
+        role: SeedRole,
+        /// Seconds until the seed expires.
+        life_s: u32,
+        /// Name of the load balancer in front of a follower; the follower's own name by default.
+        #[serde(default)]
+        group: Option<String>,
+        /// Additional host names under which clients reach a follower.
+        #[serde(default)]
+        names: Vec<String>,
+        /// Addresses from which the node may join; empty for any.
+        #[serde(default)]
+        cidr: Vec<String>,
+    },
+    /// Removes a member.
+    Remove {
+        /// Its name or id.
+        member: String,
+    },
+    /// Transfers leadership to another voter.
+    TransferLeader {
+        /// Its name or id; the most caught-up voter by default.
+        to: Option<String>,
+    },
+    /// Takes this node out of service (or back into it): its health check fails and it gives up leadership.
+    Drain {
+        /// Whether to take it back into service.
+        undo: bool,
+    },
+    /// Creates an account.
+    CreateAccount {
+        /// Its name.
+        name: String,
+    },
+    /// Deletes an account with everything in it.
+    DeleteAccount {
+        /// Its name.
+        name: String,
+    },
+    /// The names of all accounts.
+    Accounts,
+    /// Hash of the state that this node has applied.
+    StateHash,
+    /// Takes a Raft snapshot now.
+    Snapshot,
+    /// Adds a new data key to the keyring.
+    RotateKeys,
+    /// The status of the data keys.
+    Keys,
+    /// Reloads the configuration file.
+    Reload,
+    /// Unseals a node that waits for its passphrase.
+    Unseal {
+        /// The passphrase.
+        passphrase: PrivateText,
+    },
+    /// Re-encrypts the node's own files with the master key that its configuration file names now.
+    Rewrap {
+        /// A secret that only the client process can read: typed, or from a credential or file descriptor.
+        secret: Option<PrivateText>,
+    },
+    /// A page of the audit chain.
+    Audit {
+        /// Number of the first record.
+        from: u64,
+    },
+    /// A page of the change history.
+    History(HistoryFilter),
+    /// All certificates.
+    Certificates,
+    /// Renews a certificate, or rotates the root.
+    RenewCertificate {
+        /// Its name.
+        name: String,
+    },
+    /// Starts to use a root that was prepared by [`Request::RenewCertificate`].
+    ActivateRoot,
+    /// Issues a node certificate again without one of its names.
+    RemoveCertificateName {
+        /// The certificate.
+        certificate: String,
+        /// The host name or IP address.
+        name: String,
+    },
+    /// The root certificates to trust.
+    TrustBundle,
+    /// Imports an externally issued certificate and serves it for the host names in it.
+    ImportCertificate {
+        /// Its name in `cert list`.
+        name: String,
+        /// The certificate and its intermediates, PEM, in any order.
+        chain_pem: String,
+        /// Its private key, PEM.
+        key_pem: PrivateText,
+        /// Root certificates that are not in the chain, PEM.
+        roots_pem: String,
+    },
+    /// Creates a signing request for the cluster's intermediate CA, for an external CA to sign.
+    RequestAuthority,
+    /// Imports the intermediate CA that the external CA has signed.
+    ImportAuthority {
+        /// The certificate and its intermediates, PEM, in any order.
+        chain_pem: String,
+        /// The root certificate, PEM, if it is not in the chain.
+        roots_pem: String,
+    },
+    /// Removes an imported certificate, or a root that has been replaced.
+    RemoveCertificate {
+        /// Its name.
+        name: String,
+        /// Its generation; the newest by default.
+        generation: Option<u32>,
+    },
+    /// Creates a backup; its data follows the response line.
+    Backup,
+}
+
+/// A secret in a request. It is zeroed on drop, and not shown by `Debug`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct PrivateText(String);
+
+impl PrivateText {
+    /// Wraps a secret.
+    pub fn new(text: String) -> Self {
+        Self(text)
+    }
+
+    /// The secret.
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Debug for PrivateText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PrivateText")
+    }
+}
+
+impl Drop for PrivateText {
+    fn drop(&mut self) {
+        self.0.zeroize();
+    }
+}
+
+/// The response to a [`Request`].
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "answer", rename_all = "kebab-case")]
+pub enum Response {
+    /// To [`Request::Status`].
+    Status(Box<AdminStatus>),
+    /// To [`Request::ClusterHistory`].
+    ClusterHistory(ClusterHistory),
+    /// To [`Request::Seed`].
+    Seed(Box<Seed>),
+    /// To [`Request::CreateAccount`].
+    Account(CreatedAccount),
+    /// To [`Request::Accounts`].
+    Accounts {
+        /// Their names, in order.
+        names: Vec<String>,
+    },
+    /// To [`Request::StateHash`].
+    StateHash(StateHash),
+    /// To [`Request::TransferLeader`].
+    Leader {
+        /// The leader now.
+        leader: Option<u64>,
+    },
+    /// To [`Request::RotateKeys`], [`Request::Keys`] and [`Request::Rewrap`].
+    Keys(KeysStatus),
+    /// To [`Request::Reload`].
+    Reloaded(ReloadResult),
+    /// To [`Request::Audit`].
+    Audit(Box<AuditResponse>),
+    /// To [`Request::History`].
+    History(HistoryPage),
+    /// To [`Request::Certificates`].
+    Certificates {
+        /// By name and generation.
+        rows: Vec<CertificateInfo>,
+        /// Members whose clocks are off.
+        clocks: Vec<ClockOffset>,
+    },
+    /// To [`Request::RenewCertificate`].
+    Renewed {
+        /// The new generation.
+        revision: u32,
+    },
+    /// To [`Request::RenewCertificate`], if the new root waits for [`Request::ActivateRoot`].
+    RootPrepared {
+        /// Its generation.
+        revision: u32,
+    },
+    /// To [`Request::RequestAuthority`].
+    Requested {
+        /// The request, PEM.
+        pem: String,
+    },
+    /// To [`Request::ImportCertificate`] and [`Request::ImportAuthority`].
+    Imported {
+        /// Its name among the cluster's certificates.
+        name: String,
+        /// Its generation.
+        revision: u32,
+        /// The host names that it is served for.
+        names: Vec<String>,
+        /// The subject of its root certificate.
+        root: String,
+    },
+    /// To [`Request::Backup`].
+    Backup(Box<BackupInfo>),
+    /// To [`Request::TrustBundle`].
+    TrustBundle {
+        /// PEM.
+        pem: String,
+    },
+    /// Success without a result.
+    Done,
+    /// The request failed.
+    Refused {
+        /// The exit code for the command line.
+        exit: u8,
+        /// Why.
+        message: String,
+    },
+}
+
+impl Response {
+    /// The response that reports a failure.
+    pub fn refused(failure: &Failure) -> Self {
+        Self::Refused { exit: failure.exit as u8, message: failure.message.clone() }
+    }
+
+    /// Turns a refusal, or a response of an unexpected kind, into a failure.
+    pub fn into_failure(self) -> Failure {
+        match self {
+            Self::Refused { exit, message } => Failure::with_text(
+                match exit {
+                    code if code == Exit::Unavailable as u8 => Exit::Unavailable,
+                    code if code == Exit::Refused as u8 => Exit::Refused,
+                    code if code == Exit::NotFound as u8 => Exit::NotFound,
+                    code if code == Exit::Fault as u8 => Exit::Fault,
+                    code if code == Exit::Usage as u8 => Exit::Usage,
+                    code if code == Exit::Configuration as u8 => Exit::Configuration,
+                    _ => Exit::Failed,
+                },
+                &Text::document(&message),
+            ),
+            Self::Status(_)
+            | Self::ClusterHistory(_)
+            | Self::Seed(_)
+            | Self::Account(_)
+            | Self::Accounts { .. }
+            | Self::StateHash(_)
+            | Self::Leader { .. }
+            | Self::Keys(_)
+            | Self::Reloaded(_)
+            | Self::Audit(_)
+            | Self::History(_)
+            | Self::Certificates { .. }
+            | Self::RootPrepared { .. }
+            | Self::Renewed { .. }
+            | Self::Imported { .. }
+            | Self::Requested { .. }
+            | Self::Backup(_)
+            | Self::TrustBundle { .. }
+            | Self::Done => Failure::new(Exit::Failed, "unexpected response from the node"),
+        }
+    }
+}
+
+/// A page of the audit chain.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AuditPage {
+    /// The cluster.
+    pub cluster_id: String,
+    /// The key that signs its checkpoints.
+    pub key: [u8; 32],
+    /// The first and last record of the chain.
+    pub head: AuditHead,
+    /// A new signed checkpoint for the head, as text.
+    pub end: String,
+    /// Records with their numbers, in order; empty at the end of the chain.
+    pub records: Vec<(u64, AuditRecord)>,
+}
+
+/// An [`AuditPage`] as JSON, with hashes in hex.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditResponse {
+    cluster_id: String,
+    key: String,
+    first: u64,
+    base: String,
+    last: u64,
+    hash: String,
+    checkpointed: u64,
+    end: String,
+    records: Vec<AuditResponseRecord>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct AuditResponseRecord {
+    number: u64,
+    node: u64,
+    sequence: u64,
+    hash: String,
+    text: String,
+}
+
+impl From<AuditPage> for AuditResponse {
+    fn from(page: AuditPage) -> Self {
+        let line = |(number, record): (u64, AuditRecord)| AuditResponseRecord {
+            number,
+            node: record.node,
+            sequence: record.sequence,
+            hash: hex(&record.hash.0),
+            text: record.text,
+        };
+        Self {
+            cluster_id: page.cluster_id,
+            key: hex(&page.key),
+            first: page.head.first,
+            base: hex(&page.head.base.0),
+            last: page.head.last,
+            hash: hex(&page.head.hash.0),
+            checkpointed: page.head.last_checkpointed,
+            end: page.end,
+            records: page.records.into_iter().map(line).collect(),
+        }
+    }
+}
+
+impl TryFrom<AuditResponse> for AuditPage {
+    type Error = Failure;
+
+    fn try_from(answer: AuditResponse) -> Result<Self, Failure> {
+        let invalid_hash = || Failure::new(Exit::Failed, "the node sent an invalid hash");
+        let digest = |text: &str| unhex(text).map(Digest).ok_or_else(invalid_hash);
+        let record = |line: AuditResponseRecord| -> Result<(u64, AuditRecord), Failure> {
+            let hash = digest(&line.hash)?;
+            let (node, sequence) = (line.node, line.sequence);
+            Ok((line.number, AuditRecord { node, sequence, text: line.text, hash }))
+        };
+        Ok(Self {
+            cluster_id: answer.cluster_id,
+            key: unhex(&answer.key).ok_or_else(invalid_hash)?,
+            head: AuditHead {
+                first: answer.first,
+                base: digest(&answer.base)?,
+                last: answer.last,
+                hash: digest(&answer.hash)?,
+                last_checkpointed: answer.checkpointed,
+            },
+            end: answer.end,
+            records: answer.records.into_iter().map(record).collect::<Result<_, Failure>>()?,
+        })
+    }
+}

@@ -1,0 +1,360 @@
+//! What a node tells its operator: its status, keys, certificates, backups and history. Only data;
+//! other modules fill it in.
+
+use conclave_api_core::disk_space::DiskSpace;
+use conclave_common::text::Text;
+use serde::{Deserialize, Serialize};
+
+use crate::membership::seed::SeedRole;
+
+/// The status of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdminStatus {
+    /// Its cluster.
+    pub cluster_id: String,
+    /// Its id.
+    pub node_id: u64,
+    /// Its name.
+    pub name: String,
+    /// Its state: `leader`, `standby`, `candidate`, `follower`, `joining` or `removed`; `sealed` without a master key.
+    pub part: String,
+    /// The Raft term.
+    pub term: u64,
+    /// The leader's node id, if known.
+    pub leader: Option<u64>,
+    /// Index of the last entry in the log.
+    pub last_log: u64,
+    /// Index of the last entry known to be committed.
+    pub committed: u64,
+    /// Index of the last entry applied.
+    pub applied: u64,
+    /// Index of the last snapshot.
+    pub snapshot: u64,
+    /// Milliseconds since a follower was up to date with the leader, or a leader heard from its quorum.
+    pub age_ms: Option<u64>,
+    /// Whether it lacks its master key or the keyring, and so can neither encrypt nor decrypt.
+    pub sealed: bool,
+    /// Why it is sealed.
+    #[serde(default)]
+    pub sealed_reason: Option<String>,
+    /// Fsyncs of the log since the start of the process.
+    pub log_fsyncs: u64,
+    /// Bytes written to the log since the start of the process.
+    pub log_bytes_written: u64,
+    /// Process id.
+    pub pid: u32,
+    /// URL of its API.
+    pub api_url: String,
+    /// Version of the program.
+    pub version: String,
+    /// All members in the replicated state.
+    pub members: Vec<MemberStatus>,
+    /// Status of secret rotations; empty except on the leader.
+    #[serde(default)]
+    pub rotations: Vec<RotationStatus>,
+    /// Whether the operator has taken this node out of service.
+    #[serde(default)]
+    pub draining: bool,
+    /// The feature level that the cluster has reached.
+    #[serde(default)]
+    pub level: u32,
+    /// The highest feature level that this node supports.
+    #[serde(default)]
+    pub level_max: u32,
+    /// Seconds of silence after which this node, as leader, removes a member.
+    #[serde(default)]
+    pub remove_dead_after_s: Option<u64>,
+    /// Why the cluster refuses client writes; `None` if it accepts them.
+    #[serde(default)]
+    pub writes_refused: Option<String>,
+}
+
+/// One member of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberStatus {
+    /// Its id.
+    pub id: u64,
+    /// Its name.
+    pub name: String,
+    /// `voter` or `follower`, as it was admitted.
+    pub role: SeedRole,
+    /// Whether it is a voter now.
+    pub votes: bool,
+    /// Log entries that it is behind the leader; `None` except on the leader.
+    pub lag: Option<u64>,
+    /// Address of its peer endpoint.
+    pub peer_address: String,
+    /// URL of its API.
+    pub api_url: String,
+    /// Peer protocol version that this node uses with it.
+    #[serde(default)]
+    pub protocol: Option<u8>,
+    /// What it last reported; `None` except on the leader.
+    #[serde(default)]
+    pub seen: Option<MemberReport>,
+    /// Its disk space, as the leader knows it.
+    #[serde(default)]
+    pub disk: Option<DiskSpace>,
+}
+
+/// What a member has reported about itself.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberReport {
+    /// Version of its program; empty until its first report.
+    pub version: String,
+    /// The highest feature level that it supports.
+    pub level: u32,
+    /// Why it is unhealthy; `None` if it is healthy.
+    pub obstacle: Option<String>,
+    /// Milliseconds since its last report.
+    pub silent_ms: u64,
+}
+
+/// The state of one variable's rotation, as the leader reports it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RotationStatus {
+    /// The variable.
+    pub resource: String,
+    /// Failed attempts since the last success.
+    pub failures: u32,
+    /// The last error.
+    pub error: Option<String>,
+}
+
+/// The status of the keys.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeysStatus {
+    /// How this node gets its master key.
+    #[serde(default)]
+    pub unseal: String,
+    /// Id of the master key; every node has its own.
+    #[serde(default)]
+    pub master_key: String,
+    /// Id of the root key; the same on all members.
+    pub root_key: String,
+    /// The data key that encrypts new values.
+    pub generation: u32,
+    /// All data keys that can decrypt.
+    pub generations: Vec<u32>,
+    /// Progress of re-encrypting older values; `None` except on the leader.
+    pub resealing: Option<ResealStatus>,
+}
+
+/// The progress as `keys status` shows it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResealStatus {
+    /// Whether all values are known to be sealed with the newest data key.
+    pub complete: bool,
+    /// Whether a pass is running.
+    pub runs: bool,
+    /// Resources checked in the running pass, or in the last one.
+    pub looked_at: u64,
+    /// Values resealed in it.
+    pub resealed: u64,
+    /// Why the last pass failed, if it did.
+    pub error: Option<String>,
+}
+
+/// A certificate as shown to operators.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CertificateInfo {
+    /// Its name in the cluster.
+    pub name: String,
+    /// Its generation.
+    pub revision: u32,
+    /// Name and generation of its issuer, itself for a root; for an external issuer, that one's
+    /// subject.
+    pub issuer: String,
+    /// `authority`, `client`, `server` or `client and server`.
+    pub usage: String,
+    /// The subject.
+    pub subject: String,
+    /// DNS names and IP addresses in it.
+    pub names: Vec<String>,
+    /// Algorithm of its key.
+    pub key_algorithm: String,
+    /// Serial number, hex.
+    pub serial: String,
+    /// SHA-256 of the certificate, hex.
+    pub fingerprint: String,
+    /// Start of its validity.
+    pub not_before: String,
+    /// End of its validity.
+    pub not_after: String,
+    /// When it will be renewed.
+    pub renew_at: String,
+    /// Seconds until it expires.
+    pub seconds_left: i64,
+    /// `Ready`, `Issuing`, `Expiring`, `Expired`, `Failed` or `Superseded`.
+    pub state: String,
+    /// The reason for that state, if there is one.
+    pub reason: Option<String>,
+    /// Where its private key is stored.
+    pub storage: String,
+    /// When it was installed.
+    pub installed_at: String,
+    /// `internal`: issued by the cluster itself; `imported`: issued elsewhere.
+    pub origin: String,
+    /// The members that present or trust it.
+    pub consumers: Vec<Consumer>,
+    /// The chain, PEM.
+    pub pem: String,
+}
+
+/// A member that uses a certificate.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Consumer {
+    /// Its name.
+    pub node: String,
+    /// Whether it has loaded this certificate.
+    pub loaded: bool,
+    /// Hex SHA-256 of what it presents, if known; for root and edge certificates, of this one if it
+    /// has loaded it.
+    pub fingerprint: Option<String>,
+    /// When it loaded that.
+    pub loaded_at: Option<String>,
+}
+
+/// A member whose clock is wrong.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClockOffset {
+    /// Its name.
+    pub node: String,
+    /// By how many seconds it is ahead of the median clock.
+    pub seconds_ahead: i64,
+}
+
+/// What a backup contains.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupInfo {
+    /// The cluster, 32 hex digits.
+    pub cluster_id: String,
+    /// The node that created it.
+    pub node: String,
+    /// Id of that node.
+    pub node_id: u64,
+    /// Index of the last entry in it.
+    pub index: u64,
+    /// When it was started, by that node's clock.
+    pub made_at: String,
+    /// Size of the state in it, in bytes.
+    pub state_bytes: u64,
+    /// Number of state files in it.
+    pub files: usize,
+    /// Id of the master key that opens it.
+    pub master_key: String,
+    /// How that node got its master key: `key`, `passphrase` or `pkcs11`.
+    #[serde(default)]
+    pub unseal: String,
+    /// Id of the root key in it.
+    pub root_key: String,
+    /// Version of the program that created it.
+    pub program: String,
+    /// Size of the file in bytes; 0 if not counted yet.
+    pub bytes: u64,
+    /// Whether it has everything that was committed when it was requested, if known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "level")]
+    pub is_current: Option<bool>,
+}
+
+impl BackupInfo {
+    /// As text, one line for each value.
+    pub fn to_text(&self) -> Text {
+        Text::lines([
+            format!("cluster     {}", self.cluster_id),
+            format!("made on     {} (node {}) at {}", self.node, self.node_id, self.made_at),
+            format!("index       {}", self.index),
+            format!("state       {} bytes in {} files", self.state_bytes, self.files),
+            format!("file        {} bytes", self.bytes),
+            format!("opens with  master key {} (by {})", self.master_key, self.unseal),
+            format!("root key    {}", self.root_key),
+        ])
+    }
+}
+
+/// Selects entries of the history. Absent fields match everything.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryFilter {
+    /// From this index on.
+    #[serde(default)]
+    pub from: u64,
+    /// Up to this index.
+    #[serde(default)]
+    pub to: Option<u64>,
+    /// Requested by this role.
+    #[serde(default)]
+    pub role: Option<String>,
+    /// Events about this resource, role, node or certificate.
+    #[serde(default)]
+    pub about: Option<String>,
+    /// Events of this type.
+    #[serde(default)]
+    pub event: Option<String>,
+    /// Requested at this time or later.
+    #[serde(default)]
+    pub since: Option<String>,
+    /// Requested before this time.
+    #[serde(default)]
+    pub until: Option<String>,
+}
+
+/// A part of the history.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryPage {
+    /// Index of the oldest entry that still exists; none if there is none.
+    pub oldest: Option<u64>,
+    /// The matching entries, the oldest first.
+    pub entries: Vec<HistoryItem>,
+    /// The index to continue from; none at the end.
+    pub next: Option<u64>,
+}
+
+/// The events of one log entry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryItem {
+    /// Its index in the log.
+    pub index: u64,
+    /// When it was requested.
+    pub at: String,
+    /// Who requested it; none for a node, or for its local operator.
+    pub role: Option<String>,
+    /// The client's address; empty for a node, or for its local operator.
+    pub client_ip: String,
+    /// Id of the request.
+    pub request_id: String,
+    /// What happened, in order.
+    pub events: Vec<HistoryEvent>,
+}
+
+/// One event.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryEvent {
+    /// The type of the event.
+    pub event: String,
+    /// Its details.
+    #[serde(flatten)]
+    pub fields: serde_json::Map<String, serde_json::Value>,
+}
+
+/// A new account.
+#[derive(Serialize, Deserialize)]
+pub struct CreatedAccount {
+    /// Its name.
+    pub account: String,
+    /// The login of its administrator.
+    pub login: String,
+    /// The administrator's API key; it cannot be shown again.
+    pub api_key: String,
+}
+
+/// A hash of the applied state at a log index.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StateHash {
+    /// The node that computed it.
+    pub node_id: u64,
+    /// The last applied log index.
+    pub applied: u64,
+    /// Hex SHA-256 over all rows.
+    pub state_hash: String,
+}

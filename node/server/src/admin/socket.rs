@@ -1,0 +1,110 @@
+//! Server side of the admin socket: accepts connections, reads requests and writes responses.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::time::Duration;
+
+use conclave_common::exit::{Context, Exit, Failure};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use zeroize::Zeroizing;
+
+use super::protocol::{Request, Response};
+use super::socket_path;
+use crate::process::shutdown::wait_for_stop;
+
+/// Maximum size of a request.
+const REQUEST_BYTES_MAX: usize = 64 * 1024;
+/// Time limit for reading a request.
+const REQUEST_DEADLINE: Duration = Duration::from_secs(5);
+/// Pause after a failed `accept`.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(10);
+
+/// Passes requests to `answer` until the node stops.
+///
+/// # Errors
+/// When the socket cannot be created.
+pub(crate) async fn listen<A, F>(
+    data: &Path,
+    mut stopped: watch::Receiver<bool>,
+    answer: A,
+) -> Result<(), Failure>
+where
+    A: Fn(Request, OwnedWriteHalf) -> F + Clone + Send + 'static,
+    F: Future<Output = std::io::Result<()>> + Send,
+{
+    let listener = bind(data).context(Exit::Fault, "admin socket")?;
+    loop {
+        let stream = tokio::select! {
+            accepted = listener.accept() => match accepted {
+                Ok((stream, _)) => stream,
+                Err(error) => {
+                    tracing::warn!(%error, "admin.accept");
+                    sleep(ACCEPT_RETRY_DELAY).await;
+                    continue;
+                }
+            },
+            () = wait_for_stop(&mut stopped) => return Ok(()),
+        };
+        let answer = answer.clone();
+        tokio::spawn(async move {
+            if let Err(error) = handle_connection(stream, answer).await {
+                tracing::debug!(%error, "admin.connection");
+            }
+        });
+    }
+}
+
+fn bind(data: &Path) -> std::io::Result<UnixListener> {
+    let (folder, path) = socket_path(data)?;
+    match std::fs::remove_file(&path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
+        Ok(()) | Err(_) => {}
+    }
+    let listener = UnixListener::bind(&path)?;
+    // The directory has mode 0700, so nobody can connect before this.
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
+    drop(folder);
+    Ok(listener)
+}
+
+async fn handle_connection<A, F>(stream: UnixStream, answer: A) -> std::io::Result<()>
+where
+    A: Fn(Request, OwnedWriteHalf) -> F,
+    F: Future<Output = std::io::Result<()>>,
+{
+    let (read, mut write) = stream.into_split();
+    // Full capacity from the start: growing would leave copies of a private key in memory.
+    let mut line = Zeroizing::new(Vec::with_capacity(REQUEST_BYTES_MAX));
+    let read = timeout(REQUEST_DEADLINE, read_request(read, &mut line)).await;
+    let refusal = match read {
+        Err(_) => Failure::new(Exit::Usage, "no request arrived in time"),
+        Ok(Err(error)) => return Err(error),
+        Ok(Ok(())) => match serde_json::from_slice::<Request>(&line) {
+            Ok(request) => return answer(request, write).await,
+            Err(error) => Failure::new(Exit::Usage, format!("invalid request: {error}")),
+        },
+    };
+    reply(&mut write, Err(refusal)).await
+}
+
+/// Writes the response and closes the connection.
+pub(crate) async fn reply(
+    write: &mut OwnedWriteHalf,
+    answer: Result<Response, Failure>,
+) -> std::io::Result<()> {
+    let response = answer.unwrap_or_else(|failure| Response::refused(&failure));
+    let bytes = Zeroizing::new(serde_json::to_vec(&response)?);
+    write.write_all(&bytes).await?;
+    write.shutdown().await
+}
+
+/// Reads a request, which is one line.
+async fn read_request(read: OwnedReadHalf, line: &mut Vec<u8>) -> std::io::Result<()> {
+    let mut read = read.take(REQUEST_BYTES_MAX as u64);
+    while line.last() != Some(&b'\n') && read.read_buf(line).await? > 0 {}
+    Ok(())
+}

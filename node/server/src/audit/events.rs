@@ -1,0 +1,58 @@
+//! Audit records of changes to the cluster itself, such as joins, removals and leadership
+//! transfers. Records of client requests are written by the HTTP API.
+
+use conclave_api_core::audit::{Outcome, Record, Severity, Spool};
+use conclave_common::clock::SystemClock;
+use conclave_domain::time::{Clock, Timestamp};
+
+/// Something that was done to the cluster, or refused.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClusterAuditEvent {
+    /// What was done, in one word.
+    pub operation: &'static str,
+    /// What it was done to: names and values.
+    pub subject: Vec<(&'static str, String)>,
+    /// The address of the caller; empty for local operators and for the node itself.
+    pub client_ip: String,
+    /// What happened, as a sentence.
+    pub message: String,
+    /// Why it failed, if it did.
+    pub error: Option<String>,
+}
+
+impl ClusterAuditEvent {
+    /// The audit record of an event at that time.
+    pub fn into_record(self, at: Timestamp) -> Record {
+        let (outcome, severity, message) = match self.error {
+            None => (Outcome::Success, Severity::Notice, self.message),
+            Some(error) => {
+                (Outcome::Failure, Severity::Warning, format!("{}: {error}", self.message))
+            }
+        };
+        Record {
+            at,
+            request_id: std::process::id().to_string(),
+            message_id: "cluster",
+            operation: self.operation.into(),
+            outcome,
+            severity,
+            user: None,
+            authenticator: None,
+            service: None,
+            subject: self.subject.into_iter().map(|(name, value)| (name.into(), value)).collect(),
+            client_ip: self.client_ip,
+            policy: None,
+            message,
+        }
+    }
+}
+
+/// Writes an audit record to this node's spool. If that fails, client requests stop and `/health`
+/// says why, but the change to the cluster stands.
+pub async fn record(spool: &Spool, event: ClusterAuditEvent) {
+    let record = event.into_record(SystemClock.now());
+    tracing::info!(operation = &*record.operation, message = record.message, "cluster.deed");
+    if let Err(error) = spool.append(&[record]).await {
+        tracing::error!(%error, "audit.spool");
+    }
+}

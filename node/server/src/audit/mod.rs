@@ -1,0 +1,5 @@
+//! Audit records about the cluster itself, and the export format of the audit chain.
+
+pub mod events;
+pub mod export;
+pub mod refusals;

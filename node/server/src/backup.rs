@@ -1,0 +1,303 @@
+//! Backups: a running node creates one and sends it over the admin socket; the command writes it to
+//! a file. The file format and its encryption are in the storage crate.
+//!
+//! ```text
+//! response = JSON line (backup info) | block | … | empty block | JSON line (done, or error)
+//! block    = length (u32, big-endian) | bytes
+//! ```
+
+use std::fs::File;
+use std::io::{self, BufReader, Write};
+use std::path::Path;
+use std::time::Duration;
+
+use conclave_domain::digest::{hex, unhex};
+use conclave_domain::time::Clock;
+use conclave_storage::StorageError;
+use conclave_storage::backup::{
+    BackupError, BackupHeader, BackupOrigin, BackupReader, BackupWriter,
+};
+use conclave_storage::seal::MasterKey;
+use tempfile::NamedTempFile;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
+use tokio::net::unix::OwnedWriteHalf;
+use tokio::sync::mpsc;
+
+use crate::admin::client;
+pub use crate::admin::protocol::BackupInfo;
+use conclave_common::clock::{SystemClock, format_time};
+use conclave_common::exit::{Context, Exit, Failure};
+
+use crate::admin::protocol::{Request, Response};
+use crate::audit::events::ClusterAuditEvent;
+use crate::running_node::RunningNode;
+use crate::unseal::SealConfig;
+
+/// How long the snapshot may take; it reads the whole state.
+const SNAPSHOT_DEADLINE: Duration = Duration::from_mins(30);
+/// Blocks that are prepared while one is being sent.
+const BLOCKS_BUFFERED: usize = 8;
+/// Maximum length of a block.
+const BLOCK_BYTES_MAX: u32 = 1 << 20;
+/// How long to wait for the next block.
+const BLOCK_DEADLINE: Duration = Duration::from_mins(1);
+
+/// Creates a backup and sends it over the admin socket.
+///
+/// # Errors
+/// When the client has disconnected.
+pub async fn send(node: &RunningNode, write: &mut OwnedWriteHalf) -> io::Result<()> {
+    let (description, mut writer) = match begin(node).await {
+        Ok(begun) => begun,
+        Err(failure) => return write_line(write, &Response::refused(&failure)).await,
+    };
+    write_line(write, &Response::Backup(Box::new(description))).await?;
+    let (ready, mut blocks) = mpsc::channel(BLOCKS_BUFFERED);
+    let making = tokio::task::spawn_blocking(move || {
+        while let Some(block) = writer.next_block()? {
+            if ready.blocking_send(block).is_err() {
+                break;
+            }
+        }
+        Ok::<(), StorageError>(())
+    });
+    while let Some(block) = blocks.recv().await {
+        let len = u32::try_from(block.len()).unwrap_or(u32::MAX);
+        write.write_all(&len.to_be_bytes()).await?;
+        write.write_all(&block).await?;
+    }
+    write.write_all(&0_u32.to_be_bytes()).await?;
+    let joined = making.await.context(Exit::Failed, "backup");
+    let ended = match joined.and_then(|result| result.context(Exit::Fault, "backup")) {
+        Ok(()) => Response::Done,
+        Err(failure) => {
+            tracing::error!(%failure, "backup.failed");
+            Response::refused(&failure)
+        }
+    };
+    write_line(write, &ended).await
+}
+
+async fn begin(node: &RunningNode) -> Result<(BackupInfo, BackupWriter), Failure> {
+    // So that it has everything that was committed before the request. A node without contact to
+    // the others still returns what it has, and says so.
+    let level = node.core.raft.read_barrier().await.is_ok();
+    node.core.raft.create_snapshot(SNAPSHOT_DEADLINE).await.context(Exit::Failed, "snapshot")?;
+    let snapshot = node.core.state.current_snapshot();
+    let snapshot =
+        snapshot.ok_or_else(|| Failure::new(Exit::Unavailable, "this node has no state yet"))?;
+    let cluster = unhex(&node.identity.cluster_id)
+        .ok_or_else(|| Failure::new(Exit::Fault, "node.json: cluster_id is not 32 hex digits"))?;
+    let made_at = SystemClock.now();
+    let program = env!("CARGO_PKG_VERSION");
+    let (index, state_bytes) = (snapshot.mark().index, snapshot.manifest().total_bytes());
+    let files = snapshot.manifest().files.len();
+    // Read together, since the master key may be changing.
+    let (master_key, sealing, writer) = node.with_master_key(|master| {
+        let sealing = node.dir.seal_config()?;
+        let text = serde_json::to_string(&sealing).context(Exit::Failed, "unseal.json")?;
+        let origin = BackupOrigin {
+            cluster,
+            made_at,
+            node: node.identity.name.clone(),
+            node_id: node.identity.node_id,
+            program_version: program.to_owned(),
+            master_key_source: Some(text),
+        };
+        let writer = BackupWriter::new(origin, snapshot, &node.core.root_key, master);
+        Ok::<_, Failure>((master.id(), sealing, writer.context(Exit::Fault, "backup")?))
+    })?;
+    let description = BackupInfo {
+        cluster_id: node.identity.cluster_id.clone(),
+        node: node.identity.name.clone(),
+        node_id: node.identity.node_id,
+        index,
+        made_at: format_time(made_at),
+        state_bytes,
+        files,
+        master_key,
+        unseal: sealing.by().to_owned(),
+        root_key: node.core.root_key.id(),
+        program: program.to_owned(),
+        bytes: writer.total_bytes(),
+        is_current: Some(level),
+    };
+    // A backup contains every secret, so nothing is sent before the audit record is written.
+    let message = format!("the operator made a backup of the cluster as of index {index}");
+    let event = ClusterAuditEvent {
+        operation: "backup",
+        subject: vec![("index", index.to_string())],
+        client_ip: String::new(),
+        message,
+        error: None,
+    };
+    let appended = node.spool.append(&[event.into_record(made_at)]).await;
+    appended.context(Exit::Unavailable, "audit record")?;
+    tracing::info!(index, bytes = description.bytes, "backup.begun");
+    Ok((description, writer))
+}
+
+async fn write_line(write: &mut OwnedWriteHalf, response: &Response) -> io::Result<()> {
+    let mut line = serde_json::to_vec(response)?;
+    line.push(b'\n');
+    write.write_all(&line).await
+}
+
+/// Asks the node with the data directory `data` for a backup and writes it to a new file, readable
+/// by its owner only. The file gets its name only when it is complete and on disk. `on_progress` is
+/// called once with the backup info, and then with the number of bytes received.
+///
+/// # Errors
+/// When the file exists already or cannot be written, or no node responds.
+pub async fn create(
+    data: &Path,
+    out: &Path,
+    mut on_progress: impl FnMut(&BackupInfo, usize),
+) -> Result<BackupInfo, Failure> {
+    if out.exists() {
+        let text = format!("{} exists already; name a new file", out.display());
+        return Err(Failure::new(Exit::Configuration, text));
+    }
+    let folder = out.parent().filter(|folder| !folder.as_os_str().is_empty());
+    let folder = folder.unwrap_or(Path::new("."));
+    let mut file = NamedTempFile::new_in(folder).context(Exit::Configuration, folder.display())?;
+    let mut stream = client::connect(data, &Request::Backup).await?;
+    let begun = tokio::time::timeout(SNAPSHOT_DEADLINE, read_response(&mut stream)).await;
+    let begun = begun.map_err(|_late| timed_out(SNAPSHOT_DEADLINE))??;
+    let Response::Backup(description) = begun else { return Err(begun.into_failure()) };
+    on_progress(&description, 0);
+    let mut block = Vec::new();
+    let mut bytes = 0;
+    loop {
+        let next = tokio::time::timeout(BLOCK_DEADLINE, read_block(&mut stream, &mut block)).await;
+        next.map_err(|_late| timed_out(BLOCK_DEADLINE))?.context(Exit::Unavailable, "backup")?;
+        if block.is_empty() {
+            break;
+        }
+        tokio::task::block_in_place(|| file.write_all(&block))
+            .context(Exit::Failed, out.display())?;
+        bytes += block.len() as u64;
+        on_progress(&description, block.len());
+    }
+    let ended = read_response(&mut stream).await?;
+    if !matches!(ended, Response::Done) {
+        return Err(ended.into_failure());
+    }
+    if bytes != description.bytes {
+        let text = format!("received {bytes} of {} bytes", description.bytes);
+        return Err(Failure::new(Exit::Failed, text));
+    }
+    file.as_file().sync_all().context(Exit::Failed, out.display())?;
+    file.persist_noclobber(out).context(Exit::Configuration, out.display())?;
+    File::open(folder).and_then(|folder| folder.sync_all()).context(Exit::Failed, out.display())?;
+    Ok(*description)
+}
+
+type Stream = tokio::io::BufReader<tokio::net::UnixStream>;
+
+async fn read_response(stream: &mut Stream) -> Result<Response, Failure> {
+    let mut line = Vec::new();
+    stream.read_until(b'\n', &mut line).await.context(Exit::Unavailable, "response of the node")?;
+    serde_json::from_slice(&line).context(Exit::Unavailable, "incomplete response of the node")
+}
+
+async fn read_block(stream: &mut Stream, block: &mut Vec<u8>) -> io::Result<()> {
+    let len = stream.read_u32().await?;
+    if len > BLOCK_BYTES_MAX {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "block too long"));
+    }
+    block.resize(usize::try_from(len).unwrap_or_default(), 0);
+    stream.read_exact(block).await.map(drop)
+}
+
+fn timed_out(limit: Duration) -> Failure {
+    Failure::new(Exit::Unavailable, format!("no response from the node for {limit:?}"))
+}
+
+/// An open backup.
+pub struct OpenBackup {
+    /// What it contains.
+    pub info: BackupInfo,
+    /// Reads its state.
+    pub reader: BackupReader<BufReader<File>>,
+}
+
+/// How the node that created a backup got its master key.
+///
+/// # Errors
+/// As [`open`]; also when a newer version created the backup.
+pub fn read_seal_config(path: &Path) -> Result<SealConfig, Failure> {
+    let mut file = File::open(path).context(Exit::Configuration, path.display())?;
+    let header = BackupHeader::read(&mut file).map_err(|error| backup_failure(path, &error))?;
+    seal_config_in(&header).map_err(|reason| {
+        let text =
+            format!("{}: cannot tell how its master key is unsealed: {reason}", path.display());
+        Failure::new(Exit::Configuration, text)
+    })
+}
+
+fn seal_config_in(header: &BackupHeader) -> Result<SealConfig, String> {
+    let Some(text) = header.master_key_source.as_deref() else { return Ok(SealConfig::by_key()) };
+    SealConfig::parse(text).map_err(|error| error.to_string())
+}
+
+fn describe(header: &BackupHeader, reader: &BackupReader<BufReader<File>>) -> BackupInfo {
+    let contents = reader.contents();
+    BackupInfo {
+        cluster_id: hex(&header.cluster),
+        node: header.node.clone(),
+        node_id: contents.node_id,
+        index: contents.manifest.mark.index,
+        made_at: format_time(header.made_at),
+        state_bytes: contents.manifest.total_bytes(),
+        files: contents.manifest.files.len(),
+        master_key: MasterKey::id_of(&header.sealed_key).unwrap_or_default(),
+        unseal: seal_config_in(header).map_or("unknown", |sealing| sealing.by()).to_owned(),
+        root_key: contents.root_key.id(),
+        program: contents.program_version.clone(),
+        bytes: 0,
+        is_current: None,
+    }
+}
+
+/// Opens a backup with the master key of the node that created it.
+///
+/// # Errors
+/// [`Exit::Failed`] when it is damaged; [`Exit::Configuration`] when it is not a backup file, the
+/// key does not match, or the file cannot be read.
+pub fn open(path: &Path, master: &MasterKey) -> Result<OpenBackup, Failure> {
+    let file = File::open(path).context(Exit::Configuration, path.display())?;
+    let reader = BackupReader::open(BufReader::with_capacity(1 << 20, file), master);
+    let reader = reader.map_err(|error| backup_failure(path, &error))?;
+    let header = reader.header().clone();
+    let description = describe(&header, &reader);
+    Ok(OpenBackup { info: description, reader })
+}
+
+/// Reads a whole backup and checks every chunk and file in it. `on_progress` gets the bytes read.
+///
+/// # Errors
+/// As [`open`].
+pub fn verify(
+    path: &Path,
+    master: &MasterKey,
+    mut on_progress: impl FnMut(&BackupInfo, usize),
+) -> Result<BackupInfo, Failure> {
+    let OpenBackup { info: mut description, mut reader } = open(path, master)?;
+    let bytes = reader.verify(|bytes| on_progress(&description, bytes));
+    description.bytes = bytes.map_err(|error| backup_failure(path, &error))?;
+    Ok(description)
+}
+
+/// The failure for a backup that cannot be used, with its exit code.
+pub fn backup_failure(path: &Path, error: &BackupError) -> Failure {
+    let exit = match error {
+        BackupError::Damaged(_) => Exit::Failed,
+        BackupError::Storage(_) => Exit::Fault,
+        BackupError::NotABackup
+        | BackupError::TooNew { .. }
+        | BackupError::WrongMasterKey { .. }
+        | BackupError::Io(_) => Exit::Configuration,
+    };
+    Failure::new(exit, format!("{}: {}", path.display(), conclave_common::exit::error_chain(error)))
+}

@@ -1,0 +1,341 @@
+//! Joining a cluster. The joining side (`conclave cluster join`) sends its one-use token to any
+//! voter over mutual TLS and receives its id, the root key and the members. The answering side is
+//! [`JoinService`], on every voter: it commits the admission, which uses up the token in the same
+//! log entry. The leader then adds the new member to Raft ([`crate::jobs`]).
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use conclave_api_core::audit::Spool;
+use conclave_common::clock::SystemClock;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::command::Command;
+use conclave_domain::digest::{hex, unhex};
+use conclave_domain::outcome::{Outcome, Rejection};
+use conclave_domain::records::{ClusterMember, Digest};
+use conclave_domain::time::Clock;
+use conclave_raft::transport::Tls;
+use conclave_raft::{Identity, NodeKey, RaftHandle, ServiceError, join_call};
+use conclave_storage::seal::{RootKey, Secret};
+use conclave_storage::{Datadir, FailPoints, StateStore};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
+use zeroize::{Zeroize, Zeroizing};
+
+use super::propose::propose_from;
+use crate::audit::events::{self, ClusterAuditEvent};
+use crate::cluster_ca::node_names::check_new_member;
+use crate::cluster_ca::tls::peer_material;
+use crate::cluster_ca::{CertificateWithKey, check};
+use crate::config::Config;
+use crate::data_dir::{NodeDir, NodeFile};
+use crate::membership::members::{KnownMemberRecord, known_members};
+use crate::membership::seed::{Seed, SeedRole};
+use crate::unseal::sealing::create_master_key;
+
+/// Version of the join messages.
+const VERSION: u32 = 1;
+/// Maximum length of a name or address from a joining node.
+const FIELD_BYTES_MAX: usize = 255;
+/// Join requests that are handled at a time; others wait.
+const CONCURRENT_JOINS_MAX: usize = 4;
+/// How long one attempt to join may take.
+const DEADLINE: Duration = Duration::from_secs(15);
+
+/// The request of a joining node. Its node key is proven by the connection.
+#[derive(Serialize, Deserialize)]
+struct JoinRequest {
+    version: u32,
+    token: String,
+    name: String,
+    role: SeedRole,
+    peer_address: String,
+    api_url: String,
+    /// The newest feature level that it supports; older versions do not send it.
+    #[serde(default)]
+    level: u32,
+}
+
+/// The response to it.
+#[derive(Serialize, Deserialize)]
+struct JoinResponse {
+    version: u32,
+    node_id: u64,
+    /// The cluster's root key, base64. The connection is encrypted, and the node has been admitted.
+    root_key: String,
+    members: Vec<KnownMemberRecord>,
+}
+
+/// The result of `cluster join`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct JoinResult {
+    /// The cluster.
+    pub cluster_id: String,
+    /// This node's name.
+    pub name: String,
+    /// Its role.
+    pub role: SeedRole,
+    /// Its id.
+    pub node_id: u64,
+}
+
+/// Joins the cluster of a seed with the configured data directory. `passphrase` is set if a person
+/// typed it.
+///
+/// # Errors
+/// When the seed is for another node or was used before, or no voter responds.
+pub async fn join(
+    config: &Config,
+    seed: &Seed,
+    passphrase: Option<Secret>,
+) -> Result<JoinResult, Failure> {
+    if seed.name != config.node.name {
+        return Err(Failure::new(
+            Exit::Configuration,
+            format!(
+                "the seed is for a node named {:?}, but node.name is {:?}",
+                seed.name, config.node.name
+            ),
+        ));
+    }
+    let cluster: [u8; 16] = unhex(&seed.cluster_id).ok_or_else(|| {
+        Failure::new(Exit::Configuration, "invalid seed: cluster_id is not 32 hex digits")
+    })?;
+    let data = &config.node.data;
+    let folder = NodeDir::new(data);
+    folder.ensure_not_set_up()?;
+    check::verify_chain(&seed.root_pem, &seed.certificate_pem, SystemClock.now())
+        .context(Exit::Configuration, "seed")?;
+    folder.begin_setup()?;
+    let _datadir = Datadir::open(data, FailPoints::new()).context(Exit::Fault, "data directory")?;
+    let (master, sealing) = create_master_key(config, passphrase).await?;
+
+    let issued = CertificateWithKey {
+        certificate_pem: seed.certificate_pem.clone(),
+        key_pem: Zeroizing::new(seed.key_pem.clone()),
+    };
+    let (node_key, pkcs8) = NodeKey::generate().context(Exit::Fault, "node key")?;
+    let material = peer_material(&seed.cluster_id, &seed.root_pem, &issued)?;
+    let tls = Tls::new(material).context(Exit::Configuration, "seed")?;
+    let identity = Identity { cluster, node_id: 0, key: node_key, disk_state: bytes::Bytes::new() };
+    let request = JoinRequest {
+        version: VERSION,
+        token: seed.token.clone(),
+        name: config.node.name.clone(),
+        role: seed.role,
+        peer_address: config.peer.advertise.clone(),
+        api_url: config.api.url.clone(),
+        level: config.cluster.level_max,
+    };
+    let body = serde_json::to_vec(&request).context(Exit::Failed, "join request")?;
+    let answer = join_call(&tls, identity, &seed.peers, body, DEADLINE)
+        .await
+        .context(Exit::Unavailable, "no voter admitted this node")?;
+    let answer = Zeroizing::new(answer);
+    let answer: JoinResponse =
+        serde_json::from_slice(&answer).context(Exit::Failed, "join response")?;
+    if answer.version != VERSION {
+        return Err(Failure::new(
+            Exit::Failed,
+            format!(
+                "the cluster uses join version {}, but this program uses {VERSION}",
+                answer.version
+            ),
+        ));
+    }
+    let root_key = Zeroizing::new(answer.root_key);
+    let root_key = STANDARD.decode(root_key.as_bytes()).context(Exit::Failed, "join response")?;
+    let root_key =
+        RootKey::from_secret(&Secret::new(root_key)).context(Exit::Failed, "join response")?;
+
+    folder.write_voter_addresses(&seed.peers)?;
+    folder.write_keys((&master, &sealing), pkcs8, &root_key, &seed.root_pem, &issued)?;
+    let node = NodeFile::new(
+        seed.cluster_id.clone(),
+        answer.node_id,
+        config.node.name.clone(),
+        seed.role,
+        answer.members,
+    );
+    folder.write_node(&node)?;
+    Ok(JoinResult {
+        cluster_id: node.cluster_id,
+        name: node.name,
+        role: node.role,
+        node_id: node.node_id,
+    })
+}
+
+/// SHA-256 of a join token, as stored in the log.
+pub fn token_digest(token: &str) -> Digest {
+    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, token.as_bytes());
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(digest.as_ref());
+    Digest(bytes)
+}
+
+/// A new join token: 256 random bits.
+///
+/// # Errors
+/// When the system has no randomness.
+pub fn new_token() -> Result<Zeroizing<String>, Failure> {
+    let mut bytes = Zeroizing::new([0_u8; 32]);
+    aws_lc_rs::rand::fill(&mut *bytes).context(Exit::Fault, "randomness")?;
+    Ok(Zeroizing::new(hex(&*bytes)))
+}
+
+/// Admits joining nodes; called by [`super::peer_service`].
+///
+/// Tokens are checked here before anything is proposed, so that a refused node causes no log entry.
+pub struct JoinService {
+    raft: RaftHandle,
+    state: StateStore,
+    root_key: Arc<RootKey>,
+    spool: Option<Arc<Spool>>,
+    slots: Semaphore,
+}
+
+impl JoinService {
+    /// A service that hands out this root key and records join attempts in the spool.
+    pub fn new(
+        raft: RaftHandle,
+        state: StateStore,
+        root_key: Arc<RootKey>,
+        spool: Option<Arc<Spool>>,
+    ) -> Self {
+        Self { raft, state, root_key, spool, slots: Semaphore::new(CONCURRENT_JOINS_MAX) }
+    }
+
+    /// Handles one join request from a node whose node key the connection has proven.
+    ///
+    /// # Errors
+    /// Why the node may not join.
+    pub async fn admit(
+        &self,
+        node_key: [u8; 32],
+        from: Option<SocketAddr>,
+        body: Vec<u8>,
+    ) -> Result<Vec<u8>, ServiceError> {
+        // Refused nodes count too, so that they cannot cause many audit records at a time.
+        let turn = self.slots.acquire().await;
+        let _turn = turn.map_err(|error| ServiceError(error.to_string()))?;
+        let mut subject = Vec::new();
+        // The canonical form, as in CIDR ranges: a dual-stack socket reports IPv4 addresses as
+        // IPv6.
+        let from = from.map(|from| from.ip().to_canonical().to_string()).unwrap_or_default();
+        let answer = self.try_admit(node_key, &from, body, &mut subject).await;
+        if let Some(spool) = &self.spool {
+            let field = |name| subject.iter().find(|(known, _)| *known == name);
+            let name = field("name").map_or("a node", |(_, name)| name.as_str());
+            let text = match &answer {
+                Ok(_) => format!("{name} joined from {from}"),
+                Err(_) => format!("{name} tried to join from {from}"),
+            };
+            let refused = answer.as_ref().err().map(ToString::to_string);
+            let event = ClusterAuditEvent {
+                operation: "join",
+                subject: subject.clone(),
+                client_ip: from,
+                message: text,
+                error: refused,
+            };
+            events::record(spool, event).await;
+        }
+        answer
+    }
+
+    /// Fills `subject` with what is known about the node, even if it is refused.
+    async fn try_admit(
+        &self,
+        node_key: [u8; 32],
+        from: &str,
+        body: Vec<u8>,
+        subject: &mut Vec<(&'static str, String)>,
+    ) -> Result<Vec<u8>, ServiceError> {
+        let refuse = |text: String| ServiceError(text);
+        let body = Zeroizing::new(body);
+        let mut request: JoinRequest = serde_json::from_slice(&body)
+            .map_err(|error| refuse(format!("not a join request: {error}")))?;
+        if request.version != VERSION {
+            return Err(refuse(format!(
+                "join version {} is not supported, only {VERSION}",
+                request.version
+            )));
+        }
+        let digest = token_digest(&request.token);
+        request.token.zeroize();
+        let level = self.state.read(|view| view.state.feature_level());
+        if request.level < level {
+            return Err(refuse(format!(
+                "the cluster is at feature level {level}, but the joining node supports only {}: \
+                 install the version that the cluster runs",
+                request.level
+            )));
+        }
+        let fields = [
+            ("name", &request.name),
+            ("peer_address", &request.peer_address),
+            ("api_url", &request.api_url),
+        ];
+        for (field, text) in fields {
+            if text.len() > FIELD_BYTES_MAX {
+                let found = text.len();
+                return Err(refuse(format!(
+                    "{field} has {found} bytes, but at most {FIELD_BYTES_MAX} are allowed"
+                )));
+            }
+        }
+        subject.push(("name", request.name.clone()));
+        subject.push(("role", request.role.as_str().to_owned()));
+        let is_allowed = || {
+            self.state.read(|view| {
+                view.state.join_token(&digest).is_some()
+                    || view
+                        .state
+                        .cluster_members()
+                        .values()
+                        .any(|member| member.node_key == node_key)
+            })
+        };
+        if !is_allowed() {
+            // The token may be so new that this node does not have it yet.
+            self.raft.read_barrier().await.map_err(|error| refuse(error.to_string()))?;
+            if !is_allowed() {
+                let rejection = Rejection::JoinTokenRefused("unknown or already used".to_owned());
+                return Err(refuse(rejection.to_string()));
+            }
+        }
+        let member = ClusterMember {
+            name: request.name.clone(),
+            role: request.role.into(),
+            node_key,
+            peer_address: request.peer_address,
+            api_url: request.api_url,
+        };
+        let permitted =
+            self.state.read(|view| check_new_member(view.state, &member, SystemClock.now()));
+        permitted.map_err(|error| refuse(error.to_string()))?;
+        let admit = Command::AdmitMember { token: Some(digest), member };
+        let outcome = propose_from(&self.raft, from.to_owned(), admit)
+            .await
+            .map_err(|failure| refuse(failure.message))?;
+        let Outcome::MemberAdmitted { node: node_id } = outcome else {
+            return Err(refuse("unexpected reply to the admission".to_owned()));
+        };
+        subject.push(("node", node_id.to_string()));
+        tracing::info!(node_id, name = request.name, role = request.role.as_str(), "node.admitted");
+        let root_key = self.root_key.to_secret();
+        let answer = JoinResponse {
+            version: VERSION,
+            node_id,
+            root_key: STANDARD.encode(root_key.expose_secret()),
+            members: known_members(&self.raft),
+        };
+        let bytes = serde_json::to_vec(&answer).map_err(|error| refuse(error.to_string()));
+        drop(Zeroizing::new(answer.root_key));
+        bytes
+    }
+}

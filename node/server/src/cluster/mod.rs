@@ -1,0 +1,8 @@
+//! What nodes do with each other besides consensus: joining, service calls, proposals of their own, and
+//! reports of their health.
+
+pub mod join;
+pub mod member_monitor;
+pub mod monitor;
+pub mod peer_service;
+pub mod propose;

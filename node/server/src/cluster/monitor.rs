@@ -1,0 +1,172 @@
+//! What a node has last heard about each member of the cluster.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use conclave_api_core::disk_space::DiskSpace;
+use conclave_api_core::metrics::RequestCounts;
+use conclave_common::clock::format_time;
+use conclave_domain::time::Timestamp;
+use conclave_raft::status::NodeStatus;
+use serde::{Deserialize, Serialize};
+
+use crate::admin::cluster_history::{ClusterHistory, Election, Sample};
+
+/// A member that was not heard for this long is silent.
+const SILENT_AFTER_MS: u128 = 3000;
+
+/// What the leader knows about the members, by their ids. It travels as JSON, so only add fields.
+pub type Observations = BTreeMap<u64, Observation>;
+
+/// What the leader knows about one member.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Observation {
+    /// Milliseconds since the leader heard from it; `None` if this leader never has.
+    pub silent_ms: Option<u32>,
+    /// Log entries that it is behind.
+    pub lag_entries: Option<u64>,
+    /// Version of its program.
+    pub version: Option<String>,
+    /// Why it cannot serve requests.
+    pub unhealthy_reason: Option<String>,
+    /// Its disk space.
+    pub disk: Option<DiskSpace>,
+    /// Milliseconds that its clock is ahead of the median clock.
+    pub clock_ahead_ms: Option<i64>,
+}
+
+/// The document of `GET /cluster`.
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct ClusterMembers {
+    /// The node that answers.
+    node: String,
+    leader: Option<String>,
+    term: u64,
+    members: Vec<Member>,
+}
+
+#[derive(Debug, Clone, Serialize)]
+struct Member {
+    id: u64,
+    name: String,
+    role: &'static str,
+    api_url: String,
+    contact: Contact,
+    last_heard: Option<String>,
+    #[serde(flatten)]
+    observation: Observation,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Contact {
+    Heard,
+    Silent,
+    /// No leader tells about it.
+    Unknown,
+}
+
+/// The members and the history, as this node knows them.
+#[derive(Debug)]
+pub struct ClusterMonitor(Mutex<(ClusterMembers, ClusterHistory)>);
+
+impl ClusterMonitor {
+    /// The monitor of the node with this name.
+    pub fn new(node: &str) -> Self {
+        let members = ClusterMembers { node: node.to_owned(), ..ClusterMembers::default() };
+        Self(Mutex::new((
+            members,
+            ClusterHistory { node: node.to_owned(), ..ClusterHistory::default() },
+        )))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, (ClusterMembers, ClusterHistory)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The last day.
+    pub fn history(&self) -> ClusterHistory {
+        self.lock().1.clone()
+    }
+
+    pub fn members(&self) -> ClusterMembers {
+        self.lock().0.clone()
+    }
+
+    /// Equal on nodes that know the same.
+    pub fn revision(&self) -> u64 {
+        let (cluster, history) = &*self.lock();
+        let mut hasher = DefaultHasher::new();
+        (cluster.term, history.samples.back().map(|sample| &sample.at)).hash(&mut hasher);
+        for member in &cluster.members {
+            (member.id, member.role, member.contact, &member.observation.unhealthy_reason)
+                .hash(&mut hasher);
+        }
+        hasher.finish()
+    }
+
+    pub fn record_election(&self, election: Election) {
+        self.lock().1.add_election(election);
+    }
+
+    /// Records what the leader has said; `observations` is empty if none has answered.
+    pub fn record(
+        &self,
+        status: &NodeStatus,
+        observations: &Observations,
+        counts: RequestCounts,
+        now: Timestamp,
+    ) {
+        let (cluster, history) = &mut *self.lock();
+        // Followers keep naming a leader that is long gone.
+        let is_in_touch = status.staleness.is_some_and(|age| age.as_millis() < SILENT_AFTER_MS);
+        let leader = status.leader.filter(|_| is_in_touch);
+        let mut known: BTreeMap<u64, Member> =
+            cluster.members.drain(..).map(|one| (one.id, one)).collect();
+        for member in &status.members {
+            let before =
+                known.remove(&member.id).map(|one| (one.last_heard, one.observation.version));
+            let (last_heard, version) = before.unwrap_or_default();
+            let mut observation = observations.get(&member.id).cloned().unwrap_or_default();
+            observation.version = observation.version.or(version);
+            if member.id == status.node_id {
+                observation.silent_ms = Some(0);
+            }
+            let heard_at =
+                observation.silent_ms.map(|ms| format_time(Timestamp(now.0 - i64::from(ms))));
+            cluster.members.push(Member {
+                id: member.id,
+                name: member.info.name.clone(),
+                role: match (leader == Some(member.id), member.voter) {
+                    (true, _) => "leader",
+                    (false, true) => "standby",
+                    (false, false) => "follower",
+                },
+                api_url: member.info.api_url.clone(),
+                contact: match observation.silent_ms {
+                    Some(ms) if u128::from(ms) < SILENT_AFTER_MS => Contact::Heard,
+                    _ if observations.is_empty() => Contact::Unknown,
+                    _ => Contact::Silent,
+                },
+                last_heard: heard_at.or(last_heard),
+                observation,
+            });
+        }
+        let members = || cluster.members.iter();
+        cluster.term = status.term;
+        cluster.leader = members().find(|one| Some(one.id) == leader).map(|one| one.name.clone());
+        let is_silent = |one: &&Member| {
+            one.contact == Contact::Silent || leader.is_none() && one.contact == Contact::Unknown
+        };
+        history.add_sample(Sample {
+            leader: cluster.leader.clone(),
+            lag_entries: members().filter_map(|one| one.observation.lag_entries).max().unwrap_or(0),
+            silent_members: members().filter(is_silent).count() as u64,
+            requests: counts.requests,
+            errors: counts.errors,
+            ..Sample::of_minute(now)
+        });
+    }
+}

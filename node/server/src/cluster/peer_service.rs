@@ -1,0 +1,291 @@
+//! Answers calls of other nodes besides consensus: joining, leadership transfers, audit records, certificate
+//! reports and member status. Raft carries the calls and authenticates the callers;
+//! [`crate::running_node::peer_client`] makes them.
+
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+
+use conclave_api::App;
+use conclave_api_core::audit::Spool;
+use conclave_api_core::disk_space::DiskSpace;
+use conclave_api_core::ports::SERVICE_HEALTH;
+use conclave_common::clock::SystemClock;
+use conclave_domain::command::{Command, codec};
+use conclave_domain::time::Clock;
+use conclave_raft::status::NodeState;
+use conclave_raft::{
+    PeerIdentity, PeerKind, RaftHandle, RefusedPeer, SERVICE_JOIN, Service, ServiceError,
+};
+use conclave_storage::StateStore;
+use conclave_storage::seal::RootKey;
+use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::join::JoinService;
+use super::monitor::Observations;
+use super::propose::propose_audit;
+use crate::audit::refusals::{Refusal, RefusalRecorder};
+use crate::cluster_ca::inventory::{
+    CertificateReport, CertificateReports, REPORT_TTL, ReportSnapshot,
+};
+use crate::data_dir::disk_space::ClusterDiskSpace;
+
+/// Asks the leader to transfer leadership. Body: id of the target (u64, big-endian; 0 for any).
+/// Response: id of the new leader.
+pub(crate) const SERVICE_TRANSFER: u8 = 2;
+
+/// Sends audit records of the caller to the leader. Body: an encoded [`Command::ChainAudit`] or
+/// [`Command::AppendAudit`] with at most one batch. Response: number of the caller's last record in
+/// the chain (u64, big-endian).
+pub const SERVICE_AUDIT: u8 = 3;
+/// Tells the leader which certificates the caller has loaded. Body: a [`CertificateReport`], JSON.
+/// Response: the reports of all members ([`ReportSnapshot`]), JSON.
+pub(crate) const SERVICE_CERTIFICATES: u8 = 5;
+
+/// Asks a member for its status. Body: the [`ClusterDiskSpace`] that the leader knows, JSON, or
+/// empty. Response: a [`PeerStatus`], JSON. Versions without feature levels do not support this
+/// call.
+pub(crate) const SERVICE_STATUS: u8 = 6;
+
+/// Asks the leader what it knows about the members. No body. Response: [`Observations`], JSON. A leader
+/// of a version without this call refuses it.
+pub(crate) const SERVICE_MEMBERS: u8 = 7;
+
+/// Tells what this node knows about the members, if it leads.
+type Observe = Box<dyn Fn() -> Option<Observations> + Send + Sync>;
+
+/// How long the leader's last message about disk space is valid; it sends one every two seconds.
+const DISK_SPACE_TTL: Duration = Duration::from_secs(10);
+
+/// The status that a member reports to the leader.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerStatus {
+    /// Version of its program.
+    pub version: String,
+    /// The newest feature level that it supports.
+    pub level: u32,
+    /// Why it cannot serve requests now; none if it can.
+    #[serde(rename = "obstacle")]
+    pub unhealthy_reason: Option<String>,
+    /// Its disk space; older versions do not send it.
+    #[serde(default)]
+    pub disk: Option<DiskSpace>,
+}
+
+/// Handles calls of other nodes.
+pub struct PeerService {
+    raft: RaftHandle,
+    join_service: JoinService,
+    refusals: Option<RefusalRecorder>,
+    /// The HTTP API, with the feature level that this node offers; set once the node serves. It is
+    /// weak because the API holds Raft, which holds this service.
+    app: OnceLock<(Weak<App>, u32)>,
+    observe: OnceLock<Observe>,
+    certificate_reports: Arc<CertificateReports>,
+    /// The disk space of all members as the leader last sent it, and when.
+    disk_space: Mutex<Option<(ClusterDiskSpace, Instant)>>,
+}
+
+impl PeerService {
+    /// A service that admits nodes with valid join tokens, gives them this root key, and records
+    /// refused calls in the spool.
+    pub fn new(
+        raft: RaftHandle,
+        state: StateStore,
+        root_key: Arc<RootKey>,
+        spool: Option<Arc<Spool>>,
+        reports: Arc<CertificateReports>,
+    ) -> Arc<Self> {
+        let refusals = spool.clone().map(|spool| RefusalRecorder::new(raft.clone(), spool));
+        let join_service = JoinService::new(raft.clone(), state, root_key, spool);
+        let disks = Mutex::default();
+        Arc::new(Self {
+            join_service,
+            raft,
+            refusals,
+            app: OnceLock::new(),
+            observe: OnceLock::new(),
+            certificate_reports: reports,
+            disk_space: disks,
+        })
+    }
+
+    /// Accepts only the caller's own records. Otherwise a member could write records in another's
+    /// name, and that member's real ones would be taken for duplicates.
+    async fn append_audit(
+        &self,
+        from: PeerIdentity,
+        caller: u64,
+        body: &[u8],
+    ) -> Result<Vec<u8>, ServiceError> {
+        let envelope = codec::decode(body).map_err(|error| ServiceError(error.to_string()))?;
+        let command = envelope.body;
+        let (Command::ChainAudit { node, .. } | Command::AppendAudit { node, .. }) = &command
+        else {
+            return Err(ServiceError("not a batch of audit records".to_owned()));
+        };
+        if *node != caller {
+            let text = format!("node {caller} sent audit records in the name of node {node}");
+            return Err(self.refuse(from, "append-audit", text));
+        }
+        if self.raft.status().state != NodeState::Leader {
+            return Err(ServiceError("this node is not the leader".to_owned()));
+        }
+        let last = propose_audit(&self.raft, command).await;
+        let last = last.map_err(|failure| ServiceError(failure.message))?;
+        Ok(last.to_be_bytes().to_vec())
+    }
+
+    /// Refuses a call and records that.
+    fn refuse(&self, from: PeerIdentity, operation: &'static str, reason: String) -> ServiceError {
+        let member = match from.who {
+            PeerKind::Member(id) => Some(id),
+            PeerKind::Joiner(_) => None,
+        };
+        let (address, in_doubt) = (from.address, false);
+        self.record_refusal(Refusal {
+            member,
+            address,
+            operation,
+            reason: reason.clone(),
+            in_doubt,
+        });
+        ServiceError(reason)
+    }
+
+    fn record_refusal(&self, refusal: Refusal) {
+        tracing::warn!(?refusal, "peer.refused");
+        if let Some(refusals) = &self.refusals {
+            refusals.record(refusal);
+        }
+    }
+
+    /// Answers health and status calls with this HTTP API from now on.
+    pub fn serve_health_of(&self, app: &Arc<App>, level: u32) {
+        // Already set on a second call, which changes nothing.
+        drop(self.app.set((Arc::downgrade(app), level)));
+    }
+
+    /// Answers calls about the members from now on.
+    pub(crate) fn serve_observations(&self, observe: Observe) {
+        drop(self.observe.set(observe));
+    }
+
+    fn observations(&self) -> Result<Vec<u8>, ServiceError> {
+        let found = self.observe.get().and_then(|observe| observe());
+        let found = found.ok_or_else(|| ServiceError("this node is not the leader".to_owned()))?;
+        serde_json::to_vec(&found).map_err(|error| ServiceError(error.to_string()))
+    }
+
+    fn app(&self) -> Result<(Arc<App>, u32), ServiceError> {
+        let known = self.app.get().and_then(|(app, level)| Some((app.upgrade()?, *level)));
+        known.ok_or_else(|| ServiceError("this node does not serve yet".to_owned()))
+    }
+
+    fn health(&self) -> Result<Vec<u8>, ServiceError> {
+        Ok(self.app()?.0.health().encode())
+    }
+
+    /// The disk space of all members as the leader last sent it; empty if that is too old.
+    pub fn cluster_disk_space(&self) -> ClusterDiskSpace {
+        let received = self.disk_space.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        received
+            .filter(|(_, at)| at.elapsed() < DISK_SPACE_TTL)
+            .map(|(disks, _)| disks)
+            .unwrap_or_default()
+    }
+
+    fn status(&self, caller: u64, body: &[u8]) -> Result<Vec<u8>, ServiceError> {
+        let about = self.own_status()?;
+        if self.raft.leader() == Some(caller)
+            && let Ok(disks) = serde_json::from_slice(body)
+        {
+            let mut received = self.disk_space.lock().unwrap_or_else(PoisonError::into_inner);
+            *received = Some((disks, Instant::now()));
+        }
+        serde_json::to_vec(&about).map_err(|error| ServiceError(error.to_string()))
+    }
+
+    /// What this node reports about itself.
+    pub(crate) fn own_status(&self) -> Result<PeerStatus, ServiceError> {
+        let (app, level) = self.app()?;
+        Ok(PeerStatus {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            level,
+            unhealthy_reason: app.unhealthy_reason().map(str::to_owned),
+            disk: Some(app.storage_status().disk).filter(|disk| *disk != DiskSpace::default()),
+        })
+    }
+
+    async fn transfer(&self, body: &[u8]) -> Result<Vec<u8>, ServiceError> {
+        let target = decode_u64(body).ok_or_else(|| ServiceError("not a node id".to_owned()))?;
+        let target = Some(target).filter(|id| *id != 0);
+        let leader = self.raft.transfer_leader(target).await;
+        leader.map(|id| id.to_be_bytes().to_vec()).map_err(|error| ServiceError(error.to_string()))
+    }
+}
+
+/// A member's report about its certificates.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CertificateReportRequest {
+    #[serde(flatten)]
+    pub(crate) report: CertificateReport,
+    /// Whether the caller does not need the other reports, which are long in large clusters.
+    #[serde(default)]
+    pub(crate) brief: bool,
+}
+
+impl PeerService {
+    fn certificates(&self, from: u64, body: &[u8]) -> Result<Vec<u8>, ServiceError> {
+        let refuse = |error: serde_json::Error| ServiceError(error.to_string());
+        let CertificateReportRequest { report, brief } =
+            serde_json::from_slice(body).map_err(refuse)?;
+        self.certificate_reports.record(from, report, SystemClock.now());
+        let reports = if brief {
+            ReportSnapshot::default()
+        } else {
+            self.certificate_reports.snapshot(REPORT_TTL)
+        };
+        serde_json::to_vec(&reports).map_err(refuse)
+    }
+}
+
+impl Service for PeerService {
+    fn call(
+        &self,
+        from: PeerIdentity,
+        kind: u8,
+        body: Vec<u8>,
+    ) -> BoxFuture<'_, Result<Vec<u8>, ServiceError>> {
+        Box::pin(async move {
+            match (kind, from.who) {
+                (SERVICE_JOIN, PeerKind::Joiner(node_key)) => {
+                    self.join_service.admit(node_key, from.address, body).await
+                }
+                (SERVICE_TRANSFER, PeerKind::Member(_)) if from.follower_certificate => {
+                    let reason = "a follower may not transfer leadership; ask a voter";
+                    Err(self.refuse(from, "transfer-leader", reason.to_owned()))
+                }
+                (SERVICE_TRANSFER, PeerKind::Member(_)) => self.transfer(&body).await,
+                (SERVICE_HEALTH, PeerKind::Member(_)) => self.health(),
+                (SERVICE_MEMBERS, PeerKind::Member(_)) => self.observations(),
+                (SERVICE_STATUS, PeerKind::Member(caller)) => self.status(caller, &body),
+                (SERVICE_AUDIT, PeerKind::Member(caller)) => {
+                    self.append_audit(from, caller, &body).await
+                }
+                (SERVICE_CERTIFICATES, PeerKind::Member(id)) => self.certificates(id, &body),
+                (kind, _) => Err(ServiceError(format!("no service {kind} for this caller"))),
+            }
+        })
+    }
+
+    fn on_refused(&self, refused: RefusedPeer) {
+        self.record_refusal(refused.into());
+    }
+}
+
+/// Reads the number in a call or a response.
+pub(crate) fn decode_u64(bytes: &[u8]) -> Option<u64> {
+    bytes.try_into().ok().map(u64::from_be_bytes)
+}

@@ -1,0 +1,740 @@
+//! Issues certificates with the keys in the cluster's state, and opens private keys.
+
+use conclave_domain::cluster_ca::{
+    CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, Certificate, CertificateKey, CertificateOrigin,
+    EDGE_PREFIX, FOLLOWER_PREFIX, ROOT_CA,
+};
+use conclave_domain::records::{FIRST_NODE_ID, MemberRole};
+use conclave_domain::state::State;
+use conclave_domain::time::Timestamp;
+use conclave_storage::seal::Cipher;
+use conclave_x509::to_pem;
+use zeroize::Zeroizing;
+
+use super::authority::{Authority, CertificateWithKey, cross_sign, make_request, make_root};
+use super::check::{check_host, parse_chain, path_of_ca};
+use super::error::{CertificateError, refused};
+use super::import::{self, ImportedCertificate};
+pub use super::new_certificate::NewCertificate;
+use super::node_names::choose_peer_name;
+use super::plan::{self, LeafRequirements};
+use super::template::{LeafNames, LeafRole, Validity, ca_subject, peer_name};
+
+/// The intermediates, by purpose: certificates of nodes, edge certificates, workloads.
+const INTERMEDIATES: [&str; 3] = [CLUSTER_CA, "edge-ca", "workload-ca"];
+
+fn first_generation(name: &str) -> CertificateKey {
+    CertificateKey { name: name.to_owned(), generation: 1 }
+}
+
+fn validity_of(certificate: &Certificate) -> Validity {
+    Validity { not_before: certificate.not_before, not_after: certificate.not_after }
+}
+
+/// The authority of a new cluster and the first node's certificate, in the order of their
+/// installation: the root first, the cluster certificate last.
+///
+/// # Errors
+/// When a name is invalid in a certificate.
+pub fn create_authority(
+    cluster_id: &str,
+    configured: &[String],
+    hosts: &[String],
+    now: Timestamp,
+) -> Result<Vec<NewCertificate>, CertificateError> {
+    let life = Validity::of_root(now);
+    let root = make_root(cluster_id, 1, life)?;
+    let mut certificates =
+        vec![NewCertificate::authority(first_generation(ROOT_CA), None, root.clone(), life)];
+    let life = Validity::of_intermediate(now);
+    let signer = Authority::new(&root, &root.certificate_pem, now)?;
+    for name in INTERMEDIATES {
+        let issued = signer.make_intermediate(ca_subject(cluster_id, name, 1), "", life)?;
+        certificates.push(NewCertificate::authority(
+            first_generation(name),
+            Some(first_generation(ROOT_CA)),
+            issued,
+            life,
+        ));
+    }
+    let mut names = configured.to_vec();
+    for host in hosts {
+        if !names.contains(host) {
+            names.push(host.clone());
+        }
+    }
+    let life = Validity::of_leaf(now);
+    let leaf = LeafNames {
+        cluster_id,
+        role: LeafRole::Voter,
+        hosts: &names,
+        peer_name: &peer_name(cluster_id),
+    };
+    let issued = Authority::new(&certificates[1].issued, &root.certificate_pem, now)?
+        .make_leaf(&leaf, life)?;
+    certificates.push(NewCertificate {
+        key: first_generation(CLUSTER_CERT),
+        origin: CertificateOrigin::Internal,
+        issuer: Some(first_generation(CLUSTER_CA)),
+        issued,
+        life,
+        names,
+        configured: configured.to_vec(),
+        nodes: Vec::new(),
+        holders: vec![FIRST_NODE_ID],
+    });
+    Ok(certificates)
+}
+
+/// Issues certificates from the keys and names in the state.
+pub struct ClusterIssuer<'a> {
+    /// The cluster.
+    pub cluster_id: &'a str,
+    /// The state.
+    pub state: &'a State,
+    /// Opens the private keys.
+    pub cipher: &'a Cipher,
+    /// The current time.
+    pub now: Timestamp,
+}
+
+impl ClusterIssuer<'_> {
+    /// The certificate with its private key.
+    ///
+    /// # Errors
+    /// When it is missing, or its key cannot be opened.
+    pub fn open(&self, key: &CertificateKey) -> Result<CertificateWithKey, CertificateError> {
+        let record = self.state.certificate_by_key(key);
+        let record = record.ok_or_else(|| not_found(&key.to_string()))?;
+        open(self.cipher, key, &record.certificate)
+    }
+
+    /// Issues the next generation of a leaf or an intermediate.
+    ///
+    /// # Errors
+    /// When the signer's key cannot be opened or the signer has expired, or a name is invalid.
+    pub fn next_generation(
+        &self,
+        name: &str,
+        configured: &[String],
+    ) -> Result<NewCertificate, CertificateError> {
+        let (key, record) = self.state.newest_certificate(name).ok_or_else(|| not_found(name))?;
+        let key = CertificateKey { generation: key.generation + 1, ..key.clone() };
+        if record.certificate.issuer.as_ref().is_some_and(|issuer| issuer.name == ROOT_CA) {
+            let root = self.active_root()?;
+            return self.intermediate(key, root, &links_of(&record.certificate.chain_pem)?);
+        }
+        let requirements = self.requirements(name, &record.certificate, configured)?;
+        self.leaf(key, requirements, record.certificate.nodes.clone())
+    }
+
+    /// Issues the next generation of a node certificate without one of its names.
+    ///
+    /// # Errors
+    /// When the certificate does not have the name, or still needs it.
+    pub fn without_name(
+        &self,
+        name: &str,
+        host: &str,
+        configured: &[String],
+    ) -> Result<NewCertificate, CertificateError> {
+        let found = self
+            .state
+            .newest_certificate(name)
+            .filter(|_| name == CLUSTER_CERT || name.starts_with(FOLLOWER_PREFIX));
+        let Some((key, record)) = found else {
+            return refused(format!(
+                "{name:?} is not the certificate of a node; use cluster or follower/GROUP"
+            ));
+        };
+        let mut certificate = record.certificate.clone();
+        let is_host = |known: &String| known.eq_ignore_ascii_case(host);
+        if !certificate.names.iter().any(is_host) {
+            return refused(format!(
+                "{name} does not have the name {host:?}; its names are {}",
+                certificate.names.join(", ")
+            ));
+        }
+        certificate.configured_names.retain(|known| !is_host(known));
+        let requirements = self.requirements(name, &certificate, configured)?;
+        if requirements.configured.iter().any(is_host) {
+            return refused(format!(
+                "{host} is in tls.names; remove it there on every voter, run conclave config reload, and try again"
+            ));
+        }
+        if requirements.names.iter().any(is_host) {
+            return refused(format!(
+                "{host} is the address of a member; remove that member, and join it again with another address"
+            ));
+        }
+        if requirements.names.is_empty() {
+            return refused(format!(
+                "{host} is the only name of {name}, and a certificate needs at least one"
+            ));
+        }
+        self.leaf(
+            CertificateKey { generation: key.generation + 1, ..key.clone() },
+            requirements,
+            certificate.nodes,
+        )
+    }
+
+    /// Earlier versions could store a name that the CA does not permit. It is not carried over.
+    fn requirements(
+        &self,
+        name: &str,
+        certificate: &Certificate,
+        configured: &[String],
+    ) -> Result<LeafRequirements, CertificateError> {
+        let (_, ca) =
+            self.state.newest_certificate(CLUSTER_CA).ok_or_else(|| not_found(CLUSTER_CA))?;
+        let path = path_of_ca(&plan::roots_pem(self.state), &ca.certificate.chain_pem, self.now)?;
+        let mut certificate = certificate.clone();
+        certificate.configured_names.retain(|host| check_host(&path, host).is_ok());
+        Ok(plan::leaf_requirements(self.state, name, &certificate, configured))
+    }
+
+    /// The certificate for a follower: none if the newest one of its group already lists the node
+    /// and the names, else the next generation, which does.
+    ///
+    /// # Errors
+    /// As [`Self::next_generation`].
+    pub fn follower_certificate(
+        &self,
+        node: &str,
+        group: &str,
+        names: &[String],
+    ) -> Result<Option<NewCertificate>, CertificateError> {
+        let name = format!("{FOLLOWER_PREFIX}{group}");
+        let before = self.state.newest_certificate(&name);
+        let mut configured = vec![group.to_owned()];
+        let mut nodes = Vec::new();
+        let mut holders = Vec::new();
+        if let Some((_, record)) = before {
+            let certificate = &record.certificate;
+            let is_promised = certificate.nodes.iter().any(|promised| promised == node);
+            if is_promised && names.iter().all(|name| certificate.names.contains(name)) {
+                return Ok(None);
+            }
+            nodes.clone_from(&certificate.nodes);
+            configured.clone_from(&certificate.configured_names);
+            holders.clone_from(&certificate.key_holders);
+        }
+        if !nodes.iter().any(|known| known == node) {
+            nodes.push(node.to_owned());
+        }
+        for name in names {
+            if !configured.contains(name) {
+                configured.push(name.clone());
+            }
+        }
+        let carried = before.map_or(&[][..], |(_, record)| record.certificate.names.as_slice());
+        let mut all = configured.clone();
+        all.extend(carried.iter().filter(|name| !configured.contains(name)).cloned());
+        let generation = before.map_or(0, |(key, _)| key.generation) + 1;
+        let requirements =
+            LeafRequirements { names: all, configured, holders, role: LeafRole::Follower };
+        self.leaf(CertificateKey { name, generation }, requirements, nodes).map(Some)
+    }
+
+    /// An imported certificate for the edge. It replaces the one of the same name.
+    ///
+    /// # Errors
+    /// When the name is invalid, or another edge certificate has one of the host names.
+    pub fn imported(
+        &self,
+        name: &str,
+        imported: ImportedCertificate,
+    ) -> Result<NewCertificate, CertificateError> {
+        let refuse = |reason: String| Err(CertificateError::Refused(reason));
+        let allowed = |byte: u8| {
+            byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.')
+        };
+        if name.is_empty() || name.len() > 63 || !name.bytes().all(allowed) {
+            return refuse(format!(
+                "invalid name {name:?}: use up to 63 characters of a-z, 0-9, . and -"
+            ));
+        }
+        let name = format!("{EDGE_PREFIX}{name}");
+        let others = self
+            .state
+            .certificates()
+            .filter(|(key, _)| key.name.starts_with(EDGE_PREFIX) && key.name != name);
+        for (key, record) in others {
+            let existing = &record.certificate.names;
+            if let Some(both) = imported.names.iter().find(|host| existing.contains(host)) {
+                return refuse(format!(
+                    "{both} is already in {}; remove that certificate first",
+                    key.name
+                ));
+            }
+        }
+        let generation =
+            self.state.newest_certificate(&name).map_or(0, |(key, _)| key.generation) + 1;
+        Ok(NewCertificate {
+            key: CertificateKey { name, generation },
+            origin: CertificateOrigin::Imported,
+            issuer: None,
+            life: Validity { not_before: imported.not_before, not_after: imported.not_after },
+            configured: imported.names.clone(),
+            names: imported.names,
+            issued: imported.issued,
+            nodes: Vec::new(),
+            holders: Vec::new(),
+        })
+    }
+
+    /// Creates a signing request for an external authority. It replaces an earlier one.
+    ///
+    /// # Errors
+    /// When it cannot be created.
+    pub fn request(&self) -> Result<NewCertificate, CertificateError> {
+        let issued = make_request(self.cluster_id, CLUSTER_CA)?;
+        Ok(self.external(&request_name(), issued, Validity::of_leaf(self.now)))
+    }
+
+    /// Accepts the intermediate that an external authority signed for the request. It becomes
+    /// active at once if its root is trusted already, else when all members trust that root.
+    ///
+    /// # Errors
+    /// When there is no request, or the intermediate cannot sign for all names that nodes need.
+    pub fn import_signed_authority(
+        &self,
+        chain_pem: &str,
+        roots_pem: &str,
+    ) -> Result<Vec<NewCertificate>, CertificateError> {
+        let request = self.state.newest_certificate(&request_name());
+        let (request_key, _) = request.ok_or_else(|| {
+            let text = "there is no signing request; create one with conclave cert request";
+            CertificateError::Refused(text.to_owned())
+        })?;
+        let request = self.open(request_key)?;
+        let found = import::check_authority(chain_pem, &request, roots_pem, self.now)?;
+        let issued = CertificateWithKey { certificate_pem: found.chain_pem.clone(), ..request };
+        self.check_authority(&issued, &found.root_pem)?;
+        let known = self.state.certificates().find(|(key, record)| {
+            let body = |pem: &str| pem.split_whitespace().collect::<String>();
+            key.name == ROOT_CA && body(&record.certificate.chain_pem) == body(&found.root_pem)
+        });
+        if let Some((root, _)) = known {
+            let mut authority = self.external(CLUSTER_CA, issued, found.life);
+            authority.issuer = Some(root.clone());
+            return Ok(vec![authority]);
+        }
+        let root =
+            CertificateWithKey { certificate_pem: found.root_pem, key_pem: Zeroizing::default() };
+        Ok(vec![
+            self.external(ROOT_CA, root, found.root_life),
+            self.external(&request_name(), issued, found.life),
+        ])
+    }
+
+    /// Signs test certificates with the intermediate, to see whether clients would accept them.
+    fn check_authority(
+        &self,
+        signer: &CertificateWithKey,
+        root_pem: &str,
+    ) -> Result<(), CertificateError> {
+        let signer = Authority::new(signer, root_pem, self.now)?;
+        for (key, record) in self.state.certificates() {
+            let is_follower = key.name.starts_with(FOLLOWER_PREFIX);
+            if key.name != CLUSTER_CERT && !is_follower {
+                continue;
+            }
+            let role = if is_follower { LeafRole::Follower } else { LeafRole::Voter };
+            self.sign_leaf(&signer, role, &record.certificate.names, Validity::of_leaf(self.now))?;
+        }
+        Ok(())
+    }
+
+    fn sign_leaf(
+        &self,
+        signer: &Authority,
+        role: LeafRole,
+        hosts: &[String],
+        life: Validity,
+    ) -> Result<CertificateWithKey, CertificateError> {
+        let peer_name = choose_peer_name(self.state, self.cluster_id, signer.path())?;
+        signer.make_leaf(
+            &LeafNames { cluster_id: self.cluster_id, role, hosts, peer_name: &peer_name },
+            life,
+        )
+    }
+
+    fn external(&self, name: &str, issued: CertificateWithKey, life: Validity) -> NewCertificate {
+        let generation =
+            self.state.newest_certificate(name).map_or(0, |(key, _)| key.generation) + 1;
+        let key = CertificateKey { name: name.to_owned(), generation };
+        NewCertificate {
+            origin: CertificateOrigin::Imported,
+            ..NewCertificate::authority(key, None, issued, life)
+        }
+    }
+
+    /// Issues a certificate for a node whose own one has expired. Only that node uses it, and it is
+    /// not stored: it lets the node reach the others.
+    ///
+    /// # Errors
+    /// As [`Self::next_generation`].
+    pub fn stopgap(
+        &self,
+        role: MemberRole,
+        node: &str,
+    ) -> Result<CertificateWithKey, CertificateError> {
+        let presented = plan::presented_as(self.state, role, node);
+        let (key, record) = presented.ok_or_else(|| not_found(CLUSTER_CERT))?;
+        let requirements = self.requirements(&key.name, &record.certificate, &[])?;
+        self.leaf(key.clone(), requirements, Vec::new()).map(|certificate| certificate.issued)
+    }
+
+    /// Creates a new root. All members must trust it before it signs anything.
+    ///
+    /// # Errors
+    /// When it cannot be created.
+    pub fn next_root(&self) -> Result<NewCertificate, CertificateError> {
+        let newest = self.state.newest_certificate(ROOT_CA).map_or(0, |(key, _)| key.generation);
+        let life = Validity::of_root(self.now);
+        let root = make_root(self.cluster_id, newest + 1, life)?;
+        let key = CertificateKey { name: ROOT_CA.to_owned(), generation: newest + 1 };
+        Ok(NewCertificate::authority(key, None, root, life))
+    }
+
+    /// Issues all intermediates under that root. Their chains include a cross-certificate to the
+    /// old root.
+    ///
+    /// # Errors
+    /// As [`Self::next_generation`].
+    pub fn use_root(&self, key: &CertificateKey) -> Result<Vec<NewCertificate>, CertificateError> {
+        let is_ours = |key: &CertificateKey| {
+            let record = self.state.certificate_by_key(key).ok_or_else(|| not_found(ROOT_CA))?;
+            Ok::<_, CertificateError>(record.certificate.origin == CertificateOrigin::Internal)
+        };
+        if !is_ours(key)? {
+            let (request_key, record) = self
+                .state
+                .newest_certificate(&request_name())
+                .ok_or_else(|| not_found(CLUSTER_CA))?;
+            let life = validity_of(&record.certificate);
+            let mut authority = self.external(CLUSTER_CA, self.open(request_key)?, life);
+            authority.issuer = Some(key.clone());
+            return Ok(vec![authority]);
+        }
+        let older = self.active_root()?;
+        let record = self.state.certificate_by_key(&older).ok_or_else(|| not_found(ROOT_CA))?;
+        let life = Validity::of_root(self.now).capped_by(validity_of(&record.certificate));
+        let links = if is_ours(&older)? {
+            cross_sign(&self.open(key)?, &self.open(&older)?, life)?
+        } else {
+            String::new()
+        };
+        let intermediates = INTERMEDIATES.iter().map(|name| {
+            let generation =
+                self.state.newest_certificate(name).map_or(0, |(key, _)| key.generation) + 1;
+            let next = CertificateKey { name: (*name).to_owned(), generation };
+            let next = self.intermediate(next, key.clone(), &links)?;
+            // Clients that trust only the older root depend on the cross-certificate, unless that root has expired.
+            if !links.is_empty() && self.now < life.not_after {
+                path_of_ca(&record.certificate.chain_pem, &next.issued.certificate_pem, self.now)?;
+            }
+            Ok(next)
+        });
+        intermediates.collect()
+    }
+
+    fn intermediate(
+        &self,
+        key: CertificateKey,
+        root: CertificateKey,
+        links_pem: &str,
+    ) -> Result<NewCertificate, CertificateError> {
+        let record = self.state.certificate_by_key(&root).ok_or_else(|| not_found(ROOT_CA))?;
+        let life = Validity::of_intermediate(self.now).capped_by(validity_of(&record.certificate));
+        let signer = Authority::new(&self.open(&root)?, &record.certificate.chain_pem, self.now)?;
+        let issued = signer.make_intermediate(
+            ca_subject(self.cluster_id, &key.name, key.generation),
+            links_pem,
+            life,
+        )?;
+        Ok(NewCertificate::authority(key, Some(root), issued, life))
+    }
+
+    fn leaf(
+        &self,
+        key: CertificateKey,
+        requirements: LeafRequirements,
+        nodes: Vec<String>,
+    ) -> Result<NewCertificate, CertificateError> {
+        let (signer, _) =
+            self.state.newest_certificate(CLUSTER_CA).ok_or_else(|| not_found(CLUSTER_CA))?;
+        let authority =
+            Authority::new(&self.open(signer)?, &plan::roots_pem(self.state), self.now)?;
+        let life = Validity::of_leaf(self.now);
+        let life = Validity { not_after: life.not_after.min(authority.path().not_after()), ..life };
+        let issued = self.sign_leaf(&authority, requirements.role, &requirements.names, life)?;
+        Ok(NewCertificate {
+            key,
+            origin: CertificateOrigin::Internal,
+            issuer: Some(signer.clone()),
+            issued,
+            life,
+            names: requirements.names,
+            configured: requirements.configured,
+            nodes,
+            holders: requirements.holders,
+        })
+    }
+
+    /// The root that signed the current intermediates.
+    fn active_root(&self) -> Result<CertificateKey, CertificateError> {
+        plan::active_root(self.state).cloned().ok_or_else(|| not_found(ROOT_CA))
+    }
+}
+
+/// Opens the private key of a certificate.
+///
+/// # Errors
+/// When the key cannot be opened.
+pub fn open(
+    cipher: &Cipher,
+    key: &CertificateKey,
+    certificate: &Certificate,
+) -> Result<CertificateWithKey, CertificateError> {
+    let opened = cipher.open_labelled(&key.seal_label(), &certificate.key)?;
+    let key_pem = String::from_utf8_lossy(opened.expose_secret()).into_owned();
+    Ok(CertificateWithKey {
+        certificate_pem: certificate.chain_pem.clone(),
+        key_pem: Zeroizing::new(key_pem),
+    })
+}
+
+fn request_name() -> String {
+    format!("{CSR_PREFIX}{CLUSTER_CA}")
+}
+
+/// The certificates after the first one in a chain: PEM.
+fn links_of(chain_pem: &str) -> Result<String, CertificateError> {
+    Ok(to_pem(&parse_chain(chain_pem)?[1..]))
+}
+
+fn not_found(what: &str) -> CertificateError {
+    CertificateError::Refused(format!("the cluster has no certificate {what}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_domain::cluster_ca::{CertificateRecord, RenewalStatus};
+    use conclave_domain::effect::{Effect, Row};
+    use conclave_domain::records::ClusterMember;
+    use conclave_storage::seal::{Keyring, RootKey};
+
+    use super::*;
+    use crate::cluster_ca::check;
+
+    const NOW: Timestamp = Timestamp(1_790_000_000_000);
+    const DAY: i64 = 86_400_000;
+
+    struct TestCluster {
+        state: State,
+        cipher: Cipher,
+    }
+
+    impl TestCluster {
+        fn new() -> Self {
+            let (root_key, keyring) = (RootKey::generate().unwrap(), Keyring::generate().unwrap());
+            let mut cluster =
+                Self { state: State::new(), cipher: Cipher::new(&root_key, &keyring) };
+            let names = ["secrets.example.com".to_owned()];
+            let certificates =
+                create_authority("c1", &names, &["n1.example.com".to_owned()], NOW).unwrap();
+            cluster.install(&certificates);
+            cluster.admit(1, "n1", MemberRole::Voter);
+            cluster
+        }
+
+        fn install(&mut self, certificates: &[NewCertificate]) {
+            for one in certificates {
+                let (key, certificate) = one.seal(&self.cipher).unwrap();
+                let (installed_at, condition) = (NOW, RenewalStatus::Ready);
+                let record = CertificateRecord { certificate, installed_at, renewal: condition };
+                self.state.apply(&Effect::put(Row::Certificate(key, record)));
+            }
+        }
+
+        fn admit(&mut self, id: u64, name: &str, role: MemberRole) {
+            let member = ClusterMember {
+                name: name.to_owned(),
+                role,
+                node_key: [1; 32],
+                peer_address: format!("{name}.example.com:7443"),
+                api_url: format!("https://{name}.example.com:8443"),
+            };
+            self.state.apply(&Effect::put(Row::Member(id, member)));
+        }
+
+        fn issuer(&self, now: Timestamp) -> ClusterIssuer<'_> {
+            ClusterIssuer { cluster_id: "c1", state: &self.state, cipher: &self.cipher, now }
+        }
+
+        fn assert_valid(&self, chain_pem: &str, names: &[&str], now: Timestamp) {
+            check::verify_chain(&plan::roots_pem(&self.state), chain_pem, now).unwrap();
+            let hosts: Vec<String> =
+                parse_chain(chain_pem).unwrap()[0].alternative_names.hosts().collect();
+            assert!(names.iter().all(|name| hosts.iter().any(|host| host == name)), "{hosts:?}");
+        }
+    }
+
+    #[test]
+    fn next_generation_covers_configured_names_and_all_voters() {
+        let mut cluster = TestCluster::new();
+        cluster.admit(7, "n2", MemberRole::Voter);
+        let certificate = cluster
+            .issuer(NOW)
+            .next_generation(CLUSTER_CERT, &["lb2.example.com".to_owned()])
+            .unwrap();
+        let names = ["secrets.example.com", "lb2.example.com", "n1.example.com", "n2.example.com"];
+        cluster.assert_valid(&certificate.issued.certificate_pem, &names, NOW);
+        assert_eq!((certificate.key.generation, certificate.holders.as_slice()), (2, &[1, 7][..]));
+        cluster.install(&[certificate]);
+        let (key, _) = cluster.state.newest_certificate(CLUSTER_CERT).unwrap();
+        let opened = cluster.issuer(NOW).open(key).unwrap();
+        assert!(opened.key_pem.contains("PRIVATE KEY"));
+        let next = cluster.issuer(NOW).next_generation("edge-ca", &[]).unwrap();
+        assert_eq!(next.issuer, Some(first_generation(ROOT_CA)));
+    }
+
+    #[test]
+    fn stopgap_certificate_is_valid_after_the_cluster_certificate_expired() {
+        let cluster = TestCluster::new();
+        let later = Timestamp(NOW.0 + 400 * DAY);
+        let issued = cluster.issuer(later).stopgap(MemberRole::Voter, "n1").unwrap();
+        cluster.assert_valid(&issued.certificate_pem, &["n1.example.com"], later);
+    }
+
+    #[test]
+    fn followers_of_one_group_share_a_certificate() {
+        let mut cluster = TestCluster::new();
+        let ask = |cluster: &TestCluster, node: &str| {
+            cluster.issuer(NOW).follower_certificate(node, "readers.example.com", &[]).unwrap()
+        };
+        let certificate = ask(&cluster, "f1").unwrap();
+        cluster.assert_valid(&certificate.issued.certificate_pem, &["readers.example.com"], NOW);
+        cluster.install(&[certificate]);
+        assert!(ask(&cluster, "f1").is_none(), "the certificate lists f1 already");
+        let certificate = ask(&cluster, "f2").unwrap();
+        assert_eq!(
+            (certificate.key.generation, certificate.nodes.as_slice()),
+            (2, &["f1".to_owned(), "f2".to_owned()][..])
+        );
+    }
+
+    /// An external root that signs requests.
+    struct ExternalAuthority {
+        params: rcgen::CertificateParams,
+        key: rcgen::KeyPair,
+        pem: String,
+    }
+
+    impl ExternalAuthority {
+        fn new() -> Self {
+            let mut params = rcgen::CertificateParams::default();
+            params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+            params.distinguished_name.push(rcgen::DnType::CommonName, "company root");
+            let key = rcgen::KeyPair::generate().unwrap();
+            let pem = params.self_signed(&key).unwrap().pem();
+            Self { params, key, pem }
+        }
+
+        fn sign(&self, request: &str, change: impl Fn(&mut rcgen::CertificateParams)) -> String {
+            let mut request = rcgen::CertificateSigningRequestParams::from_pem(request).unwrap();
+            request.params.use_authority_key_identifier_extension = true;
+            change(&mut request.params);
+            let issuer = rcgen::Issuer::from_params(&self.params, &self.key);
+            request.signed_by(&issuer).unwrap().pem()
+        }
+    }
+
+    #[test]
+    fn externally_signed_intermediate_is_installed_and_can_be_replaced() {
+        let mut cluster = TestCluster::new();
+        let authority = ExternalAuthority::new();
+        let bring = |cluster: &TestCluster, chain: &str, roots: &str| {
+            cluster
+                .issuer(NOW)
+                .import_signed_authority(chain, roots)
+                .map_err(|error| error.to_string())
+        };
+        let unasked = bring(&cluster, &authority.pem, "").map(drop).unwrap_err();
+        assert!(unasked.contains("there is no signing request"), "{unasked}");
+
+        let csr = cluster.issuer(NOW).request().unwrap();
+        let request = csr.issued.certificate_pem.clone();
+        cluster.install(&[csr]);
+        let signed = authority.sign(&request, |_| {});
+        let other =
+            authority.sign(&make_request("c1", CLUSTER_CA).unwrap().certificate_pem, |_| {});
+        let no_ca = authority.sign(&request, |params| params.is_ca = rcgen::IsCa::ExplicitNoCa);
+        let elsewhere = authority.sign(&request, |params| {
+            let subtree = rcgen::GeneralSubtree::DnsName("elsewhere.org".to_owned());
+            params.name_constraints = Some(rcgen::NameConstraints {
+                permitted_subtrees: vec![subtree],
+                excluded_subtrees: Vec::new(),
+            });
+        });
+        for (chain, roots, reason) in [
+            (&signed, "", "is missing: add"),
+            (&other, &authority.pem, "none of these certificates was issued for the request"),
+            (&no_ca, &authority.pem, "is not a CA"),
+            (&elsewhere, &authority.pem, "for "),
+        ] {
+            let error = bring(&cluster, chain, roots).map(drop).unwrap_err();
+            assert!(error.contains(reason), "{reason:?} expected: {error}");
+        }
+
+        let certificates = bring(&cluster, &signed, &authority.pem).unwrap();
+        let names: Vec<_> =
+            certificates.iter().map(|certificate| certificate.key.to_string()).collect();
+        assert_eq!(names, ["root, generation 2", "request/cluster-ca, generation 2"]);
+        cluster.install(&certificates);
+        let certificates = cluster.issuer(NOW).use_root(certificates[0].key()).unwrap();
+        assert_eq!(certificates.len(), 1);
+        cluster.install(&certificates);
+        let leaf = cluster.issuer(NOW).next_generation(CLUSTER_CERT, &[]).unwrap();
+        check::verify_chain(&authority.pem, &leaf.issued.certificate_pem, NOW).unwrap();
+        // Another request under the same root becomes active at once.
+        let csr = cluster.issuer(NOW).request().unwrap();
+        let signed = authority.sign(&csr.issued.certificate_pem, |_| {});
+        cluster.install(&[csr]);
+        let certificates = bring(&cluster, &signed, &authority.pem).unwrap();
+        assert_eq!(certificates[0].key.to_string(), "cluster-ca, generation 3");
+        cluster.install(&certificates);
+
+        let own = cluster.issuer(NOW).next_root().unwrap();
+        let (key, pem) = (own.key.clone(), own.issued.certificate_pem.clone());
+        cluster.install(&[own]);
+        let certificates = cluster.issuer(NOW).use_root(&key).unwrap();
+        assert_eq!(certificates.len(), INTERMEDIATES.len());
+        cluster.install(&certificates);
+        let leaf = cluster.issuer(NOW).next_generation(CLUSTER_CERT, &[]).unwrap();
+        check::verify_chain(&pem, &leaf.issued.certificate_pem, NOW).unwrap();
+    }
+
+    #[test]
+    fn certificates_under_a_new_root_are_valid_under_both_roots() {
+        let mut cluster = TestCluster::new();
+        let old = plan::roots_pem(&cluster.state);
+        let root = cluster.issuer(NOW).next_root().unwrap();
+        let new = root.issued.certificate_pem.clone();
+        let key = root.key.clone();
+        cluster.install(&[root]);
+        let intermediates = cluster.issuer(NOW).use_root(&key).unwrap();
+        assert_eq!(intermediates.len(), INTERMEDIATES.len());
+        cluster.install(&intermediates);
+        let leaf = cluster.issuer(NOW).next_generation(CLUSTER_CERT, &[]).unwrap();
+        for roots in [&old, &new] {
+            check::verify_chain(roots, &leaf.issued.certificate_pem, NOW).unwrap();
+        }
+        let renewed = cluster.issuer(NOW).next_generation(CLUSTER_CA, &[]).unwrap();
+        assert_eq!(renewed.issuer, Some(key));
+        assert_eq!(renewed.issued.certificate_pem.matches("BEGIN").count(), 2, "it leads on");
+    }
+}

@@ -1,0 +1,21 @@
+//! The cluster's certificates: their contents ([`template`]), the authority that signs them
+//! ([`authority`]), the verification of issued ([`check`]) and imported ones ([`import`]), issuing
+//! from the state ([`issuer`]), which are due ([`plan`]), and their status ([`inventory`],
+//! [`report_schedule`]). A node's own copies are in [`crate::data_dir`]; [`crate::jobs`] loads and
+//! renews them.
+
+pub mod authority;
+pub mod check;
+mod error;
+pub mod import;
+pub mod inventory;
+pub mod issuer;
+mod new_certificate;
+pub mod node_names;
+pub mod plan;
+pub mod report_schedule;
+pub mod template;
+pub mod tls;
+
+pub use authority::{CertificateWithKey, self_signed};
+pub use error::CertificateError;

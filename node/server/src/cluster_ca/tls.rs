@@ -1,0 +1,73 @@
+//! Turns PEM certificates into the TLS settings of a node: towards other nodes, and towards
+//! clients.
+
+use std::sync::Arc;
+
+use conclave_api_core::http::server::Certificates;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_raft::transport::TlsMaterial;
+use conclave_x509::rustls_chain;
+use rustls::sign::CertifiedKey;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+
+use super::CertificateWithKey;
+use super::check::parse_chain;
+use super::template::{is_peer_name_of, peer_name, peer_name_in};
+
+/// Why a certificate of this node cannot be used, and what to do.
+const DAMAGED: &str = "a certificate in tls/ is damaged; copy it from another member, or empty the \
+                       data directory and join it again";
+
+/// TLS between nodes, from the trusted roots and this node's certificate.
+///
+/// # Errors
+/// When a certificate or key cannot be read.
+pub(crate) fn peer_material(
+    cluster_id: &str,
+    roots_pem: &str,
+    issued: &CertificateWithKey,
+) -> Result<TlsMaterial, Failure> {
+    let (chain, key) = chain_and_key(issued)?;
+    let roots = parse_certificates(roots_pem)?;
+    let own = peer_name_in(&parse_chain(&issued.certificate_pem).context(Exit::Fault, DAMAGED)?[0]);
+    let name = own
+        .filter(|name| is_peer_name_of(cluster_id, name))
+        .unwrap_or_else(|| peer_name(cluster_id));
+    Ok(TlsMaterial { chain, key, roots, names: vec![name] })
+}
+
+/// TLS towards clients: `own` by default, and each of `others` for the server names listed with it.
+///
+/// # Errors
+/// When a certificate and its key do not match.
+pub(crate) fn server_certificates(
+    own: &CertificateWithKey,
+    others: &[(Vec<String>, CertificateWithKey)],
+) -> Result<Certificates, Failure> {
+    let mut certificates =
+        Certificates { default: Some(Arc::new(certified_key(own)?)), ..Certificates::default() };
+    for (names, issued) in others {
+        let certified = Arc::new(certified_key(issued)?);
+        for name in names {
+            certificates.by_name.insert(name.to_ascii_lowercase(), certified.clone());
+        }
+    }
+    Ok(certificates)
+}
+
+fn certified_key(issued: &CertificateWithKey) -> Result<CertifiedKey, Failure> {
+    let (chain, key) = chain_and_key(issued)?;
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    CertifiedKey::from_der(chain, key, &provider).context(Exit::Fault, DAMAGED)
+}
+
+fn parse_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, Failure> {
+    Ok(rustls_chain(&parse_chain(pem).context(Exit::Fault, DAMAGED)?))
+}
+
+fn chain_and_key(
+    issued: &CertificateWithKey,
+) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Failure> {
+    let key = issued.private_key().context(Exit::Fault, DAMAGED)?.to_rustls();
+    Ok((parse_certificates(&issued.certificate_pem)?, key))
+}

@@ -1,0 +1,217 @@
+//! Ships this node's audit records to the cluster's chain. The leader also signs checkpoints of the
+//! chain and deletes its old records.
+//!
+//! A batch is sent again until the chain's response says how many of this node's records it has;
+//! the next batch starts there. So lost batches, lost responses and restarts do no harm.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_api_core::audit::{SpoolBatch, SpoolReader};
+use conclave_common::clock::SystemClock;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::audit::{AuditRecord, AuditTexts, BATCH_RECORDS_MAX};
+use conclave_domain::command::Command;
+use conclave_domain::feature_level;
+use conclave_domain::time::{Clock, Timestamp};
+use conclave_raft::status::NodeState;
+use conclave_storage::seal::AuditKey;
+use tokio::time::{Instant, sleep};
+
+use crate::cluster::propose::{propose, propose_audit};
+use crate::config::AuditDurability;
+use crate::running_node::RunningNode;
+use crate::running_node::peer_client::send_audit;
+
+/// Pause between two batches, so that records accumulate. There is none if requests wait for the
+/// chain: then records accumulate while a batch is on its way.
+const BATCH_PAUSE: Duration = Duration::from_millis(50);
+/// Pause after a full batch. Reads wait while one is applied, and catch up meanwhile.
+const PART_PAUSE: Duration = Duration::from_millis(5);
+/// With more records waiting, batches follow each other at once.
+const BACKLOG_RECORDS: u64 = 8192;
+/// How long the leader may take to respond.
+const ANSWER_DEADLINE: Duration = Duration::from_secs(12);
+/// Pause after a failure: the first one, and the maximum.
+const AFTER_FAILURE: Duration = Duration::from_millis(50);
+const AFTER_FAILURE_MAX: Duration = Duration::from_secs(2);
+
+/// How often the leader maintains the chain.
+const MAINTAIN_EVERY: Duration = Duration::from_secs(1);
+/// A checkpoint is written after this many records, or after this time if there are new ones.
+const CHECKPOINT_RECORDS: u64 = 10_000;
+const CHECKPOINT_EVERY: Duration = Duration::from_mins(1);
+/// Maximum number and size of the records that are checked for their age at a time.
+const OLD_RECORDS_MAX: usize = 4096;
+const OLD_BYTES_MAX: usize = 8 << 20;
+
+/// Ships records as long as the node runs.
+pub async fn ship_audit(node: Arc<RunningNode>) {
+    let id = node.identity.node_id;
+    let mut synced = node.spool.synced();
+    let mut reader = Some(SpoolReader::new(node.audit_dir.clone()));
+    let mut chained = node.core.state.read(|view| view.state.last_audit_sequence(id));
+    node.spool.mark_chained(chained);
+    let mut pause = AFTER_FAILURE;
+    loop {
+        // The channel closes when the node stops.
+        let Ok(through) = synced.wait_for(|synced| *synced > chained).await.map(|synced| *synced)
+        else {
+            return;
+        };
+        let is_urgent = node.config().audit.durability == AuditDurability::Quorum
+            || through - chained > BACKLOG_RECORDS;
+        match ship_once(&node, &mut reader, chained + 1, through).await {
+            Ok(last) => {
+                pause = AFTER_FAILURE;
+                if last > through {
+                    // The chain has records of this node that are missing in its directory.
+                    tracing::error!(last, through, "audit.ship: the spool has lost records");
+                    node.spool.start_after(last);
+                }
+                chained = last;
+                node.spool.mark_chained(last);
+            }
+            Err(failure) => {
+                tracing::debug!(error = %failure, "audit.ship failed; it will be tried again");
+                sleep(pause).await;
+                pause = AFTER_FAILURE_MAX.min(pause * 2);
+            }
+        }
+        if !is_urgent {
+            let is_behind =
+                chained < through || *synced.borrow() > chained + BATCH_RECORDS_MAX as u64;
+            sleep(if is_behind { PART_PAUSE } else { BATCH_PAUSE }).await;
+        }
+    }
+}
+
+/// Sends the batch that starts at number `from`; returns the number of this node's last record in
+/// the chain, and deletes spool files that the chain has completely.
+async fn ship_once(
+    node: &Arc<RunningNode>,
+    reader: &mut Option<SpoolReader>,
+    from: u64,
+    through: u64,
+) -> Result<u64, Failure> {
+    let mut taken = reader.take().unwrap_or_else(|| SpoolReader::new(node.audit_dir.clone()));
+    let id = node.identity.node_id;
+    let level = node.core.state.read(|view| view.state.feature_level());
+    let read = tokio::task::spawn_blocking(move || {
+        // Before sending, so that it also happens on a node that is far behind.
+        let read = taken
+            .delete_through(from - 1)
+            .and_then(|()| taken.read(from, through, BATCH_RECORDS_MAX));
+        (taken, read.map(|batch| to_command(id, level, batch)))
+    });
+    let (taken, batch) = read.await.context(Exit::Failed, "audit spool")?;
+    *reader = Some(taken);
+    let batch = batch.context(Exit::Failed, "audit spool")?;
+    let raft = &node.core.raft;
+    let status = raft.status();
+    let last = match status.leader {
+        _ if status.state == NodeState::Leader => propose_audit(raft, batch).await?,
+        Some(leader) => send_audit(raft, leader, batch, ANSWER_DEADLINE).await?,
+        None => return Err(Failure::new(Exit::Unavailable, "no leader is known")),
+    };
+    // Lost records that the chain does not have are noted there in a record of its own.
+    tracing::trace!(from, last, "audit.ship");
+    Ok(last)
+}
+
+fn to_command(node: u64, level: u32, batch: SpoolBatch) -> Command {
+    let SpoolBatch { first, lost, records } = batch;
+    if level >= feature_level::COMPRESSED_AUDIT {
+        Command::ChainAudit { node, first, lost, texts: AuditTexts::compressed(&records) }
+    } else {
+        // There may be members with an older version.
+        Command::AppendAudit { node, first, lost, records }
+    }
+}
+
+/// Maintains the chain while this node leads.
+pub async fn maintain_audit_chain(node: Arc<RunningNode>) {
+    let key = match AuditKey::derive(&node.core.root_key) {
+        Ok(key) => key,
+        Err(fault) => {
+            tracing::error!(%fault, "audit.checkpoint");
+            return;
+        }
+    };
+    let mut vouched_at = Instant::now();
+    loop {
+        sleep(MAINTAIN_EVERY).await;
+        if node.core.raft.status().state != NodeState::Leader {
+            continue;
+        }
+        let tended = async {
+            if write_checkpoint(&node, &key, vouched_at.elapsed()).await? {
+                vouched_at = Instant::now();
+            }
+            trim_old_records(&node).await
+        };
+        if let Err(failure) = tended.await {
+            tracing::debug!(error = %failure, "audit.tend failed; it will be tried again");
+        }
+    }
+}
+
+/// Signs a checkpoint of the chain's head if one is due; returns whether it did.
+async fn write_checkpoint(
+    node: &RunningNode,
+    key: &AuditKey,
+    since: Duration,
+) -> Result<bool, Failure> {
+    let head = node.core.state.read(|view| view.state.audit_head());
+    // The record of the last checkpoint itself does not count as new.
+    let new = head.last.saturating_sub(head.last_checkpointed + 1);
+    let is_first = head.last_checkpointed == 0 && head.last > 0;
+    let is_due = new >= CHECKPOINT_RECORDS || new > 0 && since >= CHECKPOINT_EVERY || is_first;
+    if is_due {
+        let checkpoint = key.sign_checkpoint(head.last, head.hash, SystemClock.now());
+        propose(&node.core.raft, Command::CheckpointAudit { checkpoint }).await?;
+    }
+    Ok(is_due)
+}
+
+/// Deletes the oldest records, a part at a time, if they are older than the configured retention.
+async fn trim_old_records(node: &RunningNode) -> Result<(), Failure> {
+    let Some(retention) = node.config().audit.retention else { return Ok(()) };
+    let retention = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
+    let before = Timestamp(SystemClock.now().0.saturating_sub(retention));
+    let head = node.core.state.read(|view| view.state.audit_head());
+    // The record that the newest checkpoint signs must stay.
+    let is_old = move |number: u64, record: &AuditRecord| {
+        number < head.last_checkpointed && recorded_at(&record.text).is_none_or(|at| at < before)
+    };
+    let state = node.core.state.clone();
+    let expired = tokio::task::spawn_blocking(move || {
+        // Usually none is old enough, so check one first.
+        let mut expired = None;
+        for most in [1, OLD_RECORDS_MAX] {
+            let oldest = state.audit_records(head.first, most, OLD_BYTES_MAX)?;
+            expired =
+                oldest.into_iter().take_while(|(number, record)| is_old(*number, record)).last();
+            if expired.is_none() {
+                break;
+            }
+        }
+        Ok::<_, conclave_storage::StorageError>(expired)
+    });
+    let expired = expired.await.context(Exit::Failed, "audit chain")?;
+    let Some((number, record)) = expired.context(Exit::Fault, "audit chain")? else {
+        return Ok(());
+    };
+    let trim = Command::TrimAudit { first: number + 1, base: record.hash };
+    propose(&node.core.raft, trim).await?;
+    Ok(())
+}
+
+/// When a record was created; none for the chain's own records.
+fn recorded_at(text: &str) -> Option<Timestamp> {
+    let record: serde_json::Value = serde_json::from_str(text).ok()?;
+    let at = record.get("at")?.as_str()?;
+    let at = time::OffsetDateTime::parse(at, &time::format_description::well_known::Rfc3339);
+    let at = at.ok()?.unix_timestamp_nanos() / 1_000_000;
+    i64::try_from(at).ok().map(Timestamp)
+}

@@ -1,0 +1,263 @@
+//! What the leader does about members automatically: it asks each for its status, raises the
+//! cluster's feature level once all support the next one, and removes dead members if that is
+//! configured. Their health is in [`crate::cluster::member_monitor`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_domain::command::Command;
+use conclave_domain::records::MemberRole;
+use conclave_raft::CallError;
+use conclave_raft::status::NodeState;
+use futures::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use super::disk_space::cluster_disk_space;
+use crate::audit::events::{self, ClusterAuditEvent};
+use crate::cluster::peer_service::PeerStatus;
+use crate::cluster::propose::propose;
+use crate::config::ClusterConfig;
+use crate::running_node::RunningNode;
+use crate::running_node::peer_client::fetch_status;
+
+/// How often members are asked, and how many rounds are skipped when nothing is pending.
+const EVERY: Duration = Duration::from_millis(200);
+const IDLE_ROUNDS: u32 = 10;
+/// How long a member may take to respond.
+const STATUS_DEADLINE: Duration = Duration::from_secs(1);
+/// A member that has not responded for longer than this does not count as alive.
+const ALIVE_WITHIN: Duration = Duration::from_secs(3);
+
+/// Runs as long as the node.
+pub async fn autopilot(node: Arc<RunningNode>) {
+    let mut rest = 0_u32;
+    loop {
+        sleep(EVERY).await;
+        let leads = node.core.raft.is_leader();
+        if leads && node.app.is_draining() {
+            node.transfer_leadership(None, "this node is drained").await;
+        }
+        if !leads {
+            node.member_monitor.clear();
+            rest = 0;
+            continue;
+        }
+        // Whether a change is pending.
+        let is_busy =
+            has_pending_voter(&node) || feature_level(&node) < node.config().cluster.level_max;
+        if rest > 0 && !is_busy {
+            rest -= 1;
+            continue;
+        }
+        rest = IDLE_ROUNDS;
+        poll_members(&node).await;
+        raise_feature_level(&node).await;
+        remove_dead(&node).await;
+    }
+}
+
+fn feature_level(node: &RunningNode) -> u32 {
+    node.core.state.read(|view| view.state.feature_level())
+}
+
+/// Whether a member that should vote has no vote yet.
+fn has_pending_voter(node: &RunningNode) -> bool {
+    let status = node.core.raft.status();
+    node.core.state.read(|view| {
+        let mut voters = view.state.cluster_members().iter();
+        voters.any(|(id, member)| {
+            member.role == MemberRole::Voter
+                && !status.members.iter().any(|known| known.id == *id && known.voter)
+        })
+    })
+}
+
+async fn poll_members(node: &RunningNode) {
+    let disks = cluster_disk_space(node);
+    let me = node.identity.node_id;
+    let members = node.core.raft.members();
+    let (disks, others) = (&disks, members.members.keys().copied().filter(|id| *id != me));
+    let requests = others.map(|id| async move {
+        let about = match fetch_status(&node.core.raft, id, disks, STATUS_DEADLINE).await {
+            Ok(about) => Some(about),
+            // The member is alive, but its version does not know the call.
+            Err(CallError::Refused { reason, .. }) if reason.contains("no service") => {
+                Some(PeerStatus {
+                    version: "older".to_owned(),
+                    level: 0,
+                    unhealthy_reason: None,
+                    disk: None,
+                })
+            }
+            Err(CallError::Refused { reason, .. }) => {
+                let (version, level) = (String::new(), 0);
+                Some(PeerStatus { version, level, unhealthy_reason: Some(reason), disk: None })
+            }
+            Err(_) => None,
+        };
+        (id, about)
+    });
+    let answers = join_all(requests).await;
+    node.member_monitor.update(answers, Instant::now());
+}
+
+/// Raises the feature level to what all members support. Unreachable members block it, since they
+/// may come back with their old version.
+async fn raise_feature_level(node: &RunningNode) {
+    let present = feature_level(node);
+    let mut ready = node.config().cluster.level_max;
+    let members = node
+        .core
+        .state
+        .read(|view| view.state.cluster_members().keys().copied().collect::<Vec<_>>());
+    for id in members.iter().filter(|id| **id != node.identity.node_id) {
+        let health =
+            node.member_monitor.member(*id).filter(|health| health.silent_for() < ALIVE_WITHIN);
+        ready = ready.min(health.and_then(|known| known.status).map_or(0, |about| about.level));
+    }
+    // An empty list means that the state is not complete yet.
+    if members.is_empty() || ready <= present {
+        return;
+    }
+    match propose(&node.core.raft, Command::RaiseLevel { level: ready }).await {
+        Ok(_) => {
+            let text = format!("the cluster went from feature level {present} to {ready}");
+            let subject = vec![("level", ready.to_string())];
+            let (operation, from, refused) = ("raise-level", String::new(), None);
+            events::record(
+                &node.spool,
+                ClusterAuditEvent {
+                    operation,
+                    subject,
+                    client_ip: from,
+                    message: text,
+                    error: refused,
+                },
+            )
+            .await;
+        }
+        Err(failure) => tracing::debug!(%failure, "level.raise failed; it will be tried again"),
+    }
+}
+
+async fn remove_dead(node: &RunningNode) {
+    let status = node.core.raft.status();
+    if status.state != NodeState::Leader {
+        return;
+    }
+    let mut members: Vec<RemovalCandidate> = node.core.state.read(|view| {
+        let members = view.state.cluster_members().iter();
+        members
+            .map(|(id, member)| RemovalCandidate {
+                id: *id,
+                name: member.name.clone(),
+                // A future voter without a vote counts as a non-voter.
+                is_voter: status.members.iter().any(|known| known.id == *id && known.voter),
+                silent: node
+                    .member_monitor
+                    .member(*id)
+                    .map_or(Duration::ZERO, |health| health.silent_for()),
+            })
+            .collect()
+    });
+    members.sort_by_key(|member| std::cmp::Reverse(member.silent));
+    let Some(dead) = member_to_remove(&members, &node.config().cluster) else { return };
+    let done = propose(&node.core.raft, Command::RemoveMemberNode { node: dead.id }).await;
+    let text = format!(
+        "{} (node {}) was removed: the leader had not heard from it for {} s",
+        dead.name,
+        dead.id,
+        dead.silent.as_secs()
+    );
+    let subject = vec![("node", dead.id.to_string()), ("name", dead.name.clone())];
+    let refused = done.err().map(|failure| failure.message);
+    let (operation, from) = ("remove-dead", String::new());
+    events::record(
+        &node.spool,
+        ClusterAuditEvent { operation, subject, client_ip: from, message: text, error: refused },
+    )
+    .await;
+}
+
+/// A member, as seen when deciding whom to remove.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct RemovalCandidate {
+    id: u64,
+    name: String,
+    is_voter: bool,
+    silent: Duration,
+}
+
+/// The member to remove, if any, the longest silent first. A voter is removed only if enough voters
+/// remain and a majority of them is alive, both before and after.
+fn member_to_remove<'a>(
+    members: &'a [RemovalCandidate],
+    settings: &ClusterConfig,
+) -> Option<&'a RemovalCandidate> {
+    let after = settings.remove_dead_after?;
+    let voters = members.iter().filter(|member| member.is_voter).count();
+    let is_alive = |member: &&RemovalCandidate| member.is_voter && member.silent < ALIVE_WITHIN;
+    let alive = members.iter().filter(is_alive).count();
+    members.iter().filter(|member| member.silent >= after).find(|member| {
+        let stay = voters.saturating_sub(1);
+        !member.is_voter || stay >= settings.voters_min && alive > stay / 2 && alive > voters / 2
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const AFTER: Duration = Duration::from_mins(10);
+
+    fn settings(voters_min: usize) -> ClusterConfig {
+        ClusterConfig { remove_dead_after: Some(AFTER), voters_min, level_max: 0 }
+    }
+
+    /// Voters, then followers, by how many minutes they have been silent.
+    fn members(voters: &[u64], followers: &[u64]) -> Vec<RemovalCandidate> {
+        let all = voters.iter().map(|silent| (true, silent));
+        let all = all.chain(followers.iter().map(|silent| (false, silent)));
+        let members = (1..).zip(all).map(|(id, (is_voter, silent))| {
+            let silent = Duration::from_mins(*silent);
+            RemovalCandidate { id, name: format!("n{id}"), is_voter, silent }
+        });
+        members.collect()
+    }
+
+    fn removed_id(members: &[RemovalCandidate], voters_min: usize) -> Option<u64> {
+        member_to_remove(members, &settings(voters_min)).map(|member| member.id)
+    }
+
+    #[test]
+    fn dead_voter_is_removed_only_if_enough_voters_remain() {
+        assert_eq!(removed_id(&members(&[0, 0, 0, 11], &[]), 3), Some(4));
+        assert_eq!(removed_id(&members(&[0, 0, 11], &[]), 3), None, "three must remain");
+        assert_eq!(removed_id(&members(&[0, 0, 11], &[]), 2), Some(3));
+        assert_eq!(removed_id(&members(&[0, 0, 0, 9], &[]), 3), None, "not silent for long enough");
+        assert_eq!(
+            removed_id(&members(&[0, 0, 0], &[11]), 3),
+            Some(4),
+            "followers are always removed"
+        );
+    }
+
+    #[test]
+    fn dead_voter_is_kept_without_a_live_majority() {
+        assert_eq!(
+            removed_id(&members(&[0, 0, 11, 11], &[]), 1),
+            None,
+            "two of four are not a majority"
+        );
+        assert_eq!(removed_id(&members(&[0, 0, 0, 11, 11], &[]), 3), Some(4));
+        // Then the other one: three of four are alive, and then three of three.
+        assert_eq!(removed_id(&members(&[0, 0, 0, 11], &[]), 3), Some(4));
+        assert_eq!(removed_id(&members(&[0, 1, 1, 11], &[]), 1), None, "only one is alive");
+    }
+
+    #[test]
+    fn no_member_is_removed_when_remove_dead_after_is_unset() {
+        let never = ClusterConfig { remove_dead_after: None, ..settings(1) };
+        assert_eq!(member_to_remove(&members(&[0, 0, 0, 99], &[99]), &never), None);
+    }
+}

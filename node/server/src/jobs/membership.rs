@@ -1,0 +1,105 @@
+//! Updates Raft's membership to match the members in the log. The log says who belongs to the
+//! cluster; Raft's own list says who gets entries and who votes. The leader makes one change at a
+//! time, so that a new leader can continue after any of them:
+//!
+//! ```text
+//! admitted, unknown to Raft    → add as learner   (receives entries)
+//! admitted as voter, no vote   → promote once it has caught up and was healthy for a while
+//! known to Raft, removed       → remove           (its connections are refused from then on)
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_domain::records::{FIRST_NODE_ID, MemberRole};
+use conclave_raft::status::NodeState;
+use conclave_raft::{ChangeError, NodeInfo};
+use tokio::time::sleep;
+
+use crate::membership::members::node_info;
+use crate::running_node::RunningNode;
+
+/// How often the leader compares the two lists.
+const EVERY: Duration = Duration::from_millis(50);
+/// Pause after a failed step.
+const AFTER_FAILURE: Duration = Duration::from_millis(200);
+/// How long a promotion waits for the last entries.
+const CATCH_UP: Duration = Duration::from_secs(2);
+/// A future voter is promoted when it lags by at most this many entries.
+const LAG_MAX: u64 = 100;
+
+/// One change of Raft's membership.
+#[derive(Debug, PartialEq, Eq)]
+enum MembershipStep {
+    Add(u64, NodeInfo),
+    Promote(u64),
+    Remove(u64),
+}
+
+/// Runs as long as the node.
+pub async fn membership(node: Arc<RunningNode>) {
+    loop {
+        sleep(EVERY).await;
+        let status = node.core.raft.status();
+        if status.state != NodeState::Leader {
+            continue;
+        }
+        let Some(step) = next_step(&node, &status) else { continue };
+        let raft = &node.core.raft;
+        // A new leader's state may be far behind its log and lack admitted members, so check again
+        // once all committed entries are applied.
+        if raft.read_barrier().await.is_err()
+            || next_step(&node, &raft.status()).as_ref() != Some(&step)
+        {
+            continue;
+        }
+        let result = match &step {
+            MembershipStep::Add(id, info) => raft.add_follower(*id, info.clone()).await,
+            MembershipStep::Promote(id) => raft.promote(*id, CATCH_UP).await,
+            MembershipStep::Remove(id) => raft.remove_member(*id).await,
+        };
+        match result {
+            Ok(index) => tracing::info!(?step, index, "membership.step"),
+            Err(ChangeError::NotLeader { .. }) => {}
+            Err(error) => {
+                tracing::debug!(?step, %error, "membership.step failed; it will be tried again");
+                sleep(AFTER_FAILURE).await;
+            }
+        }
+    }
+}
+
+fn next_step(
+    node: &RunningNode,
+    status: &conclave_raft::status::NodeStatus,
+) -> Option<MembershipStep> {
+    node.core.state.read(|view| {
+        let admitted = view.state.cluster_members();
+        // Until the first node is admitted, the list in the log is empty.
+        if admitted.is_empty() {
+            return None;
+        }
+        for (id, member) in admitted {
+            let known = status.members.iter().find(|known| known.id == *id);
+            match known {
+                None => return Some(MembershipStep::Add(*id, node_info(member))),
+                Some(known)
+                    if member.role == MemberRole::Voter
+                        && !known.voter
+                        && known.lag.is_some_and(|lag| lag <= LAG_MAX)
+                        && node.member_monitor.is_stable(*id) =>
+                {
+                    return Some(MembershipStep::Promote(*id));
+                }
+                Some(_) => {}
+            }
+        }
+        let struck = |id: u64| !admitted.contains_key(&id) && id != FIRST_NODE_ID;
+        let founder_struck = !admitted.contains_key(&FIRST_NODE_ID) && admitted.len() > 1;
+        status
+            .members
+            .iter()
+            .find(|known| struck(known.id) || (known.id == FIRST_NODE_ID && founder_struck))
+            .map(|known| MembershipStep::Remove(known.id))
+    })
+}

@@ -1,0 +1,171 @@
+//! Seals old values again with the newest data key after a key rotation: on the leader, in the
+//! background, at a limited rate.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_api_core::credentials::resealing::reseal_value;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::command::Command;
+use conclave_domain::decide::RESEAL_VALUES_MAX;
+use conclave_domain::id::ResourceId;
+use conclave_domain::records::{ResealedValue, Sealed, SealedLocation};
+use conclave_domain::state::State;
+use conclave_raft::status::NodeState;
+use conclave_storage::StateStore;
+use conclave_storage::seal::{Cipher, Keyring};
+use tokio::time::sleep;
+
+use crate::cluster::propose::propose;
+use crate::running_node::RunningNode;
+
+/// How often the leader checks whether there is something to do.
+const EVERY: Duration = Duration::from_secs(1);
+/// Number of resources in one step, and the pause after it: some thousands a second. During a step,
+/// no command is applied.
+const PAGE_RESOURCES: usize = 32;
+const PAUSE: Duration = Duration::from_millis(5);
+
+/// Adds a new data key to the keyring; all nodes use it within a second. Returns its generation,
+/// once committed.
+///
+/// # Errors
+/// When this node is a follower, there is no keyring or no leader, or another rotation came first.
+pub async fn rotate_keyring(node: &RunningNode) -> Result<u32, Failure> {
+    if node.core.raft.status().state == NodeState::Follower {
+        let text = "this node is a follower and cannot rotate keys: run the command on a voter";
+        return Err(Failure::new(Exit::Refused, text));
+    }
+    let wrapped = node.core.state.read(|view| view.state.keyring().cloned()).ok_or_else(|| {
+        Failure::new(Exit::Unavailable, "this node is sealed: it does not have the keyring yet")
+    })?;
+    let mut keyring =
+        Keyring::unwrap(&wrapped, &node.core.root_key).context(Exit::Fault, "keyring")?;
+    let generation = keyring.rotate().context(Exit::Fault, "keyring")?;
+    let keyring = keyring.wrap(&node.core.root_key).context(Exit::Fault, "keyring")?;
+    propose(&node.core.raft, Command::InstallKeyring { keyring }).await?;
+    tracing::info!(generation, "keys.rotate");
+    Ok(generation)
+}
+
+/// Reseals old values while this node leads.
+pub async fn reseal(node: Arc<RunningNode>) {
+    loop {
+        sleep(EVERY).await;
+        let Some(cipher) = node.core.cipher.load_full() else { continue };
+        let generation = cipher.generation();
+        let is_due = !node.reseal_progress.status(generation).complete;
+        if is_due && node.core.raft.is_leader() {
+            node.reseal_progress.start();
+            let result = run_pass(&node, &cipher).await;
+            node.reseal_progress.finish(generation, result);
+        }
+    }
+}
+
+/// Checks all sealed values once.
+async fn run_pass(node: &RunningNode, cipher: &Arc<Cipher>) -> Result<(), Failure> {
+    let mut after: Option<ResourceId> = None;
+    loop {
+        if !node.core.raft.is_leader() {
+            return Err(Failure::new(Exit::Unavailable, "this node is no longer the leader"));
+        }
+        let (state, cipher) = (node.core.state.clone(), Arc::clone(cipher));
+        let from = after.take();
+        let page = tokio::task::spawn_blocking(move || read_page(&state, &cipher, from.as_ref()));
+        let page = page.await.context(Exit::Failed, "keys")??;
+        for values in page.values.chunks(RESEAL_VALUES_MAX) {
+            let command = Command::Reseal { values: values.to_vec() };
+            propose(&node.core.raft, command).await?;
+            node.reseal_progress.lock().resealed += values.len() as u64;
+        }
+        node.reseal_progress.lock().looked_at += page.looked_at;
+        after = page.last;
+        if after.is_none() {
+            return Ok(());
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// A part of the sealed values.
+struct ResealPage {
+    /// Values that were sealed with older keys, resealed.
+    values: Vec<ResealedValue>,
+    looked_at: u64,
+    /// The last resource that was checked; none at the end.
+    last: Option<ResourceId>,
+}
+
+/// Checks the next resources. The first page also has all values that belong to no resource.
+fn read_page(
+    state: &StateStore,
+    cipher: &Cipher,
+    after: Option<&ResourceId>,
+) -> Result<ResealPage, Failure> {
+    state
+        .read(|view| {
+            let mut old = Vec::new();
+            if after.is_none() {
+                collect_other_sealed_values(view.state, &mut old);
+            }
+            let (mut looked_at, mut last) = (0, None);
+            for (id, _) in view.state.resources_after(after).take(PAGE_RESOURCES) {
+                looked_at += 1;
+                last = Some(id.clone());
+                if let Some(credential) = view.state.credential(id) {
+                    let at = SealedLocation::ApiKey(id.clone(), credential.api_key_digest);
+                    old.push((at, credential.api_key.clone()));
+                }
+                let versions =
+                    view.state.secret(id).into_iter().flat_map(|found| found.versions.iter());
+                for (version, record) in versions {
+                    if let Some(sealed) = view.secret_value(id, *version)? {
+                        let at = SealedLocation::Secret(id.clone(), *version, record.fingerprint);
+                        old.push((at, sealed));
+                    }
+                }
+            }
+            old.retain(|(_, sealed)| is_old(cipher, sealed));
+            let mut values = Vec::with_capacity(old.len());
+            for (at, sealed) in old {
+                values.extend(reseal_value(cipher, view.state, at, &sealed)?);
+            }
+            Ok::<_, conclave_storage::StorageError>(ResealPage { values, looked_at, last })
+        })
+        .context(Exit::Fault, "keys")
+}
+
+fn collect_other_sealed_values(state: &State, old: &mut Vec<(SealedLocation, Sealed)>) {
+    for (name, account) in state.accounts() {
+        let key = &account.signing_key;
+        old.push((SealedLocation::SigningKey(name.clone(), key.id.clone()), key.private.clone()));
+        for (key, issuer) in state.issuers(name) {
+            old.push((
+                SealedLocation::Issuer(key.clone(), issuer.data.clone()),
+                issuer.data.clone(),
+            ));
+        }
+    }
+    for (key, record) in state.certificates() {
+        let sealed = &record.certificate.key;
+        // Certificates imported without a key have none.
+        if !sealed.0.is_empty() {
+            old.push((SealedLocation::Certificate(key.clone(), sealed.clone()), sealed.clone()));
+        }
+    }
+    let cas = state.service_cas();
+    for secret in cas.secrets() {
+        let sealed = cas.sealed(&secret).filter(|sealed| !sealed.0.is_empty()).cloned();
+        if let Some(sealed) = sealed {
+            old.push((SealedLocation::ServiceCa(secret, sealed.clone()), sealed));
+        }
+    }
+    for (digest, token) in state.all_host_factory_tokens() {
+        old.push((SealedLocation::HostFactoryToken(*digest), token.sealed.clone()));
+    }
+}
+
+fn is_old(cipher: &Cipher, sealed: &Sealed) -> bool {
+    Cipher::generation_of(sealed).is_some_and(|generation| generation < cipher.generation())
+}

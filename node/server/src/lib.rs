@@ -1,0 +1,39 @@
+//! A node of a cluster: builds it from storage, consensus and the HTTP API, runs its background jobs, and carries out
+//! what its operator asks for. This crate must not know about the command line, and it prints nothing but its log.
+//!
+//! Each module uses only those below it:
+//!
+//! ```text
+//! runtime        start, serve, drain, stop; the watchdog
+//! operations     what the admin socket does: status, seeds, certificates, keys, reload
+//! setup          create, restore and recover a cluster
+//! startup        wait for the master key, and build the node
+//! backup, jobs   backups; background tasks
+//! running_node   the node that jobs and operations work with
+//! cluster        calls between nodes, joining, proposals, the members' health
+//! data_dir       the node's own files
+//! cluster_ca     the certificates of the nodes
+//! unseal         where the master key comes from
+//! audit          records of cluster changes, and the export format
+//! admin          the messages of the admin socket, and its two ends
+//! membership     seeds and the records of members
+//! process        signals, systemd, logs and metrics
+//! config         the configuration file and the environment
+//! ```
+
+pub mod admin;
+pub mod audit;
+pub mod backup;
+pub mod cluster;
+pub mod cluster_ca;
+pub mod config;
+pub mod data_dir;
+pub mod jobs;
+pub mod membership;
+pub mod operations;
+pub mod process;
+pub mod running_node;
+pub mod runtime;
+pub mod setup;
+pub mod startup;
+pub mod unseal;

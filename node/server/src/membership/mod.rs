@@ -1,0 +1,4 @@
+//! What identifies a member: the seed with which it joins, and its records in the log and in Raft.
+
+pub mod members;
+pub mod seed;

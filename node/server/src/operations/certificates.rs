@@ -1,0 +1,209 @@
+//! Handles the requests of the admin socket that concern the cluster's own certificates.
+
+use std::time::Duration;
+
+use conclave_common::clock::SystemClock;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::cluster_ca::{
+    CLUSTER_CA, CertificateKey, CertificateOrigin, ROOT_CA, RenewalStatus,
+};
+use conclave_domain::command::Command;
+use conclave_domain::time::Clock;
+use tokio::time::{Instant, sleep};
+
+use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL, sealed_failure};
+use crate::admin::protocol::{PrivateText, Response};
+use crate::cluster::propose::propose;
+use crate::cluster_ca::issuer::{ClusterIssuer, NewCertificate};
+use crate::cluster_ca::{import, inventory, plan};
+use crate::jobs;
+use crate::running_node::{RunningNode, peer_client};
+
+/// How long to wait for the leader's report of which member has loaded which certificate.
+const REPORT_DEADLINE: Duration = Duration::from_secs(5);
+
+pub(super) async fn list_certificates(node: &RunningNode) -> Result<Response, Failure> {
+    let reports = peer_client::certificate_reports(node, REPORT_DEADLINE).await;
+    let (rows, clocks) = node.core.state.read(|view| {
+        let rows = inventory::list_certificates(view.state, &reports, SystemClock.now());
+        (rows, inventory::clock_offsets(view.state, &reports))
+    });
+    let rows = rows.context(Exit::Fault, "certificates in the state")?;
+    Ok(Response::Certificates { rows, clocks })
+}
+
+/// Asks the leader for a new generation of a certificate, and waits for it.
+pub(super) async fn renew_certificate(node: &RunningNode, name: &str) -> Result<Response, Failure> {
+    let newest = || {
+        node.core.state.read(|view| view.state.newest_certificate(name).map(|(key, _)| key.clone()))
+    };
+    let key = newest()
+        .ok_or_else(|| Failure::new(Exit::NotFound, format!("certificate {name} not found")))?;
+    let is_outside = node.core.state.read(|view| {
+        let record = view.state.certificate_by_key(&key);
+        record.is_some_and(|record| record.certificate.origin == CertificateOrigin::Imported)
+    });
+    // Renewing an external root replaces it by one of the cluster's own.
+    if is_outside && name != ROOT_CA {
+        let text = format!(
+            "{name} is external and cannot be renewed here; import a new one \
+            with `conclave cert import`"
+        );
+        return Err(Failure::new(Exit::Refused, text));
+    }
+    let prepared = || {
+        node.core
+            .state
+            .read(|view| plan::prepared_root(view.state).filter(|_| name == ROOT_CA).cloned())
+    };
+    let revision = match prepared() {
+        Some(root) => root.generation,
+        None => reissue(node, &key).await?,
+    };
+    Ok(if prepared().is_some() {
+        Response::RootPrepared { revision }
+    } else {
+        Response::Renewed { revision }
+    })
+}
+
+/// Marks a certificate for renewal, and returns the generation that the leader has issued.
+async fn reissue(node: &RunningNode, key: &CertificateKey) -> Result<u32, Failure> {
+    let name = &key.name;
+    let command = Command::MarkCertificate { key: key.clone(), status: RenewalStatus::Issuing };
+    propose(&node.core.raft, command).await?;
+    // So that the state read below includes the command. On a follower this is best effort.
+    if let Err(error) = node.core.raft.read_barrier().await {
+        tracing::debug!(%error, "certificates.renew");
+    }
+    let deadline = Instant::now() + CHANGE_DEADLINE;
+    loop {
+        let (now, failed) = node
+            .core
+            .state
+            .read(|view| {
+                let (now, record) = view.state.newest_certificate(name)?;
+                let failed = match &record.renewal {
+                    RenewalStatus::Failed { reason, .. } => Some(reason.clone()),
+                    RenewalStatus::Ready | RenewalStatus::Issuing => None,
+                };
+                Some((now.generation, failed))
+            })
+            .unwrap_or((0, None));
+        if now > key.generation {
+            return Ok(now);
+        }
+        if let Some(reason) = failed {
+            return Err(Failure::new(Exit::Failed, format!("{name} was not issued: {reason}")));
+        }
+        if Instant::now() >= deadline {
+            let text = format!(
+                "the leader has not issued {name} yet; check later with \
+                `conclave cert list`"
+            );
+            return Err(Failure::new(Exit::Unavailable, text));
+        }
+        sleep(CHANGE_POLL_INTERVAL).await;
+    }
+}
+
+pub(super) async fn import_certificate(
+    node: &RunningNode,
+    name: &str,
+    chain_pem: &str,
+    key_pem: &PrivateText,
+    roots_pem: &str,
+) -> Result<Response, Failure> {
+    let cipher = node.core.cipher.load_full().ok_or_else(sealed_failure)?;
+    let now = SystemClock.now();
+    let imported = import::check(chain_pem, key_pem.expose(), roots_pem, now)
+        .context(Exit::Refused, "certificate")?;
+    let (names, root) = (imported.names.clone(), imported.root.clone());
+    let certificate = node.core.state.read(|view| {
+        let cluster_id = &node.identity.cluster_id;
+        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }
+            .imported(name, imported)
+    });
+    let certificate = certificate.context(Exit::Refused, "certificate")?;
+    jobs::install_certificates(node, &cipher, std::slice::from_ref(&certificate)).await?;
+    let CertificateKey { name, generation } = certificate.key().clone();
+    Ok(Response::Imported { name, revision: generation, names, root })
+}
+
+pub(super) async fn request_authority(node: &RunningNode) -> Result<Response, Failure> {
+    let cipher = node.core.cipher.load_full().ok_or_else(sealed_failure)?;
+    let request = node.core.state.read(|view| {
+        let cluster_id = &node.identity.cluster_id;
+        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now: SystemClock.now() }
+            .request()
+    });
+    let request = request.context(Exit::Failed, "request")?;
+    jobs::install_certificates(node, &cipher, std::slice::from_ref(&request)).await?;
+    Ok(Response::Requested { pem: request.issued().certificate_pem.clone() })
+}
+
+pub(super) async fn import_authority(
+    node: &RunningNode,
+    chain_pem: &str,
+    roots_pem: &str,
+) -> Result<Response, Failure> {
+    let cipher = node.core.cipher.load_full().ok_or_else(sealed_failure)?;
+    let certificates = node.core.state.read(|view| {
+        let cluster_id = &node.identity.cluster_id;
+        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now: SystemClock.now() }
+            .import_signed_authority(chain_pem, roots_pem)
+    });
+    let certificates = certificates.context(Exit::Refused, "certificate")?;
+    jobs::install_certificates(node, &cipher, &certificates).await?;
+    let first = certificates.first().map(NewCertificate::key).cloned();
+    let key = first.ok_or_else(|| Failure::new(Exit::Failed, "no certificate was created"))?;
+    let root = if key.name == ROOT_CA { key.to_string() } else { "the current root".to_owned() };
+    let revision = key.generation;
+    Ok(Response::Imported { name: CLUSTER_CA.to_owned(), revision, names: Vec::new(), root })
+}
+
+pub(super) async fn remove_certificate(
+    node: &RunningNode,
+    name: String,
+    generation: Option<u32>,
+) -> Result<Response, Failure> {
+    let found = node.core.state.read(|view| {
+        let newest = view.state.newest_certificate(&name).map(|(key, _)| key.generation);
+        let key = CertificateKey { generation: generation.or(newest)?, name: name.clone() };
+        view.state.certificate_by_key(&key).map(|_| key)
+    });
+    let key = found
+        .ok_or_else(|| Failure::new(Exit::NotFound, format!("certificate {name} not found")))?;
+    propose(&node.core.raft, Command::RetireCertificate { key }).await?;
+    Ok(Response::Done)
+}
+
+/// Issues a node certificate again without one of its names.
+pub(super) async fn remove_name(
+    node: &RunningNode,
+    certificate: &str,
+    name: &str,
+) -> Result<Response, Failure> {
+    let cipher = node.core.cipher.load_full().ok_or_else(sealed_failure)?;
+    let issued = node.core.state.read(|view| {
+        let cluster_id = &node.identity.cluster_id;
+        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now: SystemClock.now() }
+            .without_name(certificate, name, &node.config().tls.names)
+    });
+    let issued = issued.context(Exit::Refused, "cannot remove the name")?;
+    jobs::install_certificates(node, &cipher, std::slice::from_ref(&issued)).await?;
+    Ok(Response::Renewed { revision: issued.key().generation })
+}
+
+/// Lets the prepared root sign, and waits until it does.
+pub(super) async fn activate_root(node: &RunningNode) -> Result<Response, Failure> {
+    let found = node.core.state.read(|view| {
+        let (ca, _) = view.state.newest_certificate(CLUSTER_CA)?;
+        Some((plan::prepared_root(view.state)?.generation, ca.clone()))
+    });
+    let (revision, ca) = found.ok_or_else(|| {
+        Failure::new(Exit::Refused, "no root is prepared; run `conclave cert rotate-ca` first")
+    })?;
+    reissue(node, &ca).await?;
+    Ok(Response::Renewed { revision })
+}

@@ -1,0 +1,425 @@
+//! Handles the requests of the admin socket. They need no further authentication: the socket is in the
+//! data directory with mode 0600, so whoever can open it could read the data as well.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_common::clock::SystemClock;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::digest::hex;
+use conclave_domain::id::AccountName;
+use conclave_domain::time::Clock;
+use conclave_policy::parse_range;
+use conclave_raft::ChangeError;
+use conclave_raft::status::NodeState;
+use conclave_storage::seal::{AuditKey, Keyring};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::certificates::{
+    activate_root, import_authority, import_certificate, list_certificates, remove_certificate,
+    remove_name, renew_certificate, request_authority,
+};
+use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL, NO_KEYRING, sealed_failure};
+use super::reload::reload;
+use super::seeds::{self, SeedRequest};
+use super::{history, rewrap};
+use crate::admin::protocol::{self, Request, Response};
+use crate::admin::socket::{listen, reply};
+use crate::audit::events::{self, ClusterAuditEvent};
+use crate::backup;
+use crate::cluster::propose::propose;
+use crate::cluster_ca::plan;
+use crate::jobs::{self, rotate_keyring};
+use crate::running_node::{RunningNode, peer_client};
+use crate::setup::bootstrap::create_account;
+
+/// Most audit records, and bytes of them, in one response.
+const AUDIT_RECORDS_MAX: usize = 4096;
+const AUDIT_BYTES_MAX: usize = 2 << 20;
+
+/// Handles requests until the node stops.
+///
+/// # Errors
+/// When the socket cannot be created.
+pub async fn serve(node: Arc<RunningNode>, stopped: watch::Receiver<bool>) -> Result<(), Failure> {
+    let data = node.dir.root().to_owned();
+    let handler = move |request, mut write| {
+        let node = node.clone();
+        async move {
+            if request == Request::Backup {
+                return backup::send(&node, &mut write).await;
+            }
+            reply(&mut write, handle(&node, request).await).await
+        }
+    };
+    listen(&data, stopped, handler).await
+}
+
+async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failure> {
+    match request {
+        Request::Status => Ok(Response::Status(Box::new(status(node)))),
+        Request::ClusterHistory => Ok(Response::ClusterHistory(node.cluster_monitor.history())),
+        Request::Seed { name, role, life_s, group, names, cidr } => {
+            let mut subject = vec![("name", name.clone()), ("role", role.as_str().to_owned())];
+            let mut text = format!("the operator issued a seed for the {} {name}", role.as_str());
+            if !cidr.is_empty() {
+                subject.push(("cidr", cidr.join(", ")));
+                text.extend([format!(" at {}", cidr.join(", "))]);
+            }
+            let cidr: Result<_, _> = cidr.iter().map(|range| parse_range(range)).collect();
+            let cidr = cidr.context(Exit::Usage, "cidr")?;
+            let life = Duration::from_secs(u64::from(life_s));
+            let groups = Vec::new();
+            let seed_request =
+                SeedRequest { name, role, valid_for: life, group, names, cidr, groups };
+            let done = seeds::issue(node, Actor::Node, String::new(), seed_request).await;
+            let done = done.map(|seed| Response::Seed(Box::new(seed))).map_err(Failure::from);
+            record_operation(node, "issue-seed", subject, text, done).await
+        }
+        Request::Remove { member } => {
+            let subject = vec![("name", member.clone())];
+            let text = format!("the operator removed {member}");
+            record_operation(
+                node,
+                "remove-member",
+                subject,
+                text,
+                remove_member(node, &member).await,
+            )
+            .await
+        }
+        Request::TransferLeader { to } => {
+            let target = to.as_deref().unwrap_or("whoever has most of the log");
+            let subject = vec![("heir", target.to_owned())];
+            let text = format!("the operator handed leadership to {target}");
+            let done = transfer_leadership(node, to.as_deref()).await;
+            record_operation(node, "transfer-leader", subject, text, done).await
+        }
+        Request::Drain { undo } => {
+            let subject = vec![("name", node.identity.name.clone())];
+            let (operation, text) = if undo {
+                ("undrain", format!("the operator took {} back into service", node.identity.name))
+            } else {
+                ("drain", format!("the operator took {} out of service", node.identity.name))
+            };
+            record_operation(node, operation, subject, text, drain(node, undo).await).await
+        }
+        Request::CreateAccount { name } => {
+            let name = AccountName::new(&name).context(Exit::Usage, "account")?;
+            let cipher = node.core.cipher.load_full().ok_or_else(sealed_failure)?;
+            create_account(&node.core.raft, &cipher, name).await.map(Response::Account)
+        }
+        Request::DeleteAccount { name } => {
+            let account = AccountName::new(&name).context(Exit::Usage, "account")?;
+            // The command does not report a missing account, so check first.
+            let known = node.core.state.read(|view| view.state.account(&account).is_some());
+            if !known {
+                return Err(Failure::new(Exit::NotFound, format!("account {name} not found")));
+            }
+            propose(&node.core.raft, Command::DeleteAccount { account }).await?;
+            Ok(Response::Done)
+        }
+        Request::Accounts => {
+            let names = node
+                .core
+                .state
+                .read(|view| view.state.accounts().map(|(name, _)| name.to_string()).collect());
+            Ok(Response::Accounts { names })
+        }
+        Request::StateHash => {
+            let state = node.core.state.clone();
+            let hash = tokio::task::spawn_blocking(move || state.state_hash())
+                .await
+                .context(Exit::Failed, "state hash")?
+                .context(Exit::Fault, "state hash")?;
+            Ok(Response::StateHash(protocol::StateHash {
+                node_id: node.identity.node_id,
+                applied: hash.index,
+                state_hash: hex(&hash.hash),
+            }))
+        }
+        Request::Snapshot => {
+            node.core
+                .raft
+                .create_snapshot(CHANGE_DEADLINE)
+                .await
+                .context(Exit::Failed, "snapshot")?;
+            Ok(Response::Done)
+        }
+        Request::RotateKeys => {
+            let generation = rotate_keyring(node).await?;
+            let deadline = Instant::now() + CHANGE_DEADLINE;
+            // Committed on the leader does not mean applied on this node yet.
+            while keys_status(node)?.generation < generation {
+                if Instant::now() >= deadline {
+                    let text = format!(
+                        "data key {generation} is active, but has not reached this node yet"
+                    );
+                    return Err(Failure::new(Exit::Unavailable, text));
+                }
+                sleep(CHANGE_POLL_INTERVAL).await;
+            }
+            node.core.open_cipher()?;
+            Ok(Response::Keys(keys_status(node)?))
+        }
+        Request::Keys => Ok(Response::Keys(keys_status(node)?)),
+        // This node is unsealed already.
+        Request::Unseal { passphrase } => {
+            drop(passphrase);
+            Ok(Response::Done)
+        }
+        Request::Reload => Ok(Response::Reloaded(reload(node).await?)),
+        Request::Rewrap { secret } => {
+            rewrap::rewrap(node, secret).await?;
+            Ok(Response::Keys(keys_status(node)?))
+        }
+        Request::History(filter) => {
+            let state = node.core.state.clone();
+            let page = tokio::task::spawn_blocking(move || history::read_page(&state, &filter));
+            let page = page.await.context(Exit::Failed, "history")?;
+            Ok(Response::History(page.context(Exit::Fault, "history")?))
+        }
+        Request::Audit { from } => {
+            let page = audit_page(node, from).await?;
+            Ok(Response::Audit(Box::new(page.into())))
+        }
+        Request::Certificates => list_certificates(node).await,
+        Request::RenewCertificate { name } => renew_certificate(node, &name).await,
+        Request::ActivateRoot => activate_root(node).await,
+        Request::RemoveCertificateName { certificate, name } => {
+            remove_name(node, &certificate, &name).await
+        }
+        Request::TrustBundle => {
+            let pem = node.core.state.read(|view| plan::roots_pem(view.state));
+            Ok(Response::TrustBundle { pem })
+        }
+        Request::ImportCertificate { name, chain_pem, key_pem, roots_pem } => {
+            import_certificate(node, &name, &chain_pem, &key_pem, &roots_pem).await
+        }
+        Request::RequestAuthority => request_authority(node).await,
+        Request::ImportAuthority { chain_pem, roots_pem } => {
+            import_authority(node, &chain_pem, &roots_pem).await
+        }
+        Request::RemoveCertificate { name, generation } => {
+            remove_certificate(node, name, generation).await
+        }
+        Request::Backup => {
+            Err(Failure::new(Exit::Usage, "a backup cannot be sent as a single response"))
+        }
+    }
+}
+
+/// Writes an audit event for an operator's action, whether it succeeded or not.
+async fn record_operation(
+    node: &RunningNode,
+    operation: &'static str,
+    subject: Vec<(&'static str, String)>,
+    text: String,
+    outcome: Result<Response, Failure>,
+) -> Result<Response, Failure> {
+    let refused = outcome.as_ref().err().map(|failure| failure.message.clone());
+    let event = ClusterAuditEvent {
+        operation,
+        subject,
+        client_ip: String::new(),
+        message: text,
+        error: refused,
+    };
+    events::record(&node.spool, event).await;
+    outcome
+}
+
+fn keys_status(node: &RunningNode) -> Result<protocol::KeysStatus, Failure> {
+    let wrapped = node.core.state.read(|view| view.state.keyring().cloned()).ok_or_else(|| {
+        Failure::new(Exit::Unavailable, format!("this node is sealed: {NO_KEYRING}"))
+    })?;
+    let keyring = Keyring::unwrap(&wrapped, &node.core.root_key).context(Exit::Fault, "keyring")?;
+    let leads = node.core.raft.status().state == NodeState::Leader;
+    Ok(protocol::KeysStatus {
+        unseal: node.config().unseal.to_string(),
+        master_key: node.master_key().id(),
+        root_key: node.core.root_key.id(),
+        generation: keyring.generation(),
+        generations: keyring.generations(),
+        resealing: leads.then(|| node.reseal_progress.status(keyring.generation())),
+    })
+}
+
+async fn audit_page(node: &RunningNode, from: u64) -> Result<protocol::AuditPage, Failure> {
+    let key = AuditKey::derive(&node.core.root_key).context(Exit::Fault, "audit key")?;
+    // Read the head first, so that all records up to it exist when they are read.
+    let head = node.core.state.read(|view| view.state.audit_head());
+    let state = node.core.state.clone();
+    let records = tokio::task::spawn_blocking(move || {
+        state.audit_records(from, AUDIT_RECORDS_MAX, AUDIT_BYTES_MAX)
+    });
+    let records = records.await.context(Exit::Failed, "audit chain")?;
+    Ok(protocol::AuditPage {
+        cluster_id: node.identity.cluster_id.clone(),
+        key: key.public_key(),
+        head,
+        end: key.sign_checkpoint(head.last, head.hash, SystemClock.now()).to_text(),
+        records: records.context(Exit::Fault, "audit chain")?,
+    })
+}
+
+fn status(node: &RunningNode) -> protocol::AdminStatus {
+    let status = node.core.raft.status();
+    let protocols = node.core.raft.protocol_versions();
+    let counters = node.core.log.counters();
+    let leads = status.state == NodeState::Leader;
+    let mut disks = if leads {
+        jobs::cluster_disk_space(node).members
+    } else {
+        node.core.peer_service.cluster_disk_space().members
+    };
+    disks.insert(status.node_id, node.app.storage_status().disk);
+    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    protocol::AdminStatus {
+        cluster_id: node.identity.cluster_id.clone(),
+        node_id: status.node_id,
+        name: node.identity.name.clone(),
+        part: if node.core.raft.is_removed() { "removed" } else { status.state.as_str() }
+            .to_owned(),
+        term: status.term,
+        leader: status.reachable_leader(),
+        last_log: status.last_log.unwrap_or(0),
+        committed: status.committed.unwrap_or(0),
+        applied: status.applied.unwrap_or(0),
+        snapshot: status.snapshot.unwrap_or(0),
+        age_ms: status.staleness.map(millis),
+        sealed: node.core.cipher.load().is_none(),
+        sealed_reason: node.core.cipher.load().is_none().then(|| NO_KEYRING.to_owned()),
+        log_fsyncs: counters.syncs,
+        log_bytes_written: counters.bytes,
+        pid: std::process::id(),
+        api_url: node.config().api.url.clone(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        rotations: node.rotations.status(),
+        draining: node.app.is_draining(),
+        level: node.core.state.read(|view| view.state.feature_level()),
+        level_max: node.config().cluster.level_max,
+        writes_refused: node.app.storage_status().writes_refused.clone(),
+        remove_dead_after_s: node.config().cluster.remove_dead_after.map(|after| after.as_secs()),
+        members: status
+            .members
+            .into_iter()
+            .map(|member| protocol::MemberStatus {
+                disk: disks.get(&member.id).copied(),
+                seen: member_report(node, member.id),
+                protocol: protocols.get(&member.id).copied(),
+                id: member.id,
+                name: member.info.name,
+                role: member.info.role.into(),
+                votes: member.voter,
+                lag: member.lag,
+                peer_address: member.info.peer_address,
+                api_url: member.info.api_url,
+            })
+            .collect(),
+    }
+}
+
+/// What this node knows about a member: about itself always, about others only as leader.
+fn member_report(node: &RunningNode, member: u64) -> Option<protocol::MemberReport> {
+    if member == node.identity.node_id {
+        return Some(protocol::MemberReport {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            level: node.config().cluster.level_max,
+            obstacle: node.app.unhealthy_reason().map(str::to_owned),
+            silent_ms: 0,
+        });
+    }
+    let health = node.member_monitor.member(member)?;
+    let silent_ms = u64::try_from(health.silent_for().as_millis()).unwrap_or(u64::MAX);
+    let about = health.status;
+    Some(protocol::MemberReport {
+        version: about.as_ref().map(|about| about.version.clone()).unwrap_or_default(),
+        level: about.as_ref().map_or(0, |about| about.level),
+        obstacle: about.and_then(|about| about.unhealthy_reason),
+        silent_ms,
+    })
+}
+
+/// Finds a member by name or id.
+fn find_member(node: &RunningNode, member: &str) -> Result<u64, Failure> {
+    let found = node.core.state.read(|view| {
+        let members = view.state.cluster_members();
+        members
+            .iter()
+            .find(|(id, row)| row.name == member || id.to_string() == member)
+            .map(|(id, _)| *id)
+    });
+    found.ok_or_else(|| Failure::new(Exit::NotFound, format!("member {member} not found")))
+}
+
+async fn remove_member(node: &RunningNode, member: &str) -> Result<Response, Failure> {
+    let id = find_member(node, member)?;
+    if id == node.core.raft.status().leader.unwrap_or(0) {
+        return Err(Failure::new(
+            Exit::Refused,
+            format!("{member} is the leader; run `conclave cluster transfer-leader` first"),
+        ));
+    }
+    propose(&node.core.raft, Command::RemoveMemberNode { node: id }).await?;
+    // A removed member gets no more messages, so it cannot wait for its own removal.
+    if id == node.identity.node_id {
+        return Ok(Response::Done);
+    }
+    let deadline = Instant::now() + CHANGE_DEADLINE;
+    while node.core.raft.status().members.iter().any(|known| known.id == id) {
+        if Instant::now() >= deadline {
+            return Err(Failure::new(
+                Exit::Unavailable,
+                format!(
+                    "{member} is marked as removed, but the leader still replicates to it; \
+                    check `conclave cluster members`"
+                ),
+            ));
+        }
+        sleep(CHANGE_POLL_INTERVAL).await;
+    }
+    Ok(Response::Done)
+}
+
+/// Makes this node's health check fail, so that load balancers avoid it, and gives up its leadership.
+async fn drain(node: &RunningNode, undo: bool) -> Result<Response, Failure> {
+    if undo {
+        node.app.cancel_drain();
+        return Ok(Response::Done);
+    }
+    node.app.drain();
+    let deadline = Instant::now() + CHANGE_DEADLINE;
+    // The autopilot transfers leadership, and keeps trying after this request has ended.
+    while node.core.raft.is_leader() {
+        let status = node.core.raft.status();
+        if !status.members.iter().any(|member| member.voter && member.id != status.node_id) {
+            let text = "its health check fails now, but it stays leader because it is the only \
+                voter";
+            return Err(Failure::new(Exit::Refused, text));
+        }
+        if Instant::now() >= deadline {
+            let text = "its health check fails now, but no other voter has taken over \
+                leadership yet";
+            return Err(Failure::new(Exit::Unavailable, text));
+        }
+        sleep(CHANGE_POLL_INTERVAL).await;
+    }
+    Ok(Response::Done)
+}
+
+async fn transfer_leadership(node: &RunningNode, to: Option<&str>) -> Result<Response, Failure> {
+    let to = to.map(|member| find_member(node, member)).transpose()?;
+    let raft = &node.core.raft;
+    let leader = match raft.transfer_leader(to).await {
+        Ok(leader) => leader,
+        // Only the leader can transfer leadership; forward the request to it.
+        Err(ChangeError::NotLeader { leader: Some(leader) }) => {
+            peer_client::request_transfer(raft, leader, to, CHANGE_DEADLINE).await?
+        }
+        Err(error) => return Err(Failure::new(Exit::Unavailable, error)),
+    };
+    Ok(Response::Leader { leader: Some(leader) })
+}

@@ -1,0 +1,187 @@
+//! Issues seeds, which nodes need to join: from the cluster's state, and a token whose digest is in
+//! the log. Used by the admin socket and by the seed service of the HTTP API.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use conclave_api_core::ports::{FollowerSeedRequest, SeedError, SeedIssuer};
+use conclave_common::clock::SystemClock;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::cluster_ca::CLUSTER_CERT;
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::id::RoleId;
+use conclave_domain::outcome::Outcome;
+use conclave_domain::records::JoinToken;
+use conclave_domain::time::{Clock, Timestamp};
+use futures::future::BoxFuture;
+use ipnet::IpNet;
+use zeroize::Zeroizing;
+
+use crate::cluster::join::{new_token, token_digest};
+use crate::cluster::propose::{ProposalFailure, propose_as};
+use crate::cluster_ca::issuer::{self, ClusterIssuer};
+use crate::cluster_ca::{CertificateError, CertificateWithKey, plan};
+use crate::config::validate_node_name;
+use crate::jobs;
+use crate::membership::seed::{Seed, SeedRole};
+use crate::running_node::RunningNode;
+
+/// The seed to issue.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SeedRequest {
+    /// The name that the node must have.
+    pub name: String,
+    /// Its role.
+    pub role: SeedRole,
+    /// How long the seed is valid.
+    pub valid_for: Duration,
+    /// A follower's group, named after its load balancer; by default the node's own name.
+    pub group: Option<String>,
+    /// More names under which clients reach the follower.
+    pub names: Vec<String>,
+    /// Addresses that the node may join from; empty allows any.
+    pub cidr: Vec<IpNet>,
+    /// Groups of the caller, as asserted by an identity provider.
+    pub groups: Vec<RoleId>,
+}
+
+/// Issues a seed for one use.
+///
+/// # Errors
+/// When the command is rejected or fails.
+pub async fn issue(
+    node: &RunningNode,
+    actor: Actor,
+    client_ip: String,
+    request: SeedRequest,
+) -> Result<Seed, ProposalFailure> {
+    let SeedRequest { name, role, valid_for: life, group, names, cidr, groups } = request;
+    let (root_pem, issued) = initial_certificate(node, role, &name, group, &names).await?;
+    let token = new_token()?;
+    let life = i64::try_from(life.as_millis()).unwrap_or(i64::MAX);
+    let expires_at = Timestamp(SystemClock.now().0.saturating_add(life));
+    let grant = JoinToken { name: name.clone(), role: role.into(), expires_at, cidr };
+    let command = Command::IssueJoinToken { digest: token_digest(&token), token: grant };
+    let command = if groups.is_empty() {
+        command
+    } else {
+        Command::AsMember { groups, command: Box::new(command) }
+    };
+    let Outcome::Done =
+        propose_as(&node.core.raft, &node.core.state, actor, client_ip, command).await?
+    else {
+        return Err(Failure::new(Exit::Fault, "unexpected reply to the join token").into());
+    };
+    let status = node.core.raft.status();
+    // The leader first: it does not have to forward the request.
+    let mut voters: Vec<_> = status.members.iter().filter(|member| member.voter).collect();
+    voters.sort_by_key(|member| status.leader != Some(member.id));
+    Ok(Seed {
+        version: Seed::VERSION,
+        cluster_id: node.identity.cluster_id.clone(),
+        name,
+        role,
+        token: token.to_string(),
+        peers: voters.iter().map(|member| member.info.peer_address.clone()).collect(),
+        root_pem,
+        certificate_pem: issued.certificate_pem,
+        key_pem: issued.key_pem.to_string(),
+    })
+}
+
+/// The certificate of a joining node until it has the state: the cluster certificate, or that of
+/// its group of followers, which is issued if no existing one lists the node.
+async fn initial_certificate(
+    node: &RunningNode,
+    role: SeedRole,
+    name: &str,
+    group: Option<String>,
+    names: &[String],
+) -> Result<(String, CertificateWithKey), Failure> {
+    let cipher = node.core.cipher.load_full().ok_or_else(|| {
+        Failure::new(Exit::Unavailable, "this node is sealed: it has no keyring yet")
+    })?;
+    if role == SeedRole::Voter && (group.is_some() || !names.is_empty()) {
+        return Err(Failure::new(
+            Exit::Usage,
+            "a voter uses the cluster certificate: group and names are for followers only",
+        ));
+    }
+    if role == SeedRole::Follower {
+        let group = group.unwrap_or_else(|| name.to_owned());
+        let certificate = node.core.state.read(|view| {
+            let cluster_id = &node.identity.cluster_id;
+            let now = SystemClock.now();
+            let certificate_issuer =
+                ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now };
+            certificate_issuer.follower_certificate(name, &group, names)
+        });
+        if let Some(certificate) =
+            certificate.context(Exit::Failed, "certificate of the follower")?
+        {
+            jobs::install_certificates(node, &cipher, std::slice::from_ref(&certificate)).await?;
+            let roots_pem = node.core.state.read(|view| plan::roots_pem(view.state));
+            return Ok((roots_pem, certificate.issued().clone()));
+        }
+    }
+    let found: Result<_, CertificateError> = node.core.state.read(|view| {
+        let presented = plan::presented_as(view.state, role.into(), name);
+        let (key, record) = presented.ok_or_else(|| {
+            CertificateError::Refused(format!("the cluster has no certificate {CLUSTER_CERT}"))
+        })?;
+        let issued = issuer::open(&cipher, key, &record.certificate)?;
+        Ok((plan::roots_pem(view.state), issued))
+    });
+    found.context(Exit::Fault, "certificates in the state")
+}
+
+/// Issues seeds for followers through the HTTP API.
+pub struct SeedService(Weak<RunningNode>);
+
+impl SeedService {
+    /// Issues seeds of this node's cluster while the node exists.
+    pub fn new(node: &Arc<RunningNode>) -> Arc<Self> {
+        Arc::new(Self(Arc::downgrade(node)))
+    }
+}
+
+impl SeedIssuer for SeedService {
+    fn issue(
+        &self,
+        order: FollowerSeedRequest,
+    ) -> BoxFuture<'_, Result<Zeroizing<Vec<u8>>, SeedError>> {
+        Box::pin(async move {
+            let unavailable = |text: &str| SeedError::Unavailable(text.to_owned());
+            let node = self.0.upgrade().ok_or_else(|| unavailable("this node is stopping"))?;
+            // As strict as the configuration of the joining node.
+            let name = validate_node_name(order.name)
+                .map_err(|error| SeedError::Invalid(error.to_string()))?;
+            let request = SeedRequest {
+                name,
+                role: SeedRole::Follower,
+                valid_for: order.lifetime,
+                group: order.group,
+                names: order.names,
+                cidr: order.cidr,
+                groups: order.groups,
+            };
+            let actor = Actor::Role(order.role);
+            match issue(&node, actor, order.client_ip, request).await {
+                Ok(seed) => {
+                    let bytes = serde_json::to_vec_pretty(&seed);
+                    bytes.map(Zeroizing::new).map_err(|_| unavailable("the seed cannot be written"))
+                }
+                Err(ProposalFailure::Rejected(rejection)) => Err(SeedError::Rejected(rejection)),
+                Err(ProposalFailure::Failed(failure)) => {
+                    let is_askers =
+                        matches!(failure.exit, Exit::Usage | Exit::Refused | Exit::Failed);
+                    Err(if is_askers {
+                        SeedError::Invalid(failure.message)
+                    } else {
+                        SeedError::Unavailable(failure.message)
+                    })
+                }
+            }
+        })
+    }
+}

@@ -1,0 +1,136 @@
+//! Metrics: the Prometheus recorder, and the names, units and help texts of this crate's metrics.
+
+use std::time::Duration;
+
+use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
+use metrics_exporter_prometheus::{BuildError, PrometheusBuilder, PrometheusHandle};
+use tokio::time::{MissedTickBehavior, interval};
+
+/// Upper bounds of all histogram buckets, in seconds: all histograms measure time.
+const BUCKETS_S: [f64; 13] =
+    [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+/// How often observations are moved into buckets. Until then each takes 16 bytes.
+const UPKEEP_EVERY: Duration = Duration::from_secs(5);
+
+/// Variables whose last rotation failed; on the leader, else 0.
+pub const ROTATIONS_FAILING: &str = "conclave_rotation_failing";
+/// Rotations tried, by outcome; on the leader.
+pub const ROTATIONS: &str = "conclave_rotations_total";
+
+/// Seconds until a certificate expires, by its name.
+pub const CERTIFICATE_SECONDS_LEFT: &str = "conclave_certificate_seconds_left";
+/// Generation of the active certificate, by its name.
+pub const CERTIFICATE_REVISION: &str = "conclave_certificate_revision";
+/// Members that should have loaded a certificate and have not, by its name.
+pub const CERTIFICATE_NOT_LOADED: &str = "conclave_certificate_not_loaded";
+/// Seconds by which a member's clock is ahead of the leader's, by node id.
+pub const CLOCK_AHEAD: &str = "conclave_clock_ahead_seconds";
+/// Records of the audit chain that an output has not processed yet.
+pub const AUDIT_OUTPUT_LAG: &str = "conclave_audit_output_lag_records";
+
+/// Bytes that this node can still write to the disk of its data directory.
+pub const DISK_FREE: &str = "conclave_disk_free_bytes";
+/// Below this many bytes the disk is nearly full.
+pub const DISK_RESERVE: &str = "conclave_disk_reserve_bytes";
+/// 1 while the cluster takes no writes because disks are nearly full, else 0.
+pub const WRITES_REFUSED: &str = "conclave_writes_refused";
+
+/// Starts recording metrics; returns the handle that renders them as Prometheus text.
+///
+/// # Errors
+/// When a recorder is already installed.
+pub fn start() -> Result<PrometheusHandle, BuildError> {
+    let handle = recorder()?.install_recorder()?;
+    describe();
+    tokio::spawn(run_upkeep(handle.clone()));
+    Ok(handle)
+}
+
+fn recorder() -> Result<PrometheusBuilder, BuildError> {
+    PrometheusBuilder::new().set_buckets(&BUCKETS_S)
+}
+
+/// Keeps memory bounded while nobody scrapes.
+async fn run_upkeep(handle: PrometheusHandle) {
+    let mut ticks = interval(UPKEEP_EVERY);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        handle.run_upkeep();
+    }
+}
+
+/// Registers units and help texts. Called once, at start.
+fn describe() {
+    describe_gauge!(
+        ROTATIONS_FAILING,
+        Unit::Count,
+        "Variables whose last rotation failed (leader only)"
+    );
+    describe_gauge!(CERTIFICATE_SECONDS_LEFT, Unit::Seconds, "Time until a certificate expires");
+    describe_gauge!(CERTIFICATE_REVISION, Unit::Count, "Generation of the active certificate");
+    describe_gauge!(
+        CERTIFICATE_NOT_LOADED,
+        Unit::Count,
+        "Members that should have loaded a certificate and have not"
+    );
+    describe_gauge!(
+        CLOCK_AHEAD,
+        Unit::Seconds,
+        "By how much a member's clock is ahead of the leader's"
+    );
+    describe_counter!(ROTATIONS, Unit::Count, "Rotations tried, by outcome (leader only)");
+    // Alerts on a missing metric never fire, so these exist from the start.
+    gauge!(ROTATIONS_FAILING).set(0.0);
+    for outcome in ["success", "failure"] {
+        counter!(ROTATIONS, "outcome" => outcome).increment(0);
+    }
+    describe_gauge!(DISK_FREE, Unit::Bytes, "Free disk space for this node, including its reserve");
+    describe_gauge!(
+        DISK_RESERVE,
+        Unit::Bytes,
+        "Free disk space below which the disk is nearly full"
+    );
+    describe_gauge!(
+        WRITES_REFUSED,
+        Unit::Count,
+        "1 while the cluster refuses writes because disks are nearly full, else 0"
+    );
+    conclave_pki::metrics::describe();
+    describe_gauge!(
+        AUDIT_OUTPUT_LAG,
+        Unit::Count,
+        "Records of the audit chain not yet delivered, by output"
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn resident_bytes() -> u64 {
+        let text = std::fs::read_to_string("/proc/self/statm").unwrap();
+        text.split(' ').nth(1).unwrap().parse::<u64>().unwrap() * 4096
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn histogram_memory_stays_bounded_without_scrapes() {
+        let recorder = recorder().unwrap().build_recorder();
+        let requests = metrics::with_local_recorder(&recorder, || metrics::histogram!("seconds"));
+        let upkeep = tokio::spawn(run_upkeep(recorder.handle()));
+        let before = resident_bytes();
+        for _ in 0..32 {
+            for _ in 0..500_000 {
+                requests.record(0.003);
+            }
+            tokio::time::sleep(UPKEEP_EVERY).await;
+        }
+        // Stored individually they would take 256 MB.
+        let grown = resident_bytes().saturating_sub(before);
+        assert!(grown < 100 << 20, "{grown} bytes more");
+        upkeep.abort();
+        let text = recorder.handle().render();
+        assert!(text.contains("seconds_bucket{le=\"0.005\"} 16000000"), "{text}");
+        assert!(text.contains("seconds_bucket{le=\"0.0025\"} 0"), "{text}");
+    }
+}

@@ -1,0 +1,7 @@
+//! The process around a node: stop signals, systemd, logs, metrics, and the threads of Raft.
+
+pub mod metrics;
+pub mod raft_runtime;
+pub mod shutdown;
+pub mod systemd;
+pub mod telemetry;

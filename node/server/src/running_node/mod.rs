@@ -1,0 +1,190 @@
+//! A running node: what its jobs and the handlers of requests work with. [`crate::startup::compose`] builds it.
+
+pub mod peer_client;
+pub mod pki;
+pub mod reseal_progress;
+pub mod rotations;
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use arc_swap::ArcSwapOption;
+use conclave_api::App;
+use conclave_api_core::audit::Spool;
+use conclave_api_core::http::server::ServerTls;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_raft::RaftHandle;
+use conclave_raft::status::NodeState;
+use conclave_raft::transport::Tls;
+use conclave_storage::seal::{Cipher, Keyring, MasterKey, RootKey};
+use conclave_storage::{LogStore, StateStore};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use crate::cluster::member_monitor::MemberMonitor;
+use crate::cluster::monitor::ClusterMonitor;
+use crate::cluster::peer_service::PeerService;
+use crate::cluster_ca::inventory::{CertificateReports, LoadedCertificates};
+use crate::config::Config;
+use crate::data_dir::disk_space::DiskReserve;
+use crate::data_dir::{NodeDir, NodeFile};
+use crate::running_node::reseal_progress::ResealProgress;
+use crate::running_node::rotations::Rotations;
+
+/// The replicated part of a node: stores, consensus, keys.
+pub struct Core {
+    /// Raft.
+    pub raft: RaftHandle,
+    /// The log.
+    pub log: LogStore,
+    /// The state.
+    pub state: StateStore,
+    /// The cluster's root key.
+    pub root_key: Arc<RootKey>,
+    /// Set once the keyring has been read from the state.
+    pub cipher: Arc<ArcSwapOption<Cipher>>,
+    /// Why the storage has failed, if it has. The process must then end.
+    pub fault: watch::Receiver<Option<String>>,
+    /// Handles calls of other nodes.
+    pub peer_service: Arc<PeerService>,
+    /// TLS between nodes.
+    pub peer_tls: Tls,
+    /// What members have reported about their certificates.
+    pub certificate_reports: Arc<CertificateReports>,
+}
+
+impl Core {
+    /// Opens the cipher with the active keyring, if the state has one that is not open yet. Returns
+    /// whether the cipher is open.
+    ///
+    /// # Errors
+    /// When this node's root key does not open the keyring.
+    pub fn open_cipher(&self) -> Result<bool, Failure> {
+        let in_force = self.state.read(|view| view.state.keyring().cloned());
+        let Some(wrapped) = in_force else { return Ok(false) };
+        let open = self.cipher.load().as_ref().map(|cipher| cipher.generation());
+        if open != Some(wrapped.generation) {
+            let keyring =
+                Keyring::unwrap(&wrapped, &self.root_key).context(Exit::Fault, "keyring")?;
+            let (state, root_key) = (self.state.clone(), self.root_key.clone());
+            let cipher = Cipher::new(&self.root_key, &keyring)
+                .with_keyring_source(Box::new(move || active_keyring(&state, &root_key)));
+            self.cipher.store(Some(Arc::new(cipher)));
+            tracing::info!(generation = wrapped.generation, "vault.open");
+        }
+        Ok(true)
+    }
+
+    /// Stops Raft and closes the log.
+    pub async fn stop(&self) {
+        self.raft.shutdown().await;
+        if let Err(fault) = self.log.close() {
+            tracing::warn!(%fault, "log.close");
+        }
+    }
+}
+
+/// The keyring in the state, for a cipher that needs it during a read.
+fn active_keyring(state: &StateStore, root_key: &RootKey) -> Option<Keyring> {
+    state.read(|view| Keyring::unwrap(view.state.keyring()?, root_key).ok())
+}
+
+/// A whole node, ready to serve.
+pub struct RunningNode {
+    /// The replicated part of the node.
+    pub core: Core,
+    /// Name and id of the node and its cluster.
+    pub identity: NodeFile,
+    /// Its configuration; some of it can change at run time.
+    pub(crate) config: watch::Sender<Arc<Config>>,
+    /// Its data directory.
+    pub dir: NodeDir,
+    /// Its master key. Locked while files are being sealed with it.
+    pub(crate) master_key: Mutex<Arc<MasterKey>>,
+    /// The HTTP API.
+    pub app: Arc<App>,
+    /// The node's own audit records.
+    pub spool: Arc<Spool>,
+    /// The directory of these records.
+    pub audit_dir: PathBuf,
+    /// State of rotations while this node leads.
+    pub rotations: Rotations,
+    /// Progress of resealing old values while this node leads.
+    pub reseal_progress: ResealProgress,
+    /// Health of the other members while this node leads.
+    pub member_monitor: MemberMonitor,
+    /// The members and their last day, as the leader has told them.
+    pub cluster_monitor: ClusterMonitor,
+    /// Disk space reserved for this node.
+    pub disk_reserve: Mutex<DiskReserve>,
+    /// TLS towards clients.
+    pub tls: Arc<ServerTls>,
+    /// The certificates that it has loaded from the state.
+    pub loaded_certificates: ArcSwapOption<LoadedCertificates>,
+    /// The HTTPS listener.
+    pub(crate) listener: Mutex<Option<TcpListener>>,
+    /// Plain HTTP listener for load balancers' health checks, if configured.
+    pub(crate) health_listener: Mutex<Option<TcpListener>>,
+}
+
+impl RunningNode {
+    /// Transfers leadership to `target`, or to any voter, if this node leads and another can take it.
+    pub async fn transfer_leadership(&self, target: Option<u64>, reason: &str) {
+        let status = self.core.raft.status();
+        let mut others = status.members.iter().filter(|member| member.id != status.node_id);
+        if status.state != NodeState::Leader || !others.any(|member| member.voter) {
+            return;
+        }
+        match self.core.raft.transfer_leader(target).await {
+            Ok(leader) => tracing::info!(leader, reason, "leader.handed_over"),
+            Err(error) => tracing::warn!(%error, target, reason, "leader.hand_over"),
+        }
+    }
+
+    /// Its current configuration.
+    pub fn config(&self) -> Arc<Config> {
+        self.config.borrow().clone()
+    }
+
+    /// Notifies of configuration changes.
+    pub fn watch_config(&self) -> watch::Receiver<Arc<Config>> {
+        self.config.subscribe()
+    }
+
+    /// Changes the configuration.
+    pub(crate) fn update_config(&self, change: impl FnOnce(&mut Config)) {
+        self.config.send_modify(|config| change(Arc::make_mut(config)));
+    }
+
+    /// Its master key.
+    pub fn master_key(&self) -> Arc<MasterKey> {
+        self.master_key.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Runs `work` while the master key cannot be replaced.
+    pub(crate) fn with_master_key<T>(&self, work: impl FnOnce(&MasterKey) -> T) -> T {
+        work(&self.master_key.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Replaces the master key, once `reseal` has sealed all files with the new one.
+    pub(crate) fn replace_master_key(
+        &self,
+        new: MasterKey,
+        reseal: impl FnOnce(&MasterKey, &MasterKey) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let mut master = self.master_key.lock().unwrap_or_else(PoisonError::into_inner);
+        reseal(&master, &new)?;
+        *master = Arc::new(new);
+        Ok(())
+    }
+
+    /// Takes the HTTPS listener, to serve it. Returns it only once.
+    pub fn take_listener(&self) -> Option<TcpListener> {
+        self.listener.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    /// Takes the health check listener, if there is one. Returns it only once.
+    pub fn take_health_listener(&self) -> Option<TcpListener> {
+        self.health_listener.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}

@@ -1,0 +1,122 @@
+//! Calls to other nodes besides consensus. The other side is [`crate::cluster::peer_service`].
+
+use std::time::Duration;
+
+use conclave_common::clock::SystemClock;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::command::{Actor, Command, Envelope, codec};
+use conclave_domain::records::RequestId;
+use conclave_domain::time::Clock;
+use conclave_raft::{CallError, RaftHandle};
+
+use crate::cluster::peer_service::{
+    CertificateReportRequest, PeerStatus, SERVICE_AUDIT, SERVICE_CERTIFICATES, SERVICE_STATUS,
+    SERVICE_TRANSFER, decode_u64,
+};
+use crate::cluster_ca::inventory::{CertificateReport, REPORT_TTL, ReportSnapshot};
+use crate::data_dir::disk_space::ClusterDiskSpace;
+use crate::running_node::RunningNode;
+
+/// Asks `leader` to transfer leadership to `target`, or to any voter; returns the new leader.
+///
+/// # Errors
+/// When the leader does not respond, or the transfer fails.
+pub async fn request_transfer(
+    raft: &RaftHandle,
+    leader: u64,
+    target: Option<u64>,
+    within: Duration,
+) -> Result<u64, Failure> {
+    let body = target.unwrap_or(0).to_be_bytes().to_vec();
+    let answer = raft
+        .call(leader, SERVICE_TRANSFER, body, within)
+        .await
+        .context(Exit::Unavailable, "leadership transfer")?;
+    decode_u64(&answer).ok_or_else(|| {
+        Failure::new(Exit::Failed, "invalid response from the leader: not a node id")
+    })
+}
+
+/// Sends a batch of this node's audit records to `leader`; returns the number of this node's last
+/// record in the chain.
+///
+/// # Errors
+/// When the leader does not respond, or refuses.
+pub async fn send_audit(
+    raft: &RaftHandle,
+    leader: u64,
+    batch: Command,
+    within: Duration,
+) -> Result<u64, Failure> {
+    // The leader writes its own envelope and uses only the body of this one.
+    let envelope = Envelope {
+        request_id: RequestId([0; 16]),
+        actor: Actor::Node,
+        at: SystemClock.now(),
+        client_ip: String::new(),
+        body: batch,
+    };
+    let answer = raft
+        .call(leader, SERVICE_AUDIT, codec::encode(&envelope), within)
+        .await
+        .context(Exit::Unavailable, "audit records")?;
+    decode_u64(&answer)
+        .ok_or_else(|| Failure::new(Exit::Failed, "invalid response from the leader: not a number"))
+}
+
+/// Asks a member for its status, and sends it the disk space of all members.
+///
+/// # Errors
+/// When it does not respond.
+pub async fn fetch_status(
+    raft: &RaftHandle,
+    member: u64,
+    disks: &ClusterDiskSpace,
+    within: Duration,
+) -> Result<PeerStatus, CallError> {
+    // Versions that do not know the body ignore it.
+    let body = serde_json::to_vec(disks).unwrap_or_default();
+    let answer = raft.call(member, SERVICE_STATUS, body, within).await?;
+    serde_json::from_slice(&answer).map_err(|error| CallError::Malformed {
+        peer: format!("node {member}"),
+        reason: error.to_string(),
+    })
+}
+
+/// Reports to the leader what this node has loaded; returns the reports of all members.
+///
+/// # Errors
+/// When there is no leader, or it does not respond.
+pub async fn report_certificates(
+    node: &RunningNode,
+    report: &CertificateReport,
+    brief: bool,
+    within: Duration,
+) -> Result<ReportSnapshot, Failure> {
+    let status = node.core.raft.status();
+    let leader =
+        status.leader.ok_or_else(|| Failure::new(Exit::Unavailable, "there is no leader"))?;
+    let now = SystemClock.now();
+    let report = report.with_clock(now);
+    if leader == status.node_id {
+        node.core.certificate_reports.record(leader, report, now);
+        return Ok(node.core.certificate_reports.snapshot(REPORT_TTL));
+    }
+    let request = CertificateReportRequest { report, brief };
+    let body = serde_json::to_vec(&request).context(Exit::Failed, "report")?;
+    let answer = node
+        .core
+        .raft
+        .call(leader, SERVICE_CERTIFICATES, body, within)
+        .await
+        .context(Exit::Unavailable, "report")?;
+    serde_json::from_slice(&answer).context(Exit::Failed, "response to a report")
+}
+
+/// What all members have loaded; without a leader, what this node knows itself.
+pub async fn certificate_reports(node: &RunningNode, within: Duration) -> ReportSnapshot {
+    let report = node.loaded_certificates.load().as_deref().map(CertificateReport::from);
+    let Some(report) = report else { return ReportSnapshot::default() };
+    let reports = report_certificates(node, &report, false, within).await;
+    reports.unwrap_or_else(|_| node.core.certificate_reports.snapshot(REPORT_TTL))
+}

@@ -1,0 +1,216 @@
+//! The state of all rotations, as the leader knows it: which are in progress, and when a failed one is
+//! tried again.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use conclave_domain::id::ResourceId;
+use conclave_domain::records::Version;
+use conclave_domain::time::Timestamp;
+use metrics::gauge;
+
+use crate::admin::protocol::RotationStatus;
+use crate::process::metrics::ROTATIONS_FAILING;
+
+/// Why a rotation failed. The text is shown to operators and never contains a value.
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
+pub struct RotationError {
+    text: String,
+    /// Whether a new value was in use for a moment.
+    pub(crate) was_undone: bool,
+}
+
+impl RotationError {
+    pub(crate) fn new(text: impl std::fmt::Display) -> Self {
+        Self { text: text.to_string(), was_undone: false }
+    }
+
+    /// The new value was set and then rolled back.
+    pub(crate) fn undone(text: impl std::fmt::Display) -> Self {
+        Self { text: text.to_string(), was_undone: true }
+    }
+}
+
+/// Pause after the first failure; it doubles with each further one.
+const PAUSE_FIRST: Duration = Duration::from_secs(2);
+/// Maximum pause between two attempts.
+const PAUSE_MAX: Duration = Duration::from_mins(10);
+/// Pause after a new value was rolled back: every such attempt can make logins fail for a moment.
+const PAUSE_UNDONE: Duration = Duration::from_hours(1);
+/// Names of all variables that rotators read besides the rotated one.
+pub const SIBLINGS: [&str; 3] = ["url", "username", "ca-cert"];
+
+/// The state of all rotations since this node became the leader.
+#[derive(Default)]
+pub struct Rotations {
+    states: Mutex<BTreeMap<ResourceId, RotationState>>,
+}
+
+#[derive(Default)]
+struct RotationState {
+    failures: u32,
+    error: Option<String>,
+    /// The next attempt, unless the trigger changes before.
+    retry_at: Timestamp,
+    last_trigger: Option<RotationTrigger>,
+    in_progress: bool,
+}
+
+/// What an attempt depends on. If any of it has changed since a failed attempt, the next one starts
+/// at once.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RotationTrigger {
+    pub(crate) version: Version,
+    pub(crate) expires_at: Option<Timestamp>,
+    pub(crate) annotations: Vec<String>,
+    pub(crate) siblings: [Option<Version>; SIBLINGS.len()],
+}
+
+impl Rotations {
+    /// All variables that this node has tried to rotate since it became the leader.
+    pub fn status(&self) -> Vec<RotationStatus> {
+        let states = self.lock();
+        let row = |(resource, one): (&ResourceId, &RotationState)| RotationStatus {
+            resource: resource.to_string(),
+            failures: one.failures,
+            error: one.error.clone(),
+        };
+        states.iter().map(row).collect()
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<ResourceId, RotationState>> {
+        self.states.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Marks a variable as in progress, unless it already is or must wait. It need not wait if it
+    /// was changed since the last attempt.
+    pub fn start(&self, resource: &ResourceId, trigger: RotationTrigger, now: Timestamp) -> bool {
+        let mut states = self.lock();
+        let one = states.entry(resource.clone()).or_default();
+        let changed = one.last_trigger.as_ref() != Some(&trigger);
+        let free = !one.in_progress && (changed || one.retry_at <= now);
+        if free {
+            (one.in_progress, one.last_trigger) = (true, Some(trigger));
+        }
+        free
+    }
+
+    pub fn finish(&self, resource: &ResourceId, failed: Option<&RotationError>, now: Timestamp) {
+        let mut states = self.lock();
+        let one = states.entry(resource.clone()).or_default();
+        one.in_progress = false;
+        one.error = failed.map(ToString::to_string);
+        if let Some(error) = failed {
+            let pause = if error.was_undone {
+                PAUSE_UNDONE
+            } else {
+                PAUSE_FIRST.saturating_mul(1 << one.failures.min(16)).min(PAUSE_MAX)
+            };
+            one.failures = one.failures.saturating_add(1);
+            one.retry_at = Timestamp(now.0.saturating_add(millis(pause)));
+        } else {
+            (one.failures, one.retry_at) = (0, now);
+        }
+        count_failing(&states);
+    }
+
+    /// Removes variables that are no longer rotated, and clears failures of those no longer due: an
+    /// attempt whose commit was not confirmed may have succeeded.
+    pub fn retain(&self, rotated: &BTreeMap<ResourceId, Option<RotationTrigger>>) {
+        let mut states = self.lock();
+        states.retain(|resource, one| one.in_progress || rotated.contains_key(resource));
+        for (resource, one) in &mut *states {
+            let is_due = rotated.get(resource).is_some_and(Option::is_some);
+            if !one.in_progress && !is_due {
+                *one = RotationState::default();
+            }
+        }
+        count_failing(&states);
+    }
+
+    /// Removes everything; another node is the leader now.
+    pub fn clear(&self) {
+        let mut states = self.lock();
+        states.clear();
+        count_failing(&states);
+    }
+}
+
+fn count_failing(states: &BTreeMap<ResourceId, RotationState>) {
+    let failing = states.values().filter(|one| one.failures > 0).count();
+    // The number of variables fits in 32 bits.
+    gauge!(ROTATIONS_FAILING).set(u32::try_from(failing).unwrap_or(u32::MAX));
+}
+
+/// Milliseconds, as timestamps count them.
+pub fn millis(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn variable() -> ResourceId {
+        "demo:variable:db/password".parse().unwrap()
+    }
+
+    fn trigger(version: u32) -> RotationTrigger {
+        RotationTrigger {
+            version: Version(version),
+            expires_at: None,
+            annotations: Vec::new(),
+            siblings: [None; SIBLINGS.len()],
+        }
+    }
+
+    fn at(seconds: i64) -> Timestamp {
+        Timestamp(seconds * 1000)
+    }
+
+    #[test]
+    fn failed_rotation_is_reported_and_retried_with_backoff() {
+        let (rotations, resource) = (Rotations::default(), variable());
+        let error = RotationError::new("no such host");
+        let mut pauses = Vec::new();
+        let mut now = 0;
+        for failures in 1..=12 {
+            assert!(rotations.start(&resource, trigger(1), at(now)));
+            assert!(!rotations.start(&resource, trigger(2), at(now)), "it is in progress");
+            rotations.finish(&resource, Some(&error), at(now));
+            let status = RotationStatus {
+                resource: resource.to_string(),
+                failures,
+                error: Some("no such host".to_owned()),
+            };
+            assert_eq!(rotations.status(), [status]);
+            let begun = now;
+            while !rotations.start(&resource, trigger(1), at(now)) {
+                now += 1;
+            }
+            pauses.push(now - begun);
+            rotations.lock().get_mut(&resource).unwrap().in_progress = false;
+        }
+        assert_eq!(pauses, [2, 4, 8, 16, 32, 64, 128, 256, 512, 600, 600, 600]);
+    }
+
+    #[test]
+    fn manual_change_skips_the_backoff_and_no_longer_due_clears_failures() {
+        let (rotations, resource) = (Rotations::default(), variable());
+        let error = RotationError::new("refused");
+        for version in 1..=3 {
+            assert!(rotations.start(&resource, trigger(version), at(0)));
+            rotations.finish(&resource, Some(&error), at(0));
+            assert!(!rotations.start(&resource, trigger(version), at(1)));
+        }
+        assert_eq!(rotations.status()[0].failures, 3);
+        rotations.retain(&[(resource.clone(), Some(trigger(3)))].into());
+        assert_eq!(rotations.status()[0].failures, 3);
+        rotations.retain(&[(resource.clone(), None)].into());
+        assert_eq!((rotations.status()[0].failures, &rotations.status()[0].error), (0, &None));
+        rotations.retain(&BTreeMap::new());
+        assert!(rotations.status().is_empty());
+    }
+}

@@ -1,0 +1,6 @@
+//! Creates a cluster: a new one, one from a backup, or one from the last surviving member.
+
+pub mod bootstrap;
+pub mod recover;
+pub mod reinitialize;
+pub mod restore;

@@ -1,0 +1,280 @@
+//! Builds all parts of a node and connects them.
+//!
+//! ```text
+//! config, node.json, master key
+//!   └─ Core: data directory → log, state → QUIC → Raft; root key → cipher; join service
+//!        └─ RunningNode: Core + audit spool → HTTP API → HTTPS; admin socket; jobs
+//! ```
+
+use std::sync::{Arc, Mutex};
+
+use arc_swap::ArcSwapOption;
+use conclave_api::App;
+use conclave_api_core::audit::{Durability, Spool};
+use conclave_api_core::http::server::{ServerTls, accept_any_client_certificate};
+use conclave_api_core::ports::RaftProposer;
+use conclave_api_core::services::{Dependencies, MetricsText};
+use conclave_common::clock::SystemClock;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::command::codec;
+use conclave_domain::digest::unhex;
+use conclave_domain::feature_level;
+use conclave_domain::time::Clock;
+use conclave_raft::metrics::RaftMetrics;
+use conclave_raft::transport::{Quic, QuicSettings, Tls};
+use conclave_raft::{Identity, RaftHandle, apply_committed};
+use conclave_storage::seal::MasterKey;
+use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use super::api_settings::settings;
+use super::master_key::master_key_now;
+use crate::cluster::member_monitor::MemberMonitor;
+use crate::cluster::monitor::ClusterMonitor;
+use crate::cluster::peer_service::PeerService;
+use crate::cluster_ca::inventory::CertificateReports;
+use crate::cluster_ca::tls::{peer_material, server_certificates};
+use crate::config::{AuditDurability, Config};
+use crate::data_dir::disk_space::DiskReserve;
+use crate::data_dir::{NodeDir, NodeFile};
+use crate::membership::members::KnownMemberRecord;
+use crate::process::raft_runtime::raft_runtime;
+use crate::running_node::reseal_progress::ResealProgress;
+use crate::running_node::rotations::Rotations;
+use crate::running_node::{Core, RunningNode};
+
+impl Core {
+    /// Opens the stores, binds the QUIC endpoint and starts Raft. Refused calls of peers are
+    /// recorded in the spool, if there is one.
+    ///
+    /// # Errors
+    /// [`Exit::Fault`] when the disk or a key is damaged; the text says what to do.
+    pub async fn start(
+        config: &Config,
+        node: &NodeFile,
+        datadir: &Datadir,
+        master: &MasterKey,
+        spool: Option<Arc<Spool>>,
+    ) -> Result<Self, Failure> {
+        let folder = NodeDir::new(&config.node.data);
+        let root_key = Arc::new(folder.root_key(master)?);
+        let node_key = folder.node_key(master)?;
+        let cluster = unhex(&node.cluster_id).ok_or_else(|| {
+            Failure::new(Exit::Fault, "node.json: cluster_id is not 32 hex digits")
+        })?;
+        let material = peer_material(
+            &node.cluster_id,
+            &folder.root_pem()?,
+            &folder.cluster_certificate(master)?,
+        )?;
+        let tls = Tls::new(material).context(Exit::Fault, "TLS between nodes")?;
+        // Opening verifies every record, which can take long and must not block the runtime.
+        let (for_log, for_state) = (datadir.clone(), datadir.clone());
+        let log = tokio::task::spawn_blocking(move || LogStore::open(&for_log));
+        let state = tokio::task::spawn_blocking(move || StateStore::open(&for_state));
+        let (log, state) = tokio::try_join!(log, state).context(Exit::Fault, "storage")?;
+        let (log, recovery) = log.context(Exit::Fault, "storage")?;
+        let state = state.context(Exit::Fault, "storage")?;
+        let (for_log, for_state) = (log.clone(), state.clone());
+        let replayed = tokio::task::spawn_blocking(move || apply_committed(&for_log, &for_state));
+        let replayed = replayed.await.context(Exit::Fault, "storage")?;
+        // First, because it explains why an entry could not be read.
+        check_feature_level(&state)?;
+        replayed.context(Exit::Fault, "storage")?;
+        tracing::info!(
+            entries = recovery.entries,
+            opens = recovery.open_count,
+            applied = state.applied_index(),
+            "storage.opened"
+        );
+
+        let reset_secret = reset_secret(&node_key);
+        let identity = Identity {
+            cluster,
+            node_id: node.node_id,
+            key: node_key,
+            disk_state: bytes::Bytes::new(),
+        };
+        let runtime = raft_runtime().context(Exit::Failed, "threads of Raft")?;
+        let quic = {
+            let _on_raft_runtime = runtime.enter();
+            Quic::bind(QuicSettings::new(config.peer.listen, reset_secret), &tls, identity)
+        };
+        let quic = quic.context(Exit::Configuration, "peer.listen")?;
+        let mut raft_config = config.raft.raft_config(node.node_id);
+        raft_config.followers_may_propose = config.reads.forward_writes;
+        raft_config.known_members =
+            node.known_members.iter().filter_map(KnownMemberRecord::to_known).collect();
+        let (fault_told, fault) = watch::channel(None);
+        let parts = conclave_raft::NodeParts {
+            config: raft_config,
+            log: log.clone(),
+            state: state.clone(),
+            transport: Arc::new(quic),
+            on_fatal_error: Arc::new(move |text: &str| {
+                fault_told.send_replace(Some(text.to_owned()));
+            }),
+            check_command: Arc::new(codec::validate),
+        };
+        let raft = runtime.spawn(RaftHandle::start(parts)).await.context(Exit::Fault, "raft")?;
+        let raft = raft.context(Exit::Fault, "raft")?;
+        let reports = Arc::new(CertificateReports::default());
+        let peers =
+            PeerService::new(raft.clone(), state.clone(), root_key.clone(), spool, reports.clone());
+        raft.set_service(peers.clone());
+        let cipher = Arc::new(ArcSwapOption::empty());
+        let core = Self {
+            raft,
+            log,
+            state,
+            root_key,
+            cipher,
+            fault,
+            peer_service: peers,
+            peer_tls: tls,
+            certificate_reports: reports,
+        };
+        core.open_cipher()?;
+        Ok(core)
+    }
+}
+
+/// Refuses to start a version that does not support the cluster's feature level.
+fn check_feature_level(state: &StateStore) -> Result<(), Failure> {
+    let level = state.read(|view| view.state.feature_level());
+    if level > feature_level::NEWEST {
+        let text = format!(
+            "this cluster is at feature level {level}, but conclave {} supports only up to level \
+             {}: start the node with the version that its peers run",
+            env!("CARGO_PKG_VERSION"),
+            feature_level::NEWEST
+        );
+        return Err(Failure::new(Exit::Configuration, text));
+    }
+    Ok(())
+}
+
+impl RunningNode {
+    /// Builds the node in the configured data directory. Fails if a person or an HSM would have to
+    /// be waited for to unseal it.
+    ///
+    /// # Errors
+    /// What is wrong, and what to do.
+    pub async fn build(
+        config: &Config,
+        metrics_text: Option<Arc<MetricsText>>,
+    ) -> Result<Self, Failure> {
+        let master = master_key_now(config).await?;
+        Self::build_with_master_key(config, master, metrics_text).await
+    }
+
+    /// Builds the node with its master key.
+    ///
+    /// # Errors
+    /// What is wrong, and what to do.
+    pub async fn build_with_master_key(
+        config: &Config,
+        master: MasterKey,
+        metrics_text: Option<Arc<MetricsText>>,
+    ) -> Result<Self, Failure> {
+        let folder = NodeDir::new(&config.node.data);
+        let identity = folder.read_node(&config.node.name)?;
+        folder.ensure_not_recovering()?;
+        folder.clear_setup_marker();
+        // First of all: on a full disk, the stores need the reserved space to open.
+        let cluster_monitor = ClusterMonitor::new(&config.node.name);
+        let mut reserve = DiskReserve::new(&config.node.data, config.node.disk_reserve);
+        if let Err(error) = reserve.adjust() {
+            tracing::warn!(%error, "disk.room: cannot check the disk space");
+        }
+        let datadir = Datadir::open(&config.node.data, FailPoints::new())
+            .context(Exit::Fault, "data directory")?;
+        let durability = match config.audit.durability {
+            AuditDurability::Os => Durability::Os,
+            AuditDurability::Disk => Durability::Disk,
+            AuditDurability::Quorum => Durability::Quorum,
+        };
+        let audit_folder = datadir.audit_dir();
+        let spool = Spool::open(&audit_folder, durability, SystemClock.now())
+            .context(Exit::Fault, "audit spool")?;
+        let spool = Arc::new(spool);
+        // Bound before Raft starts, so that a port in use is reported first.
+        let listener = TcpListener::bind(config.api.listen)
+            .await
+            .context(Exit::Configuration, format_args!("api.listen {}", config.api.listen))?;
+        let health_listener = match config.api.health_listen {
+            Some(address) => Some(
+                TcpListener::bind(address)
+                    .await
+                    .context(Exit::Configuration, format_args!("api.health_listen {address}"))?,
+            ),
+            None => None,
+        };
+        let presented = server_certificates(&folder.cluster_certificate(&master)?, &[])?;
+        let tls = Arc::new(
+            ServerTls::new(presented, Some(accept_any_client_certificate()))
+                .context(Exit::Fault, "TLS towards clients")?,
+        );
+        tls.set_proxy_protocol(config.api.proxy_protocol.clone());
+
+        let core = Core::start(config, &identity, &datadir, &master, Some(spool.clone())).await?;
+        // A directory that lost its spool must not reuse numbers that the chain already has.
+        spool.start_after(core.state.read(|view| view.state.last_audit_sequence(identity.node_id)));
+        let metrics_text = metrics_text.map(|render| {
+            let (raft, meters) = (core.raft.clone(), RaftMetrics::new());
+            let with_raft = move || {
+                meters.publish(&raft.status(), raft.fsync_wait());
+                render()
+            };
+            Arc::new(with_raft) as Arc<MetricsText>
+        });
+        let parts = Dependencies {
+            state: core.state.clone(),
+            proposer: Arc::new(RaftProposer::new(core.raft.clone())),
+            ciphers: core.cipher.clone(),
+            clock: Arc::new(SystemClock),
+            spool: spool.clone(),
+            metrics_text,
+            settings: settings(config, &identity.name)?,
+        };
+        let app = App::new(parts).context(Exit::Configuration, "api")?;
+        core.peer_service.serve_health_of(&app, config.cluster.level_max);
+        let config = watch::Sender::new(Arc::new(config.clone()));
+        let master = Mutex::new(Arc::new(master));
+        let listener = Mutex::new(Some(listener));
+        let health_listener = Mutex::new(health_listener);
+        let rotations = Rotations::default();
+        let loaded = ArcSwapOption::empty();
+        let resealing = ResealProgress::default();
+        Ok(Self {
+            core,
+            identity,
+            config,
+            dir: folder,
+            master_key: master,
+            app,
+            spool,
+            audit_dir: audit_folder,
+            rotations,
+            reseal_progress: resealing,
+            member_monitor: MemberMonitor::default(),
+            cluster_monitor,
+            disk_reserve: Mutex::new(reserve),
+            tls,
+            loaded_certificates: loaded,
+            listener,
+            health_listener,
+        })
+    }
+}
+
+/// The secret for QUIC's stateless resets and connection ids. It must survive restarts and differ
+/// between nodes, so it is derived from the node key: Ed25519 signatures are deterministic.
+fn reset_secret(node_key: &conclave_raft::NodeKey) -> [u8; 32] {
+    let signature = node_key.sign(b"conclave quic reset secret 1");
+    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &signature);
+    let mut secret = [0; 32];
+    secret.copy_from_slice(digest.as_ref());
+    secret
+}

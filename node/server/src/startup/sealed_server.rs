@@ -1,0 +1,189 @@
+//! The servers of a node without a master key: HTTPS and health checks answer that it is sealed,
+//! and the admin socket shows its status and accepts the passphrase.
+//!
+//! The key of the node's certificate is sealed too, so HTTPS uses a temporary self-signed one.
+//! Clients refuse it like a closed port, but load balancers that do not verify certificates can
+//! read the status.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use conclave_api::{SealedReason, ServerTls, sealed_router, serve, serve_plain};
+use conclave_common::clock::SystemClock;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::time::Clock;
+use conclave_storage::seal::Secret;
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::admin::protocol::{AdminStatus, Request, Response};
+use crate::admin::socket::{listen, reply};
+use crate::cluster_ca::self_signed;
+use crate::cluster_ca::tls::server_certificates;
+use crate::config::Config;
+use crate::data_dir::{NodeDir, NodeFile};
+use crate::process::shutdown::wait_for_stop;
+
+/// How long running requests may delay the unsealing.
+const CLOSE_DEADLINE: Duration = Duration::from_secs(5);
+
+/// A passphrase that a person typed, and where to send the result.
+pub(super) struct PassphraseAttempt {
+    pub(super) passphrase: Secret,
+    pub(super) reply: oneshot::Sender<Result<(), Failure>>,
+}
+
+/// The reason for operators, shared with the request handlers.
+type Reason = Arc<ArcSwap<String>>;
+
+/// The listeners of a sealed node. Dropping it closes them at once.
+pub(super) struct SealedServer {
+    public_reason: SealedReason,
+    reason: Reason,
+    stop: watch::Sender<bool>,
+    tasks: JoinSet<()>,
+}
+
+impl SealedServer {
+    /// Binds all ports that the unsealed node will use.
+    pub(super) async fn open(
+        config: &Config,
+        what: &str,
+        reason: String,
+        ask: mpsc::Sender<PassphraseAttempt>,
+    ) -> Result<Self, Failure> {
+        let identity = NodeDir::new(&config.node.data).read_node(&config.node.name)?;
+        let public_reason: SealedReason = Arc::new(ArcSwap::from_pointee(sealed_message(what)));
+        let reason: Reason = Arc::new(ArcSwap::from_pointee(reason));
+        let (stop, stopped) = watch::channel(false);
+        let mut tasks = JoinSet::new();
+        let until = |stopped: &watch::Receiver<bool>| {
+            let mut stopped = stopped.clone();
+            async move { wait_for_stop(&mut stopped).await }
+        };
+
+        let listener = TcpListener::bind(config.api.listen)
+            .await
+            .context(Exit::Configuration, format_args!("api.listen {}", config.api.listen))?;
+        let presented = self_signed(&config.node.name, SystemClock.now())
+            .context(Exit::Fault, "certificate")?;
+        let tls = ServerTls::new(server_certificates(&presented, &[])?, None);
+        let tls = Arc::new(tls.context(Exit::Fault, "TLS towards clients")?);
+        tls.set_proxy_protocol(config.api.proxy_protocol.clone());
+        tasks.spawn(serve(
+            listener,
+            tls,
+            sealed_router(&public_reason, Arc::new(SystemClock)).into(),
+            until(&stopped),
+        ));
+        if let Some(address) = config.api.health_listen {
+            let listener = TcpListener::bind(address)
+                .await
+                .context(Exit::Configuration, format_args!("api.health_listen {address}"))?;
+            tasks.spawn(serve_plain(
+                listener,
+                sealed_router(&public_reason, Arc::new(SystemClock)).into(),
+                until(&stopped),
+            ));
+        }
+        let (data, api_url) = (config.node.data.clone(), config.api.url.clone());
+        let handler = {
+            let reason = reason.clone();
+            move |request, mut write| {
+                let status = status(&identity, &api_url, &reason.load());
+                let (sealed_reason, ask) = (reason.clone(), ask.clone());
+                async move {
+                    reply(&mut write, handle_request(request, status, &sealed_reason, &ask).await)
+                        .await
+                }
+            }
+        };
+        tasks.spawn(async move {
+            if let Err(failure) = listen(&data, stopped, handler).await {
+                tracing::error!(error = %failure, "admin.socket");
+            }
+        });
+        Ok(Self { public_reason, reason, stop, tasks })
+    }
+
+    /// Changes the reason why the node is sealed.
+    pub(super) fn set_reason(&self, what: &str, reason: String) {
+        if **self.reason.load() != reason {
+            tracing::warn!(reason, "node.sealed");
+        }
+        self.public_reason.store(Arc::new(sealed_message(what)));
+        self.reason.store(Arc::new(reason));
+    }
+
+    /// Closes all ports, so that the unsealed node can bind them.
+    pub(super) async fn close(mut self) {
+        self.stop.send_replace(true);
+        let all = async { while self.tasks.join_next().await.is_some() {} };
+        if timeout(CLOSE_DEADLINE, all).await.is_err() {
+            self.tasks.shutdown().await;
+        }
+    }
+}
+
+fn sealed_message(what: &str) -> String {
+    format!("this node is sealed: {what}")
+}
+
+async fn handle_request(
+    request: Request,
+    status: AdminStatus,
+    reason: &Reason,
+    ask: &mpsc::Sender<PassphraseAttempt>,
+) -> Result<Response, Failure> {
+    if request == Request::Status {
+        return Ok(Response::Status(Box::new(status)));
+    }
+    let Request::Unseal { passphrase } = request else {
+        return Err(Failure::new(Exit::Unavailable, sealed_message(&reason.load())));
+    };
+    let passphrase = Secret::new(passphrase.expose().as_bytes().to_vec());
+    let (answer, answered) = oneshot::channel();
+    let unavailable =
+        || Failure::new(Exit::Unavailable, "the node was just unsealed, or is stopping");
+    ask.try_send(PassphraseAttempt { passphrase, reply: answer }).map_err(|error| match error {
+        mpsc::error::TrySendError::Full(_) => {
+            Failure::new(Exit::Unavailable, "another passphrase is being tried: try again")
+        }
+        mpsc::error::TrySendError::Closed(_) => unavailable(),
+    })?;
+    answered.await.map_err(|_| unavailable())??;
+    Ok(Response::Done)
+}
+
+fn status(identity: &NodeFile, api_url: &str, reason: &str) -> AdminStatus {
+    AdminStatus {
+        cluster_id: identity.cluster_id.clone(),
+        node_id: identity.node_id,
+        name: identity.name.clone(),
+        part: "sealed".to_owned(),
+        term: 0,
+        leader: None,
+        last_log: 0,
+        committed: 0,
+        applied: 0,
+        snapshot: 0,
+        age_ms: None,
+        sealed: true,
+        sealed_reason: Some(reason.to_owned()),
+        log_fsyncs: 0,
+        log_bytes_written: 0,
+        pid: std::process::id(),
+        api_url: api_url.to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        members: Vec::new(),
+        rotations: Vec::new(),
+        draining: false,
+        level: 0,
+        level_max: 0,
+        remove_dead_after_s: None,
+        writes_refused: None,
+    }
+}

@@ -1,0 +1,20 @@
+//! How a node gets its master key: from a file, a systemd credential or an open file descriptor,
+//! from a passphrase, or from an HSM. The section `[unseal]` selects the method; `unseal.json` in the
+//! data directory has its parameters ([`SealConfig`]).
+//!
+//! ```text
+//! key         the secret is the key itself
+//! passphrase  the key is derived from the secret and the salt in unseal.json (Argon2id)
+//! pkcs11      a key in the HSM decrypts the key in unseal.json; the secret is the PIN
+//! ```
+//!
+//! Without its master key, a node has neither node key nor certificate and cannot connect to
+//! others. It waits ([`wait`]), and tells clients that it is sealed.
+
+mod backup;
+mod hsm;
+pub mod sealing;
+mod source;
+
+pub use backup::{BackupKeySource, backup_master_key};
+pub use sealing::{SealConfig, create_master_key, create_master_key_blocking};

@@ -1,0 +1,321 @@
+//! Creates and opens master keys with each method. The parameters are in `unseal.json`
+//! ([`SealConfig`]).
+
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::digest::{hex, unhex, unhex_vec};
+use conclave_storage::seal::{MasterKey, PASSPHRASE_CHARS_MIN, PassphraseParams, Secret};
+use serde::{Deserialize, Serialize};
+
+use super::hsm::{self, HsmError};
+use crate::config::{Config, SecretSource, UnsealConfig};
+
+/// The version of `unseal.json` that this program writes; others are refused.
+const VERSION: u32 = 1;
+
+/// `unseal.json`: how a data directory is sealed. It contains no secrets.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SealConfig {
+    version: u32,
+    #[serde(rename = "way")]
+    method: SealMethod,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "by", rename_all = "lowercase", deny_unknown_fields)]
+enum SealMethod {
+    Key,
+    Passphrase {
+        /// Hex.
+        salt: String,
+        memory_kib: u32,
+        passes: u32,
+        lanes: u32,
+    },
+    Pkcs11 {
+        /// The master key as encrypted by the HSM, hex.
+        wrapped: String,
+    },
+}
+
+impl SealMethod {
+    const fn as_str(&self) -> &'static str {
+        match self {
+            Self::Key => "key",
+            Self::Passphrase { .. } => "passphrase",
+            Self::Pkcs11 { .. } => "pkcs11",
+        }
+    }
+}
+
+impl SealConfig {
+    /// For a directory without `unseal.json`.
+    pub fn by_key() -> Self {
+        Self { version: VERSION, method: SealMethod::Key }
+    }
+
+    /// The name of the method, as in [`UnsealConfig::method`].
+    pub const fn by(&self) -> &'static str {
+        self.method.as_str()
+    }
+
+    /// Parses the text of `unseal.json`.
+    ///
+    /// # Errors
+    /// [`SealConfigError`].
+    pub fn parse(text: &str) -> Result<Self, SealConfigError> {
+        #[derive(Deserialize)]
+        struct Versioned {
+            version: u32,
+        }
+        let damaged = |error: serde_json::Error| SealConfigError::Damaged(error.to_string());
+        let Versioned { version } = serde_json::from_str(text).map_err(damaged)?;
+        if version != VERSION {
+            return Err(SealConfigError::Version(version));
+        }
+        serde_json::from_str(text).map_err(damaged)
+    }
+}
+
+/// Why `unseal.json` cannot be read.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SealConfigError {
+    /// An unsupported version.
+    #[error("version {0} is not supported, only {VERSION}; start a newer conclave")]
+    Version(u32),
+    /// What is wrong with it.
+    #[error("{0}")]
+    Damaged(String),
+}
+
+/// Why the master key is not available.
+#[derive(Debug)]
+pub enum MasterKeyError {
+    /// Waiting can help: for a passphrase, or for the HSM.
+    Waiting {
+        /// The reason for clients.
+        public_reason: &'static str,
+        /// The reason for operators.
+        reason: String,
+    },
+    /// An operator has to fix something.
+    Failed(Failure),
+}
+
+impl From<Failure> for MasterKeyError {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+impl From<HsmError> for MasterKeyError {
+    fn from(error: HsmError) -> Self {
+        match error {
+            HsmError::Unavailable(why) => {
+                Self::Waiting { public_reason: "its HSM does not answer", reason: why }
+            }
+            HsmError::Misconfigured(why) => Self::Failed(Failure::new(Exit::Configuration, why)),
+        }
+    }
+}
+
+impl From<MasterKeyError> for Failure {
+    fn from(no_key: MasterKeyError) -> Self {
+        match no_key {
+            MasterKeyError::Waiting { reason: why, .. } => Self::new(Exit::Unavailable, why),
+            MasterKeyError::Failed(failure) => failure,
+        }
+    }
+}
+
+/// Opens the master key with a method; none if the directory is sealed with another method. `given`
+/// is the secret, if it was read already.
+pub fn derive_master_key(
+    config: &UnsealConfig,
+    sealing: &SealConfig,
+    provided: Option<&Secret>,
+) -> Result<Option<MasterKey>, MasterKeyError> {
+    let read;
+    let secret = |what: &str| match provided {
+        Some(_) => Ok(None),
+        None => config.source().read_secret(what).map(Some),
+    };
+    let master = match (config, &sealing.method) {
+        (UnsealConfig::Key(SecretSource::File(path)), SealMethod::Key) if provided.is_none() => {
+            MasterKey::load(path).context(Exit::Fault, "master key")?
+        }
+        (UnsealConfig::Key(source), SealMethod::Key) => {
+            read = secret("master key")?;
+            parse_master_key(provided.or(read.as_ref()), source)?
+        }
+        (
+            UnsealConfig::Passphrase(source),
+            SealMethod::Passphrase { salt, memory_kib, passes, lanes },
+        ) => {
+            if *source == SecretSource::Prompt && provided.is_none() {
+                return Err(MasterKeyError::Waiting {
+                    public_reason: "it is waiting for its passphrase",
+                    reason: "it is waiting for its passphrase: run conclave unseal".to_owned(),
+                });
+            }
+            read = secret("passphrase")?;
+            let passphrase =
+                provided.or(read.as_ref()).ok_or_else(|| missing_secret("passphrase"))?;
+            let salt = unhex(salt).ok_or_else(|| damaged_config("salt is not 32 hex digits"))?;
+            let (memory_kib, passes, lanes) = (*memory_kib, *passes, *lanes);
+            let stretching = PassphraseParams { salt, memory_kib, passes, lanes };
+            stretching.master_key(passphrase).context(Exit::Fault, "unseal.json")?
+        }
+        (UnsealConfig::Pkcs11(config), SealMethod::Pkcs11 { wrapped }) => {
+            let wrapped = unhex_vec(wrapped).ok_or_else(|| damaged_config("wrapped is not hex"))?;
+            read = secret("PIN")?;
+            let pin = provided.or(read.as_ref()).ok_or_else(|| missing_secret("PIN"))?;
+            let key = hsm::open(config, pin, &wrapped)?;
+            MasterKey::from_secret(&key).context(Exit::Fault, "master key")?
+        }
+        _ => return Ok(None),
+    };
+    Ok(Some(master))
+}
+
+/// Creates a master key with the configured method, or uses an existing one. `given` is the secret,
+/// if it was read already. The key is opened again as a test, as the next start will do. Slow: do
+/// not call it from an async task.
+///
+/// # Errors
+/// What is missing, and how to provide it.
+pub fn create_master_key_blocking(
+    config: &UnsealConfig,
+    provided: Option<&Secret>,
+) -> Result<(MasterKey, SealConfig), Failure> {
+    let read = match config {
+        // Read below, since it may have to be created.
+        UnsealConfig::Key(SecretSource::File(_)) => None,
+        _ if provided.is_some() => None,
+        UnsealConfig::Key(source) => Some(source.read_secret("master key")?),
+        UnsealConfig::Passphrase(source) => Some(source.read_secret("passphrase")?),
+        UnsealConfig::Pkcs11(hsm) => Some(hsm.pin.read_secret("PIN")?),
+    };
+    let secret = provided.or(read.as_ref());
+    let (master, method) = match config {
+        UnsealConfig::Key(SecretSource::File(path)) if secret.is_none() => {
+            if !path.exists() {
+                let what = format!("master key: cannot create {}", path.display());
+                create_key_file(path).context(Exit::Configuration, what)?;
+            }
+            (MasterKey::load(path).context(Exit::Configuration, "master key")?, SealMethod::Key)
+        }
+        UnsealConfig::Key(source) => (parse_master_key(secret, source)?, SealMethod::Key),
+        UnsealConfig::Passphrase(_) => {
+            let (master, stretching) = key_from_passphrase(secret)?;
+            let PassphraseParams { salt, memory_kib, passes, lanes } = stretching;
+            (master, SealMethod::Passphrase { salt: hex(&salt), memory_kib, passes, lanes })
+        }
+        UnsealConfig::Pkcs11(hsm) => {
+            let key = Secret::random(32).context(Exit::Fault, "master key")?;
+            let wrapped = hsm::seal(hsm, secret.ok_or_else(|| missing_secret("PIN"))?, &key)?;
+            let master = MasterKey::from_secret(&key).context(Exit::Fault, "master key")?;
+            (master, SealMethod::Pkcs11 { wrapped: hex(&wrapped) })
+        }
+    };
+    let sealing = SealConfig { version: VERSION, method };
+    let again = derive_master_key(config, &sealing, secret).map_err(|no_key| {
+        let Failure { exit, message } = Failure::from(no_key);
+        let text = format!(
+            "cannot reopen the master key just sealed by {config}, so it is not used: {message}"
+        );
+        Failure::new(exit, text)
+    })?;
+    if again.is_none_or(|again| again.id() != master.id()) {
+        let text = format!("{config} returned two different keys, so neither is used: try again");
+        return Err(Failure::new(Exit::Fault, text));
+    }
+    Ok((master, sealing))
+}
+
+/// As [`create_master_key_blocking`], for async tasks.
+///
+/// # Errors
+/// As there.
+pub async fn create_master_key(
+    config: &Config,
+    secret: Option<Secret>,
+) -> Result<(MasterKey, SealConfig), Failure> {
+    let unseal = config.unseal.clone();
+    let making =
+        tokio::task::spawn_blocking(move || create_master_key_blocking(&unseal, secret.as_ref()));
+    making.await.context(Exit::Failed, "master key")?
+}
+
+/// The file gets its name only once it is complete. A process that is killed would otherwise leave an empty key file,
+/// which every later attempt refuses.
+fn create_key_file(path: &std::path::Path) -> std::io::Result<()> {
+    let path = std::path::absolute(path)?;
+    let directory = path.parent().unwrap_or(&path);
+    let create = |draft: &std::path::Path| MasterKey::create(draft).map_err(std::io::Error::other);
+    tempfile::Builder::new().make_in(directory, create)?.persist_noclobber(&path)?;
+    std::fs::File::open(directory)?.sync_all()
+}
+
+/// Derives a key with a new salt; refuses a passphrase that is too short.
+fn key_from_passphrase(
+    passphrase: Option<&Secret>,
+) -> Result<(MasterKey, PassphraseParams), Failure> {
+    let passphrase = passphrase.ok_or_else(|| missing_secret("passphrase"))?;
+    let text = std::str::from_utf8(passphrase.expose_secret());
+    let chars = text.map_or(passphrase.len(), |text| text.chars().count());
+    if chars < PASSPHRASE_CHARS_MIN {
+        let text = format!(
+            "the passphrase has {chars} characters; use at least {PASSPHRASE_CHARS_MIN}, because \
+             anyone with a copy of the disk can try passphrases without limit"
+        );
+        return Err(Failure::new(Exit::Refused, text));
+    }
+    let stretching = PassphraseParams::new().context(Exit::Fault, "salt")?;
+    let master = stretching.master_key(passphrase).context(Exit::Fault, "passphrase")?;
+    Ok((master, stretching))
+}
+
+fn parse_master_key(text: Option<&Secret>, source: &SecretSource) -> Result<MasterKey, Failure> {
+    let text = text.ok_or_else(|| missing_secret("master key"))?;
+    MasterKey::from_text(text.expose_secret(), &source.to_string())
+        .context(Exit::Configuration, "master key")
+}
+
+fn missing_secret(what: &str) -> Failure {
+    Failure::new(Exit::Usage, format!("no {what} was given"))
+}
+
+fn damaged_config(what: &str) -> Failure {
+    let text = format!("unseal.json is damaged: {what}; restore it from a backup");
+    Failure::new(Exit::Fault, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seal_config_round_trips_and_newer_versions_are_refused() {
+        for text in [
+            r#"{"version":1,"way":{"by":"key"}}"#,
+            r#"{"version":1,"way":{"by":"passphrase","salt":"00","memory_kib":65536,"passes":3,"lanes":1}}"#,
+            r#"{"version":1,"way":{"by":"pkcs11","wrapped":"00ff"}}"#,
+        ] {
+            let sealing = SealConfig::parse(text).unwrap();
+            assert_eq!(serde_json::to_string(&sealing).unwrap(), text);
+        }
+        assert_eq!(
+            SealConfig::parse(r#"{"version":1,"way":{"by":"key"}}"#),
+            Ok(SealConfig::by_key())
+        );
+        let newer = SealConfig::parse(r#"{"version":2,"way":{"by":"thought"}}"#).unwrap_err();
+        let newer = newer.to_string();
+        assert!(newer.contains("version 2") && newer.contains("newer conclave"), "{newer}");
+        for damaged in ["", "{}", r#"{"version":1,"way":{"by":"thought"}}"#] {
+            assert!(SealConfig::parse(damaged).is_err(), "{damaged}");
+        }
+        assert_eq!(unhex_vec("00ff"), Some(vec![0, 255]));
+        assert!(unhex_vec("0").is_none() && unhex_vec("0g").is_none() && unhex_vec("é").is_none());
+    }
+}

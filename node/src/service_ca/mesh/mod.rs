@@ -1,9 +1,0 @@
-//! The CA of the service mesh. [`settings`] are those of Consul's API, [`config`] reads the stored ones, and
-//! [`change`] replaces them. The key is in the state ([`root`]) or in a Vault ([`vault`]).
-
-pub(crate) mod change;
-pub(crate) mod config;
-mod rate_limit;
-mod root;
-pub(crate) mod settings;
-mod vault;
