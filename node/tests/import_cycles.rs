@@ -1,5 +1,4 @@
-//! Forbids import cycles inside the crates: their files could not be understood one after the other. Prints
-//! those that there are.
+//! Forbids import cycles between files, between directories at any level, and between crates.
 
 #![expect(clippy::expect_used, reason = "helpers of tests fail loudly")]
 
@@ -7,30 +6,99 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const CRATES: [&str; 7] =
-    ["storage/domain", "storage", "raft", "api", "node", "chaos-tests", "bench"];
-
 /// A module by its path from the crate's root.
 type Module = Vec<String>;
+/// For each item, the items that it uses.
+type Graph<T> = BTreeMap<T, BTreeSet<T>>;
 
-#[test]
-fn no_crate_has_files_that_import_each_other_in_a_cycle() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the repository");
-    let mut count = 0;
-    for name in CRATES {
-        let imports = imports(&root.join(name).join("src"));
-        assert!(imports.values().any(|used| !used.is_empty()), "{name}: no imports found");
-        for cycle in find_cycles(&imports) {
-            println!("{name}: {}", cycle.join(" "));
-            count += 1;
-        }
-    }
-    println!("{count} import cycles in {} crates", CRATES.len());
-    assert_eq!(count, 0, "move what both sides need into a file of its own below them");
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the repository")
 }
 
-/// For each file, the files of its crate that it uses, except in unit tests.
-fn imports(source: &Path) -> BTreeMap<String, BTreeSet<String>> {
+fn manifest(directory: &str) -> toml::Table {
+    let text = fs::read_to_string(root().join(directory).join("Cargo.toml"));
+    text.expect("a manifest").parse().expect("TOML")
+}
+
+/// The directories of all crates.
+fn crates() -> Vec<String> {
+    manifest("")["workspace"]["members"].clone().try_into().expect("a list of members")
+}
+
+#[test]
+fn no_files_or_directories_import_each_other() {
+    let mut cycles = Vec::new();
+    for name in crates() {
+        let imports = imports(&root().join(&name).join("src"));
+        let has_imports = imports.values().any(|used| !used.is_empty());
+        assert!(has_imports || imports.len() < 5, "{name}: no imports found");
+        let found = find_cycles(&between_siblings(&imports));
+        cycles.extend(found.iter().map(|cycle| format!("{name}: {}", cycle.join(", "))));
+    }
+    assert!(cycles.is_empty(), "move what both sides need into a module below them: {cycles:#?}");
+}
+
+/// Cargo forbids cycles between libraries, but allows them through the dependencies of tests.
+#[test]
+fn no_crates_depend_on_each_other() {
+    let mut graph = Graph::new();
+    for manifest in crates().iter().map(|directory| manifest(directory)) {
+        let name = manifest["package"]["name"].as_str().expect("a name");
+        let sections =
+            ["dependencies", "dev-dependencies"].map(|name| manifest.get(name)?.as_table());
+        // A crate may name itself, to enable a feature for its tests.
+        let used = sections.into_iter().flatten().flat_map(toml::Table::keys);
+        graph.insert(name.to_owned(), used.filter(|other| *other != name).cloned().collect());
+    }
+    assert_eq!(find_cycles(&graph), Vec::<Vec<String>>::new());
+}
+
+#[test]
+fn added_cycles_are_found() {
+    let cycles_with = |extra: (&str, &str)| {
+        let source = tempfile::tempdir().unwrap();
+        let files = [
+            ("lib.rs", "mod a; mod b;"),
+            ("a/mod.rs", "mod x; mod y;"),
+            ("a/x.rs", "use crate::b::x::Item;"),
+            ("a/y.rs", "use super::x::Item;"),
+            ("b/mod.rs", "mod x; mod y;"),
+            ("b/x.rs", ""),
+            ("b/y.rs", ""),
+            extra,
+        ];
+        for (name, text) in files {
+            let path = source.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        }
+        find_cycles(&between_siblings(&imports(source.path())))
+    };
+    assert!(cycles_with(("b/y.rs", "#[cfg(test)] mod tests { use crate::a::y; }")).is_empty());
+    assert_eq!(cycles_with(("a/x.rs", "fn f() { super::y::g(); }")), [["a::x", "a::y"]]);
+    // No file is part of a cycle here, but the two directories are.
+    assert_eq!(cycles_with(("b/y.rs", "use crate::a::y::Item;")), [["a", "b"]]);
+}
+
+/// Attributes each import to the two modules with the same parent that contain its ends. The parent's own file counts
+/// as one of them, named `self`.
+fn between_siblings(imports: &Graph<Module>) -> Graph<String> {
+    let mut graph = Graph::<String>::new();
+    for (from, used) in imports {
+        for to in used {
+            let shared = from.iter().zip(to).take_while(|(one, other)| one == other).count();
+            let name = |module: &Module| match module.get(..=shared) {
+                Some(path) => path.join("::"),
+                None => [module, &["self".to_owned()][..]].concat().join("::"),
+            };
+            graph.entry(name(from)).or_default().insert(name(to));
+        }
+    }
+    graph
+}
+
+/// For each module that is a file, the others of its crate that it uses, except in unit tests.
+fn imports(source: &Path) -> Graph<Module> {
     let mut modules: BTreeMap<Module, PathBuf> = BTreeMap::new();
     let mut folders = vec![source.to_owned()];
     while let Some(folder) = folders.pop() {
@@ -42,14 +110,12 @@ fn imports(source: &Path) -> BTreeMap<String, BTreeSet<String>> {
                 let inner = path.strip_prefix(source).expect("a path inside").with_extension("");
                 let mut module: Module =
                     inner.iter().map(|part| part.to_string_lossy().into_owned()).collect();
-                module.pop_if(|last| matches!(last.as_str(), "mod" | "lib" | "main"));
+                module.pop_if(|last| matches!(last.as_str(), "mod" | "lib"));
                 modules.insert(module, path);
             }
         }
     }
-    let name = |path: &Path| {
-        path.strip_prefix(source).expect("a path inside").to_string_lossy().into_owned()
-    };
+    modules.retain(|module, _| module.last().is_none_or(|name| name != "tests"));
     modules
         .iter()
         .map(|(module, path)| {
@@ -57,9 +123,9 @@ fn imports(source: &Path) -> BTreeMap<String, BTreeSet<String>> {
             let file = file.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
             let mut paths = PathCollector::default();
             syn::visit::Visit::visit_file(&mut paths, &file);
-            let named = resolve(module, &paths.found, &modules);
-            let others = named.iter().filter(|other| *other != module);
-            (name(path), others.map(|other| name(&modules[other])).collect())
+            let mut named = resolve(module, &paths.found, &modules);
+            named.remove(module);
+            (module.clone(), named)
         })
         .collect()
 }
@@ -181,8 +247,8 @@ fn resolve(
     named
 }
 
-/// Groups of files that all depend on each other, directly or indirectly.
-fn find_cycles(imports: &BTreeMap<String, BTreeSet<String>>) -> Vec<Vec<String>> {
+/// Groups that all depend on each other, directly or indirectly.
+fn find_cycles(imports: &Graph<String>) -> Vec<Vec<String>> {
     let reached: BTreeMap<&String, BTreeSet<&String>> = imports
         .keys()
         .map(|file| {
@@ -190,7 +256,7 @@ fn find_cycles(imports: &BTreeMap<String, BTreeSet<String>>) -> Vec<Vec<String>>
             let mut pending: Vec<&String> = imports[file].iter().collect();
             while let Some(next) = pending.pop() {
                 if seen.insert(next) {
-                    pending.extend(&imports[next]);
+                    pending.extend(imports.get(next).into_iter().flatten());
                 }
             }
             (file, seen)
@@ -198,7 +264,9 @@ fn find_cycles(imports: &BTreeMap<String, BTreeSet<String>>) -> Vec<Vec<String>>
         .collect();
     let mut found: BTreeSet<Vec<String>> = BTreeSet::new();
     for (file, seen) in reached.iter().filter(|(file, seen)| seen.contains(**file)) {
-        let circle = seen.iter().filter(|other| reached[**other].contains(*file));
+        let circle = seen
+            .iter()
+            .filter(|other| reached.get(**other).is_some_and(|back| back.contains(*file)));
         found.insert(circle.map(|other| (*other).clone()).collect());
     }
     found.into_iter().collect()

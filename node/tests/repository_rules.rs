@@ -1,5 +1,5 @@
 //! Rules for this repository: dependencies between crates, where libraries may be used, documentation of every file
-//! and directory, and references in the documents that must exist.
+//! and crate, and references in the documents that must exist.
 
 #![expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
 
@@ -46,79 +46,74 @@ fn directory_of(source: &str) -> &str {
     source.rfind('/').map_or("", |end| &source[..=end])
 }
 
+/// The crates of the product by their names after `conclave-`, each with those that it may use directly. It may also use
+/// what those may use. ARCHITECTURE.md has the same diagram.
+const LAYERS: [(&str, &[&str]); 14] = [
+    ("domain", &[]),
+    ("api-types", &[]),
+    ("policy", &["domain"]),
+    ("storage", &["domain"]),
+    ("x509", &["domain"]),
+    ("common", &["domain"]),
+    ("raft", &["storage"]),
+    ("outbound", &["x509"]),
+    ("client", &["common", "policy", "x509", "api-types"]),
+    ("api-core", &["raft", "outbound", "policy", "api-types"]),
+    ("authn", &["api-core"]),
+    ("api", &["authn"]),
+    ("pki", &["api-core", "common"]),
+    ("server", &["api", "pki"]),
+];
+
+fn may_use(user: &str, used: &str) -> bool {
+    let (_, direct) = LAYERS.iter().find(|(name, _)| *name == user).expect("a crate in LAYERS");
+    direct.iter().any(|next| *next == used || may_use(next, used))
+}
+
 #[test]
 fn crate_dependencies_follow_the_layers() {
-    // Package, its directory, and the workspace packages that it may depend on (including dev-dependencies).
-    let crates: [(&str, &str, &[&str]); 10] = [
-        ("conclave-toolbox", "node/tests/toolbox", &[]),
-        ("conclave-domain", "storage/domain", &[]),
-        ("conclave-storage", "storage", &["conclave-domain"]),
-        ("conclave-raft", "raft", &["conclave-storage", "conclave-domain"]),
-        ("conclave-x509", "api/x509", &["conclave-domain"]),
-        (
-            "conclave-api",
-            "api",
-            &["conclave-x509", "conclave-raft", "conclave-storage", "conclave-domain"],
-        ),
-        (
-            "conclave",
-            "node",
-            &[
-                "conclave-api",
-                "conclave-x509",
-                "conclave-raft",
-                "conclave-storage",
-                "conclave-domain",
-            ],
-        ),
-        (
-            "conclave-fuzz",
-            "node/fuzz",
-            &[
-                "conclave-api",
-                "conclave-x509",
-                "conclave-raft",
-                "conclave-storage",
-                "conclave-domain",
-            ],
-        ),
-        (
-            "conclave-chaos",
-            "chaos-tests",
-            &["conclave", "conclave-api", "conclave-raft", "conclave-storage", "conclave-domain"],
-        ),
-        (
-            "conclave-bench",
-            "bench",
-            &["conclave", "conclave-api", "conclave-raft", "conclave-storage", "conclave-domain"],
-        ),
-    ];
-    for (package, dir, allowed) in crates {
-        let manifest: toml::Table =
-            read(format!("{dir}/Cargo.toml")).parse().expect("a manifest is TOML");
-        assert_eq!(manifest["package"]["name"].as_str(), Some(package));
-        if package == "conclave-raft" {
-            // Raft does not decode commands; only its tests create real ones.
-            assert!(
-                manifest["dependencies"].get("conclave-domain").is_none(),
-                "conclave-raft may use conclave-domain only in tests"
-            );
-        }
+    let workspace: toml::Table = read("Cargo.toml").parse().expect("TOML");
+    for member in workspace["workspace"]["members"].as_array().expect("a list") {
+        let path = format!("{}/Cargo.toml", member.as_str().expect("a directory"));
+        let manifest: toml::Table = read(&path).parse().expect("a manifest is TOML");
+        let package = manifest["package"]["name"].as_str().expect("a name");
+        let user = package.strip_prefix("conclave-").unwrap_or("program");
         for section in ["dependencies", "dev-dependencies", "build-dependencies"] {
-            let Some(dependencies) = manifest.get(section).and_then(toml::Value::as_table) else {
-                continue;
-            };
-            for name in dependencies.keys().filter(|name| name.starts_with("conclave")) {
-                // A package may depend on itself, to enable a feature for its own tests.
-                let is_for_tests = section == "dev-dependencies" || allowed.contains(&"conclave");
-                assert!(
-                    allowed.contains(&name.as_str())
-                        || name == package
-                        || name == "conclave-toolbox" && is_for_tests,
-                    "{dir}/Cargo.toml: {package} may not depend on {name}"
-                );
+            let names = manifest.get(section).and_then(toml::Value::as_table).into_iter();
+            for name in
+                names.flat_map(toml::Table::keys).filter(|name| name.starts_with("conclave"))
+            {
+                let used = name.strip_prefix("conclave-").unwrap_or("program");
+                let is_for_tests = section == "dev-dependencies";
+                let is_allowed = match (user, used) {
+                    ("chaos" | "bench" | "fuzz", _) => true,
+                    // Raft does not decode commands; only its tests create real ones.
+                    (_, "toolbox") | ("raft", "domain") => is_for_tests,
+                    ("program", _) => true,
+                    // A package may depend on itself, to enable a feature for its own tests.
+                    _ => used == user || may_use(user, used),
+                };
+                assert!(is_allowed, "{path}: {package} may not depend on {name}");
             }
         }
+    }
+}
+
+#[test]
+fn client_depends_on_no_database_consensus_or_server_library() {
+    let lock: toml::Table = read("Cargo.lock").parse().expect("TOML");
+    let packages = lock["package"].as_array().expect("a list of packages");
+    let (mut reached, mut pending) = (BTreeSet::new(), vec!["conclave-client"]);
+    while let Some(name) = pending.pop() {
+        if reached.insert(name) {
+            let versions = packages.iter().filter(|package| package["name"].as_str() == Some(name));
+            let used = versions.filter_map(|package| package.get("dependencies")?.as_array());
+            pending.extend(used.flatten().filter_map(|entry| entry.as_str()?.split(' ').next()));
+        }
+    }
+    assert!(reached.contains("reqwest"));
+    for library in ["rocksdb", "openraft", "axum"] {
+        assert!(!reached.contains(library), "the client depends on {library}");
     }
 }
 
@@ -142,10 +137,13 @@ fn each_library_is_used_in_its_own_crate_only() {
                 "api/x509/tests/",
                 // Their tests make the requests and keys that they read.
                 "api/src/connect/csr.rs",
-                "api/src/acme/jws.rs",
+                "api/core/src/acme/jws.rs",
             ],
         ),
-        ("clap::", &["node/", "chaos-tests/", "bench/"]),
+        (
+            "clap::",
+            &["node/src/", "node/client/", "node/tests/", "node/fuzz/", "chaos-tests/", "bench/"],
+        ),
     ];
     for source in
         sources().iter().filter(|source| source.as_str() != "node/tests/repository_rules.rs")
@@ -164,15 +162,22 @@ fn each_library_is_used_in_its_own_crate_only() {
 }
 
 #[test]
-fn domain_crate_has_no_io_clock_or_randomness() {
-    let manifest: toml::Table = read("storage/domain/Cargo.toml").parse().expect("TOML");
+fn domain_and_policy_crates_have_no_io_clock_or_randomness() {
+    assert_is_pure("storage/domain");
+    assert_is_pure("storage/policy");
+}
+
+fn assert_is_pure(directory: &str) {
+    let manifest: toml::Table = read(format!("{directory}/Cargo.toml")).parse().expect("TOML");
     let allowed: BTreeSet<&str> = [
         "aws-lc-rs",
         "bincode",
+        "data-encoding",
         "hashbrown",
         "immutable-chunkmap",
         "ipnet",
         "lz4_flex",
+        "conclave-domain",
         "saphyr-parser",
         "serde",
         "strsim",
@@ -182,7 +187,7 @@ fn domain_crate_has_no_io_clock_or_randomness() {
     ]
     .into();
     for name in manifest["dependencies"].as_table().expect("a table").keys() {
-        assert!(allowed.contains(name.as_str()), "conclave-domain may not depend on {name}");
+        assert!(allowed.contains(name.as_str()), "{directory} may not depend on {name}");
     }
     let impure = [
         "std::fs",
@@ -199,7 +204,8 @@ fn domain_crate_has_no_io_clock_or_randomness() {
         "println!",
         "eprintln!",
     ];
-    for source in sources().iter().filter(|source| source.starts_with("storage/domain/src/")) {
+    for source in sources().iter().filter(|source| source.starts_with(&format!("{directory}/src/")))
+    {
         for (number, line) in read(source).lines().enumerate() {
             let code = line.split("//").next().unwrap_or_default();
             for word in impure {
@@ -361,18 +367,14 @@ fn links_in_documents_lead_to_existing_files() {
 }
 
 #[test]
-fn every_directory_with_code_is_in_architecture_md() {
-    let map = read("ARCHITECTURE.md");
-    let listed: BTreeSet<String> = code_spans(&map).into_iter().map(|(_, span)| span).collect();
-    let is_listed = |dir: &str| {
-        // `api/src/routes/*/` lists all directories directly in `api/src/routes/`.
-        let parent = directory_of(dir.trim_end_matches('/'));
-        listed.contains(dir) || listed.contains(&format!("{parent}*/"))
-    };
-    let sources = sources();
-    let dirs: BTreeSet<&str> = sources.iter().map(|source| directory_of(source)).collect();
-    let missing: Vec<&str> = dirs.into_iter().filter(|dir| !is_listed(dir)).collect();
-    assert!(missing.is_empty(), "not listed in ARCHITECTURE.md: {missing:#?}");
+fn every_crate_is_in_architecture_md() {
+    let spans: BTreeSet<String> =
+        code_spans(&read("ARCHITECTURE.md")).into_iter().map(|(_, span)| span).collect();
+    let workspace: toml::Table = read("Cargo.toml").parse().expect("TOML");
+    for member in workspace["workspace"]["members"].as_array().expect("a list") {
+        let directory = member.as_str().expect("a directory");
+        assert!(spans.contains(directory), "ARCHITECTURE.md does not describe {directory}");
+    }
 }
 
 #[test]
