@@ -24,7 +24,9 @@ pub struct Attempt {
     pub authenticator: String,
     /// The service, for authenticators that have several.
     pub service: Option<String>,
+    /// The account, if the path names one.
     pub account: Option<AccountName>,
+    /// The login, if the path or the request names one.
     pub login: Option<String>,
 }
 
@@ -70,6 +72,7 @@ impl From<Result<RoleId, Denied>> for AuthnOutcome {
 /// Why a login was denied: the response, and the reason, which the client does not get.
 #[derive(Debug, Clone)]
 pub struct Denied {
+    /// What the client is told.
     pub refusal: ApiError,
     /// For the audit record and the log.
     pub reason: Cow<'static, str>,
@@ -134,6 +137,7 @@ impl From<JwtError> for Denied {
 /// Why an authenticator cannot be used as it is configured.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StatusError {
+    /// The status of the response.
     pub status: StatusCode,
     /// The class of error in Conjur's words, without its leading `Errors::`.
     pub class: &'static str,

@@ -3,6 +3,7 @@
 
 use conclave_api_core::request::context::RequestContext;
 use conclave_domain::id::{ResourceId, RoleId};
+use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -12,7 +13,8 @@ use crate::jwt_verification::{Claims, ExpectedClaims, ExpectedIssuer, KeySet, Un
 use crate::key_cache::{KeyCache, KeySource};
 
 /// The report of a dry run.
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Serialize, JsonSchema)]
+#[schemars(rename = "Trial")]
 pub struct LoginDryRun {
     /// Whether the login would succeed.
     pub fits: bool,
@@ -22,8 +24,9 @@ pub struct LoginDryRun {
     steps: Vec<DryRunStep>,
 }
 
-#[derive(Debug, Serialize)]
-struct DryRunStep {
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "TrialStep")]
+pub(crate) struct DryRunStep {
     /// What was checked: a claim, an annotation, or a part of the service.
     check: String,
     fits: bool,

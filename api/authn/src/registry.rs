@@ -28,6 +28,7 @@ pub struct Registry {
     pub oidc_code_flow: Arc<code_flow::OidcCodeFlow>,
     /// The part of `authn-k8s` that writes certificates into pods.
     k8s: Arc<k8s::K8sAuthenticator>,
+    /// The verifier of all credentials.
     pub verifier: Arc<Verifier>,
 }
 

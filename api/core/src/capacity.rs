@@ -109,6 +109,7 @@ impl Capacity {
         }
     }
 
+    /// Admits a request, or refuses it if the node is at its limit.
     pub fn start_request(&self) -> Result<OwnedSemaphorePermit, ApiError> {
         let permit = self.requests.clone().try_acquire_owned();
         permit.map_err(|_full| ApiError::unavailable("too many requests in progress"))

@@ -25,6 +25,7 @@ pub const REMOVED: &str = "this node has been removed from the cluster";
 /// The state of each component of the node.
 #[expect(clippy::struct_excessive_bools, reason = "each is a finding of its own")]
 pub struct HealthReport {
+    /// The status of the cluster, as this node sees it.
     pub status: ClusterStatus,
     sealed: bool,
     audit: Result<(), String>,

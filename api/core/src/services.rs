@@ -67,19 +67,30 @@ pub enum AppError {
 
 /// Shared by request handlers and background jobs.
 pub struct Services {
+    /// The replicated state.
     pub state: StateStore,
+    /// Proposes commands to the cluster.
     pub proposer: Arc<dyn Proposer>,
+    /// Provides the cipher once the node is unsealed.
     pub ciphers: Arc<dyn CipherSource>,
+    /// The wall clock.
     pub clock: Arc<dyn Clock>,
+    /// Stores audit records.
     pub spool: Arc<Spool>,
+    /// Renders `/metrics`.
     pub metrics_text: Option<Arc<MetricsText>>,
     settings: ArcSwap<Settings>,
+    /// Issues and verifies access tokens.
     pub tokens: TokenService,
+    /// Hashes and verifies passwords.
     pub passwords: PasswordService,
+    /// Limits failed logins.
     pub login_failures: FailureLimiter,
+    /// Shares the node's capacity among requests.
     pub capacity: Capacity,
     /// Calls servers that policies name.
     pub outbound: Arc<OutboundClient>,
+    /// The metrics of requests.
     pub metrics: ApiMetrics,
     /// Renders the OpenAPI document.
     pub openapi: fn() -> Bytes,
@@ -148,6 +159,7 @@ impl Services {
         }))
     }
 
+    /// Replaces the settings. The caller has checked them.
     pub fn store_settings(&self, settings: Settings) {
         self.settings.store(Arc::new(settings));
     }
@@ -216,6 +228,7 @@ impl Services {
         }
     }
 
+    /// The reporter, or an error while the node is starting.
     pub fn cluster_reporter(&self) -> Result<Arc<dyn ClusterReporter>, ApiError> {
         let reporter = self.cluster_reporter.get().cloned();
         reporter.ok_or(ApiError::unavailable("this node is still starting"))
@@ -265,6 +278,7 @@ impl Services {
         });
     }
 
+    /// The issuer of seeds, once the node has set it.
     pub fn seed_issuer(&self) -> Option<Arc<dyn SeedIssuer>> {
         self.seed_issuer.get().cloned()
     }

@@ -4,14 +4,16 @@ use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::id::AccountName;
 use conclave_domain::pki::records::{Intention, IntentionId};
 use conclave_domain::state::State;
+use schemars::JsonSchema;
 use serde::Serialize;
 
 /// Stands for all services.
 pub(crate) const ANY: &str = "*";
 
 /// An intention as clients know it.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schemars(rename = "ConnectIntention")]
 pub(crate) struct IntentionDocument {
     #[serde(skip_serializing_if = "String::is_empty")]
     description: String,

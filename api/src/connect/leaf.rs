@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use conclave_api_core::ports::{Secret, View};
 use conclave_api_core::wire::time::whole_seconds;
+use conclave_api_types::field::SecretText;
 use conclave_domain::pki::records::{
     CaGeneration, CertificateId, GenerationId, GenerationStatus, IssuedCertificate, Leaf, LeafId,
 };
 use conclave_domain::time::Timestamp;
 use conclave_x509::pem;
-use serde::{Serialize, Serializer};
-use zeroize::Zeroizing;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use super::roots::{chain_after_leaf, serial_text};
 use super::spiffe::service_id;
@@ -22,14 +23,15 @@ const ROTATION_WINDOW: Duration = Duration::from_secs(30);
 const ROTATED_PER_SECOND: u64 = 25;
 
 /// A certificate with its key, as clients know it.
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schemars(rename = "ConnectLeaf")]
 pub(crate) struct LeafDocument {
     serial_number: String,
     #[serde(rename = "CertPEM")]
     certificate_pem: String,
-    #[serde(rename = "PrivateKeyPEM", serialize_with = "serialize_key")]
-    private_key_pem: Zeroizing<String>,
+    #[serde(rename = "PrivateKeyPEM")]
+    private_key_pem: SecretText,
     service: String,
     #[serde(rename = "ServiceURI")]
     service_uri: String,
@@ -37,10 +39,6 @@ pub(crate) struct LeafDocument {
     valid_before: String,
     create_index: u64,
     modify_index: u64,
-}
-
-fn serialize_key<S: Serializer>(key: &Zeroizing<String>, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(key)
 }
 
 /// The current certificate of a service, and what determines when the next one is due.
@@ -118,7 +116,7 @@ impl CurrentLeaf {
             serial_number: serial_text(&self.leaf.serial),
             certificate_pem: pem::encode("CERTIFICATE", &der)
                 + &chain_after_leaf(&self.leaf.intermediate_pem, &generation.material, now),
-            private_key_pem: Zeroizing::new(key.to_owned()),
+            private_key_pem: key.to_owned().into(),
             service: id.profile.clone(),
             service_uri: service_id(&ca.trust_domain, datacenter, &id.profile),
             valid_after: whole_seconds(self.certificate.not_before),

@@ -10,11 +10,13 @@ use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_x509::file::stored_certificates;
 use conclave_x509::to_pem;
+use schemars::JsonSchema;
 use serde::Serialize;
 
 /// All roots.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schemars(rename = "ConnectRoots")]
 pub(crate) struct RootsDocument {
     #[serde(rename = "ActiveRootID")]
     pub(crate) active_root_id: String,
@@ -26,8 +28,9 @@ pub(crate) struct RootsDocument {
 }
 
 /// One root.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schemars(rename = "ConnectRoot")]
 pub(crate) struct RootDocument {
     #[serde(rename = "ID")]
     pub(crate) id: String,

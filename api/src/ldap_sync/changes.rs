@@ -4,14 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use conclave_api_types::ldap_sync::SkippedEntry;
 use conclave_domain::id::{Id, IdError, ResourceId, ResourceKind};
 use conclave_domain::records::MembershipKey;
 use conclave_domain::state::State;
 use ipnet::IpNet;
 
-use crate::ldap_sync::directory_snapshot::{
-    DirectoryRecord, DirectorySnapshot, MemberId, SkippedEntry,
-};
+use crate::ldap_sync::directory_snapshot::{DirectoryRecord, DirectorySnapshot, MemberId};
 use crate::ldap_sync::profile::{RemovalPolicy, SyncProfile};
 use crate::ldap_sync::ssh_keys;
 

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use conclave_api_types::ldap_sync::SkippedEntry;
 use conclave_domain::id::ResourceKind;
 use conclave_outbound::ldap::dn;
-use serde::Serialize;
 
 use crate::ldap_sync::profile::AttributeMapping;
 use crate::ldap_sync::ssh_keys;
@@ -28,14 +28,6 @@ impl DirectoryEntry {
     fn values(&self, name: &str) -> &[String] {
         self.attributes.get(&name.to_lowercase()).map_or(&[], Vec::as_slice)
     }
-}
-
-/// A skipped entry, and why.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct SkippedEntry {
-    /// The entry's DN, or the record's id.
-    pub(crate) what: String,
-    pub(crate) reason: String,
 }
 
 /// A user or a group.

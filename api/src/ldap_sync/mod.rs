@@ -23,6 +23,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_api_types::ldap_sync::{LdapSyncDraft, SyncOutcome, SyncRun};
 use conclave_domain::budget::Budget;
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
 use conclave_domain::event::Event;
@@ -31,11 +32,10 @@ use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::rbac;
 use conclave_domain::records::RequestId;
 use conclave_policy::{LoadRequest, Plan};
-use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use self::profile::SyncProfile;
-use self::runs::{LOAD_TIME_MIN, SyncOutcome, SyncRun, failure_reason};
+use self::runs::{LOAD_TIME_MIN, failure_reason};
 pub(crate) use self::runs::{SyncRequest, past_runs, save_run};
 use conclave_api_core::audit::{AuditEvent, with_audit};
 use conclave_api_core::credentials::random::fill_random;
@@ -44,11 +44,12 @@ use conclave_api_core::metrics::SYNC_RUNS;
 use conclave_api_core::ports::RaftRole;
 use conclave_api_core::services::Services;
 use conclave_api_core::wire::time::milliseconds;
+use conclave_api_types::ldap_sync::SkippedEntry;
 use conclave_domain::digest::{hex, sha256};
 use conclave_outbound::ldap::client::DirectoryError;
 
 use crate::ldap_sync::changes::SyncChanges;
-use crate::ldap_sync::directory_snapshot::{DirectoryEntry, DirectorySnapshot, SkippedEntry};
+use crate::ldap_sync::directory_snapshot::{DirectoryEntry, DirectorySnapshot};
 use crate::policy_load::audit_events;
 use crate::policy_load::complete::complete_plan;
 use crate::policy_load::plan::{PlanError, plan_load};
@@ -104,29 +105,26 @@ impl SyncPlan {
         Self { sync_changes: proposal, plan, created, updated, deleted }
     }
 
-    /// The plan as JSON.
-    pub(crate) fn to_json(&self) -> Value {
+    /// The plan as the API shows it.
+    pub(crate) fn to_draft(&self) -> LdapSyncDraft {
         let names =
             |ids: &[ResourceId]| -> Vec<String> { ids.iter().map(ToString::to_string).collect() };
         let proposal = &self.sync_changes;
-        let mut document = json!({
-            "ok": true,
-            "policy": proposal.policy,
-            "changes": if self.plan.is_some() { proposal.changes.as_str() } else { "" },
-            "created": names(&self.created),
-            "updated": names(&self.updated),
-            "deleted": names(&self.deleted),
-            "removed": names(&proposal.removed),
-            "revoked": proposal.revoked,
-            "people": proposal.people,
-            "groups": proposal.groups,
-            "skipped": proposal.skipped,
-            "unknown_members": proposal.unknown_members,
-        });
-        if let Some(guard) = &proposal.guard {
-            document["guard"] = guard.as_str().into();
+        LdapSyncDraft {
+            ok: true,
+            policy: proposal.policy.clone(),
+            changes: if self.plan.is_some() { proposal.changes.clone() } else { String::new() },
+            created: names(&self.created),
+            updated: names(&self.updated),
+            deleted: names(&self.deleted),
+            removed: names(&proposal.removed),
+            revoked: proposal.revoked,
+            people: proposal.people,
+            groups: proposal.groups,
+            skipped: proposal.skipped.clone(),
+            unknown_members: proposal.unknown_members,
+            guard: proposal.guard.clone(),
         }
-        document
     }
 
     /// The whole policy.

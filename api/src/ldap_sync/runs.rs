@@ -6,15 +6,14 @@ use std::time::Duration;
 use conclave_api_core::audit::AuditEvent;
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
-use conclave_api_core::metrics::SYNC_OUTCOMES;
 use conclave_api_core::ports::Secret;
 use conclave_api_core::request::secret_value::{open_setting, seal_value};
 use conclave_api_core::services::Services;
+use conclave_api_types::ldap_sync::SyncRun;
 use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::id::ResourceId;
 use conclave_domain::records::RequestId;
 use conclave_domain::time::Timestamp;
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::ldap_sync::error::LdapSyncError;
@@ -41,49 +40,6 @@ pub(crate) struct SyncRequest {
     pub(crate) client_ip: String,
     pub(crate) at: Timestamp,
     pub(crate) deadline: Instant,
-}
-
-/// How a run ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum SyncOutcome {
-    /// Something was changed.
-    Applied,
-    /// There was nothing to change.
-    Unchanged,
-    /// The guard stopped it; nothing was changed.
-    Stopped,
-    /// It failed. Nothing was changed, or the result is unknown.
-    Failed,
-}
-
-impl SyncOutcome {
-    pub(super) const fn as_str(self) -> &'static str {
-        SYNC_OUTCOMES[self as usize]
-    }
-}
-
-/// The stored result of a run.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct SyncRun {
-    /// When it started.
-    pub(crate) at: String,
-    /// Who started it; `schedule` for a scheduled run.
-    pub(crate) by: String,
-    pub(crate) outcome: SyncOutcome,
-    /// Why it was stopped or failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) reason: Option<String>,
-    /// What the directory contains.
-    pub(crate) people: usize,
-    pub(crate) groups: usize,
-    pub(crate) skipped: usize,
-    /// What was changed.
-    pub(crate) created: usize,
-    pub(crate) updated: usize,
-    pub(crate) removed: usize,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) policy_version: Option<u32>,
 }
 
 /// Why a run failed, as it is stored.

@@ -1,8 +1,11 @@
 //! Describes the routes of certificates: Conjur's, Vault's, ACME, SPIFFE and the inventory.
 
-use serde_json::{Value, json};
+use conclave_api_types::certificates::{
+    AcmeBinding, Certificate, CertificateEntry, Certificates, TrustBundle, WorkloadToken,
+};
+use conclave_api_types::vault::VaultErrors;
 
-use super::operation::{BodyType, Operation, ParameterType, operation};
+use super::operation::{BodyType, Operation, ParameterType, json, operation};
 use crate::routes::vault::system::HEALTH_CODES;
 
 /// The routes, in the order of the table.
@@ -17,22 +20,22 @@ fn vault() -> Vec<Operation> {
     let plain = |name, about| {
         operation(name, about)
             .header("X-Vault-Namespace", NAMESPACE)
-            .responds(400, Json("VaultErrors"), "What is wrong with the request")
-            .responds(404, Json("VaultErrors"), "There is nothing")
-            .responds(500, Json("VaultErrors"), "Policy cannot be read; the text says why")
-            .responds(503, Json("VaultErrors"), "Not now")
+            .responds(400, json::<VaultErrors>(), "What is wrong with the request")
+            .responds(404, json::<VaultErrors>(), "There is nothing")
+            .responds(500, json::<VaultErrors>(), "Policy cannot be read; the text says why")
+            .responds(503, json::<VaultErrors>(), "Not now")
     };
     let with_token = |name, about| {
         plain(name, about)
             .header("X-Vault-Token", TOKEN)
-            .responds(403, Json("VaultErrors"), "The token is invalid, or lacks the right")
-            .responds(429, Json("VaultErrors"), "Too many failed attempts")
+            .responds(403, json::<VaultErrors>(), "The token is invalid, or lacks the right")
+            .responds(429, json::<VaultErrors>(), "Too many failed attempts")
     };
     let answers = |row: Operation| row.responds(200, Json("VaultAnswer"), "The answer in `data`");
     let public = |name, about| {
         plain(name, about).responds(200, Bytes, "As the path says").responds(
             403,
-            Json("VaultErrors"),
+            json::<VaultErrors>(),
             "There is no such namespace",
         )
     };
@@ -63,8 +66,8 @@ fn vault() -> Vec<Operation> {
         with_token("vault.revoke_token", "Makes the token invalid").responds(204, Empty, "Done"),
         answers(plain("vault.login", "A token for `/v1`, by API key, JWT or client certificate"))
             .accepts(Json("Parameters"), "role_id and secret_id; or role and jwt; or name")
-            .responds(403, Json("VaultErrors"), "There is no such namespace, or no right")
-            .responds(429, Json("VaultErrors"), "Too many failed attempts"),
+            .responds(403, json::<VaultErrors>(), "There is no such namespace, or no right")
+            .responds(429, json::<VaultErrors>(), "Too many failed attempts"),
         answers(with_token("vault.sign", "A certificate for a signing request"))
             .accepts(Json("Parameters"), "csr, ttl, format"),
         answers(with_token("vault.issue", "A certificate with a new key"))
@@ -72,7 +75,7 @@ fn vault() -> Vec<Operation> {
         answers(with_token("vault.revoke", "Revokes a certificate"))
             .accepts(Json("Parameters"), "serial_number, or the certificate"),
         answers(plain("vault.certificate", "A certificate by serial number, ca, ca_chain or crl"))
-            .responds(403, Json("VaultErrors"), "There is no such namespace"),
+            .responds(403, json::<VaultErrors>(), "There is no such namespace"),
         answers(with_token("vault.certificates", "Serial numbers of certificates")),
         public("vault.ca_pem", "The certificate of the CA as PEM"),
         public("vault.crl_pem", "The revocation list as PEM"),
@@ -95,7 +98,7 @@ fn cas() -> Vec<Operation> {
             .header("Accept", "With application/x-pem-file the certificate alone")
             .accepts(BodyType::Form("Parameters"), "csr as PEM, ttl such as P30D")
             .accepts(Json("Parameters"), "The same as JSON")
-            .responds(201, Json("Certificate"), "The certificate")
+            .responds(201, json::<Certificate>(), "The certificate")
             .responds(201, Bytes, "The same as PEM")
             .errors([400, 403, 404, 422]),
         failing(operation("ca.rotate", "Gives a CA a new key; `root` is the one above all others"))
@@ -139,7 +142,7 @@ fn acme() -> Vec<Operation> {
     vec![
         operation("bindings.create", "Lets an ACME client register with the rights of a host")
             .accepts(Json("Parameters"), "host, uses, ttl")
-            .responds(201, Json("AcmeBinding"), "The binding; its key is shown this once")
+            .responds(201, json::<AcmeBinding>(), "The binding; its key is shown this once")
             .errors([400, 403, 404, 409, 422]),
         operation("bindings.delete", "Ends a binding; registered accounts stay")
             .responds(204, Empty, "Ended")
@@ -180,10 +183,10 @@ fn inventory() -> Vec<Operation> {
     vec![
         failing(operation("spiffe.token", "A token (JWT-SVID) with the SPIFFE id of the caller"))
             .accepts(Json("Parameters"), "audience, ttl")
-            .responds(200, Json("WorkloadToken"), "The token")
+            .responds(200, json::<WorkloadToken>(), "The token")
             .errors([400, 403, 404, 422]),
         operation("spiffe.bundle", "The roots and keys of a trust domain as a JWK set")
-            .responds(200, Json("TrustBundle"), "The bundle")
+            .responds(200, json::<TrustBundle>(), "The bundle")
             .responds(404, Empty, "No such CA"),
         operation(
             "certificates.list",
@@ -197,11 +200,11 @@ fn inventory() -> Vec<Operation> {
         .query("limit", Number, "Most certificates, 1 to 1000")
         .query("after", Words, "What `next` was, for those that follow")
         .query("details", ParameterType::Text, "With true also the usage of each")
-        .responds(200, Json("Certificates"), "The certificates")
+        .responds(200, json::<Certificates>(), "The certificates")
         .errors([422]),
         operation("certificates.show", "One certificate by its serial number")
             .query("issuer", Words, "Its CA, if several have that number")
-            .responds(200, Json("CertificateEntry"), "The certificate")
+            .responds(200, json::<CertificateEntry>(), "The certificate")
             .responds(404, Empty, "There is none, or not for the caller"),
         failing(operation("certificates.revoke", "Revokes a certificate"))
             .accepts(BodyType::Form("Parameters"), "reason, issuer")
@@ -215,21 +218,4 @@ fn inventory() -> Vec<Operation> {
             .responds(400, Bytes, "What is wrong")
             .errors([403, 404, 409, 422]),
     ]
-}
-
-/// The schemas of their bodies.
-pub(super) fn schemas() -> Value {
-    let object = |fields: &[&str]| json!({"type": "object", "required": fields});
-    json!({
-        "VaultErrors": object(&["errors"]),
-        "VaultAnswer": object(&["request_id", "data", "auth", "warnings"]),
-        "VaultLeader": object(&["ha_enabled"]),
-        "VaultStatus": object(&["initialized"]),
-        "Certificate": object(&["certificate"]),
-        "AcmeBinding": object(&["kid", "hmac_key", "expires"]),
-        "WorkloadToken": object(&["spiffe_id", "svid", "expires"]),
-        "TrustBundle": object(&["keys", "spiffe_sequence", "spiffe_refresh_hint"]),
-        "Certificates": object(&["certificates", "next"]),
-        "CertificateEntry": object(&["serial_number", "issuer", "names", "not_after", "state"]),
-    })
 }

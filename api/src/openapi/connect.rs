@@ -1,12 +1,21 @@
 //! Describes the routes of the service mesh.
 
-use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
-use super::operation::{BodyType, Operation, ParameterType, operation};
+use super::operation::{BodyType, Operation, ParameterType, json, operation};
+use crate::connect::intentions::IntentionDocument;
+use crate::connect::leaf::LeafDocument;
+use crate::connect::roots::RootsDocument;
+use crate::routes::connect::authorize::{AuthorizeRequest, Decision};
+use crate::routes::connect::configuration::ConfigurationDocument;
+use crate::routes::connect::intentions::{Allowed, IntentionRequest};
+use crate::routes::connect::revoke::RevokeRequest;
+use crate::routes::connect::sign::{SignRequest, SignedDocument};
+use crate::routes::connect::status::StatusDocument;
 
 /// The routes, in the order of the table.
 pub(super) fn operations() -> Vec<Operation> {
-    use BodyType::{Bytes, Empty, Json, List, Text};
+    use BodyType::{Bytes, Empty, Json, Text};
     use ParameterType::{Number, Text as Words};
     const TOKEN: &str = "An access token, or key. and LOGIN:API-KEY in URL-safe base64";
     let plain = |row: Operation, statuses: &[(u16, &'static str)]| {
@@ -27,7 +36,7 @@ pub(super) fn operations() -> Vec<Operation> {
     let roots = |name, about| {
         plain(waits(operation(name, about)), &[malformed]).responds(
             200,
-            Json("ConnectRoots"),
+            json::<RootsDocument>(),
             "The roots",
         )
     };
@@ -36,8 +45,8 @@ pub(super) fn operations() -> Vec<Operation> {
             operation(name, "Whether a client's certificate may call a service"),
             &[malformed, refused, (429, "Too many failed attempts")],
         )
-        .accepts(Json("Parameters"), "Target, ClientCertURI, ClientCertSerial")
-        .responds(200, Json("ConnectDecision"), "The decision")
+        .accepts(json::<AuthorizeRequest>(), "Target, ClientCertURI, ClientCertSerial")
+        .responds(200, json::<Decision>(), "The decision")
     };
     let read = |name, about| {
         plain(operation(name, about), &[malformed, refused, (429, "Too many failed attempts")])
@@ -54,14 +63,14 @@ pub(super) fn operations() -> Vec<Operation> {
         roots("connect.agent_roots", "The same as an agent answers it"),
         waits(read("connect.leaf", "The certificate of a service with its key")).responds(
             200,
-            Json("ConnectLeaf"),
+            json::<LeafDocument>(),
             "The certificate, its chain and its key",
         ),
         authorize("connect.authorize"),
         authorize("connect.authorize_put"),
         waits(read("connect.configuration", "How the CA of the mesh signs")).responds(
             200,
-            Json("ConnectConfiguration"),
+            json::<ConfigurationDocument>(),
             "The configuration, its secrets hidden",
         ),
         read("connect.configure", "Changes how the CA signs, and its root if it has to")
@@ -73,10 +82,10 @@ pub(super) fn operations() -> Vec<Operation> {
             "The new root signs",
         ),
         read("connect.sign", "A certificate for a key that stays with its service")
-            .accepts(Json("Parameters"), "CSR, as PEM")
-            .responds(200, Json("ConnectSigned"), "The certificate and its chain"),
+            .accepts(json::<SignRequest>(), "CSR, as PEM")
+            .responds(200, json::<SignedDocument>(), "The certificate and its chain"),
         read("connect.revoke", "Revokes a certificate")
-            .accepts(Json("Parameters"), "SerialNumber, Reason")
+            .accepts(json::<RevokeRequest>(), "SerialNumber, Reason")
             .responds(200, Empty, "Revoked"),
         read("connect.crl", "The revoked certificates under a root")
             .query("generation", Number, "The number of the root; the active one without")
@@ -84,53 +93,37 @@ pub(super) fn operations() -> Vec<Operation> {
             .responds(404, Text, "There is none yet"),
         read("connect.status", "Roots, certificates by service, and why renewals wait").responds(
             200,
-            Json("ConnectStatus"),
+            json::<StatusDocument>(),
             "The status",
         ),
         read("connect.intentions", "Which service may call which").responds(
             200,
-            List("ConnectIntention"),
+            json::<Vec<IntentionDocument>>(),
             "The intentions, highest precedence first",
         ),
         exact("connect.intention", "One intention")
-            .responds(200, Json("ConnectIntention"), "The intention")
+            .responds(200, json::<IntentionDocument>(), "The intention")
             .responds(404, Text, "There is none"),
         exact("connect.set_intention", "Allows or denies calls")
-            .accepts(Json("Parameters"), "Action: allow or deny; Description")
-            .responds(200, Json("ConnectDone"), "Set"),
+            .accepts(json::<IntentionRequest>(), "Action: allow or deny; Description")
+            .responds(200, json::<bool>(), "Set"),
         exact("connect.delete_intention", "Deletes an intention").responds(
             200,
-            Json("ConnectDone"),
+            json::<bool>(),
             "Deleted",
         ),
         read("connect.matching_intentions", "The intentions that apply to a service")
             .required_query("by", Words, "source or destination")
             .required_query("name", Words, "The service")
-            .responds(200, Json("ConnectMatches"), "The intentions by service"),
+            .responds(
+                200,
+                json::<BTreeMap<String, Vec<IntentionDocument>>>(),
+                "The intentions by service",
+            ),
         exact("connect.check_intention", "Whether one service may call another").responds(
             200,
-            Json("ConnectAllowed"),
+            json::<Allowed>(),
             "Whether it may",
         ),
     ]
-}
-
-/// The schemas of their bodies.
-pub(super) fn schemas() -> Value {
-    let object = |fields: &[&str]| json!({"type": "object", "required": fields});
-    json!({
-        "ConnectRoots": object(&["ActiveRootID", "TrustDomain", "Roots"]),
-        "ConnectLeaf": object(&["SerialNumber", "CertPEM", "PrivateKeyPEM", "Service", "ServiceURI",
-            "ValidAfter", "ValidBefore"]),
-        "ConnectSigned": object(&["SerialNumber", "CertPEM", "Service", "ServiceURI", "ValidAfter",
-            "ValidBefore"]),
-        "ConnectConfiguration": object(&["Provider", "Config", "State", "ForceWithoutCrossSigning",
-            "CreateIndex", "ModifyIndex"]),
-        "ConnectDecision": object(&["Authorized", "Reason"]),
-        "ConnectStatus": object(&["Provider", "TrustDomain", "Failure", "Generations", "Services"]),
-        "ConnectIntention": object(&["SourceName", "DestinationName", "Action", "Precedence"]),
-        "ConnectMatches": {"type": "object"},
-        "ConnectAllowed": object(&["Allowed"]),
-        "ConnectDone": {"type": "boolean"},
-    })
 }

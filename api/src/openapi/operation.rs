@@ -1,13 +1,18 @@
 //! How a route is described: its parameters, its body and its responses.
 
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
 /// The content of a request or response body.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub(super) enum BodyType {
     /// No body.
     Empty,
-    /// JSON with a schema in `components`.
+    /// JSON whose schema is derived from a type; see [`json`].
+    Typed(DeriveSchema),
+    /// The same, in the media type of the v2 API.
+    TypedV2(DeriveSchema),
+    /// JSON with a schema from [`super::untyped`].
     Json(&'static str),
     /// A JSON list of such values.
     List(&'static str),
@@ -31,24 +36,37 @@ pub(super) enum BodyType {
     Any,
 }
 
+type DeriveSchema = fn(&mut SchemaGenerator) -> Schema;
+
+/// A JSON body of this type.
+pub(super) fn json<T: JsonSchema>() -> BodyType {
+    BodyType::Typed(SchemaGenerator::subschema_for::<T>)
+}
+
+/// As [`json`], in the media type of the v2 API.
+pub(super) fn v2_json<T: JsonSchema>() -> BodyType {
+    BodyType::TypedV2(SchemaGenerator::subschema_for::<T>)
+}
+
 impl BodyType {
     pub(super) const fn media_type(self) -> Option<&'static str> {
         Some(match self {
             Self::Empty => return None,
-            Self::Json(_) | Self::List(_) => "application/json",
+            Self::Typed(_) | Self::Json(_) | Self::List(_) => "application/json",
             Self::Form(_) => "application/x-www-form-urlencoded",
             Self::Text => "text/plain",
             Self::Events => "text/event-stream",
             Self::Html => "text/html",
             Self::Jwt => "application/jwt",
             Self::Yaml => "application/x-yaml",
-            Self::Bytes | Self::Any | Self::V2(_) => "*/*",
+            Self::Bytes | Self::Any | Self::TypedV2(_) | Self::V2(_) => "*/*",
         })
     }
 
-    pub(super) fn schema(self) -> Value {
+    pub(super) fn schema(self, generator: &mut SchemaGenerator) -> Value {
         let reference = |name: &str| json!({"$ref": format!("#/components/schemas/{name}")});
         match self {
+            Self::Typed(derive) | Self::TypedV2(derive) => derive(generator).to_value(),
             Self::Json(name) | Self::Form(name) | Self::V2(name) => reference(name),
             Self::List(name) => json!({"type": "array", "items": reference(name)}),
             Self::Any => json!({}),

@@ -4,10 +4,10 @@ use axum::body::Body;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::json;
+use conclave_api_types::v2::Error2;
 use futures::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{Response, StatusCode};
-use serde_json::json;
 
 use super::conjur;
 use super::protocol::{Found, Protocol, Route, route};
@@ -44,7 +44,7 @@ impl Protocol for ConjurV2 {
             *response.body_mut() = Body::empty();
         } else {
             headers.insert(CONTENT_TYPE, routes::v2::media_type(call));
-            let document = json!({"code": status.as_str(), "message": message});
+            let document = Error2 { code: status.as_str().to_owned(), message };
             *response.body_mut() = Body::from(json::to_vec(&document));
         }
         response

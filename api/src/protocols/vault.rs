@@ -6,10 +6,10 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::route_info::Auth;
 use conclave_api_core::wire::{json, path};
+use conclave_api_types::vault::VaultErrors;
 use futures::future::{BoxFuture, ready};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, Method, Response, StatusCode};
-use serde_json::json;
 
 use super::protocol::{Found, Protocol, Route, not_found, route};
 use crate::routes;
@@ -55,7 +55,7 @@ impl Protocol for Vault {
         };
         let mut response = error.into_response();
         *response.status_mut() = status;
-        *response.body_mut() = Body::from(json::to_vec(&json!({ "errors": texts })));
+        *response.body_mut() = Body::from(json::to_vec(&VaultErrors { errors: texts }));
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         response
     }

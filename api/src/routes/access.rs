@@ -7,11 +7,11 @@ use conclave_api_core::request::budget::write_array;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::json;
+use conclave_api_types::access::{GrantStep, RoleAccess};
 use conclave_domain::access::{Access, Grant};
 use conclave_domain::id::RoleId;
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
-use serde_json::{Value, json};
 
 const LIMIT: u32 = 100;
 const LIMIT_MAX: u32 = 1000;
@@ -47,28 +47,26 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 
 /// A chain ends before a membership that `/roles` would not show to the viewer either, unless it is one of
 /// the viewer's own.
-fn document(state: &State, viewer: Subject<'_>, access: &Access, role: &RoleId) -> Value {
+fn document(state: &State, viewer: Subject<'_>, access: &Access, role: &RoleId) -> RoleAccess {
     let is_shown = |grant: &&Grant| {
         rbac::holds(state, viewer, &grant.role)
             || [&grant.role, &grant.target]
                 .into_iter()
                 .any(|id| rbac::is_visible(state, viewer, id))
     };
-    let chain = access.chain(role).take(CHAIN_MAX).take_while(is_shown).map(|grant| {
-        json!({
-            "grant": grant.kind.as_str(),
-            "of": grant.target.to_string(),
-            "policy": grant.policy.as_ref().map(ToString::to_string),
-        })
+    let chain = access.chain(role).take(CHAIN_MAX).take_while(is_shown).map(|grant| GrantStep {
+        grant: grant.kind.as_str().to_owned(),
+        of: grant.target.to_string(),
+        policy: grant.policy.as_ref().map(ToString::to_string),
     });
-    let chain: Vec<Value> = chain.collect();
+    let chain: Vec<GrantStep> = chain.collect();
     let is_whole = access.chain(role).nth(chain.len()).is_none();
     let is_truncated = !is_whole && chain.len() == CHAIN_MAX;
-    json!({
-        "role": role.to_string(),
-        "chain": chain,
-        "is_partly_hidden": !is_whole && !is_truncated,
-        "is_truncated": is_truncated,
-        "has_other_chains": is_whole && access.has_other_chains(role),
-    })
+    RoleAccess {
+        role: role.to_string(),
+        chain,
+        is_partly_hidden: !is_whole && !is_truncated,
+        is_truncated,
+        has_other_chains: is_whole && access.has_other_chains(role),
+    }
 }

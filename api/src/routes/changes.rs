@@ -10,10 +10,10 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize::require_cluster_read;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::console::Changes;
 use conclave_domain::id::AccountName;
 use conclave_domain::rbac;
 use conclave_domain::state::State;
-use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 const WAIT_SECONDS_MAX: u32 = 25;
@@ -70,7 +70,8 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         (format!("{user} waited for changes"), format!("{user} failed to wait for changes"));
     call.add_audit_event("audit", "watch", Vec::new(), did, tried);
     let respond = |cursor: Cursor, topics: &[&str]| {
-        ApiResponse::json(&json!({ "cursor": cursor.to_text(), "topics": topics }))
+        let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
+        ApiResponse::json(&Changes { cursor: cursor.to_text(), topics })
     };
     let seconds = call.number("wait", 0..=WAIT_SECONDS_MAX)?.unwrap_or(WAIT_SECONDS_MAX);
     let Some(mut known) = call.query.non_blank("after").map(Cursor::parse).transpose()? else {

@@ -67,7 +67,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let services = call.services.clone();
     let draft = ldap_sync::preview(&services, &webservice, trial, call.deadline).await;
     let draft = draft.map_err(|failure| failure.into_refusal(&webservice))?;
-    Ok(ApiResponse::json(&draft.to_json()))
+    Ok(ApiResponse::json(&draft.to_draft()))
 }
 
 /// `POST /ldap-sync/{account}/{profile}[?force=true&removed_max=N]`.

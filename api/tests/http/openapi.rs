@@ -11,7 +11,7 @@ use super::harness::TestServer;
 #[test]
 fn openapi_document_describes_exactly_the_known_routes() {
     let undescribed = openapi::undescribed_routes();
-    assert!(undescribed.is_empty(), "add or remove rows in api/src/openapi.rs: {undescribed:?}");
+    assert!(undescribed.is_empty(), "add or remove rows in api/src/openapi/: {undescribed:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -35,7 +35,7 @@ async fn committed_openapi_document_equals_the_served_one() {
 fn openapi_references_resolve_and_operation_ids_are_unique() {
     let document = openapi::document();
     let text = document.to_string();
-    assert!(!text.contains("null"), "absent fields must be left out, not null");
+    assert!(!text.contains(":null"), "absent fields must be left out, not null");
     for part in text.split("#/components/schemas/").skip(1) {
         let name = part.split('"').next().unwrap();
         assert!(document["components"]["schemas"][name].is_object(), "no schema {name}");

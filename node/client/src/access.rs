@@ -1,10 +1,10 @@
 //! `conclave access`: who has a privilege on a resource, and by which grants.
 
 use clap::Args;
+use conclave_api_types::access::{Access, RoleAccess};
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use reqwest::Method;
-use serde::{Deserialize, Serialize};
 
 use super::api::{Caller, ClientRequest, parse_response};
 use super::ids::FullId;
@@ -21,27 +21,6 @@ pub struct AccessArgs {
     privilege: String,
 }
 
-#[derive(Deserialize)]
-struct Page {
-    count: usize,
-    roles: Vec<RoleAccess>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct RoleAccess {
-    role: String,
-    chain: Vec<Step>,
-    is_partly_hidden: bool,
-    has_other_chains: bool,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Step {
-    grant: String,
-    of: String,
-    policy: Option<String>,
-}
-
 /// `conclave access`.
 ///
 /// # Errors
@@ -55,7 +34,7 @@ pub async fn access(args: AccessArgs, output: OutputFormat) -> Result<(), Failur
     let mut roles = Vec::new();
     loop {
         let request = request.clone().query("offset", &roles.len().to_string());
-        let page: Page =
+        let page: Access =
             parse_response(&api.send(Caller::Token(&token), request).await?.success()?)?;
         let is_last = page.roles.is_empty();
         roles.extend(page.roles);

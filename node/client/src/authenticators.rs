@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use conclave_api_types::authn::Authenticators;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use reqwest::Method;
@@ -91,16 +92,12 @@ pub async fn authenticator(
             let api = session::anonymous()?;
             let ask = ClientRequest::new(Method::GET, "/authenticators");
             let answer = api.send(Caller::Anonymous, ask).await?.success()?;
-            output::show_document(&answer, output, |document| {
-                let names = |list: &Value| -> Vec<String> {
-                    let names = list.as_array().into_iter().flatten();
-                    names.filter_map(|name| name.as_str().map(str::to_owned)).collect()
-                };
-                let rows: Vec<Vec<String>> = ["installed", "configured", "enabled"]
-                    .iter()
-                    .map(|part| vec![(*part).to_owned(), names(&document[*part]).join(", ")])
-                    .collect();
-                Text::table(&rows)
+            output::show_typed(&parse_response(&answer)?, output, |names: Authenticators| {
+                Text::table(&[
+                    vec!["installed".to_owned(), names.installed.join(", ")],
+                    vec!["configured".to_owned(), Vec::from_iter(names.configured).join(", ")],
+                    vec!["enabled".to_owned(), Vec::from_iter(names.enabled).join(", ")],
+                ])
             })
         }
         AuthenticatorCommand::Enable(args) => set_enabled(&args, true, output).await,

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use conclave_api_types::certificates::Authority;
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use reqwest::Method;
@@ -12,7 +13,7 @@ use zeroize::Zeroizing;
 use super::api::{ClientRequest, escape_segment, parse_response};
 use super::session::send;
 use super::x509_files::X509File;
-use crate::output::{OutputFormat, print_note};
+use crate::output::{OutputFormat, print_note, show_typed};
 
 /// Arguments of commands about a CA.
 #[derive(Debug, Args)]
@@ -40,46 +41,38 @@ pub async fn list(output: OutputFormat) -> Result<(), Failure> {
         Ok(ClientRequest::new(Method::GET, format!("/ca/{}", escape_segment(api.account()))))
     });
     let document: Value = parse_response(&response.await?.success()?)?;
-    output.show(&document["cas"], || table(&document["cas"]))
+    show_typed(&document["cas"], output, |cas: Vec<Authority>| table(&cas))
 }
 
-fn table(cas: &Value) -> Text {
-    fn items(list: &Value) -> &[Value] {
-        list.as_array().map_or(&[], Vec::as_slice)
-    }
-    let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
+fn table(cas: &[Authority]) -> Text {
     let mut rows =
         vec![["CA", "GENERATION", "STATUS", "EXPIRES", "ROOT"].map(str::to_owned).to_vec()];
     let mut notes = Vec::new();
-    for ca in items(cas) {
-        let name = text(&ca["name"]);
-        for generation in items(&ca["generations"]) {
-            let chain = items(&generation["chain"]);
-            let (root, own) =
-                (chain.first().unwrap_or(&Value::Null), chain.last().unwrap_or(&Value::Null));
-            let expiry = text(&own["not_after"]).split('T').next().unwrap_or_default().to_owned();
-            rows.push(vec![
-                name.clone(),
-                generation["generation"].to_string(),
-                text(&generation["status"]),
-                expiry,
-                text(&root["subject"]),
-            ]);
+    for ca in cas {
+        let name = &ca.name;
+        for generation in &ca.generations {
+            let root = generation.chain.first().map_or("-", |root| &root.subject);
+            let expiry = generation.chain.last().and_then(|own| own.not_after.split('T').next());
+            let number = generation.generation.to_string();
+            rows.push(
+                [name, &number, &generation.status, expiry.unwrap_or("-"), root]
+                    .map(str::to_owned)
+                    .to_vec(),
+            );
         }
-        if items(&ca["generations"]).is_empty() {
-            rows.push([&name, "-", "no key", "-", "-"].map(str::to_owned).to_vec());
+        if ca.generations.is_empty() {
+            rows.push([name, "-", "no key", "-", "-"].map(str::to_owned).to_vec());
         }
-        let deletion = ca["keys_deleted_at"]
-            .as_str()
+        let deletion = ca
+            .keys_deleted_at
+            .as_ref()
             .map(|at| format!("no policy declares it; its keys will be deleted at {at}"));
-        let problems = deletion
-            .is_none()
-            .then_some(&ca["failure"])
-            .into_iter()
-            .chain(items(&ca["warnings"]))
-            .filter_map(Value::as_str);
+        let failure = ca.failure.iter().filter(|_| deletion.is_none());
         notes.extend(
-            problems.chain(deletion.as_deref()).map(|problem| format!("{name}: {problem}")),
+            failure
+                .chain(&ca.warnings)
+                .chain(&deletion)
+                .map(|problem| format!("{name}: {problem}")),
         );
     }
     Text::table(&rows).then(Text::lines(notes))

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use clap::Args;
+use conclave_api_types::certificates::{AcmeBinding, CertificateEntry};
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use reqwest::Method;
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::api::{Caller, ClientRequest, escape_segment, parse_response};
 use super::session::{send, session};
-use crate::output::OutputFormat;
+use crate::output::{OutputFormat, show_typed};
 
 /// Which certificates of services to list.
 #[derive(Debug, Default, Args)]
@@ -83,16 +84,16 @@ pub async fn list_issued(args: IssuedArgs, output: OutputFormat) -> Result<(), F
             break;
         }
     }
-    output.show(&rows, || rows_text(&rows))
+    show_typed(&rows.into(), output, |rows: Vec<CertificateEntry>| rows_text(&rows))
 }
 
-fn rows_text(rows: &[Value]) -> Text {
-    let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
+fn rows_text(rows: &[CertificateEntry]) -> Text {
+    let text = |value: &Option<String>| value.as_deref().unwrap_or("-").to_owned();
     let head = ["ENDS", "STATE", "NAMES", "ISSUER", "FOR", "USED BY", "SERIAL"];
     let mut lines = vec![head.map(str::to_owned).to_vec()];
     let mut notes = Vec::new();
     for row in rows {
-        let names = row["names"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let names = row.names.iter().flatten();
         let names: Vec<&str> =
             names.filter_map(|name| name.split_once(':')).map(|(_, name)| name).collect();
         let more = names.len().saturating_sub(2);
@@ -100,38 +101,37 @@ fn rows_text(rows: &[Value]) -> Text {
         if more > 0 {
             let _infallible = write!(shown, " +{more}");
         }
-        let issuer = match (row["issuer"].as_str(), row["profile"].as_str()) {
+        let issuer = match (row.issuer.as_deref(), row.profile.as_deref()) {
             (Some(issuer), Some(profile)) if !profile.is_empty() => format!("{issuer}/{profile}"),
             (issuer, _) => issuer.unwrap_or("-").to_owned(),
         };
-        let consumers: Vec<&Value> = row["consumers"].as_array().into_iter().flatten().collect();
-        let behind = consumers.iter().filter(|one| one["is_behind"] == true).count();
+        let consumers = row.consumers.as_deref().unwrap_or_default();
+        let late = consumers.iter().filter(|one| one.is_behind);
         // The counts include roles that the caller may not see. Older servers do not send them.
-        let count = |name: &str, listed: usize| row[name].as_u64().unwrap_or(listed as u64);
-        let counts = (count("consumer_count", consumers.len()), count("behind_count", behind));
+        let counts = (
+            row.consumer_count.unwrap_or(consumers.len()),
+            row.behind_count.unwrap_or_else(|| late.clone().count()),
+        );
         let used_by = match counts {
             (0, _) => "-".to_owned(),
             (all, 0) => all.to_string(),
             (all, behind) => format!("{all}, {behind} behind"),
         };
-        let owner = row["policy"].as_str().or_else(|| row["host"].as_str()).unwrap_or("-");
-        let day = text(&row["not_after"]).split('T').next().unwrap_or_default().to_owned();
+        let owner = row.policy.iter().chain(&row.host).flatten().next().map_or("-", String::as_str);
+        let day = text(&row.not_after).split('T').next().unwrap_or_default().to_owned();
         lines.push(vec![
             day,
-            text(&row["state"]),
+            row.state.clone(),
             if shown.is_empty() { "-".to_owned() } else { shown },
             issuer,
             owner.to_owned(),
             used_by,
-            text(&row["serial_number"]),
+            text(&row.serial_number),
         ]);
-        if let Some(reason) = row["reason"].as_str() {
+        if let Some(reason) = &row.reason {
             notes.push(format!("{owner}: {reason}"));
         }
-        for late in consumers.iter().filter(|one| one["is_behind"] == true) {
-            let role = text(&late["role"]);
-            notes.push(format!("{owner}: {role} uses the certificate before"));
-        }
+        notes.extend(late.map(|one| format!("{owner}: {} uses the certificate before", one.role)));
     }
     Text::table(&lines).then(Text::lines(notes))
 }
@@ -180,10 +180,9 @@ pub async fn acme_binding(args: BindingArgs, output: OutputFormat) -> Result<(),
     });
     let answer = answer.await?.success()?;
     let document: Value = parse_response(&answer)?;
-    output.show(&document, || {
-        let text = |name: &str| document[name].as_str().unwrap_or_default().to_owned();
+    show_typed(&document, output, |binding: AcmeBinding| {
         let rows =
-            [("kid", text("kid")), ("HMAC key", text("hmac_key")), ("ends", text("expires"))];
-        Text::table(&rows.map(|(name, value)| vec![name.to_owned(), value]))
+            [["kid", &binding.kid], ["HMAC key", &binding.hmac_key.0], ["ends", &binding.expires]];
+        Text::table(&rows.map(|row| row.map(str::to_owned).to_vec()))
     })
 }

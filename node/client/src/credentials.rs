@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use conclave_api_types::authn::WhoAmI;
 use conclave_common::exit::{Exit, Failure};
 use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::api::{Caller, ClientRequest, HttpsClient, escape_segment, parse_response};
@@ -157,8 +158,8 @@ async fn own_login(
     let token = api.authenticate_at(&route, &entry.login, &entry.api_key).await?;
     let answer =
         api.send(Caller::Token(&token), ClientRequest::new(Method::GET, "/whoami")).await?;
-    let identity: Value = parse_response(&answer.success()?)?;
-    Ok(identity["username"].as_str().unwrap_or(&entry.login).to_owned())
+    let identity: WhoAmI = parse_response(&answer.success()?)?;
+    Ok(identity.username)
 }
 
 /// Updates the saved login with the new key, so that the user stays logged in.

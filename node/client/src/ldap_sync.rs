@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use conclave_api_types::ldap_sync::{LdapSyncDraft, SyncRun};
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use reqwest::Method;
-use serde_json::Value;
 
-use super::api::{ClientRequest, HttpsClient, escape_segment};
+use super::api::{ClientRequest, HttpsClient, escape_segment, parse_response};
 use super::session;
 use crate::output::{self, OutputFormat};
 
@@ -81,7 +81,9 @@ pub async fn ldap_sync(command: LdapSyncCommand, output: OutputFormat) -> Result
             })
             .await?
             .success()?;
-            output::show_document(&answer, output, |draft| draft_text(draft, args.whole))
+            output::show_typed(&parse_response(&answer)?, output, |draft| {
+                draft_text(&draft, args.whole)
+            })
         }
         LdapSyncCommand::Apply(args) => {
             let answer = session::send(|api| {
@@ -90,66 +92,45 @@ pub async fn ldap_sync(command: LdapSyncCommand, output: OutputFormat) -> Result
             })
             .await?
             .success()?;
-            output::show_document(&answer, output, run_text)
+            output::show_typed(&parse_response(&answer)?, output, |run| run_text(&run))
         }
         LdapSyncCommand::History(args) => {
             let answer = session::get(|api| Ok(format!("{}/runs", args.path(api)))).await?;
-            output::show_document(&answer, output, |runs| {
-                let runs = runs.as_array().into_iter().flatten();
-                let rows: Vec<Vec<String>> = runs
-                    .map(|run| vec![text(&run["at"]), text(&run["by"]), run_text(run)])
-                    .collect();
-                Text::table(&rows)
+            output::show_typed(&parse_response(&answer)?, output, |runs: Vec<SyncRun>| {
+                let rows =
+                    runs.iter().map(|run| vec![run.at.clone(), run.by.clone(), run_text(run)]);
+                Text::table(&rows.collect::<Vec<_>>())
             })
         }
     }
 }
 
-fn text(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
-}
-
-/// Formats a run as one line.
-fn run_text(run: &Value) -> String {
-    let outcome = text(&run["outcome"]);
-    match run["reason"].as_str() {
+fn run_text(run: &SyncRun) -> String {
+    let (outcome, SyncRun { created, updated, removed, people, groups, skipped, .. }) =
+        (run.outcome.as_str(), run);
+    match &run.reason {
         Some(reason) => format!("{outcome}: {reason}"),
         None => format!(
-            "{outcome}: {} created, {} updated, {} removed, of {} users and {} groups; {} left out",
-            run["created"],
-            run["updated"],
-            run["removed"],
-            run["people"],
-            run["groups"],
-            run["skipped"]
+            "{outcome}: {created} created, {updated} updated, {removed} removed, of {people} users and {groups} groups; {skipped} left out"
         ),
     }
 }
 
-/// Formats a preview: the policy, followed by a summary as comments.
-fn draft_text(draft: &Value, whole: bool) -> Text {
-    let policy = Text::document(&text(&draft[if whole { "policy" } else { "changes" }]));
+/// A draft as a policy text, with comments that summarize it.
+fn draft_text(draft: &LdapSyncDraft, whole: bool) -> Text {
+    let policy = Text::document(if whole { &draft.policy } else { &draft.changes });
     let mut comments = Vec::new();
-    for (name, mark) in [("created", "+"), ("updated", "~"), ("deleted", "-")] {
-        for id in draft[name].as_array().into_iter().flatten() {
-            comments.push(format!("# {mark} {}", text(id)));
-        }
+    for (ids, mark) in [(&draft.created, "+"), (&draft.updated, "~"), (&draft.deleted, "-")] {
+        comments.extend(ids.iter().map(|id| format!("# {mark} {id}")));
     }
-    for one in draft["skipped"].as_array().into_iter().flatten() {
-        comments.push(format!("# left out: {}: {}", text(&one["what"]), text(&one["reason"])));
-    }
-    let count = |name: &str| draft[name].as_array().map_or(0, Vec::len).to_string();
-    let totals = format!(
-        "# {} users and {} groups; {} created, {} updated, {} disabled or deleted, {} memberships revoked",
-        draft["people"],
-        draft["groups"],
-        count("created"),
-        count("updated"),
-        count("removed"),
-        draft["revoked"]
+    comments.extend(
+        draft.skipped.iter().map(|one| format!("# left out: {}: {}", one.what, one.reason)),
     );
-    comments.push(totals);
-    comments.extend(draft["guard"].as_str().map(|guard| format!("# guard: {guard}")));
+    comments.push(format!(
+        "# {} users and {} groups; {} created, {} updated, {} disabled or deleted, {} memberships revoked",
+        draft.people, draft.groups, draft.created.len(), draft.updated.len(), draft.removed.len(), draft.revoked
+    ));
+    comments.extend(draft.guard.iter().map(|guard| format!("# guard: {guard}")));
     policy.then(Text::lines(comments))
 }
 
@@ -165,14 +146,20 @@ mod tests {
             "policy": "- !user a\n", "changes": "", "created": [], "updated": ["x:group:g"],
             "deleted": [], "removed": [], "revoked": 1, "people": 2, "groups": 3,
             "skipped": [{"what": "cn=a", "reason": "it has no uid"}], "guard": null,
+            "ok": true, "unknown_members": 0,
         });
+        let draft = serde_json::from_value(draft).unwrap();
         let text = draft_text(&draft, false).to_string();
         assert!(
             text.starts_with("# ~ x:group:g\n# left out: cn=a: it has no uid\n# 2 users"),
             "{text}"
         );
         assert!(draft_text(&draft, true).to_string().starts_with("- !user a\n# ~"));
-        let run = json!({"outcome": "failed", "reason": "the directory: gone"});
+        let run = json!({
+            "at": "", "by": "", "outcome": "failed", "reason": "the directory: gone",
+            "people": 0, "groups": 0, "skipped": 0, "created": 0, "updated": 0, "removed": 0,
+        });
+        let run = serde_json::from_value(run).unwrap();
         assert_eq!(run_text(&run), "failed: the directory: gone");
     }
 }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use conclave_api_types::authn::WhoAmI;
 use conclave_common::exit::{Context, Exit, Failure};
 use reqwest::Method;
 use serde_json::json;
@@ -143,8 +144,7 @@ async fn login_at_provider(
         ProviderLogin::Device(device) => device_login::log_in(&api, device, say).await?,
     };
     let answer = api.call(&token, Method::GET, "/whoami", &[], None).await?;
-    let document: serde_json::Value = parse_response(&answer)?;
-    let login = document["username"].as_str().unwrap_or("?").to_owned();
+    let login = parse_response::<WhoAmI>(&answer)?.username;
     let api_key = token.json.clone();
     save_login(settings, &netrc::NetrcEntry { login: netrc::TOKEN_LOGIN.to_owned(), api_key })?;
     output.show(&json!({ "login": login, "netrc": settings.netrc }), || {

@@ -9,6 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use zeroize::Zeroizing;
 
@@ -139,6 +140,20 @@ pub fn show_document<T: Into<Text>>(
     let document: Value =
         serde_json::from_slice(bytes).context(Exit::Failed, "invalid response from the server")?;
     output.show(&document, || text(&document))
+}
+
+/// As [`show_document`], for a document with a type. JSON output keeps the fields that this version does not know.
+///
+/// # Errors
+/// When the document does not have this type, or standard output is closed.
+pub fn show_typed<D: DeserializeOwned, T: Into<Text>>(
+    document: &Value,
+    output: OutputFormat,
+    text: impl FnOnce(D) -> T,
+) -> Result<(), Failure> {
+    let typed =
+        D::deserialize(document).context(Exit::Failed, "invalid response from the server")?;
+    output.show(document, || text(typed))
 }
 
 /// Formats a document as indented JSON.

@@ -16,18 +16,22 @@ pub struct X509File<'a> {
 }
 
 impl<'a> X509File<'a> {
+    /// Reads and parses a file.
     pub fn read(path: &'a Path) -> Result<Self, Failure> {
         Ok(Self { path, contents: describe(path, Contents::read(&read_bytes(path)?))? })
     }
 
+    /// Whether the file contains a private key.
     pub fn has_private_key(&self) -> bool {
         self.contents.has_private_key()
     }
 
+    /// The file's private key, as PEM.
     pub fn private_key(&self) -> Result<Zeroizing<String>, Failure> {
         Ok(describe(self.path, self.contents.private_key(None))?.to_pem())
     }
 
+    /// The file's certificates, as PEM.
     pub fn into_certificates(self) -> Result<String, Failure> {
         Ok(to_pem(&describe(self.path, self.contents.into_certificates())?))
     }

@@ -11,7 +11,6 @@ use conclave_domain::feature_level;
 use conclave_domain::pki::certificate_command::CertificateCommand;
 use conclave_domain::pki::command::CaCommand;
 use conclave_domain::records::Sealed;
-use conclave_domain::time::Clock;
 use conclave_storage::seal::{Cipher, Secret};
 use conclave_x509::{PrivateKey, file};
 use futures::future::join_all;
@@ -41,7 +40,7 @@ pub(crate) async fn submit(
 }
 
 /// As [`submit`], and waits until this node has applied the command.
-pub async fn commit(
+pub(crate) async fn commit(
     node: &Node,
     caller: Option<&CaCaller>,
     command: CaCommand,

@@ -6,7 +6,7 @@ use conclave_api_core::pki::port::CaError;
 use conclave_domain::outcome::Rejection;
 
 /// The CA cannot do what was asked.
-pub fn failed(error: impl Display) -> CaError {
+pub(crate) fn failed(error: impl Display) -> CaError {
     CaError::Failed(error.to_string())
 }
 
@@ -21,6 +21,6 @@ pub(super) fn refused_setting(detail: impl Display) -> CaError {
 }
 
 /// Whether the state has changed since the command was prepared.
-pub fn is_stale(error: &CaError) -> bool {
+pub(crate) fn is_stale(error: &CaError) -> bool {
     matches!(error, CaError::Rejected(Rejection::Stale { .. }))
 }

@@ -6,17 +6,17 @@
 //! the HTTP API, and [`job`] does on the leader what `schedule` says is due.
 
 mod authority;
-pub mod cluster;
-pub mod declared;
-pub mod error;
+mod cluster;
+mod declared;
+mod error;
 mod generation;
 mod issuing;
 pub mod job;
 pub mod mesh;
 pub mod metrics;
 pub mod port;
-pub mod revocation;
-pub mod schedule;
+mod revocation;
+mod schedule;
 mod service;
 
 pub use service::CaService;

@@ -19,7 +19,7 @@ const CRL_RENEWAL: Duration = Duration::from_hours(12);
 
 /// A step that is due for a CA.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     Remove(GenerationId),
     PublishCrl(GenerationId),
     /// Give the CA or root a new key before its certificate expires.
@@ -29,7 +29,7 @@ pub enum Step {
 }
 
 /// The next step for a CA. `mesh` is its configuration if it is the CA of the service mesh.
-pub fn next_step(
+pub(crate) fn next_step(
     state: &State,
     ca: &CaId,
     mesh: Option<&MeshConfig>,

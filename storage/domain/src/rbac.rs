@@ -203,12 +203,6 @@ pub fn permitted_roles(state: &State, privilege: &str, resource: &ResourceId) ->
     with_members(state, slot.owner.into_iter().chain(granted.map(|grant| grant.role)).collect())
 }
 
-/// The owner of a resource with its direct and indirect members, sorted.
-pub fn owning_roles(state: &State, resource: &ResourceId) -> Vec<RoleId> {
-    let owner = existing_slot(state, resource).and_then(|slot| slot.owner);
-    with_members(state, owner.into_iter().collect())
-}
-
 fn with_members(state: &State, roles: Vec<Handle>) -> Vec<RoleId> {
     let mut roles: Vec<RoleId> = members_of(state, roles).cloned().collect();
     roles.sort_unstable();

@@ -414,6 +414,3 @@ pub struct StoredReply {
 /// key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Zeroize)]
 pub struct RequestId(pub [u8; 16]);
-
-/// Names an account's record in errors.
-pub type AccountId = AccountName;

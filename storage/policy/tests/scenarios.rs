@@ -2,7 +2,7 @@
 //!
 //! Each line is a step, `→`, and the expected result. Indented lines belong to the step above: the
 //! text of a policy, or the rows listed by a `rows` step. `#` starts a comment. Ids without an
-//! account are in `demo`. After an intended change, `BLESS=1 cargo test -p conclave-domain --test
+//! account are in `demo`. After an intended change, `BLESS=1 cargo test -p conclave-policy --test
 //! scenarios` updates the files; review the diff. Steps:
 //!
 //! ```text

@@ -32,6 +32,7 @@ use certificate_request::{CertificateRequest, full_common_name, host_from_common
 use client::KubernetesClient;
 use pod_requirements::PodRequirements;
 
+/// The name of this authenticator.
 pub const NAME: &str = "authn-k8s";
 const CA_VARIABLES: [&str; 2] = ["ca/cert", "ca/key"];
 /// Largest certificate request that is read, in bytes.
@@ -52,6 +53,7 @@ pub(crate) struct K8sAuthenticator {
 pub struct CertificateInjection {
     request: CertificateRequest,
     common_name: String,
+    /// The host of the pod.
     pub role: RoleId,
 }
 

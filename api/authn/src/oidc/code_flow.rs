@@ -17,6 +17,7 @@ use conclave_api_core::ports::Cipher;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::into_wiped_bytes;
 use conclave_api_core::settings::TOKEN_SECONDS_MAX;
+use conclave_api_types::authn::Provider;
 use conclave_domain::id::{ResourceId, RoleId};
 use conclave_domain::time::Timestamp;
 use conclave_domain::{duration, rbac};
@@ -24,7 +25,7 @@ use conclave_outbound::client::{OutboundClient, OutboundError, Target};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
@@ -109,6 +110,7 @@ impl OidcCodeConfig {
         self.name.as_deref()
     }
 
+    /// Reads the configuration of a service from its variables.
     pub fn read(call: &mut RequestContext, webservice: &ResourceId) -> Result<Self, Denied> {
         let variables = Variables::read(call, webservice, &VARIABLES)?;
         let invalid = |name: &str, reason: &str| {
@@ -316,7 +318,7 @@ impl OidcCodeFlow {
         service: &OidcCodeConfig,
         cipher: &Cipher,
         now: Timestamp,
-    ) -> Result<Option<Value>, ApiError> {
+    ) -> Result<Option<Provider>, ApiError> {
         let Ok(endpoints) = self.key_cache.provider_metadata(webservice, &service.source).await
         else {
             return Ok(None);
@@ -348,15 +350,15 @@ impl OidcCodeFlow {
             uri.extend(utf8_percent_encode(value, PERCENT_ENCODED));
         }
         let id = webservice.identifier().rsplit('/').next().unwrap_or_default();
-        Ok(Some(json!({
-            "service_id": id,
-            "type": NAME,
-            "name": service.name.as_deref().unwrap_or(id),
-            "nonce": nonce.as_str(),
-            "code_verifier": verifier.as_str(),
-            "state": state.as_str(),
-            "redirect_uri": uri,
-        })))
+        Ok(Some(Provider {
+            service_id: id.to_owned(),
+            r#type: NAME.to_owned(),
+            name: service.name.as_deref().unwrap_or(id).to_owned(),
+            nonce: nonce.as_str().to_owned(),
+            code_verifier: verifier.as_str().to_owned(),
+            state: Some(state.as_str().to_owned()),
+            redirect_uri: uri,
+        }))
     }
 }
 

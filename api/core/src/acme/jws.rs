@@ -42,14 +42,19 @@ struct Flattened {
 #[derive(Debug, Default, Deserialize)]
 pub struct Header {
     alg: String,
+    /// The public key, if the request has no account yet.
     pub jwk: Option<Value>,
+    /// The URL of the account that has signed.
     pub kid: Option<String>,
+    /// The anti-replay nonce.
     pub nonce: Option<String>,
+    /// The URL for which the request was signed.
     pub url: Option<String>,
 }
 
 /// A signed request whose signature is not verified yet.
 pub struct Jws {
+    /// The protected header.
     pub header: Header,
     /// Empty for a request that only reads.
     pub payload: Vec<u8>,
@@ -63,6 +68,7 @@ pub fn algorithm_names() -> Vec<&'static str> {
 }
 
 impl Jws {
+    /// Parses a request body. The signature is not verified yet.
     pub fn parse(body: &[u8]) -> Result<Self, ApiError> {
         let flattened: Flattened = serde_json::from_slice(body)
             .map_err(|_| malformed("the body is no JWS in flattened JSON"))?;
@@ -141,6 +147,7 @@ fn bad_key(detail: impl Into<String>) -> ApiError {
 }
 
 impl PublicKey {
+    /// Reads a public key from a JSON Web Key.
     pub fn from_jwk(jwk: &Value) -> Result<Self, ApiError> {
         let text = |name: &str| jwk.get(name).and_then(Value::as_str).unwrap_or_default();
         let bytes = |name: &str| {

@@ -10,10 +10,12 @@ pub fn problem(status: u16, kind: &'static str, detail: impl Into<String>) -> Ap
     ApiError::Acme { status, kind, detail: detail.into(), retry_after: None, location: None }
 }
 
+/// The problem type `malformed`.
 pub fn malformed(detail: impl Into<String>) -> ApiError {
     problem(400, "malformed", detail)
 }
 
+/// The problem type `unauthorized`.
 pub fn unauthorized(detail: impl Into<String>) -> ApiError {
     problem(403, "unauthorized", detail)
 }

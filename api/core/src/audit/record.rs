@@ -197,13 +197,21 @@ impl Serialize for Pairs<'_> {
 /// What a request attempts: becomes a [`Record`] once the outcome is known.
 #[derive(Debug, Clone, Default)]
 pub struct AuditEvent {
+    /// The syslog message ID, such as `fetch`.
     pub message_id: &'static str,
+    /// What was attempted.
     pub operation: Cow<'static, str>,
+    /// The role that acted.
     pub user: Option<String>,
+    /// The authenticator of a login.
     pub authenticator: Option<String>,
+    /// The webservice of that authenticator.
     pub service: Option<String>,
+    /// What the operation concerns, as names and values.
     pub subject: Vec<(Cow<'static, str>, String)>,
+    /// The policy and its version, for a policy load.
     pub policy: Option<(String, u32)>,
+    /// Whether a success has the severity notice instead of info.
     pub is_notice: bool,
     /// The message on success.
     pub success_message: String,

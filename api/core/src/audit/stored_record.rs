@@ -18,19 +18,32 @@ const CHECKPOINT_PRIORITY: u8 = 85;
 /// One decision, as a node recorded it.
 #[derive(Debug, Clone, Deserialize)]
 pub struct StoredRecord {
+    /// The time, in ISO 8601.
     pub at: String,
+    /// The ID of the request.
     pub request_id: String,
+    /// The syslog priority: facility and severity.
     pub priority: u8,
+    /// The syslog message ID.
     pub msgid: String,
+    /// What was attempted.
     pub operation: String,
+    /// Whether it succeeded.
     pub result: String,
+    /// The role that acted.
     pub user: Option<String>,
+    /// The authenticator of a login.
     pub authenticator: Option<String>,
+    /// The webservice of that authenticator.
     pub service: Option<String>,
+    /// What the operation concerns, as names and values.
     #[serde(deserialize_with = "pairs")]
     pub subject: Vec<(String, String)>,
+    /// The address of the client.
     pub client_ip: String,
+    /// The policy, for a policy load.
     pub policy: Option<StoredPolicy>,
+    /// The message for people.
     pub message: String,
 }
 

@@ -19,6 +19,7 @@ impl DirectoryChecks {
         checks.get(session).filter(|(at, _)| is_recent(*at, now)).map(|(_, groups)| groups.clone())
     }
 
+    /// Remembers the groups that the directory has just reported for a session.
     pub fn record(&self, session: &str, groups: Vec<RoleId>, now: Timestamp) {
         let mut checks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         checks.retain(|_, (at, _)| is_recent(*at, now));

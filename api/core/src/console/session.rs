@@ -39,6 +39,7 @@ const PURPOSE: &str = "console session";
 pub struct Session {
     /// An id of its own, in hexadecimal, so that it can be ended alone.
     pub id: String,
+    /// The ID of the role that has logged in.
     pub role: String,
     /// Groups that an identity provider has asserted.
     pub(crate) groups: Vec<String>,

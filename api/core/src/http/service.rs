@@ -27,6 +27,7 @@ type Respond = dyn Fn(Request<Body>, Peer) -> BoxFuture<'static, Response<Body>>
 pub struct HttpService(Arc<Respond>);
 
 impl HttpService {
+    /// Creates a service from a function that answers requests.
     pub fn new<F>(respond: impl Fn(Request<Body>, Peer) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Response<Body>> + Send + 'static,

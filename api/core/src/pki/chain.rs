@@ -15,6 +15,7 @@ pub struct Chain {
 }
 
 impl Chain {
+    /// Builds the chain of a CA's generation at a time.
     pub fn new(material: &SigningMaterial, now: Timestamp) -> Self {
         Self {
             with_root: stored_certificates(&material.chain_pem()),

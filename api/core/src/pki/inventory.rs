@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use conclave_api_types::certificates::{self, CertificateEntry};
 use conclave_domain::ca_policy::profile::CaSettings;
 use conclave_domain::ca_policy::review;
 use conclave_domain::id::{AccountName, ResourceId};
@@ -11,7 +12,6 @@ use conclave_domain::pki::records::{CaId, CertificateId, IssuedCertificate, Seri
 use conclave_domain::rbac::{Subject, is_visible};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
-use serde_json::{Value, json};
 
 use super::fetches::{Consumer, Fetches, key_variable};
 use super::rules::has_privilege;
@@ -20,19 +20,27 @@ use crate::wire::time::whole_seconds;
 /// What a caller asks for.
 #[derive(Debug, Default)]
 pub struct Filter {
+    /// Only certificates of this CA.
     pub ca: Option<String>,
+    /// Only certificates in this state.
     pub state: Option<String>,
+    /// Only certificates with this text in a name.
     pub name: Option<String>,
+    /// Only certificates that this host has requested.
     pub host: Option<String>,
+    /// Only certificates that expire before this time.
     pub ends_before: Option<Timestamp>,
     /// Only certificates after this one, in the order of their end.
     pub after: Option<(Timestamp, Serial)>,
+    /// The maximum number of certificates.
     pub limit: usize,
 }
 
 /// A certificate to show.
 pub struct Entry<'a> {
+    /// The CA and the serial number.
     pub id: CertificateId,
+    /// What the inventory records about it.
     pub record: &'a IssuedCertificate,
 }
 
@@ -71,6 +79,7 @@ pub struct Sight<'a> {
 }
 
 impl<'a> Sight<'a> {
+    /// Creates the view of one caller.
     pub fn new(state: &'a State, subject: Subject<'a>) -> Self {
         Self { state, subject, known: HashMap::new() }
     }
@@ -199,27 +208,26 @@ pub fn document(
     fetches: &Fetches,
     viewer: Subject<'_>,
     now: Timestamp,
-) -> Value {
+) -> CertificateEntry {
     let (id, record) = (&entry.id, entry.record);
     let issuance = state.service_cas().issuance(id);
     let serial = |serial: Serial| serial.to_string();
-    let mut row = json!({
-        "serial_number": serial(id.serial),
-        "issuer": id.ca.name,
-        "generation": record.generation,
-        "profile": record.profile,
-        "names": record.names,
-        "host": record.requested_by.as_ref().map(ToString::to_string),
-        "protocol": issuance.map_or("connect", |issuance| issuance.protocol.name()),
-        "not_before": whole_seconds(record.not_before),
-        "not_after": whole_seconds(record.not_after),
-        "state": state_of(state, id, record, now),
-        "replaces": issuance.and_then(|issuance| issuance.replaces).map(serial),
-        "replaced_by": state.service_cas().replacement(id).map(serial),
-    });
-    if let Some(revocation) = record.revocation {
-        row["revoked_at"] = whole_seconds(revocation.at).into();
-    }
+    let mut row = CertificateEntry {
+        serial_number: Some(serial(id.serial)),
+        issuer: Some(id.ca.name.clone()),
+        generation: Some(record.generation),
+        profile: Some(record.profile.clone()),
+        names: Some(record.names.clone()),
+        host: Some(record.requested_by.as_ref().map(ToString::to_string)),
+        protocol: Some(issuance.map_or("connect", |issuance| issuance.protocol.name()).to_owned()),
+        not_before: Some(whole_seconds(record.not_before)),
+        not_after: Some(whole_seconds(record.not_after)),
+        state: state_of(state, id, record, now).to_owned(),
+        replaces: Some(issuance.and_then(|issuance| issuance.replaces).map(serial)),
+        replaced_by: Some(state.service_cas().replacement(id).map(serial)),
+        revoked_at: record.revocation.map(|revocation| whole_seconds(revocation.at)),
+        ..CertificateEntry::default()
+    };
     if let Some((policy, declaration)) = declared {
         add_declaration(&mut row, state, policy, declaration, fetches, viewer, now);
     }
@@ -229,7 +237,7 @@ pub fn document(
 /// What a declaration adds: its policy, version and consumers, and why it cannot be renewed. A viewer
 /// who may not see the private key gets only the number of consumers.
 pub fn add_declaration(
-    row: &mut Value,
+    row: &mut CertificateEntry,
     state: &State,
     policy: &ResourceId,
     declaration: &Declaration,
@@ -239,32 +247,29 @@ pub fn add_declaration(
 ) {
     let sees_key = key_variable(policy).is_some_and(|key| is_visible(state, viewer, &key));
     let sees_policy = sees_key || is_visible(state, viewer, policy);
-    row["policy"] = sees_policy.then(|| policy.identifier()).into();
-    let mistakes = review::mistakes(state, policy);
-    if sees_policy && !mistakes.is_empty() {
-        row["warnings"] = mistakes.into();
+    row.policy = Some(sees_policy.then(|| policy.identifier().to_owned()));
+    if sees_policy {
+        row.warnings = review::mistakes(state, policy);
     }
     if let Some(current) = &declaration.current {
-        row["version"] = current.version.into();
-        row["renew_at"] = whole_seconds(current.renew_at).into();
-        row["written_at"] = whole_seconds(current.written_at).into();
+        row.version = Some(current.version);
+        row.renew_at = Some(whole_seconds(current.renew_at));
+        row.written_at = Some(whole_seconds(current.written_at));
     }
     if let Some(failure) = &declaration.failure {
-        row["state"] = "Failed".into();
-        row["reason"] = failure.reason.clone().into();
+        "Failed".clone_into(&mut row.state);
+        row.reason = Some(failure.reason.clone());
     }
     let consumers = fetches.consumers(state, policy);
     let is_late = |consumer: &Consumer| is_behind(state, declaration, consumer, now);
-    row["consumer_count"] = consumers.len().into();
-    row["behind_count"] = consumers.iter().filter(|consumer| is_late(consumer)).count().into();
-    let named = consumers.iter().filter(|_| sees_key).map(|consumer| {
-        json!({
-            "role": consumer.role.to_string(),
-            "fetched_at": consumer.fetched_at.map(whole_seconds),
-            "is_behind": is_late(consumer),
-        })
+    row.consumer_count = Some(consumers.len());
+    row.behind_count = Some(consumers.iter().filter(|consumer| is_late(consumer)).count());
+    let named = consumers.iter().filter(|_| sees_key).map(|consumer| certificates::Consumer {
+        role: consumer.role.to_string(),
+        fetched_at: consumer.fetched_at.map(whole_seconds),
+        is_behind: is_late(consumer),
     });
-    row["consumers"] = named.collect();
+    row.consumers = Some(named.collect());
 }
 
 /// Declarations without a certificate that a caller may see.

@@ -36,6 +36,7 @@ pub enum Refusal {
 /// What a caller may ask for.
 #[derive(Debug, Clone)]
 pub struct Grant {
+    /// The profile that permits the request.
     pub profile: Profile,
     pub(crate) settings: CaSettings,
 }

@@ -52,12 +52,14 @@ pub fn require_cluster_read(
 
 /// The role whose permissions are checked.
 pub enum EffectiveRole<'a> {
+    /// The caller itself.
     Caller(Subject<'a>),
     /// A role that the caller holds.
     Role(RoleId),
 }
 
 impl EffectiveRole<'_> {
+    /// The role whose permissions apply.
     pub fn subject(&self) -> Subject<'_> {
         match self {
             Self::Caller(subject) => *subject,

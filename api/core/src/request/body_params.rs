@@ -52,6 +52,7 @@ impl RequestContext {
     }
 }
 
+/// Adds the fields of a JSON value to a list of form parameters.
 pub fn flatten(
     name: &str,
     value: &Value,

@@ -32,13 +32,21 @@ use crate::wire::unread::UnreadFields;
 /// Path parameters, decoded.
 #[derive(Debug, Clone, Default)]
 pub struct PathParams {
+    /// `:account`.
     pub account: Option<AccountName>,
+    /// `:kind`.
     pub kind: Option<ResourceKind>,
+    /// `*id`, the identifier of a resource.
     pub identifier: Option<String>,
+    /// `:authn`, such as `authn-jwt`.
     pub authenticator: Option<String>,
+    /// `:service`, the service ID of an authenticator.
     pub service: Option<String>,
+    /// `:login`.
     pub login: Option<String>,
+    /// `:type`.
     pub r#type: Option<String>,
+    /// `:name`.
     pub name: Option<String>,
     /// The name of a CA.
     pub issuer: Option<String>,
@@ -50,22 +58,35 @@ pub struct PathParams {
 
 /// One request in progress.
 pub struct RequestContext {
+    /// The services that all requests share.
     pub services: Arc<Services>,
+    /// The route of the request.
     pub route: &'static RouteInfo,
+    /// The HTTP method.
     pub method: Method,
+    /// The path, without the prefix `/api`.
     pub path: String,
+    /// The parameters in the path.
     pub params: PathParams,
+    /// The parameters in the query.
     pub query: Query,
+    /// The request headers.
     pub headers: HeaderMap,
+    /// The body, until a handler takes it.
     pub body: Option<Body>,
+    /// The address of the client, behind any trusted proxies.
     pub client_ip: IpAddr,
     /// Address of the other end of the connection: the client, or a proxy in front of it.
     pub peer_ip: IpAddr,
     /// The client's certificate chain. Only possession of the key is verified, not who issued it.
     pub certificates: Arc<[CertificateDer<'static>]>,
+    /// The ID of the request in responses, logs and audit records.
     pub request_id: String,
+    /// When the request arrived.
     pub now: Timestamp,
+    /// When the request times out.
     pub deadline: Instant,
+    /// The caller, once its credential is verified.
     pub principal: Option<Arc<VerifiedToken>>,
     /// What to record. The handler adds this before it decides.
     pub audit_events: Vec<AuditEvent>,
@@ -82,6 +103,7 @@ pub struct RequestContext {
     pub unread: UnreadFields,
     /// What a protocol has parsed on the way to its credential, for its handlers.
     pub extensions: Extensions,
+    /// How far the request has come in the pipeline.
     pub progress: Progress,
 }
 

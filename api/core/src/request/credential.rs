@@ -24,6 +24,7 @@ const KEY_PREFIX: &str = "key.";
 pub enum Credential {
     /// A signed token, as the value of an `Authorization` header.
     Token {
+        /// The value of the header.
         header: Zeroizing<Vec<u8>>,
         /// Whether tokens from logins through Vault's API are accepted too.
         accepts_audience: bool,
@@ -31,15 +32,35 @@ pub enum Credential {
         account: Option<AccountName>,
     },
     /// An API key.
-    ApiKey { account: AccountName, login: String, key: Zeroizing<Vec<u8>> },
+    ApiKey {
+        /// The account of the role.
+        account: AccountName,
+        /// The login of the role.
+        login: String,
+        /// The key.
+        key: Zeroizing<Vec<u8>>,
+    },
     /// A password, or an API key in its place.
-    Password { account: AccountName, login: String, password: Zeroizing<Vec<u8>> },
+    Password {
+        /// The account of the role.
+        account: AccountName,
+        /// The login of the role.
+        login: String,
+        /// The password.
+        password: Zeroizing<Vec<u8>>,
+    },
     /// A session of the web console, from a cookie that the cluster has signed.
     Session(Session),
     /// A request that claims to be signed by an ACME account.
-    AcmeAccount { id: AcmeId, request: Arc<Jws> },
+    AcmeAccount {
+        /// The account.
+        id: AcmeId,
+        /// The signed request.
+        request: Arc<Jws>,
+    },
     /// A role whose identity an authenticator has established.
     Proven {
+        /// The role.
         role: RoleId,
         /// Whether its API key may have been the proof.
         may_be_api_key: bool,
@@ -104,6 +125,7 @@ pub enum Basis {
 /// The conditions under which a verified credential is valid in a view.
 #[derive(Debug, Clone, Default)]
 pub struct Conditions {
+    /// What the credential depends on to stay valid.
     pub basis: Basis,
     /// The client's address, if the role's `restricted_to` applies to this credential.
     pub address: Option<IpAddr>,

@@ -14,39 +14,55 @@ use crate::wire::json;
 /// A successful response.
 #[derive(Debug)]
 pub struct ApiResponse {
+    /// The HTTP status.
     pub status: StatusCode,
+    /// The media type, if there is a body.
     pub content_type: Option<HeaderValue>,
+    /// The body.
     pub body: Bytes,
+    /// Headers besides those that every response has.
     pub headers: Vec<(HeaderName, HeaderValue)>,
 }
 
 impl ApiResponse {
+    /// A response without a body.
     pub const fn empty(status: StatusCode) -> Self {
         Self { status, content_type: None, body: Bytes::new(), headers: Vec::new() }
     }
 
+    /// A response with a JSON body.
     pub fn json(value: &impl Serialize) -> Self {
         Self::json_bytes(json::to_vec(value))
     }
 
+    /// A response with a JSON body that contains secrets. It is wiped from memory once it is sent.
+    pub fn secret_json(value: &impl Serialize) -> Self {
+        Self::json_bytes(into_wiped_bytes(json::to_zeroizing_vec(value)))
+    }
+
+    /// A response with a body that is already JSON.
     pub fn json_bytes(body: impl Into<Bytes>) -> Self {
         Self { content_type: Some(JSON), body: body.into(), ..Self::empty(StatusCode::OK) }
     }
 
+    /// A response with a plain text body.
     pub fn text(body: impl Into<Bytes>) -> Self {
         Self { content_type: Some(TEXT), body: body.into(), ..Self::empty(StatusCode::OK) }
     }
 
+    /// Sets the status.
     pub fn status(mut self, status: StatusCode) -> Self {
         self.status = status;
         self
     }
 
+    /// Adds a header.
     pub fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.headers.push((name, value));
         self
     }
 
+    /// Converts it for the HTTP server.
     pub fn into_response(self) -> Response<Body> {
         let mut response = Response::new(Body::from(self.body));
         *response.status_mut() = self.status;

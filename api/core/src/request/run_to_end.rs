@@ -22,6 +22,7 @@ impl Cancellation {
 pub struct RunToEnd<T: Send + 'static>(Option<BoxFuture<'static, T>>, Cancellation);
 
 impl<T: Send + 'static> RunToEnd<T> {
+    /// Wraps work that has not started yet.
     pub fn new(cancellation: Cancellation, work: impl Future<Output = T> + Send + 'static) -> Self {
         Self(Some(Box::pin(work)), cancellation)
     }

@@ -10,6 +10,7 @@ use conclave_domain::records::{
 };
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
+use schemars::JsonSchema;
 use serde::Serialize;
 use serde::ser::Serializer;
 
@@ -36,14 +37,18 @@ pub fn ids(ids: &[Id]) -> Vec<String> {
 }
 
 /// One resource, with the fields that its kind has.
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Resource")]
 pub struct ResourceDocument {
     created_at: String,
     #[serde(serialize_with = "text")]
+    #[schemars(with = "String")]
     pub(crate) id: ResourceId,
     #[serde(serialize_with = "text")]
+    #[schemars(with = "String")]
     owner: RoleId,
     #[serde(serialize_with = "text_if", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
     policy: Option<ResourceId>,
     permissions: Vec<PermissionDocument>,
     annotations: Vec<AnnotationDocument>,
@@ -57,29 +62,35 @@ pub struct ResourceDocument {
     layers: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     restricted_to: Option<Vec<String>>,
-    /// Those of the caller; see [`ResourceDocument::add_details`].
+    /// The caller's privileges, with `details=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     privileges: Option<Vec<&'static str>>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Permission")]
 struct PermissionDocument {
     privilege: String,
     #[serde(serialize_with = "text")]
+    #[schemars(with = "String")]
     role: RoleId,
     #[serde(serialize_with = "text_if", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
     policy: Option<ResourceId>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Annotation")]
 struct AnnotationDocument {
     name: String,
     value: String,
     #[serde(serialize_with = "text_if", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
     policy: Option<ResourceId>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "SecretVersion")]
 struct SecretDocument {
     version: u32,
     expires_at: Option<String>,
@@ -87,13 +98,14 @@ struct SecretDocument {
     created_at: Option<String>,
 }
 
-/// One host factory token. The token itself is omitted unless it was added with
-/// [`ResourceDocument::show_tokens`].
-#[derive(Serialize)]
+/// One host factory token. Only callers who may create or revoke tokens see the token itself.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "ListedToken")]
 struct TokenDocument {
     expiration: String,
     cidr: Vec<String>,
     #[serde(serialize_with = "secret_text", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
     token: Option<Secret>,
     /// Only for tokens with a limited number of uses.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -115,18 +127,22 @@ fn policy_text<S: Serializer>(
     serializer.serialize_str(&version.policy_text)
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "PolicyVersion")]
 struct PolicyVersionDocument {
     version: u32,
     created_at: String,
     #[serde(serialize_with = "policy_text")]
+    #[schemars(with = "String")]
     policy_text: Arc<PolicyVersion>,
     policy_sha256: String,
     finished_at: String,
     client_ip: String,
     #[serde(serialize_with = "text")]
+    #[schemars(with = "String")]
     id: ResourceId,
     #[serde(serialize_with = "text")]
+    #[schemars(with = "String")]
     role: RoleId,
 }
 
@@ -224,15 +240,19 @@ fn restricted_to(state: &State, id: &ResourceId) -> Vec<String> {
 }
 
 /// One membership row.
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Membership")]
 pub struct MembershipDocument {
     admin_option: bool,
     ownership: bool,
     #[serde(serialize_with = "text")]
+    #[schemars(with = "String")]
     role: RoleId,
     #[serde(serialize_with = "text")]
+    #[schemars(with = "String")]
     member: RoleId,
     #[serde(serialize_with = "text_if", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
     policy: Option<ResourceId>,
 }
 
@@ -249,12 +269,15 @@ impl From<(MembershipKey, Membership)> for MembershipDocument {
 }
 
 /// One role with its members.
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Role")]
 pub struct RoleDocument {
     created_at: String,
     #[serde(serialize_with = "text")]
+    #[schemars(with = "String")]
     id: RoleId,
     #[serde(serialize_with = "text_if", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
     policy: Option<ResourceId>,
     members: Vec<MembershipDocument>,
 }

@@ -45,6 +45,7 @@ impl UnreadFields {
         self.names().insert(BODY.to_owned());
     }
 
+    /// Records that the handler has read a field.
     pub fn mark_read(&self, name: &str) {
         self.names().remove(name);
     }

@@ -64,11 +64,13 @@ impl From<io::Error> for OutboundError {
 /// A byte stream, direct or through a proxy.
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
+/// A connection, with or without TLS.
 pub type BoxedStream = Box<dyn ByteStream>;
 
 /// A parsed URL without credentials. It is HTTPS, except for signed documents.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
+    /// The host name or address.
     pub host: String,
     pub(crate) port: u16,
     pub(super) authority: String,

@@ -138,6 +138,7 @@ impl<'a> LoginPattern<'a> {
 
 /// An LDAP directory and how to search it.
 pub struct LdapClient {
+    /// The servers, in the order in which they are tried.
     pub servers: Vec<LdapServer>,
     /// The DN below which users are.
     pub base_dn: String,
@@ -180,14 +181,30 @@ const SEVERAL_ENTRIES: &str = "the directory has several entries for it";
 /// A query to a directory.
 pub enum DirectoryQuery<'a> {
     /// Checks the password of a login.
-    CheckPassword { login: &'a str, password: &'a str },
+    CheckPassword {
+        /// The login.
+        login: &'a str,
+        /// Its password.
+        password: &'a str,
+    },
     /// Only searches for a login. Also done for unknown users, so that response times do not reveal
     /// them and nobody's entry gets locked.
-    FindLogin { login: &'a str },
+    FindLogin {
+        /// The login.
+        login: &'a str,
+    },
     /// Searches for the entry of a user by the name in policy.
-    FindUser { name: &'a str },
+    FindUser {
+        /// The name of the user.
+        name: &'a str,
+    },
     /// Finds the groups of a user below a DN.
-    FindGroups { name: &'a str, base: &'a str },
+    FindGroups {
+        /// The name of the user.
+        name: &'a str,
+        /// The DN below which to search.
+        base: &'a str,
+    },
 }
 
 impl LdapConnection {

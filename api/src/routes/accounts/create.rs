@@ -8,8 +8,8 @@ use conclave_api_core::credentials::error::CredentialError;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::Cipher;
 use conclave_api_core::request::context::RequestContext;
-use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
-use conclave_api_core::wire::json;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::authn::Account;
 use conclave_domain::command::Actor;
 use conclave_domain::digest::sha256;
 use conclave_domain::id::{AccountName, RoleId};
@@ -81,13 +81,8 @@ fn initial_api_key(
 
 /// The account's name and key, zeroized after sending.
 fn response(text: &str, key: &str) -> ApiResponse {
-    let mut body = Zeroizing::new(Vec::with_capacity(512 + text.len() * 6));
-    body.extend_from_slice(b"{\"id\":");
-    json::write(&mut body, &text);
-    body.extend_from_slice(b",\"api_key\":");
-    json::write(&mut body, &key);
-    body.push(b'}');
-    ApiResponse::json_bytes(into_wiped_bytes(body)).status(StatusCode::CREATED)
+    ApiResponse::secret_json(&Account { id: text.to_owned(), api_key: key.to_owned().into() })
+        .status(StatusCode::CREATED)
 }
 
 /// Parses an account name, with Conjur's error texts.

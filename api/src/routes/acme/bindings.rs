@@ -6,9 +6,10 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::Secret;
 use conclave_api_core::request::authorize::require_privilege;
 use conclave_api_core::request::context::RequestContext;
-use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::base64;
 use conclave_api_core::wire::time::whole_seconds;
-use conclave_api_core::wire::{base64, json};
+use conclave_api_types::certificates;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::duration;
 use conclave_domain::id::{Id, ResourceKind, RoleId};
@@ -20,7 +21,6 @@ use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderValue};
-use serde_json::json;
 
 use super::signed::{fill_random_argument, random_id};
 
@@ -84,13 +84,12 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         Timestamp(call.now.0 + i64::try_from(life.as_millis()).unwrap_or(i64::MAX / 2));
     let binding = AcmeBinding { host, key: sealed, uses_left: count, expires_at };
     submit(call, AcmeCommand::AddBinding { id: id.clone(), binding }).await?;
-    let document = json!({
-        "kid": id.id,
-        "hmac_key": base64::encode_url(&*key),
-        "expires": whole_seconds(expires_at),
-    });
-    let bytes = into_wiped_bytes(json::to_zeroizing_vec(&document));
-    Ok(ApiResponse::json_bytes(bytes)
+    let document = certificates::AcmeBinding {
+        kid: id.id,
+        hmac_key: base64::encode_url(&*key).into(),
+        expires: whole_seconds(expires_at),
+    };
+    Ok(ApiResponse::secret_json(&document)
         .status(StatusCode::CREATED)
         .header(CACHE_CONTROL, HeaderValue::from_static("no-store")))
 }

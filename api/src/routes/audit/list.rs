@@ -3,6 +3,8 @@
 //!
 //! Needs `read` on the account's webservice `conjur/audit`, since records are about everybody.
 
+use std::collections::BTreeMap;
+
 use conclave_api_core::audit::StoredRecord;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize;
@@ -10,13 +12,13 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::time;
+use conclave_api_types::audit::{AuditPage, AuditRecord};
 use conclave_domain::audit::AuditHead;
 use conclave_domain::id::AccountName;
 use conclave_domain::rbac::{Permit, audit_resource};
 use conclave_storage::{StateStore, StorageError};
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
-use serde_json::{Map, Value, json};
 
 /// Number of the oldest record searched. To continue, send it as `before`.
 const SEARCHED_FROM_HEADER: HeaderName = HeaderName::from_static("x-conclave-audit-from");
@@ -62,9 +64,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let is_complete = from <= head.first;
     if call.query.is_true("paged") {
         let next = (!is_complete).then_some(from);
-        return Ok(ApiResponse::json(
-            &json!({ "records": records, "next": next, "searched_back_to": from_time }),
-        ));
+        return Ok(ApiResponse::json(&AuditPage { next, records, searched_back_to: from_time }));
     }
     if records.is_empty() && is_complete {
         return Err(ApiError::Empty(StatusCode::NOT_FOUND));
@@ -74,7 +74,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 
 /// The result of a search, with number and time of the last record searched.
 struct Found {
-    records: Vec<Value>,
+    records: Vec<AuditRecord>,
     from: u64,
     from_time: String,
 }
@@ -234,25 +234,33 @@ impl Search {
         is_about && is(self.facility, record.priority / 8) && is(self.severity, record.priority % 8)
     }
 
-    fn matches_fields(&self, document: &Value) -> bool {
+    fn matches_fields(&self, record: &AuditRecord) -> bool {
         self.fields.iter().all(|(name, expected)| {
             let value = match name.split_once('/') {
-                Some((element, parameter)) => &document["sdata"][element][parameter],
-                None => &document[name],
+                Some((element, parameter)) => {
+                    record.sdata.get(element).and_then(|element| element.get(parameter))
+                }
+                None => match name.as_str() {
+                    "appname" => Some(&record.appname),
+                    "message" => Some(&record.message),
+                    "msgid" => Some(&record.msgid),
+                    "procid" => Some(&record.procid),
+                    "timestamp" => Some(&record.timestamp),
+                    _ => None,
+                },
             };
-            value.as_str() == Some(expected)
+            value == Some(expected)
         })
     }
 }
 
 /// A record in Conjur's format, with its position in the chain.
-fn document(record: &StoredRecord, node: u64, sequence: u64, number: u64) -> Value {
-    let mut sdata = Map::new();
+fn document(record: &StoredRecord, node: u64, sequence: u64, number: u64) -> AuditRecord {
+    let mut sdata = BTreeMap::new();
     let mut element = |name: &str, pairs: &[(&str, Option<&str>)]| {
         let pairs = pairs.iter().filter_map(|(name, value)| Some((*name, (*value)?)));
-        let pairs: Map<String, Value> =
-            pairs.map(|(name, value)| (name.to_owned(), value.into())).collect();
-        sdata.insert(format!("{name}{ELEMENT_SUFFIX}"), pairs.into());
+        let pairs = pairs.map(|(name, value)| (name.to_owned(), value.into())).collect();
+        sdata.insert(format!("{name}{ELEMENT_SUFFIX}"), pairs);
     };
     let subject: Vec<_> =
         record.subject.iter().map(|(name, value)| (name.as_str(), Some(value.as_str()))).collect();
@@ -276,14 +284,14 @@ fn document(record: &StoredRecord, node: u64, sequence: u64, number: u64) -> Val
     let position: Vec<_> =
         position.iter().map(|(name, text)| (*name, Some(text.as_str()))).collect();
     element("meta", &position);
-    json!({
-        "facility": record.priority / 8,
-        "severity": record.priority % 8,
-        "timestamp": record.at,
-        "appname": "conjur",
-        "procid": record.request_id,
-        "msgid": record.msgid,
-        "sdata": sdata,
-        "message": record.message,
-    })
+    AuditRecord {
+        facility: record.priority / 8,
+        severity: record.priority % 8,
+        timestamp: record.at.clone(),
+        appname: "conjur".to_owned(),
+        procid: record.request_id.clone(),
+        msgid: record.msgid.clone(),
+        sdata,
+        message: record.message.clone(),
+    }
 }

@@ -7,13 +7,13 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_api_core::wire::time;
+use conclave_api_types::authn::KeyAge;
 use conclave_authn::{Registry, UNKNOWN_ROLE, basic_credentials};
 use conclave_domain::command::{Actor, Command, Proof};
 use conclave_domain::id::{Id, RoleId};
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::records::Digest;
 use conclave_domain::state::State;
-use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::password::INSUFFICIENT_CREDENTIALS;
@@ -65,7 +65,7 @@ pub(crate) async fn show(
         Ok(view.state.credential(&entitled.target).map(|credential| credential.rotated_at))
     })?;
     let timestamp = rotated_at.map_or_else(String::new, time::whole_seconds);
-    Ok(ApiResponse::json(&json!({"role": entitled.target.to_string(), "timestamp": timestamp})))
+    Ok(ApiResponse::json(&KeyAge { role: entitled.target.to_string(), timestamp }))
 }
 
 /// Adds the audit event before any check, with what is known by then.

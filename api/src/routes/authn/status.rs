@@ -10,13 +10,13 @@ use conclave_api_core::request::authorize::require_privilege;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::secret_form_value;
+use conclave_api_types::authn::Status;
 use conclave_authn::{
     Attempt, Authenticator, LoginDryRun, Registry, StatusError, TOKEN_BYTES_MAX, UNKNOWN_ROLE,
 };
 use conclave_domain::id::{Id, ResourceId, ResourceKind};
 use conclave_domain::rbac;
 use http::StatusCode;
-use serde_json::json;
 
 use super::authn_event;
 
@@ -29,7 +29,7 @@ pub(crate) async fn show(
 ) -> Result<ApiResponse, ApiError> {
     let (authenticator, webservice) = find_authenticator(call, logins)?;
     authenticator.status(call, &webservice).await.map_err(status_refusal)?;
-    Ok(ApiResponse::json(&json!({"status": "ok"})))
+    Ok(ApiResponse::json(&Status { error: None, status: "ok".to_owned() }))
 }
 
 pub(crate) async fn try_token(

@@ -8,6 +8,7 @@ use conclave_api_core::pki::chain::Chain;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::whole_seconds;
+use conclave_api_types::certificates::{Authorities, Authority, ChainCertificate, Generation};
 use conclave_domain::ca_policy::review;
 use conclave_domain::ca_policy::trust::{declared_cas, deletion_time};
 use conclave_domain::digest::hex;
@@ -17,7 +18,6 @@ use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_x509::Certificate;
-use serde_json::{Value, json};
 
 pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (account, now, user) = (call.account()?.clone(), call.now, call.user());
@@ -28,27 +28,27 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         format!("{user} listed the CAs of {account}"),
         format!("{user} failed to list the CAs of {account}"),
     );
-    let cas: Vec<Value> = call.with_view(|view, caller| {
+    let cas = call.with_view(|view, caller| {
         let state = view.state;
         let with_keys = state.service_cas().cas_in(&account).map(|(id, _)| id.clone());
         let all: BTreeSet<CaId> = with_keys.chain(declared_cas(state, &account)).collect();
         let visible = all.iter().filter(|id| is_visible(state, caller.as_subject(), id));
         Ok(visible.map(|id| document(state, caller.as_subject(), id, now)).collect())
     })?;
-    Ok(ApiResponse::json(&json!({ "cas": cas })))
+    Ok(ApiResponse::json(&Authorities { cas }))
 }
 
-fn document(state: &State, subject: Subject<'_>, id: &CaId, now: Timestamp) -> Value {
+fn document(state: &State, subject: Subject<'_>, id: &CaId, now: Timestamp) -> Authority {
     let failure = state.service_cas().ca(id).and_then(|ca| ca.failure.as_ref());
     let mistakes = review::mistakes_of_ca(state, id).into_iter();
     let visible = mistakes.filter(|(webservice, _)| rbac::is_visible(state, subject, webservice));
-    json!({
-        "name": id.name,
-        "failure": failure.map(|failure| &failure.reason),
-        "warnings": visible.map(|(_, mistake)| mistake).collect::<Value>(),
-        "keys_deleted_at": deletion_time(state, id).map(whole_seconds),
-        "generations": generations(state, id, now),
-    })
+    Authority {
+        name: id.name.clone(),
+        failure: failure.map(|failure| failure.reason.clone()),
+        warnings: visible.map(|(_, mistake)| mistake).collect(),
+        keys_deleted_at: deletion_time(state, id).map(whole_seconds),
+        generations: generations(state, id, now),
+    }
 }
 
 /// Whether a role sees the CA's webservice or that of a profile. The root policy stands in for the
@@ -64,7 +64,7 @@ fn is_visible(state: &State, subject: Subject<'_>, ca: &CaId) -> bool {
     ids.any(|id| rbac::is_visible(state, subject, id))
 }
 
-fn generations(state: &State, ca: &CaId, now: Timestamp) -> Vec<Value> {
+fn generations(state: &State, ca: &CaId, now: Timestamp) -> Vec<Generation> {
     let documents = state.service_cas().generations(ca).map(|(number, generation)| {
         let status = match generation.status {
             GenerationStatus::Published => "published",
@@ -72,17 +72,17 @@ fn generations(state: &State, ca: &CaId, now: Timestamp) -> Vec<Value> {
             GenerationStatus::Retired { .. } => "retired",
         };
         let chain = Chain::new(&generation.material, now).with_root;
-        let chain: Vec<Value> = chain.iter().rev().map(describe).collect();
-        json!({ "generation": number, "status": status, "chain": chain })
+        let chain = chain.iter().rev().map(describe).collect();
+        Generation { chain, generation: number, status: status.to_owned() }
     });
     documents.collect()
 }
 
-fn describe(certificate: &Certificate) -> Value {
-    json!({
-        "subject": certificate.subject.to_string(),
-        "fingerprint": hex(&certificate.fingerprint()),
-        "not_before": whole_seconds(certificate.not_before),
-        "not_after": whole_seconds(certificate.not_after),
-    })
+fn describe(certificate: &Certificate) -> ChainCertificate {
+    ChainCertificate {
+        subject: certificate.subject.to_string(),
+        fingerprint: hex(&certificate.fingerprint()),
+        not_before: whole_seconds(certificate.not_before),
+        not_after: whole_seconds(certificate.not_after),
+    }
 }

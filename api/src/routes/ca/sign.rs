@@ -5,6 +5,7 @@ use conclave_api_core::pki::port::{IssueOrder, KeySource, Lifetime};
 use conclave_api_core::pki::rules::{self, Refusal};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::certificates::Certificate;
 use conclave_domain::ca_policy::profile::{KeyType, conjur_names};
 use conclave_domain::ca_policy::reserved::is_reserved;
 use conclave_domain::duration;
@@ -15,7 +16,6 @@ use conclave_domain::rbac::is_allowed;
 use conclave_x509::{Csr, CsrError};
 use http::StatusCode;
 use http::header::{ACCEPT, HeaderValue};
-use serde_json::json;
 
 use super::ca_in_path;
 
@@ -105,7 +105,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         let content_type = Some(HeaderValue::from_static(PEM));
         ApiResponse { content_type, ..ApiResponse::text(certificate) }
     } else {
-        ApiResponse::json(&json!({ "certificate": certificate }))
+        ApiResponse::json(&Certificate { certificate })
     };
     Ok(response.status(StatusCode::CREATED))
 }

@@ -8,12 +8,12 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::time::parse_iso8601;
+use conclave_api_types::certificates::{CertificateEntry, Certificates};
 use conclave_domain::ca_policy::profile::CertificateUsage;
 use conclave_domain::duration;
 use conclave_domain::pki::records::Serial;
 use conclave_domain::time::Timestamp;
 use conclave_x509::Certificate;
-use serde_json::{Value, json};
 
 use super::update_fetches;
 use crate::routes::vault::revoke::parse_serial;
@@ -77,7 +77,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             format!("{}-{}", last.record.not_after.0, digits(last.id.serial))
         });
         let declared = declared_by(state, &account);
-        let mut rows: Vec<Value> = Vec::new();
+        let mut rows = Vec::new();
         // Those that wait for their first certificate come first: somebody has to do something.
         let is_plain = filter.after.is_none()
             && filter.ca.is_none()
@@ -85,10 +85,11 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             && filter.host.is_none();
         if is_plain {
             for (policy, declaration) in waiting(state, &account, subject) {
-                let mut row = json!({ "state": "Issuing", "serial_number": null });
+                let mut row =
+                    CertificateEntry { state: "Issuing".to_owned(), ..CertificateEntry::default() };
                 let known = declaration.cloned().unwrap_or_default();
                 add_declaration(&mut row, state, policy, &known, fetches, subject, now);
-                if row["state"].as_str().is_some_and(|state| filter.has_state(state)) {
+                if filter.has_state(&row.state) {
                     rows.push(row);
                 }
             }
@@ -100,11 +101,11 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
                 let der = view.certificate_der(&entry.id);
                 let der =
                     der.map_err(|fault| ApiError::Internal(format!("a certificate: {fault}")))?;
-                row["usage"] = der.and_then(|der| usage(&der)).into();
+                row.usage = Some(der.and_then(|der| usage(&der)).map(str::to_owned));
             }
             rows.push(row);
         }
-        Ok(json!({ "certificates": rows, "next": next }))
+        Ok(Certificates { certificates: rows, next })
     })?;
     Ok(ApiResponse::json(&document))
 }

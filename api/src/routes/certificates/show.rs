@@ -6,11 +6,12 @@ use conclave_api_core::pki::inventory::{Entry, Sight, declared_by, document};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::services::Services;
+use conclave_api_types::certificates::FollowerProgress;
 use conclave_domain::id::AccountName;
 use conclave_domain::pki::records::CertificateId;
 use conclave_domain::records::MemberRole;
 use conclave_domain::state::State;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::update_fetches;
 use crate::routes::vault::revoke::parse_serial;
@@ -56,7 +57,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let entry = Entry { id: id.clone(), record };
         let declared = declared_by(state, &account).get(&id).copied();
         let mut row = document(state, &entry, declared, &fetches, caller.as_subject(), now);
-        row["certificate"] = der.map(|der| conclave_x509::pem::encode("CERTIFICATE", &der)).into();
+        row.certificate = Some(der.map(|der| conclave_x509::pem::encode("CERTIFICATE", &der)));
         let written = declared.and_then(|(_, one)| Some(one.current.as_ref()?.written.0));
         let members = state.cluster_members().values();
         let followers = members.filter(|member| member.role == MemberRole::Follower);
@@ -66,9 +67,9 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     if let Some(written) = written {
         let asked = followers.iter().map(|name| has_applied(&services, name, written));
         let asked = futures::future::join_all(asked).await;
-        let known = followers.iter().zip(asked);
-        row["followers"] =
-            known.map(|(name, has_it)| json!({ "name": name, "has_version": has_it })).collect();
+        let known = followers.into_iter().zip(asked);
+        row.followers =
+            Some(known.map(|(name, has_version)| FollowerProgress { has_version, name }).collect());
     }
     Ok(ApiResponse::json(&row))
 }

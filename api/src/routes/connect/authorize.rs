@@ -5,6 +5,7 @@ use conclave_api_core::pki::mesh_settings::find_name;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::pki::records::CertificateId;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -16,18 +17,20 @@ use crate::routes::vault::revoke::parse_serial;
 
 const BODY_BYTES_MAX: usize = 16 << 10;
 
-#[derive(Deserialize, Default)]
+#[derive(Deserialize, Default, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
-struct AuthorizeRequest {
+#[schemars(rename = "ConnectAuthorizeRequest")]
+pub(crate) struct AuthorizeRequest {
     target: String,
     #[serde(rename = "ClientCertURI")]
     client_cert_uri: String,
     client_cert_serial: String,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
-struct Decision {
+#[schemars(rename = "ConnectDecision")]
+pub(crate) struct Decision {
     authorized: bool,
     reason: String,
 }

@@ -7,6 +7,7 @@ use conclave_api_core::pki::port::ConfigurationOrder;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use http::StatusCode;
+use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -19,9 +20,10 @@ const BODY_BYTES_MAX: usize = 256 << 10;
 /// The name of the right in errors.
 const OPERATOR_WRITE: &str = "operator:write";
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
-struct ConfigurationDocument {
+#[schemars(rename = "ConnectConfiguration")]
+pub(crate) struct ConfigurationDocument {
     provider: String,
     config: Map<String, Value>,
     state: Value,

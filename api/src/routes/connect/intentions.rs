@@ -7,8 +7,9 @@ use conclave_domain::command::{Actor, Command};
 use conclave_domain::pki::command::{CaCommand, IntentionChange};
 use conclave_domain::pki::records::IntentionId;
 use http::{Method, StatusCode};
+use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::json;
+use serde::Serialize;
 
 use super::blocking::{document, with_index};
 use super::caller::{add_event, bad_request, connect, plain, require};
@@ -21,9 +22,10 @@ const NAME_BYTES_MAX: usize = 255;
 const READ: &str = "intention:read";
 const WRITE: &str = "intention:write";
 
-#[derive(Deserialize, Default)]
+#[derive(Deserialize, Default, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
-struct IntentionRequest {
+#[schemars(rename = "ConnectIntentionRequest")]
+pub(crate) struct IntentionRequest {
     action: String,
     description: String,
 }
@@ -146,5 +148,13 @@ pub(crate) async fn check(call: &mut RequestContext) -> Result<ApiResponse, ApiE
         Ok(found.map(|(_, found)| found.allowed))
     })?;
     let allowed = allowed.unwrap_or(settings.allows_by_default);
-    Ok(document(call, &json!({"Allowed": allowed})))
+    Ok(document(call, &Allowed { allowed }))
+}
+
+/// Whether one service may call another.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+#[schemars(rename = "ConnectAllowed")]
+pub(crate) struct Allowed {
+    allowed: bool,
 }

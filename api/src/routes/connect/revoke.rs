@@ -7,6 +7,7 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::pki::records::{CaId, CertificateId, GenerationId};
 use http::StatusCode;
 use http::header::HeaderValue;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::caller::{add_event, bad_request, connect, plain};
@@ -14,9 +15,10 @@ use crate::routes::vault::revoke::parse_serial;
 
 const BODY_BYTES_MAX: usize = 4 << 10;
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
-struct RevokeRequest {
+#[schemars(rename = "ConnectRevokeRequest")]
+pub(crate) struct RevokeRequest {
     serial_number: String,
     #[serde(default)]
     reason: u8,

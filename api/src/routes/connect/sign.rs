@@ -10,6 +10,7 @@ use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::ca_policy::reserved::is_reserved;
 use conclave_domain::pki::names::SubjectName;
 use http::StatusCode;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::blocking::{document, with_index};
@@ -19,15 +20,17 @@ use crate::connect::{csr, spiffe};
 
 const BODY_BYTES_MAX: usize = 32 << 10;
 
-#[derive(Deserialize)]
-struct SignRequest {
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "ConnectSignRequest")]
+pub(crate) struct SignRequest {
     #[serde(rename = "CSR", alias = "csr")]
     csr: String,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
-struct SignedDocument {
+#[schemars(rename = "ConnectSigned")]
+pub(crate) struct SignedDocument {
     serial_number: String,
     #[serde(rename = "CertPEM")]
     certificate_pem: String,

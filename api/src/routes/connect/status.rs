@@ -8,15 +8,17 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::pki::records::{GenerationId, GenerationStatus};
 use conclave_domain::time::Timestamp;
+use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::blocking::document;
 use super::caller::{add_event, connect, failed, require};
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
-struct StatusDocument {
+#[schemars(rename = "ConnectStatus")]
+pub(crate) struct StatusDocument {
     provider: String,
     trust_domain: String,
     /// Why no certificate can be issued; `null` if they can.
@@ -27,16 +29,18 @@ struct StatusDocument {
     warnings: Vec<String>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
-struct FailureDocument {
+#[schemars(rename = "ConnectFailure")]
+pub(crate) struct FailureDocument {
     reason: String,
     since: String,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
-struct GenerationDocument {
+#[schemars(rename = "ConnectGeneration")]
+pub(crate) struct GenerationDocument {
     number: u32,
     status: &'static str,
     signs_since: String,
@@ -46,9 +50,10 @@ struct GenerationDocument {
     certificates: usize,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
-struct ServiceDocument {
+#[schemars(rename = "ConnectService")]
+pub(crate) struct ServiceDocument {
     service: String,
     serial_number: String,
     generation: u32,

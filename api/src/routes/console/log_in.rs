@@ -10,6 +10,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::base64;
 use conclave_api_core::wire::query::Query;
+use conclave_api_types::console::ConsoleRedirect;
 use conclave_authn::oidc::code_flow::OidcCodeConfig;
 use conclave_authn::{Attempt, Registry, explain_directory_error};
 use conclave_domain::id::{ResourceId, RoleId};
@@ -154,10 +155,10 @@ async fn send_to_provider(
     let flow = &logins.oidc_code_flow;
     let found = flow.provider_login(&webservice, &config, &cipher, call.now).await?;
     let found = found.ok_or_else(away)?;
-    let kept = json!({ "way": way, "nonce": found["nonce"], "code_verifier": found["code_verifier"],
-        "state": found["state"] });
+    let kept = json!({ "way": way, "nonce": found.nonce, "code_verifier": found.code_verifier,
+        "state": found.state });
     let cookie = signed(&cipher, PROVIDER_COOKIE, &kept);
-    let mut response = ApiResponse::json(&json!({ "url": found["redirect_uri"] }));
+    let mut response = ApiResponse::json(&ConsoleRedirect { url: found.redirect_uri });
     let cookie = set_cookie(&cipher, PROVIDER_COOKIE, &cookie, PROVIDER_SECONDS);
     response.headers.extend(cookie.map(|cookie| (SET_COOKIE, cookie)));
     Ok(response)

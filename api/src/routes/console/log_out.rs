@@ -7,13 +7,13 @@ use conclave_api_core::console::session::{Session, set_cookie};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::console::ConsoleLogOut;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
 use conclave_domain::id::RoleId;
 use conclave_domain::pki::acme::command::AcmeCommand;
 use conclave_domain::pki::command::CaCommand;
 use http::header::SET_COOKIE;
-use serde_json::json;
 use tokio::time::Instant;
 
 use super::session::require_page;
@@ -37,8 +37,7 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
             ..AuditEvent::default()
         });
     }
-    let mut response =
-        ApiResponse::json(&json!({ "is_recorded": reason.is_none(), "reason": reason }));
+    let mut response = ApiResponse::json(&ConsoleLogOut { is_recorded: reason.is_none(), reason });
     let removed = set_cookie(&cipher, Session::COOKIE, "", 0);
     response.headers.extend(removed.map(|cookie| (SET_COOKIE, cookie)));
     Ok(response)

@@ -8,12 +8,12 @@ use conclave_api_core::request::authorize::require_cluster_read;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::console::{ConsoleLoginMethods, ConsoleSession, LoginMethod, VisiblePages};
 use conclave_authn::Registry;
 use conclave_authn::oidc::code_flow::OidcCodeConfig;
 use conclave_domain::id::{AccountName, ResourceId, ResourceKind};
 use conclave_domain::rbac;
 use conclave_domain::state::State;
-use serde_json::{Value, json};
 
 /// Refuses requests of other sites.
 pub(super) fn require_page(call: &RequestContext) -> Result<(), ApiError> {
@@ -46,20 +46,32 @@ pub(super) fn ways(
 }
 
 /// The ways as the page shows them.
-fn way_documents(call: &mut RequestContext, account: &AccountName, ways: &[String]) -> Vec<Value> {
+fn way_documents(
+    call: &mut RequestContext,
+    account: &AccountName,
+    ways: &[String],
+) -> Vec<LoginMethod> {
+    let method = |kind: &str, service: Option<&str>| LoginMethod {
+        name: None,
+        service: service.map(str::to_owned),
+        r#type: kind.to_owned(),
+    };
     let mut documents = Vec::new();
     for way in ways {
         let (authenticator, service) = way.split_once('/').unwrap_or((way, ""));
         documents.push(match authenticator {
-            PASSWORD => json!({ "type": "password" }),
+            PASSWORD => method("password", None),
             OIDC => {
                 let webservice = conclave_api_core::console::ways::webservice(account, way);
                 let config = webservice.and_then(|one| OidcCodeConfig::read(call, &one).ok());
                 // Services that only accept ID tokens are no way in for people.
                 let Some(config) = config else { continue };
-                json!({ "type": "oidc", "service": service, "name": config.name() })
+                LoginMethod {
+                    name: Some(config.name().map(str::to_owned)),
+                    ..method("oidc", Some(service))
+                }
             }
-            _ => json!({ "type": "ldap", "service": service }),
+            _ => method("ldap", Some(service)),
         });
     }
     documents
@@ -70,7 +82,7 @@ pub(super) async fn document(
     call: &mut RequestContext,
     logins: &Registry,
     session: &Session,
-) -> Result<Value, ApiError> {
+) -> Result<ConsoleSession, ApiError> {
     let verdict = logins.verifier.verify(call, &Credential::Session(session.clone())).await;
     let (caller, _) = verdict.map_err(|denied| {
         call.audit_reason = Some(denied.reason);
@@ -80,22 +92,22 @@ pub(super) async fn document(
     let cluster_accounts = call.services.settings().cluster_accounts.clone();
     let sees =
         call.with_unauthenticated_view(|view| Ok(sight(view.state, &caller, &cluster_accounts)))?;
-    Ok(json!({
-        "account": caller.account.as_str(),
-        "login": caller.role.to_login(),
-        "role": session.role,
-        "way": session.way,
-        "ends_in": session.seconds_left(call.now),
-        "ways": way_documents(call, &caller.account, &ways),
-        "sees": sees,
-        "takes_writes": call.services.check_takes_writes().is_ok(),
-        "leader_url": call.services.proposer.status().leader_url,
-    }))
+    Ok(ConsoleSession {
+        account: caller.account.to_string(),
+        login: caller.role.to_login(),
+        role: session.role.clone(),
+        way: session.way.clone(),
+        ends_in: session.seconds_left(call.now),
+        ways: way_documents(call, &caller.account, &ways),
+        sees,
+        takes_writes: call.services.check_takes_writes().is_ok(),
+        leader_url: call.services.proposer.status().leader_url,
+    })
 }
 
 /// Which pages have something for a caller, so that the console offers no others. Their routes check for
 /// themselves.
-fn sight(state: &State, caller: &VerifiedToken, cluster_accounts: &[AccountName]) -> Value {
+fn sight(state: &State, caller: &VerifiedToken, cluster_accounts: &[AccountName]) -> VisiblePages {
     let (subject, account) = (caller.as_subject(), &caller.account);
     let services = state.resources_with_prefix(account, "conjur/").map(|(id, _)| id);
     let services: Vec<&str> = services
@@ -105,14 +117,14 @@ fn sight(state: &State, caller: &VerifiedToken, cluster_accounts: &[AccountName]
     let may_declare = rbac::is_allowed(state, subject, "create", &rbac::root_policy(account));
     let sees = |is_wanted: fn(&str) -> bool| may_declare || services.iter().copied().any(is_wanted);
     let cluster = require_cluster_read(state, subject, cluster_accounts).is_ok();
-    json!({
-        "audit": rbac::is_allowed(state, subject, "read", &rbac::audit_resource(account)),
-        "cluster": cluster,
-        "root_policy": rbac::is_visible(state, subject, &rbac::root_policy(account)),
-        "certificates": cluster || sees(|id| id.split('/').any(|segment| segment == "ca")),
-        "authenticators": sees(|id| id.starts_with("conjur/authn-")),
-        "ldap_sync": sees(|id| id.starts_with("conjur/ldap-sync/")),
-    })
+    VisiblePages {
+        audit: rbac::is_allowed(state, subject, "read", &rbac::audit_resource(account)),
+        cluster,
+        root_policy: rbac::is_visible(state, subject, &rbac::root_policy(account)),
+        certificates: cluster || sees(|id| id.split('/').any(|segment| segment == "ca")),
+        authenticators: sees(|id| id.starts_with("conjur/authn-")),
+        ldap_sync: sees(|id| id.starts_with("conjur/ldap-sync/")),
+    }
 }
 
 pub(crate) async fn show(
@@ -132,5 +144,5 @@ pub(crate) async fn show(
     let account = account(call)?;
     let ways = ways(call, logins, &account)?;
     let ways = way_documents(call, &account, &ways);
-    Ok(ApiResponse::json(&json!({ "account": account.as_str(), "ways": ways })))
+    Ok(ApiResponse::json(&ConsoleLoginMethods { account: account.to_string(), ways }))
 }

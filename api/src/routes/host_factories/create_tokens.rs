@@ -5,10 +5,11 @@ use conclave_api_core::credentials::api_keys::{api_key_digest, new_api_key};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
-use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::secret_value::open_host_factory_token;
 use conclave_api_core::wire::query::Query;
-use conclave_api_core::wire::{json, time};
+use conclave_api_core::wire::time;
+use conclave_api_types::authn::HostFactoryToken;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
 use conclave_domain::id::{Id, IdError, ResourceId, ResourceKind};
@@ -17,7 +18,6 @@ use conclave_domain::records::NewApiKey;
 use conclave_domain::time::Timestamp;
 use conclave_policy::parse_range;
 use ipnet::IpNet;
-use zeroize::Zeroizing;
 
 use super::seal_token;
 
@@ -148,31 +148,17 @@ impl CreateTokensRequest {
     }
 }
 
-/// `[{"expiration":…,"cidr":[…],"token":…}, …]`, zeroized after sending; with `uses_left` if the
-/// number of uses is limited.
+/// The new tokens, wiped after sending.
 fn response<'a>(
     request: &CreateTokensRequest,
     tokens: impl Iterator<Item = &'a str>,
 ) -> ApiResponse {
     let cidr: Vec<String> = request.cidr.iter().map(ToString::to_string).collect();
-    let each = 160 + cidr.iter().map(|range| range.len() + 4).sum::<usize>();
-    // Allocated in full size, since growing would leave copies of tokens behind.
-    let mut body = Zeroizing::new(Vec::with_capacity(each * request.count + 16));
-    body.push(b'[');
-    for (at, token) in tokens.enumerate() {
-        body.extend_from_slice(if at > 0 { b",{" } else { b"{" });
-        body.extend_from_slice(b"\"expiration\":");
-        json::write(&mut body, &time::whole_seconds(request.expires_at));
-        body.extend_from_slice(b",\"cidr\":");
-        json::write(&mut body, &cidr);
-        body.extend_from_slice(b",\"token\":");
-        json::write(&mut body, &token);
-        if let Some(uses) = request.uses {
-            body.extend_from_slice(b",\"uses_left\":");
-            json::write(&mut body, &uses);
-        }
-        body.push(b'}');
-    }
-    body.push(b']');
-    ApiResponse::json_bytes(into_wiped_bytes(body))
+    let tokens = tokens.map(|token| HostFactoryToken {
+        expiration: time::whole_seconds(request.expires_at),
+        cidr: cidr.clone(),
+        token: token.to_owned().into(),
+        uses_left: request.uses,
+    });
+    ApiResponse::secret_json(&tokens.collect::<Vec<_>>())
 }

@@ -3,9 +3,9 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::issuers::Issuers;
 use conclave_domain::rbac;
 use conclave_domain::records::IssuerKey;
-use serde_json::json;
 
 use super::{FORBIDDEN, add_audit_event, bad_request, document, find_issuer, issuer_policy};
 
@@ -25,13 +25,13 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         found.map(|(key, one)| document(&cipher, key, one)).collect::<Result<Vec<_>, _>>()
     })?;
     match sort.as_deref() {
-        None | Some("id") => {}
-        Some(field @ ("account" | "type" | "max_ttl" | "created_at" | "modified_at")) => {
-            found.sort_by_cached_key(|one| {
-                (one[field].as_u64(), one[field].as_str().map(str::to_owned))
-            });
-        }
+        // All issuers are of one account, and already sorted by name.
+        None | Some("id" | "account") => {}
+        Some("type") => found.sort_by(|one, other| one.r#type.cmp(&other.r#type)),
+        Some("max_ttl") => found.sort_by_key(|one| one.max_ttl),
+        Some("created_at") => found.sort_by(|one, other| one.created_at.cmp(&other.created_at)),
+        Some("modified_at") => found.sort_by(|one, other| one.modified_at.cmp(&other.modified_at)),
         Some(field) => return Err(bad_request(format!("invalid sort parameter: {field}"))),
     }
-    Ok(ApiResponse::json(&json!({"issuers": found})))
+    Ok(ApiResponse::json(&Issuers { issuers: found }))
 }

@@ -16,13 +16,14 @@ use conclave_api_core::ports::{Cipher, Secret};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::json::{SecretJson, to_zeroizing_vec};
 use conclave_api_core::wire::time;
+use conclave_api_types::issuers;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind};
 use conclave_domain::issuer::ISSUERS_POLICY;
 use conclave_domain::records::{Issuer, IssuerKey};
 use conclave_domain::state::State;
 use conclave_policy::dynamic;
 use http::StatusCode;
-use serde_json::{Value, json};
+use serde_json::Value;
 use zeroize::Zeroize;
 
 /// Replaces secrets in responses.
@@ -43,7 +44,11 @@ fn seal_credentials(
 }
 
 /// An issuer's document, with its secret masked.
-fn document(cipher: &Cipher, key: &IssuerKey, issuer: &Issuer) -> Result<Value, ApiError> {
+fn document(
+    cipher: &Cipher,
+    key: &IssuerKey,
+    issuer: &Issuer,
+) -> Result<issuers::Issuer, ApiError> {
     #[expect(clippy::disallowed_methods, reason = "the secret is masked below")]
     let opened = cipher
         .open_labelled(&issuer_label(key), &issuer.data)
@@ -53,15 +58,15 @@ fn document(cipher: &Cipher, key: &IssuerKey, issuer: &Issuer) -> Result<Value, 
         secret.zeroize();
         secret.push_str(MASK);
     }
-    Ok(json!({
-        "id": key.issuer,
-        "account": key.account.as_str(),
-        "max_ttl": issuer.max_ttl,
-        "type": issuer.kind,
-        "data": data.0,
-        "created_at": time::with_offset(issuer.created_at),
-        "modified_at": time::with_offset(issuer.modified_at),
-    }))
+    Ok(issuers::Issuer {
+        id: key.issuer.clone(),
+        account: key.account.to_string(),
+        max_ttl: issuer.max_ttl,
+        r#type: issuer.kind.clone(),
+        data: data.0.take(),
+        created_at: time::with_offset(issuer.created_at),
+        modified_at: time::with_offset(issuer.modified_at),
+    })
 }
 
 /// A policy below [`ISSUERS_POLICY`], or that policy itself.

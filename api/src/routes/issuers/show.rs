@@ -3,8 +3,8 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::issuers::MaxTtl;
 use conclave_domain::rbac;
-use serde_json::json;
 
 use super::{add_audit_event, document, find_issuer, issuer_key_in_path, issuer_policy, not_found};
 
@@ -23,16 +23,15 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     add_audit_event(call, operation, &key, "fetched", "fetch");
     let own = issuer_policy(&key.account, Some(&key.issuer))?;
     let cipher = call.services.cipher()?;
-    let found = call.with_view(|view, caller| {
+    call.with_view(|view, caller| {
         // Same response for an issuer that is missing and one that the caller may not read.
         let may = rbac::is_allowed(view.state, caller.as_subject(), "read", &own);
         let issuer =
             find_issuer(view.state, &key).filter(|_| may).ok_or_else(|| not_found(&key))?;
         if minimal {
-            Ok(json!({"max_ttl": issuer.max_ttl}))
+            Ok(ApiResponse::json(&MaxTtl { max_ttl: issuer.max_ttl }))
         } else {
-            document(&cipher, &key, issuer)
+            Ok(ApiResponse::json(&document(&cipher, &key, issuer)?))
         }
-    })?;
-    Ok(ApiResponse::json(&found))
+    })
 }

@@ -12,8 +12,8 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::{Cipher, View};
 use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
-use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
-use conclave_api_core::wire::json;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::policies::{CreatedRole, PolicyLoaded};
 use conclave_domain::budget::Budget;
 use conclave_domain::command::{Actor, Command, LoadMode};
 use conclave_domain::digest::{hex, sha256};
@@ -25,7 +25,6 @@ use conclave_policy::{IgnoredChange, LoadRequest, PolicyError, PolicyErrorCode};
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use zeroize::Zeroizing;
 
 use super::dry_run;
 use crate::policy_load::audit_events;
@@ -305,40 +304,20 @@ fn check_load_permission(
     Ok(())
 }
 
-/// `{"created_roles":{…},"version":N[,"warnings":[…]]}`, zeroized after sending. A browser
-/// gets no API keys.
+/// The response to a load, wiped after sending. A browser gets no API keys.
 fn response(
     call: &RequestContext,
     keys: &[FreshKey],
     version: u32,
     warnings: &[String],
 ) -> ApiResponse {
-    let size: usize =
-        keys.iter().map(|(role, key)| key.len() + role.identifier().len() * 12 + 1024).sum();
-    let mut body = Zeroizing::new(Vec::with_capacity(size + 256));
-    body.extend_from_slice(b"{\"created_roles\":{");
-    for (at, (role, key)) in keys.iter().enumerate() {
-        if at > 0 {
-            body.push(b',');
-        }
-        let id = role.to_string();
-        json::write(&mut body, &id);
-        body.extend_from_slice(b":{\"id\":");
-        json::write(&mut body, &id);
-        if !call.is_from_console() {
-            body.extend_from_slice(b",\"api_key\":");
-            json::write(&mut body, &key.as_str());
-        }
-        body.push(b'}');
-    }
-    body.extend_from_slice(b"},\"version\":");
-    json::write(&mut body, &version);
-    if !warnings.is_empty() {
-        body.extend_from_slice(b",\"warnings\":");
-        json::write(&mut body, &warnings);
-    }
-    body.push(b'}');
-    ApiResponse::json_bytes(into_wiped_bytes(body)).status(StatusCode::CREATED)
+    let roles = keys.iter().map(|(role, key)| CreatedRole {
+        id: role.to_string(),
+        api_key: (!call.is_from_console()).then(|| key.as_str().to_owned().into()),
+    });
+    let loaded =
+        PolicyLoaded { created_roles: roles.collect(), version, warnings: warnings.to_vec() };
+    ApiResponse::secret_json(&loaded).status(StatusCode::CREATED)
 }
 
 /// The error response of a load for an invalid policy.

@@ -11,12 +11,12 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::{documents, json};
+use conclave_api_types::resources::{BranchCount, BranchCounts, Count};
 use conclave_domain::budget::Budget;
 use conclave_domain::id::{Id, IdError, ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
-use serde_json::json;
 
 use super::stem::stem;
 use super::words::{Words, distinct_words};
@@ -144,7 +144,7 @@ impl Page {
     }
 
     fn empty(&self) -> Vec<u8> {
-        if self.count { json::to_vec(&json!({"count": 0})) } else { b"[]".to_vec() }
+        if self.count { json::to_vec(&Count { count: 0 }) } else { b"[]".to_vec() }
     }
 
     fn write<'a>(
@@ -155,7 +155,7 @@ impl Page {
     ) -> Result<Vec<u8>, ApiError> {
         let found = found.skip(self.offset).take(self.limit.unwrap_or(usize::MAX));
         if self.count {
-            return Ok(json::to_vec(&json!({"count": found.count()})));
+            return Ok(json::to_vec(&Count { count: found.count() }));
         }
         let mut body = Vec::new();
         write_array(
@@ -178,9 +178,9 @@ fn count_by_branch<'a>(found: impl Iterator<Item = &'a ResourceId>, prefix: &str
         }
     }
     let listed = branches.iter().take(BRANCHES_MAX);
-    let listed: Vec<_> =
-        listed.map(|(name, count)| json!({"name": name, "count": count})).collect();
-    json::to_vec(&json!({"count": count, "branch_count": branches.len(), "branches": listed}))
+    let listed =
+        listed.map(|(name, count)| BranchCount { count: *count, name: (*name).to_owned() });
+    json::to_vec(&BranchCounts { branch_count: branches.len(), branches: listed.collect(), count })
 }
 
 /// The given role, and every role that it holds.

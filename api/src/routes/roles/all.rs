@@ -5,8 +5,8 @@ use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::documents;
+use conclave_api_types::resources::Count;
 use conclave_domain::rbac;
-use serde_json::json;
 
 use super::{add_audit_event, role_filter};
 
@@ -21,7 +21,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         roles.retain(|role| filter.contains(role));
     }
     Ok(if call.query.has("count") {
-        ApiResponse::json(&json!({"count": roles.len()}))
+        ApiResponse::json(&Count { count: roles.len() })
     } else {
         ApiResponse::json(&documents::ids(&roles))
     })

@@ -8,10 +8,10 @@ use conclave_api_core::request::authorize;
 use conclave_api_core::request::budget::write_array;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::resources::Edge;
 use conclave_domain::id::RoleId;
 use conclave_domain::rbac;
 use conclave_domain::state::State;
-use serde_json::json;
 
 use super::add_audit_event;
 
@@ -22,9 +22,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let edges = edges(view.state, &role).into_iter();
         let shown = edges
             .filter(|(parent, _)| rbac::is_visible(view.state, caller.as_subject(), parent))
-            .map(
-                |(parent, child)| json!({"parent": parent.to_string(), "child": child.to_string()}),
-            );
+            .map(|(parent, child)| Edge { parent: parent.to_string(), child: child.to_string() });
         let mut body = Vec::new();
         write_array(&mut body, shown, budget)?;
         Ok(body)

@@ -5,9 +5,9 @@ use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::documents::{self, MembershipDocument};
+use conclave_api_types::resources::Count;
 use conclave_domain::id::ResourceKind;
 use conclave_domain::records::{Membership, MembershipKey};
-use serde_json::json;
 
 use super::add_audit_event;
 
@@ -37,7 +37,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     });
     let rows = rows.into_iter().skip(offset.unwrap_or(0)).take(limit);
     if call.query.has("count") {
-        return Ok(ApiResponse::json(&json!({"count": rows.count()})));
+        return Ok(ApiResponse::json(&Count { count: rows.count() }));
     }
     Ok(ApiResponse::json(&rows.map(MembershipDocument::from).collect::<Vec<_>>()))
 }

@@ -6,7 +6,7 @@ use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::documents::MembershipDocument;
-use serde_json::json;
+use conclave_api_types::resources::Count;
 
 use super::{add_audit_event, role_filter};
 
@@ -22,7 +22,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         rows.clear();
     }
     Ok(if call.query.has("count") {
-        ApiResponse::json(&json!({"count": rows.len()}))
+        ApiResponse::json(&Count { count: rows.len() })
     } else {
         ApiResponse::json(&rows.into_iter().map(MembershipDocument::from).collect::<Vec<_>>())
     })

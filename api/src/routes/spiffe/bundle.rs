@@ -7,6 +7,7 @@ use conclave_api_core::pki::token_key_id;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::base64;
+use conclave_api_types::certificates::TrustBundle;
 use conclave_domain::ca_policy::profile::REFRESH_HINT;
 use conclave_domain::ca_policy::trust::{root_of, trusted_roots};
 use conclave_x509::PublicKeyParts;
@@ -44,7 +45,9 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let found = call.with_unauthenticated_view(|view| {
         let cas = view.state.service_cas();
         let record = cas.ca(&ca).ok_or(ApiError::NOT_FOUND)?;
-        let root = root_of(view.state, &ca).and_then(|root| cas.ca(&root)).map_or(0, |root| root.generations_modified.0);
+        let root = root_of(view.state, &ca)
+            .and_then(|root| cas.ca(&root))
+            .map_or(0, |root| root.generations_modified.0);
         let sequence = record.generations_modified.0.max(root);
         let mut keys: Vec<Value> =
             trusted_roots(view.state, &ca, now).iter().filter_map(|root| of_root(root)).collect();
@@ -57,7 +60,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             shown
         }));
         let hint = ca_settings(view.state, &ca).map_or(REFRESH_HINT, |one| one.refresh_hint);
-        Ok(json!({ "keys": keys, "spiffe_sequence": sequence, "spiffe_refresh_hint": hint.as_secs() }))
+        Ok(TrustBundle { keys, spiffe_sequence: sequence, spiffe_refresh_hint: hint.as_secs() })
     })?;
     let mut response = ApiResponse::json(&found);
     response.content_type = Some(HeaderValue::from_static("application/json"));

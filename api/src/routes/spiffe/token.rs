@@ -9,6 +9,7 @@ use conclave_api_core::pki::rules::{self, Refusal};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::whole_seconds;
+use conclave_api_types::certificates::WorkloadToken;
 use conclave_domain::ca_policy::profile::OWN_NAMES;
 use conclave_domain::duration;
 use conclave_domain::pki::records::CaId;
@@ -63,11 +64,11 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let expires = issued + i64::try_from(life).unwrap_or(i64::MAX);
     let claims = json!({ "sub": id, "aud": audience, "iat": issued, "exp": expires });
     let token = call.certificate_issuer()?.sign_token(TokenOrder { ca, claims }).await?;
-    let document = json!({
-        "spiffe_id": id,
-        "svid": token,
-        "expires": whole_seconds(Timestamp(expires * 1000)),
-    });
-    let response = ApiResponse::json(&document);
+    let document = WorkloadToken {
+        spiffe_id: id,
+        svid: token.into(),
+        expires: whole_seconds(Timestamp(expires * 1000)),
+    };
+    let response = ApiResponse::secret_json(&document);
     Ok(response.header(CACHE_CONTROL, HeaderValue::from_static("no-store")))
 }

@@ -7,9 +7,9 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::View;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::authn::Authenticators;
 use conclave_authn::Registry;
 use conclave_domain::id::ResourceKind;
-use serde_json::json;
 
 pub(crate) async fn list(
     call: &mut RequestContext,
@@ -18,11 +18,8 @@ pub(crate) async fn list(
     let (configured, enabled) = call.with_unauthenticated_view(|view| {
         Ok((configured_authenticators(view), authenticators.enabled(view.state)))
     })?;
-    Ok(ApiResponse::json(&json!({
-        "installed": authenticators.installed(),
-        "configured": configured,
-        "enabled": enabled,
-    })))
+    let installed = authenticators.installed().into_iter().map(str::to_owned).collect();
+    Ok(ApiResponse::json(&Authenticators { configured, enabled, installed }))
 }
 
 /// `authn`, and every webservice `conjur/authn-x[/service]` of any account.

@@ -14,6 +14,7 @@ use conclave_api_core::health::{DRAINING, HealthReport, confirm_leadership};
 use conclave_api_core::ports::{HealthError, RaftRole};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::status::{Leadership, Liveness, Readiness};
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use serde_json::json;
@@ -67,7 +68,7 @@ pub(crate) async fn remote(call: &mut RequestContext) -> Result<ApiResponse, Api
 }
 
 pub(crate) async fn live(_call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    Ok(ApiResponse::json(&json!({"alive": true})))
+    Ok(ApiResponse::json(&Liveness { alive: true }))
 }
 
 /// A draining node still serves connected clients. Some load balancers, such as HAProxy with
@@ -78,14 +79,19 @@ pub(crate) async fn ready(call: &mut RequestContext) -> Result<ApiResponse, ApiE
         Some(DRAINING) => StatusCode::NOT_FOUND,
         obstacle => ready_status(obstacle.is_none()),
     };
-    Ok(ApiResponse::json(&json!({"ready": obstacle.is_none(), "reason": obstacle})).status(status))
+    Ok(ApiResponse::json(&Readiness {
+        ready: obstacle.is_none(),
+        reason: obstacle.map(str::to_owned),
+    })
+    .status(status))
 }
 
 pub(crate) async fn leader(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let may_serve = HealthReport::of(&call.services).not_ready_reason().is_none();
     let leads = may_serve && confirm_leadership(&call.services).await;
     let term = call.services.proposer.status().term;
-    Ok(ApiResponse::json(&json!({"leader": leads, "term": term})).status(ready_status(leads)))
+    Ok(ApiResponse::json(&Leadership { leader: leads, term: Some(term) })
+        .status(ready_status(leads)))
 }
 
 const fn ready_status(yes: bool) -> StatusCode {

@@ -4,9 +4,9 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::status::Version;
 use http::StatusCode;
 use http::header::{ACCEPT, ALLOW, HeaderValue};
-use serde_json::json;
 
 /// The version of Conjur's API that this server implements.
 const API_VERSION: &str = "5.3.1";
@@ -14,7 +14,7 @@ const API_VERSION: &str = "5.3.1";
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let version = &call.services.settings().version;
     if prefers_json(call.header(ACCEPT.as_str()).unwrap_or_default()) {
-        return Ok(ApiResponse::json(&json!({"version": version})));
+        return Ok(ApiResponse::json(&Version { version: version.clone() }));
     }
     let page = format!(
         "<!DOCTYPE html>\n<html lang=\"en\">\n<head><meta charset=\"utf-8\"><title>Conclave Status\

@@ -4,10 +4,9 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time;
-use conclave_domain::id::Id;
+use conclave_api_types::authn::WhoAmI;
 use conclave_domain::time::Timestamp;
 use http::header::USER_AGENT;
-use serde_json::json;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let user = call.user();
@@ -19,16 +18,13 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         format!("{user} failed to check its identity using whoami"),
     );
     let caller = call.with_view(|_, caller| Ok(caller.clone()))?;
-    let mut answer = json!({
-        "client_ip": call.client_ip.to_string(),
-        "user_agent": call.header(USER_AGENT.as_str()),
-        "account": caller.account.to_string(),
-        "username": caller.subject,
-        "token_issued_at": time::with_offset(Timestamp(caller.issued_at.saturating_mul(1000))),
-    });
-    if !caller.groups.is_empty() {
-        let groups: Vec<&str> = caller.groups.iter().map(Id::identifier).collect();
-        answer["groups"] = json!(groups);
-    }
+    let answer = WhoAmI {
+        client_ip: call.client_ip.to_string(),
+        user_agent: call.header(USER_AGENT.as_str()).map(str::to_owned),
+        account: caller.account.to_string(),
+        username: caller.subject.clone(),
+        token_issued_at: time::with_offset(Timestamp(caller.issued_at.saturating_mul(1000))),
+        groups: caller.groups.iter().map(|group| group.identifier().to_owned()).collect(),
+    };
     Ok(ApiResponse::json(&answer))
 }

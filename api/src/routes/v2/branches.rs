@@ -12,6 +12,7 @@ use conclave_domain::rbac::{self, Subject, root_policy};
 use conclave_domain::records::Annotation;
 use conclave_domain::state::State;
 use http::StatusCode;
+use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
@@ -31,8 +32,9 @@ const OWNERS: &[ResourceKind] =
     &[ResourceKind::User, ResourceKind::Host, ResourceKind::Group, ResourceKind::Policy];
 
 /// One branch.
-#[derive(Serialize)]
-struct Branch {
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Branch")]
+pub(crate) struct Branch {
     name: String,
     #[serde(rename = "branch")]
     parent: String,
@@ -40,8 +42,9 @@ struct Branch {
     annotations: BTreeMap<String, String>,
 }
 
-#[derive(Serialize)]
-struct Owner {
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Owner")]
+pub(crate) struct Owner {
     kind: &'static str,
     id: String,
 }

@@ -3,12 +3,12 @@
 use conclave_api_core::error::{ApiError, record_missing};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::v2::Member;
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac::{self, root_policy};
 use conclave_domain::records::MembershipKey;
 use http::StatusCode;
-use serde_json::json;
 
 use super::branches::branch_not_found;
 use super::{
@@ -64,7 +64,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         Ok(PlannedChange::new("create", &branch, vec![added]))
     })
     .await?;
-    Ok(response(call, StatusCode::CREATED, &json!({"kind": kind, "id": named})))
+    Ok(response(call, StatusCode::CREATED, &Member { id: named.to_owned(), kind: kind.to_owned() }))
 }
 
 pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {

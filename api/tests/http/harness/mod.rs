@@ -236,7 +236,7 @@ impl TestServer {
         let (path, query) = (uri.path(), uri.query().unwrap_or_default());
         let media = reply.headers.get("content-type").map(|value| value.to_str().unwrap());
         let problem = openapi::undocumented_response(method, path, query, reply.status, media);
-        assert_eq!(problem, None, "{method} {uri}: fix the response or api/src/openapi.rs");
+        assert_eq!(problem, None, "{method} {uri}: fix the response or api/src/openapi/");
         reply
     }
 

@@ -41,7 +41,7 @@ static STATE: LazyLock<State> = LazyLock::new(|| {
 fn seeds() -> Vec<Vec<u8>> {
     let own = include_str!("../../seeds/policies.txt");
     let mut seeds: Vec<Vec<u8>> = own.split("\n====\n").map(Into::into).collect();
-    let scenarios = concat!(env!("CARGO_MANIFEST_DIR"), "/../../storage/domain/tests/policy");
+    let scenarios = concat!(env!("CARGO_MANIFEST_DIR"), "/../../storage/policy/tests/policy");
     let entries = fs::read_dir(scenarios).expect("the directory of scenarios");
     let mut files: Vec<_> = entries.map(|entry| entry.expect("a readable entry").path()).collect();
     files.sort();

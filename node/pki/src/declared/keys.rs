@@ -195,7 +195,7 @@ async fn ensure_root(node: &Node, root: &CaId) -> Result<(), CaError> {
 }
 
 /// Lets a published root sign.
-pub async fn activate_root(node: &Node, root: &CaId, number: u32) -> Result<(), CaError> {
+pub(crate) async fn activate_root(node: &Node, root: &CaId, number: u32) -> Result<(), CaError> {
     configure(node, root, config(BY_CLUSTER, "{}", String::new()), Some(number)).await
 }
 

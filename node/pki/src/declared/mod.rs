@@ -3,8 +3,8 @@
 //! certificates that policies declare, and [`tokens`] signs JWT-SVIDs.
 
 pub(crate) mod declarations;
-pub mod keys;
+pub(crate) mod keys;
 pub(super) mod material;
 pub(super) mod outside;
 pub(crate) mod spec;
-pub mod tokens;
+pub(crate) mod tokens;

@@ -31,7 +31,7 @@ const TOKEN_LIFE_MAX: Duration = Duration::from_hours(1);
 
 /// What is due for the keys of a CA.
 #[derive(Debug, PartialEq, Eq)]
-pub enum KeyStep {
+pub(crate) enum KeyStep {
     /// The key with this number.
     Add(u32),
     Remove(JwtKeyId),
@@ -44,7 +44,7 @@ fn signing_key<'a>(state: &'a State, ca: &CaId, now: Timestamp) -> Option<(u32, 
 }
 
 /// The next step, for CAs whose profiles have SPIFFE ids.
-pub fn next_step(state: &State, ca: &CaId, now: Timestamp) -> Option<KeyStep> {
+pub(crate) fn next_step(state: &State, ca: &CaId, now: Timestamp) -> Option<KeyStep> {
     let keys: Vec<_> = state.service_cas().jwt_keys(ca).collect();
     let Some((number, newest)) = keys.last() else {
         return has_workloads(state, ca).then_some(KeyStep::Add(1));
@@ -82,7 +82,7 @@ pub(crate) async fn add_key(
 }
 
 /// Signs a token.
-pub fn sign(node: &Node, order: &TokenOrder, now: Timestamp) -> Result<String, CaError> {
+pub(crate) fn sign(node: &Node, order: &TokenOrder, now: Timestamp) -> Result<String, CaError> {
     let found = node.state().read(|view| {
         signing_key(view.state, &order.ca, now).map(|(number, key)| (number, key.clone()))
     });

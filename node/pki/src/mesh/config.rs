@@ -12,7 +12,7 @@ use crate::cluster::cipher_of;
 use crate::error::failed;
 
 /// The configuration and the active generation.
-pub struct MeshConfig {
+pub(crate) struct MeshConfig {
     pub(super) id: GenerationId,
     pub(super) ca: ServiceCa,
     pub(super) generation: CaGeneration,

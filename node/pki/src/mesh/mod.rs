@@ -1,8 +1,8 @@
 //! The CA of the service mesh. [`settings`] are those of Consul's API, [`config`] reads the stored ones, and
 //! [`change`] replaces them. The key is in the state ([`root`]) or in a Vault ([`vault`]).
 
-pub mod change;
-pub mod config;
+pub(crate) mod change;
+pub(crate) mod config;
 mod rate_limit;
 mod root;
 pub mod settings;

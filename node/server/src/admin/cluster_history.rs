@@ -76,6 +76,7 @@ impl ClusterHistory {
         }
     }
 
+    /// Appends an election.
     pub fn add_election(&mut self, election: Election) {
         if self.elections.len() == ELECTIONS_MAX {
             self.elections.pop_front();

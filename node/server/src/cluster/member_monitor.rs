@@ -51,6 +51,7 @@ impl MemberMonitor {
         healthy_since.is_some_and(|since| since.elapsed() >= STABILIZATION_TIME)
     }
 
+    /// Forgets all reports, when this node stops leading.
     pub fn clear(&self) {
         self.lock().clear();
     }

@@ -91,6 +91,7 @@ impl ClusterMonitor {
         self.lock().1.clone()
     }
 
+    /// The members, as this node last heard of them.
     pub fn members(&self) -> ClusterMembers {
         self.lock().0.clone()
     }
@@ -107,6 +108,7 @@ impl ClusterMonitor {
         hasher.finish()
     }
 
+    /// Adds an election to the history.
     pub fn record_election(&self, election: Election) {
         self.lock().1.add_election(election);
     }

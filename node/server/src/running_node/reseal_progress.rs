@@ -10,6 +10,7 @@ use crate::admin::protocol::ResealStatus;
 #[derive(Debug, Default)]
 pub struct ResealProgress(Mutex<ResealState>);
 
+/// The counters of a resealing run.
 #[derive(Debug, Default)]
 pub struct ResealState {
     /// All values are sealed with this or a newer generation; 0 if unknown.
@@ -34,10 +35,12 @@ impl ResealProgress {
         }
     }
 
+    /// Locks the counters.
     pub fn lock(&self) -> MutexGuard<'_, ResealState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Resets the counters for a new run.
     pub fn start(&self) {
         let mut progress = self.lock();
         *progress = ResealState { through: progress.through, runs: true, ..ResealState::default() };

@@ -97,6 +97,7 @@ impl Rotations {
         free
     }
 
+    /// Records the result of a rotation, and schedules a retry if it failed.
     pub fn finish(&self, resource: &ResourceId, failed: Option<&RotationError>, now: Timestamp) {
         let mut states = self.lock();
         let one = states.entry(resource.clone()).or_default();

@@ -19,13 +19,12 @@ mod settings;
 mod slot;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quinn::{Connection, VarInt};
+use quinn::Connection;
 
 use super::identity::{Identity, UnverifiedIdentity};
 use super::interface::{PathStats, PeerServer, Pipe, Transport};
@@ -51,25 +50,6 @@ impl Quic {
     /// [`QuicError`].
     pub fn bind(settings: QuicSettings, tls: &Tls, identity: Identity) -> Result<Self, QuicError> {
         Ok(Self(QuicEndpoint::bind(settings, tls, identity)?))
-    }
-
-    /// The bound address, with the actual port if 0 was configured.
-    ///
-    /// # Errors
-    /// The system's error.
-    pub fn local_address(&self) -> std::io::Result<SocketAddr> {
-        self.0.endpoint.local_addr()
-    }
-
-    /// Closes all connections to and from other nodes; they are reopened when needed. After
-    /// certificates were revoked this ends the connections that were authenticated with them.
-    pub fn close_connections(&self) {
-        for (_, slot) in self.0.outgoing().drain() {
-            slot.close(code::SHUTDOWN, b"reconnect");
-        }
-        for (_, (_, connection)) in self.0.incoming().drain() {
-            connection.close(VarInt::from_u32(code::SHUTDOWN), b"reconnect");
-        }
     }
 }
 

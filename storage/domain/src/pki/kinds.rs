@@ -44,6 +44,7 @@ pub enum KeyType {
 }
 
 impl KeyType {
+    /// Parses the name of a kind.
     pub fn parse(text: &str) -> Option<Self> {
         Some(match text {
             "ec-p256" => Self::EcP256,

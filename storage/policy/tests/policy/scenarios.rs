@@ -16,7 +16,7 @@
 //!
 //! Escapes in texts: `\t` is a tab, `\e` is nothing (to end a line with spaces), `\-` at the start
 //! of a line is nothing. After an intended change, update the files and review the diff:
-//! `BLESS=1 cargo test -p conclave-domain --test policy_loads`.
+//! `BLESS=1 cargo test -p conclave-policy --test policy_loads`.
 
 use std::fmt::Write as _;
 use std::fs;

@@ -1,0 +1,42 @@
+//! Who has a privilege on a resource, and why.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A page of the roles that have a privilege on a resource.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Access {
+    /// The number of roles on all pages.
+    pub count: usize,
+    /// The privilege.
+    pub privilege: String,
+    /// The roles, sorted by ID.
+    pub roles: Vec<RoleAccess>,
+}
+
+/// Why a role has the privilege.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RoleAccess {
+    /// A shortest chain of grants, from the role to the resource.
+    pub chain: Vec<GrantStep>,
+    /// Whether other grants also give the privilege.
+    pub has_other_chains: bool,
+    /// Whether the chain ends early because the caller may not see the rest.
+    pub is_partly_hidden: bool,
+    /// Whether the chain ends early because it is too long.
+    #[serde(default)]
+    pub is_truncated: bool,
+    /// The ID of the role.
+    pub role: String,
+}
+
+/// One grant in a chain.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct GrantStep {
+    /// The kind of grant, such as `member` or `permit`.
+    pub grant: String,
+    /// The ID of the role or resource that it leads to.
+    pub of: String,
+    /// The policy that declares it.
+    pub policy: Option<String>,
+}

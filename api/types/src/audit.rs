@@ -1,0 +1,38 @@
+//! Records of the audit trail.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Audit records, and how far the search went.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct AuditPage {
+    /// The value of `before` that continues the search, or null if it is complete.
+    pub next: Option<u64>,
+    /// The records, newest first.
+    pub records: Vec<AuditRecord>,
+    /// The time of the oldest record that was examined.
+    pub searched_back_to: String,
+}
+
+/// An audit record, with the fields of RFC 5424.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct AuditRecord {
+    /// Always `conjur`.
+    pub appname: String,
+    /// The syslog facility.
+    pub facility: u8,
+    /// The message for people.
+    pub message: String,
+    /// The kind of record, such as `fetch`.
+    pub msgid: String,
+    /// The ID of the request.
+    pub procid: String,
+    /// The structured data, by element and parameter.
+    pub sdata: BTreeMap<String, BTreeMap<String, String>>,
+    /// The syslog severity.
+    pub severity: u8,
+    /// The time of the event.
+    pub timestamp: String,
+}

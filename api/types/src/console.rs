@@ -1,0 +1,94 @@
+//! Sessions of the web console, and the changes that its pages wait for.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::field::Omitted;
+
+/// What has changed since a cursor.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Changes {
+    /// The value of `after` for the next request.
+    pub cursor: String,
+    /// Any of `audit`, `certificates`, `cluster` and `policy`.
+    pub topics: Vec<String>,
+}
+
+/// How to log in, for a browser without a session.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ConsoleLoginMethods {
+    /// The account.
+    pub account: String,
+    /// The available methods.
+    pub ways: Vec<LoginMethod>,
+}
+
+/// The result of logging out.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ConsoleLogOut {
+    /// Whether copies of the session's cookie are invalid too.
+    pub is_recorded: bool,
+    /// Why they are not.
+    pub reason: Option<String>,
+}
+
+/// Where a login continues.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ConsoleRedirect {
+    /// The URL of the OpenID provider.
+    pub url: String,
+}
+
+/// A session.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ConsoleSession {
+    /// The account.
+    pub account: String,
+    /// Seconds until the session expires.
+    pub ends_in: i64,
+    /// The URL of the leader.
+    pub leader_url: Option<String>,
+    /// The login of the user.
+    pub login: String,
+    /// The ID of the user.
+    pub role: String,
+    /// The pages that have something to show.
+    pub sees: VisiblePages,
+    /// Whether this node accepts writes.
+    pub takes_writes: bool,
+    /// How the user has logged in.
+    pub way: String,
+    /// The available login methods.
+    pub ways: Vec<LoginMethod>,
+}
+
+/// A way to log in.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct LoginMethod {
+    /// The name of an OpenID provider.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Omitted<String>,
+    /// The service ID of the authenticator.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
+    /// `password`, `ldap` or `oidc`.
+    pub r#type: String,
+}
+
+/// The pages of the console that have something to show to a user.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "one flag for each page")]
+pub struct VisiblePages {
+    /// The audit trail.
+    pub audit: bool,
+    /// Authenticators.
+    pub authenticators: bool,
+    /// Certificates.
+    pub certificates: bool,
+    /// The cluster.
+    pub cluster: bool,
+    /// LDAP Sync.
+    pub ldap_sync: bool,
+    /// The root policy.
+    pub root_policy: bool,
+}

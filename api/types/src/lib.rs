@@ -1,0 +1,20 @@
+//! The JSON bodies of the HTTP API as plain data. The server writes these types, the client reads them, and the OpenAPI
+//! document derives its schemas from them. This crate must not know about the state or about HTTP, so a body that
+//! borrows from the state is defined next to the code that builds it.
+//!
+//! The name of a type is the name of its schema, and its comments are the descriptions there. Fields are written in the
+//! order of their declaration. A new field needs `#[serde(default)]`, so that the client can read older servers.
+
+pub mod access;
+pub mod audit;
+pub mod authn;
+pub mod certificates;
+pub mod console;
+pub mod field;
+pub mod issuers;
+pub mod ldap_sync;
+pub mod policies;
+pub mod resources;
+pub mod status;
+pub mod v2;
+pub mod vault;

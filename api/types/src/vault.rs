@@ -1,0 +1,11 @@
+//! Bodies of Vault's API.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// An error in Vault's format.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct VaultErrors {
+    /// What is wrong.
+    pub errors: Vec<String>,
+}
