@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+// With dozens of threads, jemalloc holds much less unused memory than mimalloc.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

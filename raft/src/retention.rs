@@ -2,6 +2,9 @@
 //! number of entries; this module also does after a number of bytes, because a few thousand large
 //! policies would otherwise fill the disk. After a snapshot the log is purged, except for the last
 //! entries before it, which members need to catch up after a short outage.
+//!
+//! A snapshot flushes the state and hashes its new files. Each node uses a different interval, because one
+//! busy voter delays no write, but a busy majority does.
 
 use std::sync::Weak;
 use std::time::Duration;

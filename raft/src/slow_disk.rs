@@ -1,4 +1,9 @@
 //! Keeps a disk that falls behind or hangs from holding up more than it must.
+//!
+//! While flushes are behind, new entries are throttled before they reach the engine. RocksDB would otherwise
+//! block the write, and with it heartbeats or readers. A leader whose sync hangs still sends heartbeats, which
+//! prevent an election, so it transfers leadership. It does so only if the others have committed later entries
+//! meanwhile: if all disks are slow, another leader would be no better.
 
 use std::sync::Weak;
 use std::sync::atomic::Ordering;

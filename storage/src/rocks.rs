@@ -6,6 +6,9 @@
 //!
 //! Background errors are never resumed: the first failed write stops the engine and the node, and the
 //! next start verifies the data.
+//!
+//! Compactions give each table its own files. The history and the audit chain grow only at their end, so their
+//! files are then rarely rewritten.
 
 use std::hash::{BuildHasher, RandomState};
 use std::ops::{ControlFlow, Range};

@@ -1,5 +1,8 @@
 //! The console's files, embedded in the program. They lie below a path with the digest of all, so that
 //! browsers may keep them for good.
+//!
+//! The console is a client of the public routes, so it needs no permissions or audit records of its own. It has no
+//! build step, so that `cargo` alone builds the binary.
 
 use std::sync::OnceLock;
 

@@ -1,5 +1,8 @@
 //! Encrypts and decrypts the values of resources and other secrets of an unsealed node, and computes
 //! their fingerprints.
+//!
+//! Two encryptions of a value always differ, so the log compares a new value with the old one by a keyed
+//! fingerprint.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,6 @@
 //! The history: the events of each log entry, in the state database. Secret values are not in it.
+//!
+//! Otherwise the history would keep values longer than the state, which has only their last twenty versions.
 
 use conclave_domain::command::{Actor, Envelope};
 use conclave_domain::event::{self, Event};

@@ -1,4 +1,7 @@
 //! Client of the Kubernetes API: finds the cluster and its credentials, and checks pods.
+//!
+//! The crate `kube` is not used because it opens its own connections, which would bypass the restrictions of
+//! `conclave_outbound`. Only a dozen fields are needed.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,5 +1,7 @@
 //! The health of the members, as the leader knows it. It is not replicated: a new leader starts from
 //! nothing.
+//!
+//! A report would be outdated by the time it was committed, and a new leader hears from all members within seconds.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

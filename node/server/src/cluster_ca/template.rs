@@ -1,5 +1,8 @@
 //! The contents of certificates: names, usages and validity of roots, intermediates and leaves. No
 //! keys and no clock.
+//!
+//! Nodes expect a name that is derived from the cluster's ID in each other's certificates. The names of load
+//! balancers, groups and nodes change, but that ID does not.
 
 use conclave_domain::pki::names::SubjectName;
 use conclave_domain::time::Timestamp;

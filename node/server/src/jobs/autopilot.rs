@@ -1,6 +1,8 @@
 //! What the leader does about members automatically: it asks each for its status, raises the
 //! cluster's feature level once all support the next one, and removes dead members if that is
 //! configured. Their health is in [`crate::cluster::member_monitor`].
+//!
+//! Removing a member changes what a majority is, so it is off by default.
 
 use std::sync::Arc;
 use std::time::Duration;
