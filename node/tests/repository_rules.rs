@@ -65,8 +65,8 @@ const LAYERS: [(&str, &[&str]); 14] = [
     ("server", &["api", "pki"]),
 ];
 
-fn may_use(user: &str, used: &str) -> bool {
-    let (_, direct) = LAYERS.iter().find(|(name, _)| *name == user).expect("a crate in LAYERS");
+fn may_use(owner: &str, used: &str) -> bool {
+    let (_, direct) = LAYERS.iter().find(|(name, _)| *name == owner).expect("a crate in LAYERS");
     direct.iter().any(|next| *next == used || may_use(next, used))
 }
 
@@ -77,7 +77,7 @@ fn crate_dependencies_follow_the_layers() {
         let path = format!("{}/Cargo.toml", member.as_str().expect("a directory"));
         let manifest: toml::Table = read(&path).parse().expect("a manifest is TOML");
         let package = manifest["package"]["name"].as_str().expect("a name");
-        let user = package.strip_prefix("conclave-").unwrap_or("program");
+        let owner = package.strip_prefix("conclave-").unwrap_or("program");
         for section in ["dependencies", "dev-dependencies", "build-dependencies"] {
             let names = manifest.get(section).and_then(toml::Value::as_table).into_iter();
             for name in
@@ -85,13 +85,13 @@ fn crate_dependencies_follow_the_layers() {
             {
                 let used = name.strip_prefix("conclave-").unwrap_or("program");
                 let is_for_tests = section == "dev-dependencies";
-                let is_allowed = match (user, used) {
+                let is_allowed = match (owner, used) {
                     ("chaos" | "bench" | "fuzz", _) => true,
                     // Raft does not decode commands; only its tests create real ones.
                     (_, "toolbox") | ("raft", "domain") => is_for_tests,
                     ("program", _) => true,
                     // A package may depend on itself, to enable a feature for its own tests.
-                    _ => used == user || may_use(user, used),
+                    _ => used == owner || may_use(owner, used),
                 };
                 assert!(is_allowed, "{path}: {package} may not depend on {name}");
             }

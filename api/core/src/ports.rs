@@ -8,11 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use futures::future::BoxFuture;
-use ipnet::IpNet;
-use serde_json::Value;
-use zeroize::Zeroizing;
-
 use conclave_domain::id::RoleId;
 use conclave_domain::outcome::Rejection;
 pub use conclave_domain::time::Clock;
@@ -20,6 +15,10 @@ pub use conclave_raft::{Leadership, NodeState as RaftRole};
 use conclave_raft::{NodeRole, RaftHandle};
 pub use conclave_storage::seal::{Cipher, Secret};
 pub use conclave_storage::{StateStore, StateVersion, View};
+use futures::future::BoxFuture;
+use ipnet::IpNet;
+use serde_json::Value;
+use zeroize::Zeroizing;
 
 /// A member that the leader has not heard from for this long counts as silent.
 const SILENT_AFTER: Duration = Duration::from_secs(3);

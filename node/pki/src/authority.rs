@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::port::Node;
 use conclave_api_core::pki::port::CaError;
 use conclave_common::clock::format_time;
 use conclave_domain::pki::records::{CaGeneration, CaId, GenerationId, SigningMaterial};
@@ -13,6 +12,7 @@ use conclave_x509::{Certificate, Issuer, Path, Signer};
 
 use super::cluster::open_key;
 use super::error::failed;
+use crate::port::Node;
 
 /// Most CAs whose keys are kept decrypted.
 const AUTHORITIES_MAX: usize = 1000;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::port::Node;
 use conclave_api_core::audit::{Outcome, Record, Severity, with_audit};
 use conclave_api_core::pki::port::{CaCaller, CaError};
 use conclave_domain::command::{Actor, Command};
@@ -17,6 +16,7 @@ use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use super::error::failed;
+use crate::port::Node;
 
 /// How long to wait for members to apply an entry.
 const APPLY_MAX: Duration = Duration::from_secs(3);

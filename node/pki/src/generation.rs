@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::port::Node;
 use conclave_api_core::pki::port::{CaCaller, CaError};
 use conclave_domain::ca_policy::profile::KeyType;
 use conclave_domain::pki::command::CaCommand;
@@ -18,6 +17,7 @@ use tokio::sync::Semaphore;
 use super::authority::{first_certificate, open_signer, validate_chain};
 use super::cluster::{commit, seal_key};
 use super::error::failed;
+use crate::port::Node;
 
 /// Cross-signed certificates start this much before they are made.
 const CROSS_BACKDATING: Duration = Duration::from_mins(1);

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::port::Node;
 use conclave_api_core::pki::port::{CaError, IssueOrder, KeySource, Lifetime};
 use conclave_domain::outcome::Rejection;
 use conclave_domain::pki::certificate_command::CertificateCommand;
@@ -22,6 +21,7 @@ use super::cluster::{of_declared, seal_key};
 use super::error::failed;
 use super::generation::{backdating, random};
 use super::mesh::config::MeshConfig;
+use crate::port::Node;
 
 /// The reason while a Vault signs with another intermediate CA than the cluster has activated.
 pub(super) const INTERMEDIATE_CHANGING: &str = "the intermediate CA in Vault is being replaced";

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::port::Node;
 use conclave_api_core::pki::port::CaError;
 use conclave_common::clock::format_time;
 use conclave_domain::ca_policy::profile::{CaSettings, REFRESH_HINT};
@@ -36,6 +35,7 @@ use crate::metrics::{
     CA_FAILING, CA_KEPT_CERTIFICATES, CA_SECONDS_LEFT, DECLARED_BEHIND, DECLARED_CERTIFICATES,
     DECLARED_FAILING,
 };
+use crate::port::Node;
 use crate::revocation::publish_crl;
 use crate::schedule::{self, Step};
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::port::Node;
 use conclave_api_core::pki::port::{CaCaller, CaError};
 use conclave_domain::pki::certificate_command::CertificateCommand;
 use conclave_domain::pki::command::CaCommand;
@@ -17,6 +16,7 @@ use super::authority::{first_certificate, open_signer};
 use super::cluster::{commit, of_declared};
 use super::error::{failed, is_stale};
 use super::issuing::{issuance_of, record_of};
+use crate::port::Node;
 
 /// How long a CRL is valid.
 pub(super) const CRL_LIFETIME: Duration = Duration::from_hours(7 * 24);

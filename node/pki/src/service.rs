@@ -3,7 +3,6 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::port::Node;
 use conclave_api_core::pki::port::{
     CaCaller, CaError, CertificateIssuer, ConfigurationOrder, IssueOrder, IssueResult, KeySource,
     TokenOrder,
@@ -26,6 +25,7 @@ use super::issuing::{INTERMEDIATE_CHANGING, Signed, Signing, Terms};
 use super::mesh::change::Mesh;
 use super::revocation;
 use crate::metrics::{CA_ISSUED, CA_REFUSED};
+use crate::port::Node;
 
 /// How long a request is repeated. Clients of Vault would wait an hour after an error.
 const RETRY_MAX: Duration = Duration::from_secs(20);

@@ -15,6 +15,7 @@ use conclave_domain::outcome::{Outcome, Rejection, Reply};
 use conclave_domain::records::RequestId;
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
+
 use support::{certificate, certificate_key as key, envelope, failed_renewal, id};
 
 /// A state with the index of the last command.

@@ -8,8 +8,7 @@ mod support;
 
 use conclave_domain::ca_policy::profile::{CertificateUsage, Profile};
 use conclave_domain::ca_policy::review;
-use conclave_domain::command::LoadMode;
-use conclave_domain::command::{Actor, Command, Envelope};
+use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
 use conclave_domain::effect::{Effect, Row, RowKey};
 use conclave_domain::event::Event;
 use conclave_domain::evolve::execute;
@@ -31,6 +30,7 @@ use conclave_domain::records::{
 };
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
+
 use support::service_ca::signing_material;
 use support::{account, api_key, id, signing_key};
 

@@ -23,6 +23,7 @@ use conclave_domain::event::{self, Event};
 use conclave_domain::outcome;
 use conclave_domain::pki::command::{CaCommand, CaEvent};
 use conclave_domain::records::{ResealedValue, SealedLocation};
+
 use support::{
     ACME_COMMANDS, ACME_EVENTS, CA_COMMANDS, CA_EVENTS, CERTIFICATE_COMMANDS, CERTIFICATE_EVENTS,
     COMMANDS, EVENTS, OUTCOMES, REJECTIONS, acme_command_name, acme_event_name, ca_command_name,

@@ -17,6 +17,7 @@ use conclave_domain::pki::records::{
 use conclave_domain::records::{RequestId, Sealed};
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
+
 use support::service_ca::{ca_id, signing_material};
 use support::{account, api_key, id, signing_key};
 

@@ -63,6 +63,7 @@ use conclave_domain::records::{
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_policy::{LoadRequest, PolicyRules, plan};
+
 use support::{account, api_key, envelope, id, member, signing_key};
 
 #[test]

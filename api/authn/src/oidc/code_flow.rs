@@ -3,7 +3,7 @@
 //! for an ID token.
 //!
 //! The list of providers gives each client its own nonce, verifier and state, see
-//! [`crate::login_state`]. None of them is stored, so any node can finish a login that another one
+//! [`super::login_state`]. None of them is stored, so any node can finish a login that another one
 //! began.
 
 use std::sync::Arc;

@@ -1,9 +1,8 @@
 //! URLs of outbound requests, CA certificates for them, and their errors.
 
-use std::fmt;
-use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
+use std::{fmt, io};
 
 use conclave_x509::{ReadError, file};
 use http::{StatusCode, Uri};
@@ -82,6 +81,7 @@ pub struct Target {
 
 impl Target {
     /// The same target, never reached through a proxy.
+    #[must_use]
     pub fn without_proxy(self) -> Self {
         Self { bypasses_proxy: true, ..self }
     }

@@ -70,7 +70,7 @@ pub(crate) fn parse_servers(
 
 /// The servers that annotations name, or the operator's default.
 pub fn servers_from_annotations(
-    annotations: &HashMap<String, String>,
+    annotations: &HashMap<String, String, impl std::hash::BuildHasher>,
     uri: Option<String>,
     plain_allowed: bool,
 ) -> Result<Vec<LdapServer>, &'static str> {

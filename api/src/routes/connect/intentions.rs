@@ -8,8 +8,7 @@ use conclave_domain::pki::command::{CaCommand, IntentionChange};
 use conclave_domain::pki::records::IntentionId;
 use http::{Method, StatusCode};
 use schemars::JsonSchema;
-use serde::Deserialize;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::blocking::{document, with_index};
 use super::caller::{add_event, bad_request, connect, plain, require};

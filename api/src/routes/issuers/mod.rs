@@ -28,7 +28,6 @@ use zeroize::Zeroize;
 
 /// Replaces secrets in responses.
 const MASK: &str = "*****";
-/// The policy that contains the policies of all issuers.
 
 fn seal_credentials(
     cipher: &Cipher,

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use crate::port::Node;
 use aws_lc_rs::digest::{SHA256, digest};
 use conclave_api_core::pki::port::{CaError, IssueOrder, KeySource, Lifetime};
 use conclave_domain::ca_policy::annotations::{Annotations, invalid};
@@ -29,6 +28,7 @@ use crate::cluster::{Action, cipher_of, of_declared, submit_audited};
 use crate::error::failed;
 use crate::generation::generate_key;
 use crate::issuing::{Signed, Signing, Terms, issuance_of};
+use crate::port::Node;
 
 /// The variables of a declaration, below its policy.
 const CERTIFICATE: &str = "tls.crt";

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use crate::port::Node;
 use conclave_api_core::pki::port::{CaCaller, CaError};
 use conclave_domain::ca_policy::profile::CaSettings;
 use conclave_domain::ca_policy::trust::retention_state;
@@ -21,6 +20,7 @@ use crate::authority::Authorities;
 use crate::cluster::{check_level, commit};
 use crate::error::failed;
 use crate::generation::NewGeneration;
+use crate::port::Node;
 
 /// The CAs that the policies of this node's cluster declare.
 pub(crate) struct DeclaredCas {

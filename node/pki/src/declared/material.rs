@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::port::Node;
 use conclave_api_core::pki::port::CaError;
 use conclave_domain::ca_policy::profile::KeyType;
 use conclave_domain::id::ResourceId;
@@ -25,6 +24,7 @@ use crate::cluster::{cipher_of, submit};
 use crate::error::failed;
 use crate::generation::{NewGeneration, cross_sign, generate_key, random_name};
 use crate::issuing::record_of;
+use crate::port::Node;
 
 const ROOT_LIFETIME: Duration = Duration::from_hours(24 * 365 * 20);
 /// The shortest lifetime of a CA below a root.

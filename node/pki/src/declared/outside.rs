@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::port::Node;
 use conclave_api_core::pki::port::{CaCaller, CaError};
 use conclave_domain::pki::certificate_command::CertificateCommand;
 use conclave_domain::pki::issuance::SigningRequest;
@@ -16,6 +15,7 @@ use crate::authority::validate_chain;
 use crate::cluster::{check_level, commit, of_declared, open_key, seal_key};
 use crate::error::failed;
 use crate::generation::{NewGeneration, generate_key, random_name};
+use crate::port::Node;
 
 fn pending_request(node: &Node, ca: &CaId) -> Option<SigningRequest> {
     node.state().read(|view| view.state.service_cas().signing_request(ca).cloned())

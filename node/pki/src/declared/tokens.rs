@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use crate::port::Node;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use base64::Engine as _;
@@ -21,6 +20,7 @@ use serde_json::json;
 use super::spec::has_workloads;
 use crate::cluster::{cipher_of, commit, of_declared};
 use crate::error::failed;
+use crate::port::Node;
 
 /// How long a key signs.
 const KEY_LIFE: Duration = Duration::from_hours(24 * 30);

@@ -7,7 +7,6 @@
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use crate::port::Node;
 use conclave_api_core::pki::port::{CaCaller, CaError, ConfigurationOrder};
 use conclave_domain::digest::hex;
 use conclave_domain::pki::command::CaCommand;
@@ -30,6 +29,7 @@ use crate::authority::{first_certificate, validate_chain};
 use crate::cluster::{cipher_of, commit, submit, wait_for_members};
 use crate::error::{failed, is_stale, misconfigured, refused_setting};
 use crate::generation::{NewGeneration, cannot_cross_sign, cross_sign, generate_key, random};
+use crate::port::Node;
 
 /// How long clients have to fetch a new root once all members have it.
 const FETCH_TIME: Duration = Duration::from_millis(400);

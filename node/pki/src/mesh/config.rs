@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::port::Node;
 use conclave_api_core::pki::port::CaError;
 use conclave_domain::pki::records::{CaGeneration, CaId, GenerationId, ServiceCa};
 
@@ -10,6 +9,7 @@ use super::settings::{BUILT_IN, CaSettings, RawSettings, secret, stored};
 use super::vault::VaultProvider;
 use crate::cluster::cipher_of;
 use crate::error::failed;
+use crate::port::Node;
 
 /// The configuration and the active generation.
 pub(crate) struct MeshConfig {

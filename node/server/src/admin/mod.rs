@@ -1,6 +1,6 @@
-//! The admin interface of a running node: a Unix socket in its data directory, accessible to its owner
-//! only. Request and response are one JSON line each ([`protocol`]); [`server`] handles requests that
-//! arrive on `socket`, [`client`] sends them.
+//! The admin interface of a running node: a Unix socket in its data directory, accessible only to its owner.
+//! A request and its response are one JSON line each ([`protocol`]). [`client`] sends requests, `socket` receives
+//! them, and [`crate::operations`] carries them out.
 
 pub mod client;
 pub mod cluster_history;

@@ -3,7 +3,7 @@
 //! ([`ship_audit`]) and from there to collectors ([`audit_outputs`]), and saves the addresses
 //! of voters ([`remember_addresses`]). The leader also watches the members ([`autopilot`]), updates
 //! Raft's membership ([`membership`]), deletes what has expired ([`sweep`]), rotates secrets
-//! (`rotation`), runs LDAP Sync (`ldap_sync`), maintains the CAs of services (`service_cas`), signs the audit chain ([`maintain_audit_chain`]) and
+//! (`rotation`), runs LDAP Sync (`ldap_sync`), signs the audit chain ([`maintain_audit_chain`]) and
 //! reseals old values ([`reseal`]).
 
 mod addresses;

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Without its master key, a node has neither node key nor certificate and cannot connect to
-//! others. It waits ([`wait`]), and tells clients that it is sealed.
+//! others. It waits ([`crate::startup::master_key`]), and tells clients that it is sealed.
 
 mod backup;
 mod hsm;
