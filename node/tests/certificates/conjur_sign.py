@@ -83,7 +83,7 @@ def own_ca(days, password=b"correct horse"):
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "own CA")])
     usage = x509.KeyUsage(False, False, False, False, False, True, True, False, False)
     certificate = (x509.CertificateBuilder().subject_name(name).issuer_name(name)
-                   .public_key(key.public_key()).serial_number(x509.new_serial_number())
+                   .public_key(key.public_key()).serial_number(x509.random_serial_number())
                    .not_valid_before(now - datetime.timedelta(days=1))
                    .not_valid_after(now + datetime.timedelta(days=days))
                    .add_extension(x509.BasicConstraints(True, None), True).add_extension(usage, True)

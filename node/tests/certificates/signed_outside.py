@@ -27,7 +27,7 @@ def run(*words, fails=False):
 def sign_ca(key, request=None):
     """The company's own certificate, or what it makes of a signing request."""
     now = datetime.datetime.now(datetime.timezone.utc)
-    builder = x509.CertificateBuilder().issuer_name(COMPANY).serial_number(x509.new_serial_number())
+    builder = x509.CertificateBuilder().issuer_name(COMPANY).serial_number(x509.random_serial_number())
     builder = builder.not_valid_before(now - datetime.timedelta(hours=1))
     builder = builder.not_valid_after(now + datetime.timedelta(days=400))
     subject, public = (request.subject, request.public_key()) if request else (COMPANY, key.public_key())

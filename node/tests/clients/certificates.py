@@ -21,7 +21,7 @@ def certificates(work):
     base = x509.CertificateBuilder().issuer_name(name("authority"))
     base = base.not_valid_before(now - day).not_valid_after(now + day)
     ca = base.subject_name(name("authority")).public_key(ca_key.public_key())
-    ca = ca.serial_number(x509.new_serial_number())
+    ca = ca.serial_number(x509.random_serial_number())
     ca = ca.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
     ca = ca.sign(ca_key, hashes.SHA256())
     pem = serialization.Encoding.PEM
@@ -41,7 +41,7 @@ def certificates(work):
              ExtendedKeyUsageOID.CLIENT_AUTH)):
         key = ec.generate_private_key(ec.SECP256R1())
         leaf = base.subject_name(name(subject)).public_key(key.public_key())
-        leaf = leaf.serial_number(x509.new_serial_number())
+        leaf = leaf.serial_number(x509.random_serial_number())
         names = x509.SubjectAlternativeName([other_name])
         leaf = leaf.add_extension(names, critical=False)
         leaf = leaf.add_extension(x509.ExtendedKeyUsage([usage]), critical=False)

@@ -21,7 +21,7 @@ def make_root(domain, key=None, ca=True, sign=True, uri=None, days=3650, names=(
     subject = x509.Name([*parts, x509.NameAttribute(x509.NameOID.COMMON_NAME, "Mesh root")])
     start = start or datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(days=1)
     builder = x509.CertificateBuilder().subject_name(subject).issuer_name(subject)
-    builder = builder.public_key(key.public_key()).serial_number(x509.new_serial_number())
+    builder = builder.public_key(key.public_key()).serial_number(x509.random_serial_number())
     builder = builder.not_valid_before(start).not_valid_after(start + datetime.timedelta(days=days))
     uri = f"spiffe://{domain}" if uri is None else uri
     if uri:
