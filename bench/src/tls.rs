@@ -36,7 +36,7 @@ fn tls_error(what: impl std::fmt::Display) -> BenchError {
 
 /// A signing request (PEM) for a new key, with one URI and no subject.
 pub fn signing_request(uri: &str) -> Result<String, BenchError> {
-    let key = KeyPair::generate().map_err(tls_error)?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(tls_error)?;
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.subject_alt_names = vec![SanType::URI(uri.try_into().map_err(tls_error)?)];
@@ -47,7 +47,7 @@ pub fn signing_request(uri: &str) -> Result<String, BenchError> {
 impl TlsFiles {
     /// Creates the files in `folder`.
     pub fn create(folder: &Path) -> Result<Self, BenchError> {
-        let ca_key = KeyPair::generate().map_err(tls_error)?;
+        let ca_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(tls_error)?;
         let mut ca = CertificateParams::new(Vec::new()).map_err(tls_error)?;
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         ca.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
@@ -55,7 +55,7 @@ impl TlsFiles {
         let ca_certificate = ca.self_signed(&ca_key).map_err(tls_error)?;
         let issuer = Issuer::new(ca, ca_key);
 
-        let key = KeyPair::generate().map_err(tls_error)?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(tls_error)?;
         let names = vec![SERVER_NAME.to_owned(), "127.0.0.1".to_owned()];
         let mut leaf = CertificateParams::new(names).map_err(tls_error)?;
         leaf.distinguished_name.push(DnType::CommonName, SERVER_NAME);

@@ -437,11 +437,11 @@ impl ApiError {
         } else {
             None
         };
-        if let Some(Ok(reason)) = reason.map(HeaderValue::from_str) {
+        if let Some(Ok(reason)) = reason.map(|reason| HeaderValue::from_bytes(reason.as_bytes())) {
             headers.insert(HeaderName::from_static("x-conclave-reason"), reason);
         }
         if let Self::ReadOnly { leader: Some(leader) } = &self
-            && let Ok(leader) = HeaderValue::from_str(leader)
+            && let Ok(leader) = HeaderValue::from_bytes(leader.as_bytes())
         {
             headers.insert(LEADER_HEADER, leader);
         }

@@ -111,7 +111,7 @@ macro_rules! route {
      $auth:ident $access:ident $($barrier:ident)?,
      $message:literal $operation:literal, $name:literal => $(@ $logins:ident)? $handler:path
      $(, $feature:ident)?) => {{
-        use $crate::request::route_info as info;
+        use conclave_api_core::request::route_info as info;
         Route {
             info: info::RouteInfo {
                 method: http::Method::$method,

@@ -360,3 +360,13 @@ async fn unsafe_request_ids_are_replaced() {
     assert_eq!(reply.header("x-request-id"), "mine-1");
     assert_eq!(server.audit_records().pop().unwrap()["request_id"], "mine-1");
 }
+
+#[tokio::test]
+async fn media_type_of_a_secret_may_have_characters_outside_ascii() {
+    let server = TestServer::new();
+    let (path, media_type) = ("/secrets/demo/variable/v", "text/plain; name=caf\u{e9}");
+    server.load_policy("demo", &format!("- !variable {{id: v, mime_type: '{media_type}'}}")).await;
+    server.send_as("demo/admin", &Method::POST, path, "value").await;
+    let reply = server.send_as("demo/admin", &Method::GET, path, "").await;
+    assert_eq!(reply.headers["content-type"].as_bytes(), media_type.as_bytes());
+}

@@ -87,6 +87,24 @@ pub struct InitArgs {
     passphrase: PassphraseArg,
 }
 
+/// The values of `--role`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum RoleArg {
+    /// Votes, and can become leader.
+    Voter,
+    /// Replicates and serves reads; never votes.
+    Follower,
+}
+
+impl From<RoleArg> for SeedRole {
+    fn from(role: RoleArg) -> Self {
+        match role {
+            RoleArg::Voter => Self::Voter,
+            RoleArg::Follower => Self::Follower,
+        }
+    }
+}
+
 /// Arguments of `cluster seed`.
 #[derive(Debug, Args)]
 pub struct SeedArgs {
@@ -97,7 +115,7 @@ pub struct SeedArgs {
     name: String,
     /// Role of the joining node.
     #[arg(long, value_enum)]
-    role: SeedRole,
+    role: RoleArg,
     /// The seed file to create; it must not exist yet.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
@@ -253,7 +271,7 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<()
             let from = args.cidr.join(", ");
             let request = Request::Seed {
                 name: args.name.clone(),
-                role: args.role,
+                role: args.role.into(),
                 life_s: args.minutes * 60,
                 group: args.group,
                 names: args.names,
@@ -262,7 +280,7 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<()
             client::issue_seed(&data, &request).await?.write(&args.out)?;
             output.show(&json!({ "seed": args.out, "minutes": args.minutes }), || {
                 let from = if from.is_empty() { from } else { format!(" at {from}") };
-                let (seed, role) = (args.out.display(), args.role.as_str());
+                let (seed, role) = (args.out.display(), SeedRole::from(args.role).as_str());
                 Text::line(format_args!(
                     "Wrote {seed}: valid once, for {} minutes, for the {role} {}{from}.",
                     args.minutes, args.name
@@ -330,7 +348,7 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<()
 /// Checks the arguments of `cluster seed`, and that its file can be created.
 fn check_seed_args(args: &SeedArgs) -> Result<(), Failure> {
     validate_node_name(args.name.clone()).context(Exit::Usage, "--name")?;
-    if args.role == SeedRole::Voter && (args.group.is_some() || !args.names.is_empty()) {
+    if args.role == RoleArg::Voter && (args.group.is_some() || !args.names.is_empty()) {
         return Err(Failure::new(Exit::Usage, "--group and --names are for followers only"));
     }
     for range in &args.cidr {

@@ -23,7 +23,7 @@ fn run_in_dev_cluster_with_env(environment: &[(&str, &OsStr)], size: [&str; 2], 
         ports() { grep -o '"url": "[^"]*"' $CONCLAVE_DEV_DIR/nodes.json | grep -o '[0-9]*"$' | tr -d '"'; }
         present() { openssl s_client -connect 127.0.0.1:$1 -showcerts </dev/null 2>/dev/null; }
         verify() { # PORT ROOTS: the chain as presented, strictly
-            present $1 | awk '/BEGIN/{n++} /BEGIN/,/END/{print > ("c" n ".pem")}'
+            present $1 | awk '/-----BEGIN/{n++} /-----BEGIN/,/-----END/{print > ("c" n ".pem")}'
             cat c2.pem c3.pem > links.pem 2>/dev/null || cp c2.pem links.pem
             openssl verify -x509_strict -purpose sslserver -CAfile $2 -untrusted links.pem c1.pem
             openssl verify -x509_strict -purpose sslclient -CAfile $2 -untrusted links.pem c1.pem

@@ -127,7 +127,7 @@ pub(crate) mod bytes {
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
-        super::Bytes::deserialize(from).map(|bytes| bytes.0)
+        crate::codec::Bytes::deserialize(from).map(|bytes| bytes.0)
     }
 }
 

@@ -89,7 +89,7 @@ impl RequestContext {
     /// Adds the warnings to a response as `Warning` headers.
     pub fn with_warnings(&self, mut response: ApiResponse) -> ApiResponse {
         let values = self.warnings().into_iter().map(|text| format!("299 - \"{text}\""));
-        let values = values.filter_map(|value| HeaderValue::try_from(value).ok());
+        let values = values.filter_map(|value| HeaderValue::from_bytes(value.as_bytes()).ok());
         response.headers.extend(values.map(|value| (WARNING, value)));
         response
     }

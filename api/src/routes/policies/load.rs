@@ -277,7 +277,7 @@ fn ignored_changes_value(ignored: &[IgnoredChange]) -> HeaderValue {
         text.push_str(&one);
     }
     // Percent-encoded text is visible ASCII.
-    HeaderValue::from_str(&text).unwrap_or_else(|_| HeaderValue::from_static("some"))
+    HeaderValue::from_bytes(text.as_bytes()).unwrap_or_else(|_| HeaderValue::from_static("some"))
 }
 
 /// Permission to load: `create` to append, otherwise `update`; to replace, also `update` on

@@ -45,7 +45,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let mut answer = ApiResponse::text(secret_into_bytes(value))
         .header(CONTENT_DISPOSITION, HeaderValue::from_static("attachment"));
     answer.content_type = mime_type
-        .and_then(|text| HeaderValue::from_str(&text).ok())
+        .and_then(|text| HeaderValue::from_bytes(text.as_bytes()).ok())
         .or(Some(HeaderValue::from_static("application/octet-stream")));
     Ok(answer)
 }

@@ -252,7 +252,7 @@ impl TestServer {
     ) -> Reply {
         let mut request = Request::builder().method(method).uri(uri);
         for (name, value) in headers {
-            request = request.header(*name, *value);
+            request = request.header(*name, value.as_bytes());
         }
         let request = request.body(body.into()).unwrap();
         let address = format!("{peer}:5000").parse().unwrap();

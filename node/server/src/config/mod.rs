@@ -1,5 +1,5 @@
 //! The configuration of a node: a TOML file, parsed into plain types ([`raw`]) and then validated ([`checked`]).
-//! [`checker`] collects all errors. `reload` determines which changes need a restart. [`environment`] reads all
+//! [`checker`] collects all errors. `reload` determines which changes need a restart. [`environment`] reads the server's
 //! environment variables.
 
 mod api;

@@ -377,7 +377,6 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn unreachable_collector_delays_no_request_and_later_gets_every_record() {
-        conclave::install_crypto();
         // While a blocking task runs, the paused clock advances only when this test says so.
         let (end, ends) = std::sync::mpsc::channel::<()>();
         let blocker = tokio::task::spawn_blocking(move || ends.recv().is_ok());

@@ -40,7 +40,7 @@ pub struct Seed {
 }
 
 /// The role of the joining node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SeedRole {
     /// Votes, and can become leader.

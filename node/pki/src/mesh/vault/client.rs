@@ -106,7 +106,7 @@ impl VaultClient {
     ) -> Result<(u16, Bytes), CaError> {
         let mut headers = HeaderMap::new();
         let mut add = |name: &'static str, value: &str| {
-            if let Ok(mut value) = HeaderValue::from_str(value) {
+            if let Ok(mut value) = HeaderValue::from_bytes(value.as_bytes()) {
                 value.set_sensitive(name == "x-vault-token");
                 headers.insert(HeaderName::from_static(name), value);
             }
