@@ -23,6 +23,7 @@ CA_POLICY = b"""
   body:
   - !webservice
   - !webservice {id: web, annotations: {ca/dns: .corp.example, ca/ttl: P2D}}
+  - !permit {role: !host /app/web, privileges: [issue], resource: !webservice web}
 - !variable counter
 """
 COUNTER = f"/secrets/{ACCOUNT}/variable/counter"
@@ -69,11 +70,11 @@ def lead(machine):
     until(f"the leadership of {machine.name}", lambda: leads(machine))
 
 
-def pki(admin, machine, path, body=None):
+def pki(caller, machine, path, body=None):
     """Calls one of Vault's or Consul's routes."""
-    token = base64.b64encode(admin.token(machine.url)).decode()
+    token = "key." + base64.urlsafe_b64encode(f"{caller.login}:{caller.key}".encode()).decode().rstrip("=")
     command = ["curl", "-fsS", "--cacert", WORK / "root.pem", "-H", f"Authorization: Bearer {token}"]
-    command += [f"{machine.url}/v1/{path}", *(["--json", json.dumps(body)] if body else [])]
+    command += [f"{machine.url}/v1/{path}", *(["--data", json.dumps(body)] if body else [])]
 
     def response():
         return subprocess.run(command, capture_output=True, check=False).stdout
@@ -81,9 +82,9 @@ def pki(admin, machine, path, body=None):
     return json.loads(until(f"a response of {path}", response))
 
 
-def issue(admin, machine):
+def issue(admin, host, machine):
     """Returns a certificate of the declared CA, and the roots of both CAs."""
-    issued = pki(admin, machine, "internal/issue/web", {"common_name": "shop.corp.example"})["data"]
+    issued = pki(host, machine, "internal/issue/web", {"common_name": "shop.corp.example"})["data"]
     assert pki(admin, machine, "agent/connect/ca/leaf/web")["CertPEM"]
     return issued, (issued["ca_chain"], pki(admin, machine, "connect/ca/roots")["ActiveRootID"])
 
@@ -107,7 +108,7 @@ def main():
     admin.write(n1.url, b"first")
     admin.write(n1.url, b"second")
     admin.ask(n1.url, f"/policies/{ACCOUNT}/policy/root", CA_POLICY, admin.token(n1.url))
-    certificate, roots = issue(admin, n1)
+    certificate, roots = issue(admin, host, n1)
     backup, export = WORK / "earlier.backup", WORK / "earlier.jsonl"
     n1.run("backup", "create", "--out", backup)
     subprocess.run([EARLIER, "audit", "export", "--config", n1.config, "--out", export], check=True)
@@ -125,11 +126,11 @@ def main():
         for leader in (machine, n1):
             lead(leader)
             load.wait_for_progress()
-            assert issue(admin, leader)[1] == roots
+            assert issue(admin, host, leader)[1] == roots
     print(f"{load.end()} writes were acknowledged and read back during the upgrade")
     level([n1, n2, n3])
     until("the newest feature level", lambda: n1.status()["level"] == n1.status()["level_max"])
-    assert issue(admin, n2)[1] == roots
+    assert issue(admin, host, n2)[1] == roots
     assert pki(admin, n1, "internal/revoke", {"serial_number": certificate["serial_number"]})["data"]["revocation_time"]
     admin.write(n2.url, b"third")
     assert client(EARLIER, n1, admin, "variable", "get", "-i", "app/password").strip() == "third"
@@ -147,7 +148,7 @@ def main():
     restored.start()
     until("leadership", lambda: leads(restored))
     assert host.read(restored.url) == b"second"
-    assert issue(admin, restored)[1] == roots
+    assert issue(admin, host, restored)[1] == roots
     print("the current program takes over everything")
 
 
