@@ -234,7 +234,10 @@ impl TestServer {
         let reply = self.send_unlisted(peer, certificates, method, uri, headers, body).await;
         let uri: http::Uri = uri.parse().unwrap();
         let (path, query) = (uri.path(), uri.query().unwrap_or_default());
-        let media = reply.headers.get("content-type").map(|value| value.to_str().unwrap());
+        let media = reply
+            .headers
+            .get("content-type")
+            .map(|value| str::from_utf8(value.as_bytes()).unwrap());
         let problem = openapi::undocumented_response(method, path, query, reply.status, media);
         assert_eq!(problem, None, "{method} {uri}: fix the response or api/src/openapi/");
         reply
