@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::api::{ClientRequest, escape_segment, parse_response};
-use super::session::send;
+use super::session::{Session, send};
 use super::x509_files::X509File;
 use crate::output::{OutputFormat, print_note, show_typed};
 
@@ -37,11 +37,18 @@ pub struct CaImportArgs {
 /// # Errors
 /// When the server refuses.
 pub async fn list(output: OutputFormat) -> Result<(), Failure> {
-    let response = send(|api| {
-        Ok(ClientRequest::new(Method::GET, format!("/ca/{}", escape_segment(api.account()))))
-    });
-    let document: Value = parse_response(&response.await?.success()?)?;
-    show_typed(&document["cas"], output, |cas: Vec<Authority>| table(&cas))
+    show_typed(&fetch(&Session::open().await?).await?, output, |cas: Vec<Authority>| table(&cas))
+}
+
+/// Whether the CA exists and is visible.
+pub(super) async fn is_visible(session: &Session, name: &str) -> Result<bool, Failure> {
+    Ok(fetch(session).await?.as_array().into_iter().flatten().any(|ca| ca["name"] == name))
+}
+
+async fn fetch(session: &Session) -> Result<Value, Failure> {
+    let path = format!("/ca/{}", escape_segment(session.api.account()));
+    let body = session.api.call(&session.token, Method::GET, &path, &[], None).await?;
+    Ok(parse_response::<Value>(&body)?["cas"].clone())
 }
 
 fn table(cas: &[Authority]) -> Text {

@@ -4,17 +4,19 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use conclave_api_types::certificates::{AcmeBinding, CertificateEntry};
-use conclave_common::exit::Failure;
+use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use reqwest::Method;
+use conclave_domain::id::ResourceKind;
+use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::api::{Caller, ClientRequest, escape_segment, parse_response};
-use super::session::{send, session};
+use super::session::{Session, send};
 use crate::labels::label;
 use crate::output::{OutputFormat, show_typed};
-use crate::{revocation_reason, time_arg};
+use crate::{cas, ids, lookup, revocation_reason, time_arg};
 
 const STATES: [&str; 7] =
     ["Issuing", "Ready", "Expiring", "Expired", "Superseded", "Revoked", "Failed"];
@@ -25,8 +27,8 @@ pub struct IssuedArgs {
     /// Show only certificates that expire within this period, such as 30d.
     #[arg(long, alias = "ends-within", value_name = "DURATION", value_parser = days_or_duration)]
     expires_within: Option<Duration>,
-    /// Filter by issuing CA.
-    #[arg(long, value_name = "CA")]
+    /// Filter by issuing CA, or by CA and profile, such as internal or internal/web.
+    #[arg(long, value_name = "CA[/PROFILE]", value_parser = NonEmptyStringValueParser::new())]
     issuer: Option<String>,
     /// Filter by state. Separate multiple states with commas.
     #[arg(long, value_delimiter = ',', ignore_case = true, value_parser = STATES)]
@@ -77,19 +79,53 @@ pub struct BindingArgs {
 /// # Errors
 /// When the server refuses.
 pub async fn list_issued(args: IssuedArgs, output: OutputFormat) -> Result<(), Failure> {
-    let (api, token) = session().await?;
-    let path = format!("/certificates/{}", escape_segment(api.account()));
+    let session = Session::open().await?;
+    let path = format!("/certificates/{}", escape_segment(session.api.account()));
     let ask = ClientRequest::new(Method::GET, path)
         .query("limit", "1000")
         .query_opt("ends_before", args.expires_within.map(iso8601))
-        .query_opt("issuer", args.issuer)
         .query_opt("state", (!args.state.is_empty()).then(|| args.state.join(",")))
         .query_opt("name", args.name)
         .query_opt("host", args.host);
+    let rows = match &args.issuer {
+        Some(issuer) => fetch_by_issuer(&session, ask, issuer).await?,
+        None => fetch_all(&session, ask).await?,
+    };
+    show_typed(&rows.into(), output, |rows: Vec<CertificateEntry>| rows_text(&rows))
+}
+
+/// Only an empty result is checked, because a host sees its certificates even if it no longer sees their issuer.
+async fn fetch_by_issuer(
+    session: &Session,
+    ask: ClientRequest,
+    issuer: &str,
+) -> Result<Vec<Value>, Failure> {
+    // The name of a CA can contain a slash too.
+    let rows = fetch_all(session, ask.clone().query("issuer", issuer)).await?;
+    if !rows.is_empty() || cas::is_visible(session, issuer).await? {
+        return Ok(rows);
+    }
+    if let Some((ca, profile)) = issuer.rsplit_once('/').filter(|(ca, _)| !ca.is_empty()) {
+        let mut rows = fetch_all(session, ask.query("issuer", ca)).await?;
+        rows.retain(|row| row["profile"] == profile);
+        let webservice = format!("conjur/{ca}/ca/{profile}");
+        let id = ids::literal(session.api.account(), ResourceKind::Webservice, &webservice)?;
+        if !rows.is_empty() || lookup::is_visible(session, &id).await? {
+            return Ok(rows);
+        }
+    }
+    let message = format!(
+        "CA or profile {issuer} does not exist or is not visible to you; run `conclave cert ca \
+         list` to see the available CAs"
+    );
+    Err(Failure::new(Exit::NotFound, message))
+}
+
+async fn fetch_all(session: &Session, ask: ClientRequest) -> Result<Vec<Value>, Failure> {
     let (mut rows, mut next): (Vec<Value>, Option<String>) = (Vec::new(), None);
     loop {
         let ask = ask.clone().query_opt("after", next.take());
-        let answer = api.send(Caller::Token(&token), ask).await?.success()?;
+        let answer = session.api.send(Caller::Token(&session.token), ask).await?.success()?;
         let mut page: Value = parse_response(&answer)?;
         rows.append(page["certificates"].as_array_mut().unwrap_or(&mut Vec::new()));
         next = page["next"].as_str().map(str::to_owned);
@@ -97,7 +133,7 @@ pub async fn list_issued(args: IssuedArgs, output: OutputFormat) -> Result<(), F
             break;
         }
     }
-    show_typed(&rows.into(), output, |rows: Vec<CertificateEntry>| rows_text(&rows))
+    Ok(rows)
 }
 
 fn rows_text(rows: &[CertificateEntry]) -> Text {
@@ -172,7 +208,15 @@ pub async fn revoke(args: RevokeArgs, output: OutputFormat) -> Result<(), Failur
         let path = format!("/certificates/{account}/{serial}/revoke");
         Ok(ClientRequest::new(Method::POST, path).form(&[("reason", &reason.to_string())]))
     });
-    answer.await?.success()?;
+    let answer = answer.await?;
+    if answer.status == StatusCode::NOT_FOUND {
+        let message = format!(
+            "certificate {serial} does not exist or is not visible to you; run `conclave cert \
+             issued` to see the serial numbers"
+        );
+        return Err(Failure::new(Exit::NotFound, message));
+    }
+    answer.success()?;
     output.show(&json!({ "revoked": serial }), || format!("Revoked {serial}"))
 }
 

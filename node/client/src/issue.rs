@@ -78,8 +78,8 @@ pub async fn issue(args: IssueArgs, output: OutputFormat) -> Result<(), Failure>
     }
     // The server returns the key only once, so the files are opened first.
     fs::create_dir_all(&args.dir).context(Exit::Configuration, args.dir.display())?;
-    let key_file = args.csr.is_none().then(|| args.open("tls.key")).transpose()?;
-    let (chain_file, root_file) = (args.open("tls.crt")?, args.open("ca.crt")?);
+    let key_file = args.csr.is_none().then(|| args.open("tls.key", 0o600)).transpose()?;
+    let (chain_file, root_file) = (args.open("tls.crt", 0o644)?, args.open("ca.crt", 0o644)?);
 
     let mut issued = request(&args.profile, operation, &fields).await?;
     if let Some((file, key)) = key_file.zip(issued.private_key.map(Zeroizing::new)) {
@@ -103,13 +103,13 @@ pub async fn issue(args: IssueArgs, output: OutputFormat) -> Result<(), Failure>
 }
 
 impl IssueArgs {
-    fn open(&self, name: &str) -> Result<PrivateFile, Failure> {
+    fn open(&self, name: &str, mode: u32) -> Result<PrivateFile, Failure> {
         let path = self.dir.join(name);
         if path.exists() && !self.force {
             let message = format!("{} already exists; use --force to overwrite it", path.display());
             return Err(Failure::new(Exit::Configuration, message));
         }
-        PrivateFile::open(&path)
+        PrivateFile::with_mode(&path, mode)
     }
 }
 

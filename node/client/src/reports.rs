@@ -57,8 +57,8 @@ impl Reports {
             let Failure { exit, message } = response.to_failure();
             let text = Text::document(&message).then(format_args!(
                 "Over HTTPS, this command requires the read privilege on webservice:{webservice}. \
-                 Declare that webservice in the root policy and grant the privilege, or run the \
-                 command on a node with --config FILE."
+                 Ask an administrator to grant it, or run the command on a node with --config FILE. \
+                 If the webservice does not exist, it must first be declared in the root policy."
             ));
             return Err(Failure::with_text(exit, &text));
         }

@@ -115,11 +115,11 @@ fn show_finding(
                 output.show(&report, String::new)?;
             }
             let message = match number {
-// The header of an export, so no record has been examined.
-0 => format!("cannot verify the file: {reason}"),
-_ => format!("the audit chain is not intact: {broken}"),
-};
-Err(Failure::new(Exit::Failed, message))
+                // The header of an export, so no record has been examined.
+                0 => format!("cannot verify the file: {reason}"),
+                _ => format!("the audit chain is not intact: {broken}"),
+            };
+            Err(Failure::new(Exit::Failed, message))
         }
     }
 }

@@ -4,13 +4,27 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use conclave_api_core::audit::filter::{AuditFilter, ChainRecord, RESULTS};
 use conclave_client::output::{OutputFormat, print, print_note};
-use conclave_common::exit::Failure;
+use conclave_common::exit::{Exit, Failure};
+use conclave_common::text::Text;
 use conclave_server::audit::export::chain_record_line;
 use serde_json::Value;
 
 use super::config_arg::ConfigArg;
 use super::connection::Connection;
 use super::search::{Newest, TimeRange, parse_id};
+
+/// The operations that this version records.
+const OPERATIONS: &str = "\
+    access, add, append, append-audit, ask, authenticate, authorize, backup, bind, change, \
+    change-intention, change-key, check, configure, connect, create, create-host, create-tokens, \
+    deactivate, delete, drain, enable, fetch, fetch minimum, get, graph, import, issue, \
+    issue-seed, join, k8s-inject-client-cert, leaf, list, list-cas, login, logout, order, \
+    propose, prove, raise-level, read, read-configuration, read-crl, read-intentions, \
+    read-roots, read-status, recover, register, reload-configuration, remove, remove-dead, \
+    remove-member, renew, replace, request, restore, revoke, revoke-token, rewrap-master-key, \
+    rotate, run, show, show-session, sign, snapshot, take-over, token, transfer-leader, unbind, \
+    undrain, update, update-authenticator-configuration, validate, validate-status, \
+    validate-token, vote, watch";
 
 /// Arguments of `audit tail`.
 #[derive(Debug, Args)]
@@ -30,9 +44,11 @@ pub struct TailArgs {
 pub struct QueryArgs {
     #[command(flatten)]
     config: ConfigArg,
-    /// Filter by the numeric ID of the node that wrote the record.
-    #[arg(long, value_name = "ID")]
-    node: Option<u64>,
+    /// Filter by the name or numeric ID of the node that wrote the record.
+    ///
+    /// Over HTTPS, specifying a name also requires the read privilege on webservice:conjur/cluster.
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    node: Option<String>,
     /// Filter by the role that sent the request, such as alice, user:alice or host/app/web.
     #[arg(long, value_name = "ROLE", value_parser = parse_id)]
     user: Option<String>,
@@ -50,7 +66,7 @@ pub struct QueryArgs {
     request: Option<String>,
     #[command(flatten)]
     times: TimeRange,
-    /// Maximum number of records to show, starting with the oldest.
+    /// Maximum number of records to show, starting with the oldest, or 0 to show all records.
     #[arg(long, default_value_t = 1000)]
     limit: u64,
 }
@@ -58,17 +74,21 @@ pub struct QueryArgs {
 pub(super) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), Failure> {
     let QueryArgs { config, node, user, operation, result, subject, request, times, limit } = args;
     let (since, until) = times.bounds()?;
+    let mut connection = Connection::open(&config).await?;
+    let node = match node {
+        Some(node) => Some(node_id(&mut connection, &node).await?),
+        None => None,
+    };
     let mut filter =
         AuditFilter { from: 0, node, user, operation, result, subject, request, since, until };
-    let mut connection = Connection::open(&config).await?;
     let mut shown = 0;
     loop {
         let page = connection.audit(&filter).await?;
         for record in &page.records {
-            if shown == limit {
+            if limit != 0 && shown == limit {
                 print_note(format_args!(
-                    "Output truncated to the oldest matching records (--limit {limit}). Increase \
-                     --limit, or narrow the search with --since."
+                    "Output truncated to the oldest matching records (--limit {limit}). Use \
+                     --limit 0 to show all records, or narrow the search with --since."
                 ));
                 return Ok(());
             }
@@ -79,16 +99,37 @@ pub(super) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
         filter.from = next;
     }
     if shown == 0 {
+        // Checked last, so that the operations of other versions can be found too.
+        filter.operation.as_deref().map_or(Ok(()), check_operation)?;
         print_note("No matching audit records.");
-        // The set of operations is open, so an unknown one cannot be refused.
-        if filter.operation.is_some() {
-            print_note(
-                "Common values for --operation are fetch (read a secret), update, authenticate, \
-                 add, remove, check and list.",
-            );
-        }
     }
     Ok(())
+}
+
+fn check_operation(operation: &str) -> Result<(), Failure> {
+    if OPERATIONS.split(", ").any(|known| known == operation) {
+        return Ok(());
+    }
+    let text = Text::line(format_args!(
+        "unknown operation {operation:?}; specify an operation such as fetch (read a secret), \
+         update or authenticate"
+    ));
+    Err(Failure::with_text(Exit::Usage, &text.then(format_args!("Valid operations: {OPERATIONS}"))))
+}
+
+/// A number is not looked up, because the records of a removed node remain.
+async fn node_id(connection: &mut Connection, node: &str) -> Result<u64, Failure> {
+    if let Ok(id) = node.parse() {
+        return Ok(id);
+    }
+    let members = connection.status().await?.members;
+    members.iter().find(|member| member.name == node).map(|member| member.id).ok_or_else(|| {
+        let message = format!(
+            "unknown node {node:?}; specify a name shown by `conclave cluster members`, or a \
+             numeric ID"
+        );
+        Failure::new(Exit::Usage, message)
+    })
 }
 
 pub(super) async fn tail(args: TailArgs, output: OutputFormat) -> Result<(), Failure> {
@@ -143,7 +184,10 @@ fn show(record: &ChainRecord, output: OutputFormat) -> Result<(), Failure> {
         format!("{number} signed checkpoint for the records up to {}", checkpoint["number"])
     } else {
         let (at, message) = (text("at"), text("message"));
-        format!("{number} {at} node {node} {} {message}", text("result"))
+        // Conjur's sentence for a refused policy load does not include the user.
+        let lacks_user = message.starts_with("Failed to load policy");
+        let user = if lacks_user { format!(" (user {})", text("user")) } else { String::new() };
+        format!("{number} {at} node {node} {} {message}{user}", text("result"))
     };
     print(shown)
 }

@@ -7,7 +7,7 @@ use conclave_client::cas::{self, CaArgs, CaImportArgs};
 use conclave_client::certificates::{self, BindingArgs, IssuedArgs, RevokeArgs};
 use conclave_client::follow::{FollowArgs, follow};
 use conclave_client::issue::{IssueArgs, issue};
-use conclave_client::output::OutputFormat;
+use conclave_client::output::{OutputFormat, print_note};
 use conclave_client::print_key_token;
 use conclave_common::exit::Failure;
 
@@ -19,7 +19,8 @@ pub enum CertCommand {
     /// Issue a certificate and write it to a directory.
     #[command(after_help = "\
 You must be logged in as a host that has the issue privilege on the profile, or the sign privilege if you
-use --csr. The files are created with mode 0600. The certificate is not renewed automatically.
+use --csr. The key file is created with mode 0600, and the certificate files with mode 0644. The
+certificate is not renewed automatically.
 
 Examples:
   conclave cert issue internal/web shop.example.com --ttl 30d --dir tls
@@ -147,7 +148,15 @@ pub async fn cert(command: CertCommand, output: OutputFormat) -> Result<ExitCode
         CertCommand::Ca(CaCommand::Import(args)) | CertCommand::CaImport(args) => {
             cas::import(args, output).await?;
         }
-        CertCommand::List(args) => return cluster(ClusterCertCommand::List(args.cluster)).await,
+        CertCommand::List(args) => {
+            if output == OutputFormat::Text {
+                print_note(
+                    "Note: this command lists the cluster's own certificates. To list the \
+                     certificates issued to services, run `conclave cert issued`.",
+                );
+            }
+            return cluster(ClusterCertCommand::List(args.cluster)).await;
+        }
         CertCommand::Show(args) => return cluster(ClusterCertCommand::Show(args)).await,
         CertCommand::Renew(args) => return cluster(ClusterCertCommand::Renew(args)).await,
         CertCommand::RotateCa(args) => return cluster(ClusterCertCommand::RotateCa(args)).await,

@@ -26,7 +26,7 @@ use super::cluster_history::{self, ClusterHistoryArgs};
 use super::cluster_status::{members_text, status_text};
 use super::config_arg::ConfigArg;
 use super::connection::{CLUSTER_HELP, Connection};
-use super::stdout::is_stdout;
+use super::stdout::{is_stdout, label};
 use super::unseal::PassphraseArg;
 
 /// What the operator does with a cluster.
@@ -361,8 +361,9 @@ async fn seed(args: SeedArgs, output: OutputFormat) -> Result<(), Failure> {
     output.show(&json!({ "seed": args.out, "minutes": args.minutes }), || {
         let from = if from.is_empty() { from } else { format!(" at {from}") };
         let (seed, role) = (args.out.display(), SeedRole::from(args.role).as_str());
+        let validity = label("a single-use seed, valid", "valid once,");
         Text::line(format_args!(
-            "Wrote {seed}: a single-use seed, valid for {} minutes, for the {role} {}{from}.",
+            "Wrote {seed}: {validity} for {} minutes, for the {role} {}{from}.",
             args.minutes, args.name
         ))
         .then(format_args!(

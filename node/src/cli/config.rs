@@ -30,7 +30,7 @@ pub enum ConfigCommand {
     /// with code 3. It also checks the files that the configuration refers to, but not the secrets in them.
     ///
     /// Before an upgrade, run this command on the node with the new binary to list the settings whose default
-    /// or meaning has changed.
+    /// or meaning has changed. If the node is stopped, add --upgrade-notes.
     Check(CheckArgs),
     /// Reload the configuration of a running node. Equivalent to sending SIGHUP.
     ///
@@ -64,10 +64,17 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
             output.show(&json!({ "ok": config.file, "changes": changes }), || {
                 format!("{} is valid", config.file.display())
             })?;
-            if output == OutputFormat::Text
-                && (args.upgrade_notes || may_be_upgrade(&config.node.data).await)
-            {
-                changes.iter().map(Text::line).for_each(print_note);
+            if output != OutputFormat::Text || changes.is_empty() {
+                return Ok(());
+            }
+            let wants_notes =
+                if args.upgrade_notes { Some(true) } else { is_upgrade(&config.node.data).await };
+            match wants_notes {
+                Some(true) => changes.iter().map(Text::line).for_each(print_note),
+                Some(false) => {}
+                None => print_note(
+                    "If you are upgrading this node, use --upgrade-notes to list changed defaults.",
+                ),
             }
             Ok(())
         }
@@ -81,15 +88,15 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
     }
 }
 
-/// Whether `data` may hold a node of an earlier version. Only a running node can show that it does not.
-async fn may_be_upgrade(data: &Path) -> bool {
+/// Whether `data` holds a node of an earlier version; `None` if the node cannot be asked.
+async fn is_upgrade(data: &Path) -> Option<bool> {
     if !NodeDir::new(data).is_set_up() {
-        return data.read_dir().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+        let is_hidden =
+            data.read_dir().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+        return (!is_hidden).then_some(false);
     }
-    let Ok(Ok(status)) = tokio::time::timeout(STATUS_TIMEOUT, client::status(data)).await else {
-        return true;
-    };
-    status.version != env!("CARGO_PKG_VERSION") || status.level < feature_level::NEWEST
+    let status = tokio::time::timeout(STATUS_TIMEOUT, client::status(data)).await.ok()?.ok()?;
+    Some(status.version != env!("CARGO_PKG_VERSION") || status.level < feature_level::NEWEST)
 }
 
 fn text(reloaded: &ReloadResult) -> Text {

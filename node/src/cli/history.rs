@@ -18,7 +18,10 @@ use super::search::{Newest, TimeRange, parse_id};
 pub struct HistoryArgs {
     #[command(flatten)]
     config: ConfigArg,
-    /// Filter by the resource or role that was changed. The account and kind are optional.
+    /// Resource or role whose changes to show. The account and kind are optional.
+    #[arg(value_parser = parse_id, conflicts_with = "resource")]
+    id: Option<String>,
+    /// Same as the ID argument.
     #[arg(short, long, value_name = "ID", value_parser = parse_id)]
     resource: Option<String>,
     /// Filter by the role that made the change, such as alice, user:alice or host/app/web.
@@ -47,7 +50,8 @@ pub struct HistoryArgs {
 /// When no node answers.
 pub async fn history(args: HistoryArgs, output: OutputFormat) -> Result<(), Failure> {
     let (since, until) = args.times.bounds()?;
-    let HistoryArgs { resource: about, role, event, to, limit, .. } = args;
+    let HistoryArgs { id, resource, role, event, to, limit, .. } = args;
+    let about = id.or(resource);
     let from = args.from.unwrap_or(0);
     if let Some(to) = to.filter(|to| *to < from) {
         let message = format!("--from ({from}) must not be greater than --to ({to})");

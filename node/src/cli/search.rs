@@ -34,9 +34,21 @@ impl TimeRange {
     }
 }
 
-/// Refuses an ID that is empty or has an unknown kind, which would match nothing.
+/// Refuses an ID that is empty or has an unknown kind, which would match nothing. `secret` means `variable`.
 pub(super) fn parse_id(text: &str) -> Result<String, String> {
-    let has_kind = text.split(':').take(2).any(|part| part.parse::<ResourceKind>().is_ok());
+    let mut parts: Vec<&str> = text.splitn(3, ':').collect();
+    let has_kind = parts.iter().take(2).any(|part| part.parse::<ResourceKind>().is_ok());
+    // An account can be named `secret` too.
+    let is_full = matches!(parts[..], [_, kind, _] if kind.parse::<ResourceKind>().is_ok());
+    let alias = match parts[..] {
+        ["secret", _, ..] if !is_full => Some(0),
+        [_, "secret", _] if !has_kind => Some(1),
+        _ => None,
+    };
+    if let Some(kind) = alias.and_then(|at| parts.get_mut(at)) {
+        *kind = "variable";
+        return parse_id(&parts.join(":"));
+    }
     // Serial numbers, IPv6 addresses and URLs can be subjects too.
     let is_other = text.contains("://") || text.chars().all(|c| c == ':' || c.is_ascii_hexdigit());
     if text.trim().is_empty() || text.ends_with(':') || text.contains(':') && !has_kind && !is_other

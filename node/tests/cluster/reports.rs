@@ -1,6 +1,6 @@
 //! Tests of the operator's commands that read: over the admin socket, and over HTTPS with a login.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::process::Stdio;
 
 use reqwest::StatusCode;
@@ -65,8 +65,45 @@ async fn reports_are_the_same_over_https_but_limited_to_the_account() {
     }
     remote(&cluster, "audit export").await.assert_exit_code(3);
 
+    check_filters(&cluster).await;
     check_other_account(&cluster).await;
     check_entry_larger_than_a_page(&cluster).await;
+}
+
+async fn check_filters(cluster: &DevCluster) {
+    let updates = "audit query --operation update --subject";
+    for line in [
+        format!("{updates} secret:canary --limit 0"),
+        format!("{updates} dev:secret:canary --node {}", cluster.nodes()[0].name()),
+        "history secret:canary --event secret-version-added --output json".to_owned(),
+    ] {
+        assert_eq!(remote(cluster, &line).await.assert_success().lines().count(), 2, "{line}");
+    }
+    for line in ["audit query --operation recover", "history missing"] {
+        assert_eq!(remote(cluster, line).await.assert_success(), "");
+    }
+    remote(cluster, "audit query --node missing").await.assert_exit_code(2);
+    let unknown = remote(cluster, "audit query --operation fecth").await;
+    unknown.assert_exit_code(2);
+    let valid: Vec<_> = unknown.stderr.split([' ', ',', '\n']).collect();
+    let operations = route_operations();
+    assert!(operations.iter().any(|operation| operation == "fetch"));
+    for operation in operations {
+        assert!(valid.contains(&operation.as_str()), "add {operation} to OPERATIONS");
+    }
+}
+
+/// A row of a route table contains `"message ID" "operation"`.
+fn route_operations() -> Vec<String> {
+    let mut operations = Vec::new();
+    for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../api/src/protocols")).unwrap()
+    {
+        let source = fs::read_to_string(file.unwrap().path()).unwrap();
+        let rows = source.split("route!(").skip(1);
+        let found = rows.filter_map(|row| row.split_once("\" \"")?.1.split('"').next());
+        operations.extend(found.map(str::to_owned));
+    }
+    operations
 }
 
 async fn check_other_account(cluster: &DevCluster) {
@@ -135,6 +172,13 @@ async fn out_accepts_a_hyphen_and_a_new_installation_has_no_upgrade_notes() {
     })
     .await;
     assert!(local(&cluster, "config check --upgrade-notes").await.stderr.contains("changed in"));
+
+    let node = &cluster.nodes()[0];
+    let copy = node.path("copy.toml");
+    fs::copy(node.path("conclave.toml"), &copy).unwrap();
+    node.kill().await;
+    let notes = cluster.admin_cli(&["config", "check", copy.to_str().unwrap()]).await.stderr;
+    assert!(notes.contains("--upgrade-notes") && !notes.contains("changed in"), "{notes}");
 }
 
 #[tokio::test]
@@ -146,6 +190,8 @@ async fn invalid_filters_are_usage_errors() {
         "audit query --result failed",
         "audit query --subject varaible:db",
         "history --event secret-set",
+        "history secret:",
+        "history one -r two",
         "history --from 9 --to 1",
         "cluster history --until 7",
     ] {

@@ -19,6 +19,7 @@ use zeroize::Zeroizing;
 
 use super::session::Session;
 use super::{input, policies};
+use crate::labels::label;
 use crate::output::OutputFormat;
 use crate::retry::IMPORT_WINDOW;
 use journal::{FileStamp, Journal, JournalHeader};
@@ -75,7 +76,8 @@ pub async fn import(args: ImportArgs, output: OutputFormat) -> Result<(), Failur
             _ => 0,
         };
         return output.show(&json!({ "policies": texts.len(), "values": count }), || {
-            format!("{} policy files and {count} values are valid", texts.len())
+            let files = label("files", "texts");
+            format!("{} policy {files} and {count} values are valid", texts.len())
         });
     }
     let mut session = Session::open().await?;

@@ -1,6 +1,7 @@
 //! Tests of `cert issue`, `cert issued` and `cert revoke`.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 
 use super::internal_ca::{InternalCa, NAME};
 use super::pki::{Chain, Csr, Rejected, Verifier};
@@ -34,6 +35,11 @@ async fn certificate_is_issued_listed_and_revoked_on_the_command_line() {
     let verifier = Verifier::new(&read("tls/ca.crt"));
     verifier.assert_valid_server(&chain, NAME);
 
+    let mode = |name: &str| fs::metadata(ca.cluster.path(name)).unwrap().mode() & 0o777;
+    fs::write(ca.cluster.path("umask"), "").unwrap();
+    let public = mode("umask") & 0o644;
+    assert_eq!(["tls/tls.key", "tls/tls.crt", "tls/ca.crt"].map(mode), [0o600, public, public]);
+
     let csr = Csr::new(&[NAME]);
     ca.cluster.write("csr", csr.pem());
     as_host("cert issue internal/web www.corp.example --csr csr --dir own")
@@ -52,6 +58,18 @@ async fn certificate_is_issued_listed_and_revoked_on_the_command_line() {
     assert!(lists("cert issued --expires-within 4d").await);
     assert!(lists("cert list --issued --ends-within 4").await);
     assert!(!lists("cert issued --expires-within 1d").await);
+    assert!(lists("cert issued --issuer internal").await);
+    assert!(lists("cert issued --issuer internal/web").await);
+    assert!(!lists("cert issued --issuer internal/workload").await);
+    assert!(!lists("cert issued --issuer internal --state revoked").await);
+    assert!(!lists("cert issued --issuer internal/web --state revoked").await);
+    for issuer in ["intrenal", "intrenal/web", "internal/wbe"] {
+        cli(&format!("cert issued --issuer {issuer}")).await.assert_exit_code(6);
+    }
+    let missing = cli("cert revoke 0a:1b").await;
+    missing.assert_exit_code(6);
+    assert!(missing.stderr.contains("cert issued"));
+    assert!(cli("cert list").await.stderr.contains("cert issued"));
     cli("cert issued --state unknown").await.assert_exit_code(2);
     cli("cert list --state ready").await.assert_exit_code(2);
 
