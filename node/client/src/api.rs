@@ -25,6 +25,8 @@ const DEADLINE: Duration = Duration::from_secs(30);
 const BASE64: &str = "base64";
 /// The header with the reason of an error response that has no body.
 const REASON: &str = "x-conclave-reason";
+/// The header with the leader's URL, which a follower adds when it rejects a write.
+const LEADER: &str = "x-conclave-leader";
 /// Time limit for opening a connection.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 
@@ -200,6 +202,8 @@ pub struct ClientResponse {
     pub is_base64: bool,
     /// The reason of an error without a body.
     reason: Option<String>,
+    /// The leader's URL, if a follower rejected a write.
+    leader: Option<String>,
     /// The minimum pause before the next attempt, if the response is a temporary error.
     retry_after: Option<Duration>,
 }
@@ -220,7 +224,7 @@ impl ClientResponse {
     pub fn to_failure(&self) -> Failure {
         let body = String::from_utf8_lossy(&self.body);
         let text = if body.trim().is_empty() { self.reason.as_deref() } else { None };
-        failure_from_response(self.status, text.unwrap_or(&body))
+        failure_from_response(self.status, text.unwrap_or(&body), self.leader.as_deref())
     }
 
     /// Line and column of the error in a refused policy.
@@ -309,7 +313,7 @@ impl HttpsClient {
         let answer = self
             .send(Caller::Basic(login, password), ClientRequest::new(Method::GET, path))
             .await?;
-        body_text(&answer.success().map_err(credentials_refused)?)
+        body_text(&answer.success().map_err(|failure| credentials_refused(failure, &self.account))?)
     }
 
     /// Exchanges an API key for an access token.
@@ -343,7 +347,11 @@ impl HttpsClient {
     /// When the server refuses, or does not answer.
     pub(super) async fn request_token(&self, ask: ClientRequest) -> Result<Token, Failure> {
         let answer = self.send(Caller::Anonymous, ask).await?;
-        Ok(Token { json: body_text(&answer.success().map_err(credentials_refused)?)? })
+        Ok(Token {
+            json: body_text(
+                &answer.success().map_err(|failure| credentials_refused(failure, &self.account))?,
+            )?,
+        })
     }
 
     /// Sends a request with a token and returns the body of a successful response.
@@ -451,6 +459,7 @@ impl HttpsClient {
         let header = |name: &str| response.headers().get(name)?.to_str().ok();
         let is_base64 = header(CONTENT_ENCODING.as_str()) == Some(BASE64);
         let reason = header(REASON).map(str::to_owned);
+        let leader = header(LEADER).map(str::to_owned);
         for warning in response
             .headers()
             .get_all(WARNING)
@@ -465,6 +474,7 @@ impl HttpsClient {
             body: Zeroizing::new(body.to_vec()),
             is_base64,
             reason,
+            leader,
             retry_after,
         })
     }
@@ -539,11 +549,14 @@ fn body_text(body: &[u8]) -> Result<Zeroizing<String>, Failure> {
 }
 
 /// Replaces the message of a 401 response to a login, which would suggest to log in.
-fn credentials_refused(failure: Failure) -> Failure {
+fn credentials_refused(failure: Failure, account: &str) -> Failure {
     if failure.exit == Exit::Unauthenticated {
         return Failure::new(
             Exit::Unauthenticated,
-            "401 Unauthorized. Unable to authenticate: check the login name and the password or API key",
+            format!(
+                "401 Unauthorized. Unable to authenticate: check the account name ({account}), \
+                 the login name, and the password or API key"
+            ),
         );
     }
     failure
@@ -553,10 +566,10 @@ fn credentials_refused(failure: Failure) -> Failure {
 ///
 /// # Errors
 /// When it is not `https://` and a host.
-pub(super) fn check_url(url: &str) -> Result<(), Failure> {
+pub(super) fn check_url(url: &str) -> Result<Url, Failure> {
     let parsed = Url::parse(url).ok().filter(|parsed| parsed.scheme() == "https");
     match parsed {
-        Some(parsed) if parsed.has_host() => Ok(()),
+        Some(parsed) if parsed.has_host() => Ok(parsed),
         _ => Err(Failure::new(Exit::Usage, format!("{url:?} is not a valid https:// URL"))),
     }
 }
@@ -567,7 +580,7 @@ fn warning_text(header: &str) -> Option<&str> {
 }
 
 /// Turns an error response into an exit code and a one-line message, in the format of other Conjur clients.
-fn failure_from_response(status: StatusCode, body: &str) -> Failure {
+fn failure_from_response(status: StatusCode, body: &str, leader: Option<&str>) -> Failure {
     let exit = match status {
         StatusCode::UNAUTHORIZED => Exit::Unauthenticated,
         StatusCode::FORBIDDEN => Exit::Forbidden,
@@ -597,6 +610,19 @@ fn failure_from_response(status: StatusCode, body: &str) -> Failure {
     }
     if exit == Exit::Unauthenticated {
         text.push_str("; run `conclave login`");
+    } else if status == StatusCode::BAD_GATEWAY && body.trim().is_empty() {
+        text.push_str(
+            ". A request to an upstream service, such as an LDAP directory, failed; check that \
+             the service is reachable, or ask an administrator to run `conclave authenticator try`",
+        );
+    } else if error.is_some_and(|error| error["code"] == 405) {
+        // Only a follower's error has this numeric code.
+        text.truncate(text.trim_end_matches('.').len());
+        text.extend([
+            "; this node is a follower, so set CONJUR_APPLIANCE_URL to ",
+            leader.unwrap_or("the URL of a voter"),
+            " and try again",
+        ]);
     }
     Failure::new(exit, text)
 }
@@ -615,10 +641,19 @@ mod tests {
     fn failure_contains_status_message_and_position() {
         let body = r#"{"error":{"code":"policy_invalid","message":"no such tag",
             "innererror":{"line":3,"column":5}}}"#;
-        let failure = failure_from_response(StatusCode::UNPROCESSABLE_ENTITY, body);
+        let failure = failure_from_response(StatusCode::UNPROCESSABLE_ENTITY, body, None);
         assert_eq!(failure.exit, Exit::Refused);
         assert_eq!(failure.message, "422 Unprocessable Entity. no such tag (line 3, column 5)");
-        assert_eq!(failure_from_response(StatusCode::NOT_FOUND, "").exit, Exit::NotFound);
+        assert_eq!(failure_from_response(StatusCode::NOT_FOUND, "", None).exit, Exit::NotFound);
+    }
+
+    #[test]
+    fn upstream_and_follower_errors_have_a_remedy() {
+        assert!(failure_from_response(StatusCode::BAD_GATEWAY, "", None).message.contains("LDAP"));
+        let (status, leader) = (StatusCode::METHOD_NOT_ALLOWED, "https://n1");
+        let failure = failure_from_response(status, r#"{"error":{"code":405}}"#, Some(leader));
+        assert!(failure.message.contains(leader));
+        assert_eq!(failure_from_response(status, "", None).message, status.to_string());
     }
 
     #[test]

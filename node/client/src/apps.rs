@@ -10,10 +10,12 @@ use conclave_domain::id::{Id, ResourceKind};
 use conclave_policy::edit::{Edit, Privileges};
 use serde::{Deserialize, Serialize};
 
-use crate::api::parse_response;
+use crate::api::{TrustedRoots, parse_response};
+use crate::environment::ClientEnvironment;
 use crate::output::{self, OutputFormat, shell_word};
 use crate::policy_edits::EditArgs;
 use crate::session::Session;
+use crate::settings::Settings;
 use crate::{dry_run, ids};
 
 /// Manage the identities of applications.
@@ -83,6 +85,15 @@ pub async fn app(command: AppCommand, output: OutputFormat) -> Result<(), Failur
     if args.edit.is_preview() {
         return args.edit.preview(&session, &[load], output).await;
     }
+    let ca_setting = match Settings::load(&ClientEnvironment::read())?.roots {
+        TrustedRoots::File(path) => {
+            Some(format!("  CONJUR_CERT_FILE={}", shell_word(&path.to_string_lossy())))
+        }
+        TrustedRoots::Text(_) => {
+            Some("Set CONJUR_SSL_CERTIFICATE to the same value as in this shell.".to_owned())
+        }
+        TrustedRoots::System => None,
+    };
     let loaded: Loaded = parse_response(&load.apply(&session).await?)?;
     let created = loaded.created_roles.get(&host).ok_or_else(|| {
         let message = format!(
@@ -94,7 +105,7 @@ pub async fn app(command: AppCommand, output: OutputFormat) -> Result<(), Failur
     if output == OutputFormat::Json {
         return output.show(created, String::new);
     }
-    output::print_note(Text::lines([
+    let settings = [
         format!(
             "Created {} in policy '{}'. Configure the application with:",
             ids::short(&host),
@@ -103,7 +114,10 @@ pub async fn app(command: AppCommand, output: OutputFormat) -> Result<(), Failur
         format!("  CONJUR_APPLIANCE_URL={}", shell_word(session.api.url())),
         format!("  CONJUR_ACCOUNT={}", shell_word(account)),
         format!("  CONJUR_AUTHN_LOGIN={}", shell_word(&host.to_login())),
-        "Set CONJUR_AUTHN_API_KEY to the new API key, which is displayed only once.".to_owned(),
-    ]));
+    ];
+    output::print_note(Text::lines(settings.into_iter().chain(ca_setting)));
+    output::print_note(
+        "Set CONJUR_AUTHN_API_KEY to the new API key, which is displayed only once.",
+    );
     output::print_verbatim_line(created.api_key.0.as_bytes())
 }

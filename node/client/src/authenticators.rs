@@ -134,7 +134,10 @@ async fn show_status(
         return Err(answer.to_failure());
     }
     output.show(&document, || match error {
-        // Scripts parse the server's own text.
+        Some(error) if allows_disabled && !io::stdout().is_terminal() => {
+            without_ruby_class(error).to_owned()
+        }
+        // Scripts parse the server's own text in the output of `authenticator status`.
         _ if !io::stdout().is_terminal() => error.unwrap_or("ok").to_owned(),
         None => format!("Authenticator {id} is configured correctly."),
         Some(_) => String::new(),

@@ -31,6 +31,14 @@ impl ConnectionError {
         matches!(self.cause(), Some(rustls::Error::InvalidCertificate(_)))
     }
 
+    pub(crate) fn is_untrusted(&self) -> bool {
+        use CertificateError::{BadSignature, UnknownIssuer};
+        matches!(
+            self.cause(),
+            Some(rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature))
+        )
+    }
+
     /// `ca_option` is how the user specifies the CA certificate of the server at `url`.
     pub(crate) fn to_failure(&self, url: &str, ca_option: Option<&str>) -> Failure {
         if self.0.is_builder() {

@@ -76,7 +76,13 @@ impl FullId {
     ) -> Result<Self, Failure> {
         match text.strip_prefix("host/").filter(|_| kind.is_none()) {
             Some(host) => Ok(Self::from(&literal(account, ResourceKind::Host, host)?)),
-            None => Self::parse(account, kind, text),
+            None => Self::parse(account, kind, text).map_err(|_| {
+                let message = format!(
+                    "invalid role {text:?}; specify KIND:ID, such as user:alice, group:ops or \
+                     host:app/web"
+                );
+                Failure::new(Exit::Usage, message)
+            }),
         }
     }
 

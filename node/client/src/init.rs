@@ -65,7 +65,12 @@ pub async fn init(args: InitArgs, output: OutputFormat) -> Result<(), Failure> {
         let message = format!("{} already exists; use --force to overwrite it", path.display());
         return Err(Failure::new(Exit::Configuration, message));
     }
-    check_url(&args.url)?;
+    let url = check_url(&args.url)?;
+    if url.path_segments().and_then(|mut segments| segments.next()) == Some("ui") {
+        let server = url.origin().ascii_serialization();
+        let message = format!("{url} is the URL of the web console; use -u {server} instead");
+        return Err(Failure::new(Exit::Usage, message));
+    }
     // --force must also be able to replace a file that cannot be parsed.
     let previous = read_conjurrc(&path).unwrap_or_default();
     let mut file = Conjurrc {
@@ -118,6 +123,14 @@ async fn verify_server(args: &InitArgs, roots: TrustedRoots) -> Result<(), Failu
         && let Err(error) = api.probe().await
     {
         let failure = api.connection_failure(&error);
+        if let Some(file) = args.ca_cert.as_ref().filter(|_| error.is_untrusted()) {
+            let message = format!(
+                "the server's certificate is not signed by a CA in {}; use the root CA \
+                 certificate of this cluster, or replace -c with --self-signed",
+                file.display()
+            );
+            return Err(Failure::new(Exit::Configuration, message));
+        }
         if error.is_invalid_certificate() {
             return Err(Failure { exit: Exit::Configuration, ..failure });
         }

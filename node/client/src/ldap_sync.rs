@@ -111,10 +111,16 @@ fn run_text(run: &SyncRun) -> String {
     match &run.reason {
         Some(reason) => format!("{outcome}: {reason}"),
         None => format!(
-            "{outcome}: {created} created, {updated} updated, {removed} removed, of {people} users \
-             and {groups} groups; {skipped} left out"
+            "{outcome}: {created} created, {updated} updated, {removed} removed, of {}; \
+             {skipped} left out",
+            totals(*people, *groups)
         ),
     }
+}
+
+fn totals(users: usize, groups: usize) -> String {
+    let plural = |count| if count == 1 { "" } else { "s" };
+    format!("{users} user{} and {groups} group{}", plural(users), plural(groups))
 }
 
 /// A draft as a policy text, with comments that summarize it.
@@ -128,8 +134,12 @@ fn draft_text(draft: &LdapSyncDraft, whole: bool) -> Text {
         draft.skipped.iter().map(|one| format!("# left out: {}: {}", one.what, one.reason)),
     );
     comments.push(format!(
-        "# {} users and {} groups; {} created, {} updated, {} disabled or deleted, {} memberships revoked",
-        draft.people, draft.groups, draft.created.len(), draft.updated.len(), draft.removed.len(), draft.revoked
+        "# {}; {} created, {} updated, {} disabled or deleted, {} memberships revoked",
+        totals(draft.people, draft.groups),
+        draft.created.len(),
+        draft.updated.len(),
+        draft.removed.len(),
+        draft.revoked
     ));
     comments.extend(draft.guard.iter().map(|guard| format!("# guard: {guard}")));
     policy.then(Text::lines(comments))
@@ -162,5 +172,6 @@ mod tests {
         });
         let run = serde_json::from_value(run).unwrap();
         assert_eq!(run_text(&run), "failed: the directory: gone");
+        assert_eq!(totals(1, 1), "1 user and 1 group");
     }
 }

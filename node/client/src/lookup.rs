@@ -97,10 +97,13 @@ pub(super) async fn value(
             "The variable exists but has no value. Set one with `conclave variable set {}`.",
             shell_word(id.identifier())
         ),
-        (Some(Some((oldest, current))), Some(version)) => format!(
-            "Version {version} is not available. The oldest version is {oldest}, and the \
-             current version is {current}."
-        ),
+        (Some(Some((oldest, current))), Some(version)) => {
+            let message = format!(
+                "Version {version} of {id} is not available. The oldest version is {oldest}, and \
+                 the current version is {current}."
+            );
+            return Err(Failure::new(Exit::NotFound, message));
+        }
         (Some(Some(_)), None) => return Err(failure),
     };
     Err(with_hint(&failure, hint))

@@ -158,10 +158,15 @@ impl Load {
         if response.status.is_success() {
             return Ok(response.body);
         }
-        if let Some(error) = dry_run::error(&response.body) {
-            return Err(Failure::new(Exit::Refused, error.message));
+        let mut failure = match dry_run::error(&response.body) {
+            Some(error) => Failure::new(Exit::Refused, error.message),
+            None => response.to_failure(),
+        };
+        // A dry run has no error codes, so only Conjur's message identifies a missing record.
+        if failure.exit == Exit::Refused && failure.message.contains("' not found in account '") {
+            failure.exit = Exit::NotFound;
+            return Err(with_hint(&failure, "Check the ID with `conclave list`."));
         }
-        let mut failure = response.to_failure();
         if matches!(response.status, StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) {
             let hint =
                 format!("This change requires the {privilege} privilege on policy '{branch}'.");

@@ -189,7 +189,7 @@ pub(super) async fn list_kind(
     let ask = ClientRequest::new(Method::GET, path)
         .query_opt("search", args.search)
         .query_opt("words", args.words)
-        .query_opt("under", args.under)
+        .query_opt("under", args.under.as_ref())
         .query_opt("acting_as", role);
     if args.count {
         let ask = ask
@@ -207,6 +207,12 @@ pub(super) async fn list_kind(
         let ids: Vec<&str> =
             documents.iter().filter_map(|document| document["id"].as_str()).collect();
         output.show(&ids, || Text::lines(&ids))?;
+    }
+    if let Some(branch) = args.under.filter(|_| documents.is_empty() && offset == 0) {
+        output::print_note(format_args!(
+            "No matching resources are visible under {branch:?}. Run `conclave policy list` to \
+             see the branches."
+        ));
     }
     if let Some(limit) = args.limit.filter(|limit| *limit as usize == documents.len()) {
         let next = offset.saturating_add(limit);

@@ -82,9 +82,22 @@ pub(super) async fn set(mut args: SetArgs, output: OutputFormat) -> Result<(), F
 pub(super) async fn create(mut args: CreateArgs, output: OutputFormat) -> Result<(), Failure> {
     let session = Session::open().await?;
     let id = ids::of_kind(session.api.account(), ResourceKind::Variable, args.set.id.text())?;
+    if id.identifier().ends_with('/') {
+        let message =
+            format!("the ID {:?} ends with a slash; add the name of the secret", id.identifier());
+        return Err(Failure::new(Exit::Usage, message));
+    }
     let load = args.edit.addition(&session, &[Edit::Declare(id.clone())]).await?;
     let is_declared = !args.edit.print && exists_without_value(&session, &id).await?;
     if args.edit.is_preview() {
+        if args.edit.print && (args.generate || args.set.value.is_some() || args.set.file.is_some())
+        {
+            print_note(format_args!(
+                "Warning: --print does not store a value. After you load the policy, run \
+                 `conclave variable set {}`.",
+                shell_word(id.identifier())
+            ));
+        }
         return args.edit.preview(&session, &[load], output).await;
     }
     let value = if args.generate { generate()? } else { args.set.take_value()? };

@@ -20,6 +20,7 @@ mod man_pages;
 mod search;
 mod stdout;
 pub mod unseal;
+mod usage_hints;
 mod version;
 
 use std::ffi::OsString;
@@ -430,7 +431,9 @@ pub fn parse(args: impl Iterator<Item = OsString>) -> Result<Cli, clap::Error> {
     {
         args.iter_mut().skip(2).for_each(accept_single_hyphen);
     }
-    let mut matches = definition().try_get_matches_from(args).map_err(escape_arguments)?;
+    let mut matches = definition()
+        .try_get_matches_from(&args)
+        .map_err(|error| escape_arguments(usage_hints::add(error, definition(), &args)))?;
     Cli::from_arg_matches_mut(&mut matches)
 }
 

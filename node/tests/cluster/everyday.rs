@@ -26,6 +26,8 @@ async fn secrets_are_created_listed_and_restored_without_yaml() {
     assert!(ok("variable create shop/pin --print").await.ends_with("- !variable pin\n"));
     assert!(ok("variable create shop/pin --dry-run").await.contains("variable:shop/pin"));
     error("variable create shop/pin", 2).await;
+    error("variable create shop/ -v one", 2).await;
+    assert!(error("variable create shop/pin -v one --print", 0).await.contains("Warning"));
     assert!(error("variable get shop/pin", 6).await.contains("does not exist"));
     assert!(error("variable set shop/pin -v one", 6).await.contains("variable create shop/pin"));
     ok("variable create shop/pin -v one").await;
@@ -34,6 +36,7 @@ async fn secrets_are_created_listed_and_restored_without_yaml() {
     assert_eq!(run_json(&cluster, "variable restore shop/pin --version 1").await["version"], 3);
     assert_eq!(ok("variable get -i dev:variable:shop/pin").await, "one");
     assert!(error("variable get shop/pin --version 9", 6).await.contains("Version 9"));
+    assert!(!error("variable restore shop/pin --version 9", 6).await.contains("empty"));
     assert!(error("variable get empty", 6).await.contains("has no value"));
     ok("variable create empty --generate").await;
     assert_eq!(ok("variable get empty").await.len(), 64);
@@ -47,6 +50,7 @@ async fn secrets_are_created_listed_and_restored_without_yaml() {
     assert_eq!(ok("list -k secret -o json").await, ok("variable list --output json").await);
     assert!(ok("policy list").await.contains("dev:policy:shop\n"));
     error("list -k nonsense", 2).await;
+    assert!(error("variable list --under nope", 0).await.contains("nope"));
     assert!(error("variable list -l 1 -o 1", 0).await.contains("--offset 2"));
     assert_eq!(error("variable list -l 1 -u shop", 0).await, "");
 
@@ -56,9 +60,17 @@ async fn secrets_are_created_listed_and_restored_without_yaml() {
         let message = error("policy load shop bad.yml", 7).await;
         assert!(message.contains("bad.yml: ") && message.contains("(line 2,"), "{message}");
     }
+    let message = error("policy load -b shop bad.yml --dry-run", 7).await;
+    assert!(message.contains("policy update -b shop -f bad.yml --dry-run"), "{message}");
+    assert!(error("policy update -b shop bad.yml", 0).await.contains("dev:group:shop/x"));
+    error("policy load -b shop", 2).await;
+    error("policy load -b shop bad.yml -f bad.yml", 2).await;
     cluster.write("new.yml", "- !group g");
     let summary = ok("policy replace dev:policy:shop new.yml --dry-run --summary").await;
     assert!(summary.contains("delete  variable:shop/pin"), "{summary}");
+    cluster.write("delete.yml", "- !delete {record: !variable pin}");
+    ok("policy update shop delete.yml").await;
+    error("variable get shop/pin", 6).await;
 }
 
 #[tokio::test]
@@ -70,7 +82,10 @@ async fn access_is_removed_wherever_it_was_declared() {
     admin.load_policy("- !policy {id: shop, body: [!group staff, !group ops]}").await;
     ok("variable create shop/pin -v one").await;
 
-    error("app add shop/web --secret shop/typo", 7).await;
+    error("app add shop/web --secret shop/typo", 6).await;
+    error("grant user:admin shop/typo", 6).await;
+    assert!(error("grant alice shop/pin", 2).await.contains("invalid role"));
+    assert!(error("app add shop/job", 0).await.contains("CONJUR_CERT_FILE="));
     let key = ok("app add shop/web --secret shop/pin").await;
     let web = cluster.leader().await.client().login("host/shop/web", key.trim_end()).await;
     assert_eq!(web.secret("shop/pin").await, "one");

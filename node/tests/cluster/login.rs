@@ -36,6 +36,25 @@ fn every_visible_command_is_in_exactly_one_group_of_the_help() {
 }
 
 #[tokio::test]
+async fn usage_errors_suggest_a_remedy_and_never_repeat_a_value() {
+    let home = tempfile::tempdir().unwrap();
+    for (line, hint) in [
+        ("secret set id hunter2", "--value="),
+        ("--output json variable create id --hunter2", "--value="),
+        ("secret list shop", "--under"),
+        ("secret delete id", "!delete"),
+    ] {
+        let output = cli(home.path(), line).await;
+        output.assert_exit_code(2);
+        assert!(
+            output.stderr.contains(hint) && !output.stderr.contains("hunter2"),
+            "{}",
+            output.stderr
+        );
+    }
+}
+
+#[tokio::test]
 async fn init_trusts_only_a_confirmed_ca_and_classic_login_commands_work() {
     let cluster = DevCluster::start().await;
     let (node, home) = (cluster.leader().await, tempfile::tempdir().unwrap());
@@ -47,7 +66,8 @@ async fn init_trusts_only_a_confirmed_ca_and_classic_login_commands_work() {
     let other = rcgen::generate_simple_self_signed(["other".to_owned()]).unwrap().cert.pem();
     let untrusted = init(&format!("-c {}", cluster.write("other.pem", &other))).await;
     untrusted.assert_exit_code(3);
-    assert!(untrusted.stderr.contains("-c FILE"), "{}", untrusted.stderr);
+    assert!(untrusted.stderr.contains("other.pem; use the root CA"), "{}", untrusted.stderr);
+    cli(home, &format!("init -u {url}/ui/ -a dev")).await.assert_exit_code(2);
     let unconfirmed = init("--self-signed").await;
     unconfirmed.assert_exit_code(3);
     assert!(unconfirmed.stderr.contains(fingerprint), "{}", unconfirmed.stderr);
@@ -56,7 +76,9 @@ async fn init_trusts_only_a_confirmed_ca_and_classic_login_commands_work() {
 
     fs::write(home.join(".conjurrc"), "netrc_path: identity\n").unwrap();
     init(&format!("--force --self-signed --fingerprint {fingerprint}")).await.assert_success();
-    cli(home, "authn login -u admin -p wrong").await.assert_exit_code(4);
+    let rejected = cli(home, "authn login -u admin -p wrong").await;
+    rejected.assert_exit_code(4);
+    assert!(rejected.stderr.contains("account name (dev)"), "{}", rejected.stderr);
     cli(home, &format!("authn login admin -p {}", cluster.admin_key())).await.assert_success();
     assert!(home.join("identity").exists());
     assert_eq!(
@@ -68,6 +90,9 @@ async fn init_trusts_only_a_confirmed_ca_and_classic_login_commands_work() {
     let forbidden = cli(home, "authenticator status authn-ldap/corp").await;
     forbidden.assert_exit_code(5);
     assert!(forbidden.stderr.contains("conjur/authn-ldap/corp/status"), "{}", forbidden.stderr);
+    let tried = cli(home, "authenticator try authn-ldap/corp").await;
+    tried.assert_exit_code(5);
+    assert!(tried.stdout.starts_with("CONJ00006E"), "{}", tried.stdout);
     cli(home, "authn logout").await.assert_success();
     assert_eq!(parse(&cli(home, "status --output json").await)["login"], Value::Null);
 
