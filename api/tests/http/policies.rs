@@ -84,6 +84,34 @@ async fn append_reports_ignored_changes_in_a_header_if_enabled() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unmatched_deletions_succeed_with_a_bounded_number_of_warnings() {
+    let server = TestServer::new();
+    let text: Vec<_> = (0..25).map(|n| format!("- !delete {{record: !host h{n}}}\n")).collect();
+    for uri in [ROOT, &format!("{ROOT}?dryRun=true")] {
+        let reply = server.send_as("demo/admin", &Method::PATCH, uri, text.concat()).await;
+        assert!(reply.status.is_success(), "{}", reply.text());
+        let warnings = reply.json()["warnings"].as_array().unwrap().clone();
+        assert_eq!(warnings.len(), 21);
+        assert!(warnings[0].as_str().unwrap().contains("demo:host:h0"));
+        assert!(warnings[20].as_str().unwrap().ends_with(": 5."));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn append_warns_about_ignored_annotations_of_visible_records_only() {
+    let server = TestServer::new();
+    let text = "- !user bob\n- !policy app\n- !variable {id: app/v, annotations: {note: one}}\n";
+    let permit = "- !permit {role: !user bob, privilege: create, resource: !policy app}\n";
+    server.load_policy("demo", &[text, permit].concat()).await;
+    let changed = "- !variable {id: v, annotations: {note: two}}";
+    for (user, is_warned) in [("demo/admin", true), ("demo/bob", false)] {
+        let reply = server.send_as(user, &Method::POST, "/policies/demo/policy/app", changed).await;
+        assert_eq!(reply.status, StatusCode::CREATED);
+        assert_eq!(reply.text().contains("policy update"), is_warned, "{user}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn concurrent_policy_loads_of_one_account_all_succeed() {
     let server = std::sync::Arc::new(TestServer::new());

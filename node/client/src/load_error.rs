@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use conclave_common::exit::{Exit, Failure};
+use conclave_policy::PolicyError;
 use saphyr_parser::{Event, Parser};
 use serde_json::Value;
 
@@ -16,24 +17,27 @@ pub(super) struct LoadError {
 }
 
 impl LoadError {
-    /// Reads the 422 response to a load or a dry run of `text`.
-    pub(super) fn new(response: &ClientResponse, text: &[u8], is_append: bool) -> Self {
-        let mut error = if let Some(error) = dry_run::error(&response.body) {
+    /// Reads the 422 response to a load or a dry run.
+    pub(super) fn new(response: &ClientResponse) -> Self {
+        if let Some(error) = dry_run::error(&response.body) {
             Self { message: format!("Invalid policy: {}", error.message), position: error.position }
         } else {
             let document: Value = serde_json::from_slice(&response.body).unwrap_or_default();
             let message =
                 document["error"]["message"].as_str().unwrap_or("Invalid policy").to_owned();
             Self { message, position: response.error_position() }
-        };
-        if is_append
-            && !error.has_position()
-            && let Some(position) = first_deletion(text)
-        {
-            error.message.push_str("; use `conclave policy update` to apply deletions");
-            error.position = Some(position);
         }
-        error
+    }
+
+    /// If an append of `text` was rejected for its deletions, says so and suggests the `update` command.
+    pub(super) fn explain_deletions(&mut self, text: &[u8], update: &str) {
+        if self.message.ends_with(&PolicyError::DeletionInAppend.to_string()) {
+            self.message = format!(
+                "`policy load` does not accept !delete, !deny or !revoke statements; run \
+                 `{update}` instead"
+            );
+            self.position = first_deletion(text);
+        }
     }
 
     pub(super) fn has_position(&self) -> bool {

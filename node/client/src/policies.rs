@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
-use clap::{ArgGroup, Args, Subcommand};
+use clap::{Args, Subcommand};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::id::ResourceKind;
@@ -70,18 +70,23 @@ struct BranchArg {
 }
 
 impl BranchArg {
-    async fn resolve(&self, session: &Session) -> Result<String, Failure> {
-        let text = self.branch.as_deref().or(self.branch_option.as_deref()).unwrap_or_default();
-        Ok(lookup::resolve(session, ResourceKind::Policy, text).await?.identifier().to_owned())
+    fn text(&self) -> &str {
+        self.branch.as_deref().or(self.branch_option.as_deref()).unwrap_or_default()
     }
+}
+
+async fn resolve_branch(session: &Session, text: &str) -> Result<String, Failure> {
+    Ok(lookup::resolve(session, ResourceKind::Policy, text).await?.identifier().to_owned())
 }
 
 /// Arguments of a policy load.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("source").args(["file", "file_option"]).required(true))]
 pub struct PolicyLoadArgs {
-    #[command(flatten)]
-    branch: BranchArg,
+    /// Policy branch, such as root or app/prod.
+    branch: Option<String>,
+    /// Alternative to the BRANCH argument.
+    #[arg(short = 'b', long = "branch", value_name = "BRANCH")]
+    branch_option: Option<String>,
     /// Policy file in YAML, or `-` for standard input.
     file: Option<PathBuf>,
     /// Alternative to the FILE argument.
@@ -93,6 +98,23 @@ pub struct PolicyLoadArgs {
     /// Print the dry run as a summary even if standard output is not a terminal.
     #[arg(long, requires = "dry_run")]
     summary: bool,
+}
+
+impl PolicyLoadArgs {
+    fn branch_and_file(&self) -> Result<(&str, &Path), Failure> {
+        match (&self.branch_option, &self.branch, &self.file, &self.file_option) {
+            (None, Some(branch), Some(file), None)
+            | (None, Some(branch), None, Some(file))
+            | (Some(branch), None, None, Some(file)) => Ok((branch, file)),
+            // With `-b`, the first positional argument is the file.
+            (Some(branch), Some(file), None, None) => Ok((branch, Path::new(file))),
+            _ => Err(Failure::new(
+                Exit::Usage,
+                "exactly one policy branch and one file are required; specify them as \
+                 `BRANCH FILE` or `-b BRANCH -f FILE`",
+            )),
+        }
+    }
 }
 
 /// Arguments of `policy replace`.
@@ -178,10 +200,10 @@ enum Mode {
 }
 
 async fn load(mode: Mode, args: PolicyLoadArgs, output: OutputFormat) -> Result<(), Failure> {
-    let file = args.file.or(args.file_option).unwrap_or_default();
-    let text = read_policy(&file)?;
+    let (branch, file) = args.branch_and_file()?;
+    let text = read_policy(file)?;
     let session = Session::open().await?;
-    let branch = args.branch.resolve(&session).await?;
+    let branch = resolve_branch(&session, branch).await?;
     if mode == (Mode::Replace { force: false })
         && let Some(above) = parent_branch(&branch, &text)
     {
@@ -210,7 +232,16 @@ async fn load(mode: Mode, args: PolicyLoadArgs, output: OutputFormat) -> Result<
         if args.dry_run && !is_summary {
             output::show_document(&response.body, output, output::pretty_json)?;
         }
-        let mut error = LoadError::new(&response, &text, mode == Mode::Append);
+        let mut error = LoadError::new(&response);
+        if mode == Mode::Append {
+            let update = format!(
+                "conclave policy update -b {} -f {}{}",
+                shell_word(&branch),
+                shell_word(&file.display().to_string()),
+                if args.dry_run { " --dry-run" } else { "" }
+            );
+            error.explain_deletions(&text, &update);
+        }
         // As in Conjur, a real load reports the position of syntax errors only.
         if !args.dry_run
             && !error.has_position()
@@ -218,7 +249,7 @@ async fn load(mode: Mode, args: PolicyLoadArgs, output: OutputFormat) -> Result<
         {
             error.locate(&preview);
         }
-        return Err(error.in_file(&file));
+        return Err(error.in_file(file));
     }
     let body = response.success()?;
     if !args.dry_run {
@@ -243,7 +274,7 @@ struct Warnings {
 
 async fn show(args: PolicyShowArgs, output: OutputFormat) -> Result<(), Failure> {
     let session = Session::open().await?;
-    let branch = args.branch.resolve(&session).await?;
+    let branch = resolve_branch(&session, args.branch.text()).await?;
     let Session { api, token, .. } = session;
     let path =
         format!("/policies/{}/policy/{}", escape_segment(api.account()), escape_segment(&branch));

@@ -356,10 +356,10 @@ impl PolicyError {
                 | ResolveRejection::NotARecord(_)
                 | ResolveRejection::InvalidId { .. } => "",
             },
-            Self::EmptyText
-            | Self::DeletionInAppend
-            | Self::NotFound { .. }
-            | Self::Invalid { .. } => "",
+            Self::DeletionInAppend => {
+                "To apply !delete, !deny and !revoke, use `conclave policy update` (PATCH)."
+            }
+            Self::EmptyText | Self::NotFound { .. } | Self::Invalid { .. } => "",
         }
     }
 }

@@ -17,6 +17,7 @@ pub mod effective;
 mod error;
 pub mod limits;
 pub mod load;
+mod no_effect;
 mod parse;
 mod plan;
 mod resolve;

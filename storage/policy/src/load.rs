@@ -55,7 +55,7 @@ pub struct Plan {
     pub ignored: Vec<IgnoredChange>,
 }
 
-/// A difference that an append silently ignores.
+/// A difference that an append ignores.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum IgnoredChange {
     /// The owner.

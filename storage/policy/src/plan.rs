@@ -20,7 +20,7 @@ use std::ops::Range;
 use conclave_domain::command::LoadMode;
 use conclave_domain::event::Event;
 use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
-use conclave_domain::rbac::Subject;
+use conclave_domain::rbac::{self, Subject};
 use conclave_domain::records::{
     Annotation, Membership, MembershipKey, PermissionKey, Resource, Revision, Role,
 };
@@ -30,6 +30,7 @@ use ipnet::IpNet;
 
 use super::error::{InvalidRecord, PolicyError};
 use super::load::{IgnoredChange, LoadRequest, Plan, PolicyRules};
+use super::no_effect::NoEffectWarnings;
 use super::resolve::{Deletion, DesiredRecord, DesiredState, resolve};
 use super::yaml::YamlTree;
 use super::{dynamic, parse};
@@ -231,6 +232,7 @@ impl<'p> Comparison<'p> {
                     let mut plan = planner.progress.plan;
                     plan.based_on = revision;
                     plan.warnings = warnings(desired);
+                    plan.warnings.extend(planner.progress.no_effect.into_texts());
                     return Ok(ComparisonStep::Done(Box::new(plan)));
                 };
                 self.stage = next;
@@ -284,6 +286,7 @@ fn warnings(desired: &DesiredState) -> Vec<String> {
 #[derive(Debug, Default)]
 struct ComparisonProgress {
     plan: Plan,
+    no_effect: NoEffectWarnings,
     removed: RemovedRows,
     /// Resources that this load adds or gives to a new owner, with that owner.
     new_owners: HashMap<Id, RoleId>,
@@ -589,7 +592,14 @@ impl<'a> Planner<'a> {
     /// Records a difference that an append ignores. Other modes apply it.
     fn note_ignored(&mut self, ignored: impl FnOnce() -> IgnoredChange) {
         if self.mode == LoadMode::Append {
-            self.progress.plan.ignored.push(ignored());
+            let ignored = ignored();
+            // For a hidden record, a warning would let the caller test guesses of the value.
+            if let IgnoredChange::Annotation(id, name) = &ignored
+                && rbac::is_visible(self.state, self.actor, id)
+            {
+                self.progress.no_effect.ignored_annotation(id, name);
+            }
+            self.progress.plan.ignored.push(ignored);
         }
     }
 
@@ -767,6 +777,31 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Whether a deletion applies to a row, even if another part of this load removes that row first.
+    fn has_match(&self, deletion: &Deletion) -> bool {
+        match deletion {
+            Deletion::Record(id) => {
+                self.desired.by_id.contains_key(id)
+                    || self.state.resource(id).is_some()
+                    || self.state.role(id).is_some()
+            }
+            Deletion::Membership(key) => {
+                self.progress.added_memberships.contains(key)
+                    || self
+                        .state
+                        .membership(key)
+                        .is_some_and(|row| self.is_declared_here(row.policy.as_ref()))
+            }
+            Deletion::Permission(key) => {
+                self.progress.added_permissions.contains(key)
+                    || self
+                        .state
+                        .permission(key)
+                        .is_some_and(|row| self.is_declared_here(row.policy.as_ref()))
+            }
+        }
+    }
+
     /// Plans `!delete`, `!revoke` and `!deny`, in the order of the text.
     fn plan_deletions(&mut self) -> Result<(), PolicyError> {
         let desired = self.desired;
@@ -786,6 +821,9 @@ impl<'a> Planner<'a> {
         let mut dropped_memberships: HashSet<&MembershipKey> = HashSet::new();
         let mut dropped_permissions: HashSet<&PermissionKey> = HashSet::new();
         for deletion in &desired.deletions {
+            if !self.has_match(deletion) {
+                self.progress.no_effect.unmatched(deletion, self.target);
+            }
             match deletion {
                 Deletion::Record(id) => {
                     let is_there = owners.contains_key(id)

@@ -1,0 +1,61 @@
+//! Warnings about the parts of a valid policy text that have no effect.
+
+use conclave_domain::id::ResourceId;
+use conclave_domain::records::{MembershipKey, PermissionKey};
+
+use super::resolve::Deletion;
+
+/// Most warnings that are listed for one load. The others are only counted.
+const LISTED_MAX: usize = 20;
+
+#[derive(Debug, Default)]
+pub(super) struct NoEffectWarnings {
+    listed: Vec<String>,
+    omitted: usize,
+}
+
+impl NoEffectWarnings {
+    /// Does not reveal whether another branch declared the row, which may be hidden from the caller.
+    pub(super) fn unmatched(&mut self, deletion: &Deletion, target: &ResourceId) {
+        let branch = target.identifier();
+        self.add(|| match deletion {
+            Deletion::Record(id) => format!(
+                "!delete has no effect because {id} does not exist. Check the ID, which is \
+                 relative to branch '{branch}'."
+            ),
+            Deletion::Membership(MembershipKey { role, member, .. }) => format!(
+                "!revoke has no effect because branch '{branch}' does not grant {role} to \
+                 {member}. Check the IDs, and use the branch that declared the membership."
+            ),
+            Deletion::Permission(PermissionKey { role, privilege, resource }) => format!(
+                "!deny has no effect because branch '{branch}' does not give {role} the \
+                 {privilege} privilege on {resource}. Check the IDs, and use the branch that \
+                 declared the permission."
+            ),
+        });
+    }
+
+    pub(super) fn ignored_annotation(&mut self, resource: &ResourceId, name: &str) {
+        self.add(|| {
+            format!(
+                "The change to annotation '{name}' of {resource} is ignored in append mode. To \
+                 apply it, run `conclave policy update` on the branch that declared the record."
+            )
+        });
+    }
+
+    fn add(&mut self, warning: impl FnOnce() -> String) {
+        if self.listed.len() < LISTED_MAX {
+            self.listed.push(warning());
+        } else {
+            self.omitted += 1;
+        }
+    }
+
+    pub(super) fn into_texts(mut self) -> Vec<String> {
+        if self.omitted > 0 {
+            self.listed.push(format!("Additional changes that have no effect: {}.", self.omitted));
+        }
+        self.listed
+    }
+}
