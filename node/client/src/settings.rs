@@ -190,11 +190,16 @@ impl PrivateFile {
     /// # Errors
     /// When the directory is not writable, or the path is a directory.
     pub fn open(path: &Path) -> Result<Self, Failure> {
+        Self::with_mode(path, 0o600)
+    }
+
+    /// As [`Self::open`], for a file that others may need to read.
+    pub(crate) fn with_mode(path: &Path, mode: u32) -> Result<Self, Failure> {
         let mut name = path.file_name().unwrap_or_default().to_owned();
         name.push(format!(".{}.tmp", std::process::id()));
         let temporary = path.with_file_name(name);
         let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(true).mode(0o600);
+        options.write(true).create(true).truncate(true).mode(mode);
         let file = if path.is_dir() {
             Err(io::ErrorKind::IsADirectory.into())
         } else {

@@ -17,7 +17,7 @@ printf '%s\n' '- !policy backend' '- !host till' '- !variable pin' > tree/shop/s
 } > values.yml
 
 # All files are validated before anything is sent.
-$conclave import -d tree -v values.yml --check | grep -q '3 policy files and 601 values'
+$conclave import -d tree -v values.yml --check | grep -q '3 policy texts and 601 values'
 printf 'shop/pin: 1\nshop/pin: 2\n' > twice.yml
 test "$(code $conclave import -d tree -v twice.yml)" = 3
 grep -q 'twice.yml:2: shop/pin is a duplicate of line 1' err

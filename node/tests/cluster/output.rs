@@ -15,6 +15,20 @@ fn assert_escaped(output: &str) {
 }
 
 #[tokio::test]
+async fn audit_line_of_a_refused_policy_load_includes_the_user() {
+    let cluster = DevCluster::start().await;
+    let node = cluster.leader().await;
+    cluster.write("bad.yml", "- !nothing x");
+    let _refused = cluster.admin_cli(&["policy", "load", "root", "bad.yml"]).await;
+    wait_for("the refused load is listed with its user", async || {
+        let output = node.operator_cli(&["audit", "query", "--result", "failure"]).await;
+        let text = output.assert_success();
+        if text.contains("(user dev:user:admin)") { Ok(()) } else { Err(text.to_owned()) }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn control_characters_are_escaped_everywhere_except_in_a_secret_value() {
     let cluster = DevCluster::start().await;
     let (admin, node) = (cluster.admin().await, cluster.leader().await);
