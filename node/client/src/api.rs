@@ -555,7 +555,8 @@ fn credentials_refused(failure: Failure, account: &str) -> Failure {
             Exit::Unauthenticated,
             format!(
                 "401 Unauthorized. Unable to authenticate: check the account name ({account}), \
-                 the login name, and the password or API key"
+                 the login name, and the password or API key. An administrator can find the cause, \
+                 such as a disabled authenticator, with `conclave audit query`"
             ),
         );
     }

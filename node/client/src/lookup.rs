@@ -90,6 +90,9 @@ pub(super) async fn value(
     };
     let Ok(variable) = resource(session, id).await else { return Err(failure) };
     let hint = match (variable.as_ref().map(Resource::versions), version) {
+        (None, _) if id.identifier().starts_with('/') => {
+            "Specify the ID without the leading slash.".to_owned()
+        }
         (None, _) => "The variable does not exist, or you have no privileges on it. Check the ID \
                       with `conclave variable list`."
             .to_owned(),
