@@ -107,7 +107,7 @@ async fn audit_batch_for_another_node_is_refused_and_recorded() {
     let service = PeerService::new(
         core.raft.clone(),
         core.state.clone(),
-        core.root_key.clone(),
+        core.keys.clone(),
         Some(node.spool.clone()),
         core.certificate_reports.clone(),
     );

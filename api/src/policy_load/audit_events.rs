@@ -181,6 +181,7 @@ fn event_for_change(user: &str, change: &Event) -> Option<AuditEvent> {
         | Event::Resealed { .. }
         | Event::ClusterRefounded { .. }
         | Event::LevelRaised { .. }
+        | Event::Keys(_)
         | Event::ServiceCa(_) => return None,
     })
 }

@@ -82,10 +82,17 @@ async fn begin(node: &RunningNode) -> Result<(BackupInfo, BackupWriter), Failure
     // So that it has everything that was committed before the request. A node without contact to
     // the others still returns what it has, and says so.
     let level = node.core.raft.read_barrier().await.is_ok();
+    let root_key = node.core.keys.current()?.root;
     node.core.raft.create_snapshot(SNAPSHOT_DEADLINE).await.context(Exit::Failed, "snapshot")?;
     let snapshot = node.core.state.current_snapshot();
     let snapshot =
         snapshot.ok_or_else(|| Failure::new(Exit::Unavailable, "this node has no state yet"))?;
+    if node.core.keys.current()?.root.id() != root_key.id() {
+        return Err(Failure::new(
+            Exit::Unavailable,
+            "the root key was rotated during the backup; try again",
+        ));
+    }
     let cluster = unhex(&node.identity.cluster_id)
         .ok_or_else(|| Failure::new(Exit::Fault, "node.json: cluster_id is not 32 hex digits"))?;
     let made_at = SystemClock.now();
@@ -104,7 +111,7 @@ async fn begin(node: &RunningNode) -> Result<(BackupInfo, BackupWriter), Failure
             program_version: program.to_owned(),
             master_key_source: Some(text),
         };
-        let writer = BackupWriter::new(origin, snapshot, &node.core.root_key, master);
+        let writer = BackupWriter::new(origin, snapshot, &root_key, master);
         Ok::<_, Failure>((master.id(), sealing, writer.context(Exit::Fault, "backup")?))
     })?;
     let description = BackupInfo {
@@ -117,7 +124,7 @@ async fn begin(node: &RunningNode) -> Result<(BackupInfo, BackupWriter), Failure
         files,
         master_key,
         unseal: sealing.by().to_owned(),
-        root_key: node.core.root_key.id(),
+        root_key: root_key.id(),
         program: program.to_owned(),
         bytes: writer.total_bytes(),
         is_current: Some(level),

@@ -11,6 +11,7 @@
 //! backup, jobs   backups; background tasks
 //! running_node   the node that jobs and operations work with
 //! cluster        calls between nodes, joining, proposals, the members' health
+//! keys           the root key and the cipher, which follow the replicated state
 //! data_dir       the node's own files
 //! cluster_ca     the certificates of the nodes
 //! unseal         where the master key comes from
@@ -29,6 +30,7 @@ pub mod cluster_ca;
 pub mod config;
 pub mod data_dir;
 pub mod jobs;
+pub mod keys;
 pub mod membership;
 pub mod operations;
 pub mod process;

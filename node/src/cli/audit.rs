@@ -13,7 +13,6 @@ use conclave_domain::audit::{AuditChainError, AuditCheckpoint, ChainVerifier};
 use conclave_domain::digest::unhex;
 use conclave_server::admin::client;
 use conclave_server::audit::export::{self, VerifiedChain};
-use conclave_storage::seal::is_checkpoint_signed;
 use serde_json::json;
 
 pub use super::audit_search::{QueryArgs, TailArgs};
@@ -101,12 +100,15 @@ fn show_finding(
 ) -> Result<(), Failure> {
     match found {
         Ok(chain) => output.show(&json!({ "intact": true, "chain": chain }), || {
-            Text::line(format_args!(
+            let text = Text::line(format_args!(
                 "Intact: records {} to {}, {} checkpoints (the last covers records up to {}), {} gaps",
                 chain.first, chain.last, chain.checkpoints, chain.signed_through, chain.gaps
             ))
             .then(format_args!("last hash {}", chain.hash))
-            .then(format_args!("signed by {}", chain.key))
+            .then(format_args!("signed by {}", chain.key));
+            chain.previous_keys.iter().rev().fold(text, |text, previous| {
+                text.then(format_args!("previous  {} (up to record {})", previous.key, previous.last))
+            })
         }),
         Err(broken) => {
             let (number, reason) = (broken.number, &broken.reason);
@@ -143,12 +145,11 @@ async fn verify_node(
     trusted: Option<&[u8; 32]>,
 ) -> Result<Result<VerifiedChain, AuditChainError>, Failure> {
     let mut page = client::audit_page(data, 0).await?;
-    let (head, key) = (page.head, page.key);
-    if trusted.is_some_and(|trusted| *trusted != key) {
-        let reason = "the node's audit key does not match --key".to_owned();
+    let (head, keys) = (page.head, page.keys.clone());
+    if let Err(reason) = keys.ensure_current(trusted) {
         return Ok(Err(AuditChainError { number: head.first, reason }));
     }
-    let is_genuine = |one: &AuditCheckpoint| one.key == key && is_checkpoint_signed(one);
+    let is_genuine = |one: &AuditCheckpoint| keys.accept(one);
     let mut verifier = ChainVerifier::new(head.first, head.base);
     while verifier.next_number() <= head.last {
         // An empty page means that there are no more records.
@@ -164,7 +165,7 @@ async fn verify_node(
         page = client::audit_page(data, verifier.next_number()).await?;
     }
     let finished = verifier.finish(head.last, &head.hash);
-    Ok(finished.map(|()| VerifiedChain::from_verifier(&verifier, head.first, &key)))
+    Ok(finished.map(|()| VerifiedChain::from_verifier(&verifier, head.first, &keys)))
 }
 
 async fn export(args: ExportArgs) -> Result<(), Failure> {
@@ -184,7 +185,7 @@ async fn export(args: ExportArgs) -> Result<(), Failure> {
     let mut page = client::audit_page(&data, 0).await?;
     // The signature covers the head at the first page, so leave out records that arrive later.
     let (head, end) = (page.head, page.end.clone());
-    write(&export::header_line(&page.cluster_id, &page.key, head.first, &head.base))?;
+    write(&export::header_line(&page.cluster_id, &page.keys, head.first, &head.base))?;
     let mut next = head.first;
     while next <= head.last {
         let before = next;

@@ -1,17 +1,17 @@
-//! `conclave keys …`: manages the data keys that encrypt secret values, and a node's master key.
+//! `conclave keys …`: manages the cluster's keys and a node's master key.
 
 use clap::{Args, Subcommand};
 use conclave_client::output::OutputFormat;
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
-use conclave_server::admin::client;
-use conclave_server::admin::protocol::{KeysStatus, Request, Response};
+use conclave_server::admin::protocol::{KeysStatus, Request};
 
 use super::config_arg::ConfigArg;
+use super::key_recovery::{self, RotateAllArgs, request_keys};
 use super::stdout::label;
 use super::unseal::PassphraseArg;
 
-/// What the operator does with data keys.
+/// What the operator does with keys.
 #[derive(Debug, Subcommand)]
 pub enum KeysCommand {
     /// Generate a new data key and re-encrypt existing secrets in the background.
@@ -19,8 +19,28 @@ pub enum KeysCommand {
     /// Run this command on any voter. The cluster continues to serve requests during the rotation. Previous keys
     /// remain in the keyring, so older backups and snapshots can still be read.
     Rotate(ConfigArg),
+    /// Replace the token-signing keys, which invalidates all access tokens.
+    ///
+    /// Run this command on any voter. Clients must log in again. API keys and passwords are not changed.
+    RotateTokens(RotateTokensArgs),
+    /// Replace the root key, the data key, the audit key, and the keys for sessions and nonces.
+    ///
+    /// Run this command on any voter. Only current members receive the new keys, including members that are
+    /// down. Users of the web console must log in again. Older backups can still be restored.
+    RotateRoot(ConfigArg),
+    /// Recover from a stolen node by replacing all keys that the members share.
+    ///
+    /// Run this command on any voter. It combines `keys rotate-root`, `keys rotate-tokens` and `cluster cert
+    /// rotate-ca`, and revokes all unused seeds. The cluster continues to serve requests, but clients must log in
+    /// again. If you interrupt the command after the keys are replaced, the cluster finishes the remaining work.
+    #[command(after_help = "\
+Examples:
+  conclave keys rotate-all --remove f2     remove the stolen member, and replace all keys
+  conclave keys status --wait              follow the progress again after an interruption
+  conclave keys exposed                    list the secrets that you must still rotate")]
+    RotateAll(RotateAllArgs),
     /// Show the node's unseal method, the encryption keys, and the progress of re-encryption.
-    Status(ConfigArg),
+    Status(StatusArgs),
     /// Switch this node to the master key specified in its configuration file.
     ///
     /// First configure the new key file, passphrase or HSM in the `[unseal]` section, and then run this command
@@ -35,6 +55,26 @@ Examples:
 If the node crashes during the change, it requires either the old or the new master key. If you start it
 with the wrong one, the error message identifies the required key.")]
     Rewrap(RewrapArgs),
+}
+
+/// Arguments of `keys rotate-tokens`.
+#[derive(Debug, Args)]
+pub struct RotateTokensArgs {
+    #[command(flatten)]
+    config: ConfigArg,
+    /// Replace only the key of this account.
+    #[arg(long, value_name = "NAME")]
+    account: Option<String>,
+}
+
+/// Arguments of `keys status`.
+#[derive(Debug, Args)]
+pub struct StatusArgs {
+    #[command(flatten)]
+    config: ConfigArg,
+    /// Wait until a running `keys rotate-all` is complete.
+    #[arg(long)]
+    wait: bool,
 }
 
 /// Arguments of `keys rewrap`.
@@ -53,18 +93,30 @@ pub struct RewrapArgs {
 pub async fn keys(command: KeysCommand, output: OutputFormat) -> Result<(), Failure> {
     let (config, request) = match command {
         KeysCommand::Rotate(config) => (config.load()?, Request::RotateKeys),
-        KeysCommand::Status(config) => (config.load()?, Request::Keys),
+        KeysCommand::RotateRoot(config) => (config.load()?, Request::RotateRootKey),
+        KeysCommand::RotateTokens(RotateTokensArgs { config, account }) => {
+            let status =
+                request_keys(&config.load()?, &Request::RotateTokenKeys { account }).await?;
+            return output.show(&status, || {
+                Text::line("Replaced the token-signing keys. Clients must log in again.")
+            });
+        }
+        KeysCommand::RotateAll(args) => return key_recovery::rotate_all(args, output).await,
+        KeysCommand::Status(args) => {
+            let config = args.config.load()?;
+            if args.wait {
+                key_recovery::wait(&config).await?;
+            }
+            (config, Request::Keys)
+        }
         KeysCommand::Rewrap(args) => {
             let config = args.config.load()?;
             let secret = args.passphrase.rewrap_secret(&config)?;
             (config, Request::Rewrap { secret })
         }
     };
-    let response = client::send(&config.node.data, &request).await?;
-    if let Response::Keys(status) = response {
-        return output.show(&status, || text(&status));
-    }
-    Err(response.into_failure())
+    let status = request_keys(&config, &request).await?;
+    output.show(&status, || text(&status))
 }
 
 fn text(status: &KeysStatus) -> Text {
@@ -86,12 +138,15 @@ fn text(status: &KeysStatus) -> Text {
             format!("{state}: {} resources, {} values{error}", known.looked_at, known.resealed)
         }
     };
-    Text::lines([
+    let lines = [
         format!("unseal     {}", status.unseal),
         format!("master key {}", status.master_key),
         format!("root key   {}", status.root_key),
         format!("{:10} data key {}", label("active", "seals"), status.generation),
         format!("{:10} data keys {}", label("available", "opens"), opens.join(", ")),
         format!("{:10} {resealing}", label("re-encrypt", "resealing")),
-    ])
+        format!("audit key  {}", status.audit_key),
+    ];
+    let recovery = key_recovery::progress(status).map(|progress| format!("rotate-all {progress}"));
+    Text::lines(lines.into_iter().chain(recovery))
 }

@@ -14,6 +14,7 @@ pub mod config_arg;
 mod connection;
 mod help;
 pub mod history;
+pub mod key_recovery;
 pub mod keys;
 mod kubernetes;
 mod man_pages;

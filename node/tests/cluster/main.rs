@@ -8,6 +8,7 @@ mod console;
 mod everyday;
 mod failover;
 mod fixture;
+mod key_rotation;
 mod login;
 mod manual;
 mod output;

@@ -177,7 +177,9 @@ async fn out_accepts_a_hyphen_and_a_new_installation_has_no_upgrade_notes() {
     let copy = node.path("copy.toml");
     fs::copy(node.path("conclave.toml"), &copy).unwrap();
     node.kill().await;
-    let notes = cluster.admin_cli(&["config", "check", copy.to_str().unwrap()]).await.stderr;
+    let mut check = conclave(&cluster.path(""));
+    check.args(["config", "check"]).arg(copy);
+    let notes = crate::fixture::run(check).await.stderr;
     assert!(notes.contains("--upgrade-notes") && !notes.contains("changed in"), "{notes}");
 }
 

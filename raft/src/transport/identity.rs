@@ -17,8 +17,10 @@
 use std::fmt;
 use std::sync::Arc;
 
+use aws_lc_rs::encoding::{AsBigEndian, Curve25519SeedBin};
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use bytes::Bytes;
+use conclave_storage::seal::Secret;
 
 use super::peer::Lane;
 use crate::codec::{WireReader, WireWriter};
@@ -64,6 +66,16 @@ impl NodeKey {
         // An Ed25519 public key has 32 bytes (RFC 8032 section 5.1.5).
         public.copy_from_slice(self.0.public_key().as_ref());
         public
+    }
+
+    /// The private key as defined in RFC 8032.
+    ///
+    /// # Errors
+    /// [`IdentityError::Key`], which does not happen for a valid key pair.
+    pub fn seed(&self) -> Result<Secret, IdentityError> {
+        let seed: Curve25519SeedBin<'_> =
+            self.0.seed().and_then(|seed| seed.as_be_bytes()).map_err(|_| IdentityError::Key)?;
+        Ok(Secret::new(seed.as_ref().to_vec()))
     }
 
     /// Signs a message. It must start with a context string that no other use of this key has.

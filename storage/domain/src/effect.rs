@@ -4,6 +4,7 @@
 use crate::audit::{AuditBlock, AuditHead};
 use crate::cluster_ca::{CertificateKey, CertificateRecord};
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::keys::RootKeys;
 use crate::pki::rows::{CaRow, CaRowKey};
 use crate::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, HostFactoryToken,
@@ -45,6 +46,7 @@ pub enum Row {
     Level(u32),
     /// A row of a certificate authority for services, or of a service mesh.
     ServiceCa(CaRow),
+    RootKeys(RootKeys),
 }
 
 /// Key of a row.
@@ -75,6 +77,7 @@ pub enum RowKey {
     Certificate(CertificateKey),
     Level,
     ServiceCa(CaRowKey),
+    RootKeys,
 }
 
 impl Row {
@@ -110,6 +113,7 @@ impl Row {
             Self::AuditHead(_) => RowKey::AuditHead,
             Self::AuditSource(node, _) => RowKey::AuditSource(*node),
             Self::Certificate(key, _) => RowKey::Certificate(key.clone()),
+            Self::RootKeys(_) => RowKey::RootKeys,
             Self::Level(_) => RowKey::Level,
             Self::ServiceCa(row) => RowKey::ServiceCa(row.key()),
         }

@@ -15,7 +15,7 @@ use crate::command::{Actor, Command, Envelope};
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 9;
+pub const NEWEST: u32 = 10;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -56,6 +56,9 @@ pub const CERTIFICATE_SERVICE: u32 = 8;
 /// servers and clients by default, and an authorization of a completed ACME order can be deactivated.
 pub const CERTIFICATE_RULES: u32 = 9;
 
+/// The root key and the token-signing keys can be replaced.
+pub const KEY_ROTATION: u32 = 10;
+
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
 pub fn required_level(envelope: &Envelope) -> u32 {
@@ -78,6 +81,7 @@ pub fn required_level(envelope: &Envelope) -> u32 {
             CERTIFICATE_SERVICE
         }
         (Command::ServiceCa(_), _) => SERVICE_CAS,
+        (Command::Keys(_), _) => KEY_ROTATION,
         _ => 0,
     })
 }

@@ -28,6 +28,7 @@ pub mod feature_level;
 pub mod host_factory;
 pub mod id;
 pub mod issuer;
+pub mod keys;
 pub mod nesting;
 pub mod outcome;
 mod persistent;

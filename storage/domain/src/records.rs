@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
 use zeroize::Zeroize;
 
 use crate::cluster_ca::key::CertificateKey;
@@ -54,13 +55,14 @@ pub struct Account {
 }
 
 /// An RSA-2048 token-signing key. The private key is stored sealed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SigningKey {
     /// Hex SHA-256 of the DER `SubjectPublicKeyInfo`; the `kid` of tokens.
     pub id: String,
     /// DER `SubjectPublicKeyInfo`.
     pub public: Vec<u8>,
     /// Sealed PKCS#8 private key.
+    #[serde(with = "crate::sealed")]
     pub private: Sealed,
 }
 
@@ -351,11 +353,12 @@ pub struct PolicyVersion {
 }
 
 /// The data keys, encrypted with the root key; see `seal` in `conclave-storage`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WrappedKeyring {
     /// Generation of the newest data key.
     pub generation: u32,
     /// The encrypted keyring.
+    #[serde(with = "crate::sealed")]
     pub wrapped: Sealed,
 }
 

@@ -26,9 +26,10 @@ use conclave_domain::records::{ResealedValue, SealedLocation};
 
 use support::{
     ACME_COMMANDS, ACME_EVENTS, CA_COMMANDS, CA_EVENTS, CERTIFICATE_COMMANDS, CERTIFICATE_EVENTS,
-    COMMANDS, EVENTS, OUTCOMES, REJECTIONS, acme_command_name, acme_event_name, ca_command_name,
-    ca_event_name, certificate_command_name, certificate_event_name, command_name, envelopes,
-    event_name, events, policy_load_with, replies, reply_name, without_ciphertext,
+    COMMANDS, EVENTS, KEY_COMMANDS, KEY_EVENTS, OUTCOMES, REJECTIONS, acme_command_name,
+    acme_event_name, ca_command_name, ca_event_name, certificate_command_name,
+    certificate_event_name, command_name, envelopes, event_name, events, key_command_name,
+    key_event_name, policy_load_with, replies, reply_name, without_ciphertext,
 };
 
 /// Variants that exist only in the binary format, not in `Command` or `Event`.
@@ -44,16 +45,16 @@ fn names(
     inner: &[&'static str],
     more: &[&'static str],
 ) -> Vec<&'static str> {
-    let has_own = |name: &&&str| !matches!(**name, "ServiceCa" | "Certificate" | "Acme");
+    let has_own = |name: &&&str| !matches!(**name, "ServiceCa" | "Certificate" | "Acme" | "Keys");
     outer.iter().chain(inner).filter(has_own).chain(more).copied().collect()
 }
 
-fn ca_commands() -> Vec<&'static str> {
-    [CA_COMMANDS, CERTIFICATE_COMMANDS, ACME_COMMANDS].concat()
+fn nested_commands() -> Vec<&'static str> {
+    [CA_COMMANDS, CERTIFICATE_COMMANDS, ACME_COMMANDS, KEY_COMMANDS].concat()
 }
 
-fn ca_events() -> Vec<&'static str> {
-    [CA_EVENTS, CERTIFICATE_EVENTS, ACME_EVENTS].concat()
+fn nested_events() -> Vec<&'static str> {
+    [CA_EVENTS, CERTIFICATE_EVENTS, ACME_EVENTS, KEY_EVENTS].concat()
 }
 
 fn is_of_ca(values: &[ResealedValue]) -> bool {
@@ -70,6 +71,8 @@ fn golden_command_name(body: &Command) -> &'static str {
         certificate_command_name(command)
     } else if let Command::ServiceCa(CaCommand::Acme(command)) = body {
         acme_command_name(command)
+    } else if let Command::Keys(command) = body {
+        key_command_name(command)
     } else if let Command::ServiceCa(command) = body {
         ca_command_name(command)
     } else if matches!(body, Command::Reseal { values } if is_of_ca(values)) {
@@ -85,6 +88,8 @@ fn golden_event_name(event: &Event) -> &'static str {
         BOUND_EVENT
     } else if matches!(event, Event::HostFactoryTokensIssued { uses: Some(_), .. }) {
         LIMITED_EVENT
+    } else if let Event::Keys(event) = event {
+        key_event_name(event)
     } else if let Event::ServiceCa(event) = event {
         if let CaEvent::Certificate(event) = &**event {
             certificate_event_name(event)
@@ -114,7 +119,7 @@ fn command_format() -> GoldenFormat<command::Envelope> {
     GoldenFormat {
         what: "command",
         version: command::codec::VERSION,
-        names: names(COMMANDS, &ca_commands(), &[BOUND_COMMAND, LIMITED_COMMAND, CA_RESEAL]),
+        names: names(COMMANDS, &nested_commands(), &[BOUND_COMMAND, LIMITED_COMMAND, CA_RESEAL]),
         samples: envelopes().into_iter().map(|one| (golden_command_name(&one.body), one)).collect(),
         encode: command::codec::encode,
         decode: command::codec::decode,
@@ -126,7 +131,7 @@ fn change_format() -> GoldenFormat<event::Event> {
     GoldenFormat {
         what: "change",
         version: command::codec::VERSION,
-        names: names(EVENTS, &ca_events(), &[BOUND_EVENT, LIMITED_EVENT, CA_RESEAL]),
+        names: names(EVENTS, &nested_events(), &[BOUND_EVENT, LIMITED_EVENT, CA_RESEAL]),
         samples: events().into_iter().map(|one| (golden_event_name(&one), one)).collect(),
         encode: |event| command::codec::encode(&policy_load_with(event.clone())),
         decode: |bytes| {
@@ -144,7 +149,7 @@ fn event_format() -> GoldenFormat<event::Event> {
     GoldenFormat {
         what: "event",
         version: event::codec::VERSION,
-        names: names(EVENTS, &ca_events(), &[BOUND_EVENT, LIMITED_EVENT, CA_RESEAL]),
+        names: names(EVENTS, &nested_events(), &[BOUND_EVENT, LIMITED_EVENT, CA_RESEAL]),
         samples: events()
             .iter()
             .map(|one| (golden_event_name(one), without_ciphertext(one)))

@@ -281,6 +281,7 @@ fn assert_no_dangling_references(state: &State) {
             | Row::AuditSource(..)
             | Row::Certificate(..)
             | Row::ServiceCa(_)
+            | Row::RootKeys(_)
             | Row::Level(_) => {}
             Row::HostFactoryToken(_, token) => assert!(state.resource(&token.factory).is_some()),
             Row::AuthenticatorConfig(id, _) => assert!(state.resource(&id).is_some()),
@@ -925,6 +926,7 @@ fn node_only_commands_from_a_role_are_rejected() {
                 | Command::RetireCertificate { .. }
                 | Command::Reseal { .. }
                 | Command::RefoundCluster { .. }
+                | Command::Keys(_)
                 | Command::RaiseLevel { .. }
                 | Command::ForgetHistory { .. }
         );

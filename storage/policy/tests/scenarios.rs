@@ -486,6 +486,7 @@ fn row_text(row: &Row) -> Option<String> {
         | Row::AuditSource(..)
         | Row::Certificate(..)
         | Row::ServiceCa(_)
+        | Row::RootKeys(_)
         | Row::Level(_) => return None,
     })
 }

@@ -56,6 +56,7 @@ use conclave_domain::time::LogIndex;
 /// | 3e | ACME order | account NUL id | `AcmeOrder` |
 /// | 3f | used nonce or token | account NUL value (16) | `Timestamp` |
 /// | 40 | feature level | | `LevelV1` |
+/// | 41 | root keys | | `RootKeys` |
 ///
 /// Integers are big-endian, so that rows sort by them.
 ///
@@ -105,11 +106,12 @@ pub enum Table {
     AcmeOrder = 0x3e,
     Spent = 0x3f,
     Level = 0x40,
+    RootKeys = 0x41,
 }
 
 impl Table {
     /// Tables that hold rows of the domain, in order.
-    pub const ROWS: [Self; 37] = [
+    pub const ROWS: [Self; 38] = [
         Self::Account,
         Self::Role,
         Self::Resource,
@@ -147,6 +149,7 @@ impl Table {
         Self::AcmeOrder,
         Self::Spent,
         Self::Level,
+        Self::RootKeys,
     ];
 
     /// Whether the rows are also kept in memory; of [`Table::Secret`] only the records are.
@@ -184,6 +187,7 @@ pub fn put_key(out: &mut Vec<u8>, key: &RowKey) {
         RowKey::AuditHead => out.push(Table::AuditHead as u8),
         RowKey::AuditSource(node) => u64_key(out, Table::AuditSource, *node),
         RowKey::Certificate(key) => certificate_key(out, key),
+        RowKey::RootKeys => out.push(Table::RootKeys as u8),
         RowKey::Level => out.push(Table::Level as u8),
         RowKey::ServiceCa(key) => service_ca_key(out, key),
     }

@@ -333,6 +333,7 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
         ),
         Row::AuditSource(_, last) => put(out, &AuditSourceV1 { last: *last }),
         Row::ServiceCa(row) => service_ca::put_body(out, row),
+        Row::RootKeys(keys) => put(out, keys),
         Row::Level(level) => put(out, &LevelV1 { level: *level }),
         Row::Certificate(_, record) => {
             let one = &record.certificate;
@@ -611,6 +612,7 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
         | Table::AcmeAccount
         | Table::AcmeOrder
         | Table::Spent => Row::ServiceCa(service_ca::decode_row(parser, key, body)?),
+        Table::RootKeys => Row::RootKeys(parser.body(body)?),
         Table::Level => {
             let LevelV1 { level } = parser.body(body)?;
             Row::Level(level)

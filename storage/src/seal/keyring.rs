@@ -97,6 +97,16 @@ impl Keyring {
         Ok(generation)
     }
 
+    /// A copy with one more data key.
+    ///
+    /// # Errors
+    /// As [`Self::rotate`].
+    pub fn rotated(&self) -> Result<Self, StorageError> {
+        let mut next = Self { keys: self.keys.clone() };
+        next.rotate()?;
+        Ok(next)
+    }
+
     /// Removes the data keys before a generation; values encrypted with them cannot be decrypted any more.
     pub fn retire_before(&mut self, generation: u32) {
         self.keys = self.keys.split_off(&generation.min(self.generation()));

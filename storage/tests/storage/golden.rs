@@ -11,6 +11,7 @@ use conclave_domain::cluster_ca::{
 };
 use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::id::ResourceKind;
+use conclave_domain::keys::{Compromise, Mark, RetiredRootKey, RootKeyEnvelope, RootKeys};
 use conclave_domain::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
     HostFactoryToken, Issuer, IssuerKey, JoinToken, MemberRole, Membership, MembershipKey,
@@ -300,7 +301,27 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
         (Row::ServiceCa(row), key)
     }));
     rows.push((Row::Level(1), RowKey::Level));
+    rows.push((Row::RootKeys(root_keys()), RowKey::RootKeys));
     rows
+}
+
+fn root_keys() -> RootKeys {
+    RootKeys {
+        envelopes: vec![RootKeyEnvelope { node_key: [1; 32], sealed: Sealed(vec![2]) }],
+        retired: vec![RetiredRootKey {
+            sealed: Sealed(vec![3]),
+            audit_key: [4; 32],
+            last_audit_record: 300,
+            retired_at: Timestamp(5),
+        }],
+        compromise: Some(Compromise {
+            at: Timestamp(6),
+            index: LogIndex(7),
+            exposed: [Mark::of(b"a")].into(),
+            dismissed: [Mark::of(b"b")].into(),
+            completed_at: Some(Timestamp(8)),
+        }),
+    }
 }
 
 /// A record of the audit chain as rows of version 1 hold it.

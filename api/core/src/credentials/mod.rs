@@ -8,6 +8,6 @@ pub mod passwords;
 pub mod random;
 pub mod resealing;
 pub mod seal_labels;
-pub(crate) mod signing_keys;
+pub mod signing_keys;
 pub mod token_service;
 pub(crate) mod work_queue;

@@ -16,7 +16,7 @@ use crate::ports::{Cipher, Secret};
 ///
 /// # Errors
 /// [`CredentialError`].
-pub(crate) fn new_signing_key(
+pub fn new_signing_key(
     cipher: &Cipher,
     account: &AccountName,
 ) -> Result<SigningKey, CredentialError> {

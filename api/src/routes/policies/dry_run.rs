@@ -171,6 +171,7 @@ fn add_affected(before: &State, change: &Event, touched: &mut BTreeSet<ResourceI
         | Event::Resealed { .. }
         | Event::ClusterRefounded { .. }
         | Event::LevelRaised { .. }
+        | Event::Keys(_)
         | Event::ServiceCa(_) => {}
     }
 }

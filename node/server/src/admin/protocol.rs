@@ -13,12 +13,13 @@ use zeroize::Zeroize;
 pub use super::results::{
     AdminStatus, BackupInfo, CertificateInfo, ClockOffset, ClusterCertificates, Consumer,
     CreatedAccount, HistoryEvent, HistoryItem, HistoryPage, KeysStatus, MemberReport, MemberStatus,
-    ResealStatus, RotationStatus, StateHash,
+    RecoveryStatus, ResealStatus, RotationStatus, StateHash,
 };
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 
 use super::cluster_history::ClusterHistory;
+use crate::audit::keys::{AuditKeys, PreviousAuditKey};
 use crate::config::ReloadResult;
 use crate::membership::seed::{Seed, SeedRole};
 
@@ -81,6 +82,18 @@ pub enum Request {
     Snapshot,
     /// Adds a new data key to the keyring.
     RotateKeys,
+    /// Replaces the root key and every key that is derived from it.
+    RotateRootKey,
+    /// Replaces token-signing keys.
+    RotateTokenKeys {
+        /// The account; all accounts by default.
+        account: Option<String>,
+    },
+    /// Replaces all keys that members share.
+    RotateAllKeys {
+        /// The IDs of the members that the operator has approved as recipients.
+        members: Vec<u64>,
+    },
     /// The status of the data keys.
     Keys,
     /// Reloads the configuration file.
@@ -204,8 +217,8 @@ pub enum Response {
         /// The leader now.
         leader: Option<u64>,
     },
-    /// To [`Request::RotateKeys`], [`Request::Keys`] and [`Request::Rewrap`].
-    Keys(KeysStatus),
+    /// To [`Request::Keys`] and the requests that change a key.
+    Keys(Box<KeysStatus>),
     /// To [`Request::Reload`].
     Reloaded(ReloadResult),
     /// To [`Request::Audit`].
@@ -312,8 +325,8 @@ impl Response {
 pub struct AuditPage {
     /// The cluster.
     pub cluster_id: String,
-    /// The key that signs its checkpoints.
-    pub key: [u8; 32],
+    /// The keys that sign its checkpoints.
+    pub keys: AuditKeys,
     /// The first and last record of the chain.
     pub head: AuditHead,
     /// A new signed checkpoint for the head, as text.
@@ -327,6 +340,8 @@ pub struct AuditPage {
 pub struct AuditResponse {
     cluster_id: String,
     key: String,
+    #[serde(default)]
+    previous_keys: Vec<PreviousAuditKey>,
     first: u64,
     base: String,
     last: u64,
@@ -356,7 +371,8 @@ impl From<AuditPage> for AuditResponse {
         };
         Self {
             cluster_id: page.cluster_id,
-            key: hex(&page.key),
+            key: hex(&page.keys.current),
+            previous_keys: page.keys.previous,
             first: page.head.first,
             base: hex(&page.head.base.0),
             last: page.head.last,
@@ -381,7 +397,10 @@ impl TryFrom<AuditResponse> for AuditPage {
         };
         Ok(Self {
             cluster_id: answer.cluster_id,
-            key: unhex(&answer.key).ok_or_else(invalid_hash)?,
+            keys: AuditKeys {
+                current: unhex(&answer.key).ok_or_else(invalid_hash)?,
+                previous: answer.previous_keys,
+            },
             head: AuditHead {
                 first: answer.first,
                 base: digest(&answer.base)?,

@@ -137,6 +137,27 @@ pub struct KeysStatus {
     pub generations: Vec<u32>,
     /// Progress of re-encrypting older values; `None` except on the leader.
     pub resealing: Option<ResealStatus>,
+    /// The public key that signs the audit chain, in hexadecimal.
+    #[serde(default)]
+    pub audit_key: String,
+    /// The progress of the latest `keys rotate-all`.
+    #[serde(default)]
+    pub recovery: Option<RecoveryStatus>,
+}
+
+/// The progress of the work that the leader does after `keys rotate-all`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecoveryStatus {
+    /// When the keys were replaced, in RFC 3339 format.
+    pub started_at: String,
+    /// When the work was finished.
+    pub completed_at: Option<String>,
+    /// The generated cluster certificates that are still to be replaced or distrusted.
+    pub old_certificates: Vec<String>,
+    /// The members that have not confirmed their new certificates.
+    pub waiting_for: Vec<String>,
+    /// Whether the cluster's CA is signed by an external CA, so that only the operator can replace it.
+    pub external_ca: bool,
 }
 
 /// The progress as `keys status` shows it.

@@ -8,7 +8,7 @@
 //! ```
 //! `base` is the hash before the first record, and `record` is exactly what its node wrote. The
 //! last line is a checkpoint signed with the cluster's key at export time, so cutting lines off
-//! shows.
+//! shows. Once the audit key has been replaced, the version is 2 and the header also has `previous_keys`.
 
 use conclave_api_core::audit::filter::ChainRecord;
 use conclave_domain::audit::{AuditChainError, AuditCheckpoint, AuditRecord, ChainVerifier};
@@ -17,8 +17,10 @@ use conclave_domain::records::Digest;
 use conclave_storage::seal::is_checkpoint_signed;
 use serde::{Deserialize, Serialize};
 
-/// Version of the export format.
-const VERSION: u8 = 1;
+use super::keys::{AuditKeys, PreviousAuditKey};
+
+/// The newest version of the export format.
+const VERSION: u8 = 2;
 
 const NOT_AN_EXPORT: &str = "this is not a signed export; create one with `conclave audit export` \
     (files downloaded from the console are not signed)";
@@ -42,13 +44,15 @@ pub struct VerifiedChain {
     /// Number of the last record that a checkpoint covers.
     #[serde(rename = "vouched")]
     pub signed_through: u64,
-    /// The key that signed the checkpoints.
+    /// The key that signs new checkpoints.
     pub key: String,
+    /// The keys that signed earlier ones.
+    pub previous_keys: Vec<PreviousAuditKey>,
 }
 
 impl VerifiedChain {
     /// The result of a verifier that has read the whole chain.
-    pub fn from_verifier(verifier: &ChainVerifier, first: u64, key: &[u8; 32]) -> Self {
+    pub fn from_verifier(verifier: &ChainVerifier, first: u64, keys: &AuditKeys) -> Self {
         Self {
             first,
             last: verifier.next_number().saturating_sub(1),
@@ -56,7 +60,8 @@ impl VerifiedChain {
             gaps: verifier.gaps(),
             checkpoints: verifier.checkpoints(),
             signed_through: verifier.last_checkpointed(),
-            key: hex(key),
+            key: hex(&keys.current),
+            previous_keys: keys.previous.clone(),
         }
     }
 }
@@ -69,6 +74,8 @@ struct ExportHeader {
     key: String,
     first: u64,
     base: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    previous_keys: Vec<PreviousAuditKey>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -81,13 +88,17 @@ struct RecordHeader {
 }
 
 /// The first line of an export.
-pub fn header_line(cluster: &str, key: &[u8; 32], first: u64, base: &Digest) -> String {
-    format!(
-        "{{\"conclave_audit\":{VERSION},\"cluster\":\"{cluster}\",\"key\":\"{}\",\"first\":{first},\
-         \"base\":\"{}\"}}",
-        hex(key),
-        hex(&base.0)
-    )
+pub fn header_line(cluster: &str, keys: &AuditKeys, first: u64, base: &Digest) -> String {
+    let header = ExportHeader {
+        // Earlier releases can verify the export as long as it has only one key.
+        conclave_audit: if keys.previous.is_empty() { 1 } else { VERSION },
+        cluster: cluster.to_owned(),
+        key: hex(&keys.current),
+        first,
+        base: hex(&base.0),
+        previous_keys: keys.previous.clone(),
+    };
+    serde_json::to_string(&header).unwrap_or_default()
 }
 
 /// The line of a record.
@@ -145,13 +156,13 @@ pub fn verify<E>(
 
 struct ExportVerifier<'a> {
     trusted: Option<&'a [u8; 32]>,
-    chain: Option<(u64, [u8; 32], ChainVerifier)>,
+    chain: Option<(u64, AuditKeys, ChainVerifier)>,
     has_ended: bool,
 }
 
 impl ExportVerifier<'_> {
     fn read_line(&mut self, line: &str) -> Result<(), AuditChainError> {
-        let Some((_, key, verifier)) = &mut self.chain else {
+        let Some((_, keys, verifier)) = &mut self.chain else {
             self.chain = Some(self.read_header(line)?);
             return Ok(());
         };
@@ -163,7 +174,7 @@ impl ExportVerifier<'_> {
             return Err(broken("unexpected data after the end of the export"));
         }
         if let Some(end) = AuditCheckpoint::from_text(line) {
-            if end.key != *key || !is_checkpoint_signed(&end) {
+            if end.key != keys.current || !is_checkpoint_signed(&end) {
                 return Err(broken("the last line is not signed by the cluster"));
             }
             verifier.finish(end.number, &end.hash)?;
@@ -171,34 +182,31 @@ impl ExportVerifier<'_> {
             return Ok(());
         }
         let (number, record) = parse_record(line).ok_or_else(|| broken("not a valid record"))?;
-        verifier.verify_next(number, &record, |checkpoint| {
-            checkpoint.key == *key && is_checkpoint_signed(checkpoint)
-        })
+        verifier.verify_next(number, &record, |checkpoint| keys.accept(checkpoint))
     }
 
-    fn read_header(&self, line: &str) -> Result<(u64, [u8; 32], ChainVerifier), AuditChainError> {
+    fn read_header(&self, line: &str) -> Result<(u64, AuditKeys, ChainVerifier), AuditChainError> {
         let broken = |reason: &str| AuditChainError { number: 0, reason: reason.to_owned() };
         let header: ExportHeader = serde_json::from_str(line).map_err(|_| broken(NOT_AN_EXPORT))?;
-        if header.conclave_audit != VERSION {
+        if !(1..=VERSION).contains(&header.conclave_audit) {
             return Err(broken("unsupported export version"));
         }
         let key = unhex(&header.key).ok_or_else(|| broken("the key is invalid"))?;
-        if self.trusted.is_some_and(|trusted| *trusted != key) {
-            return Err(broken("the export's audit key does not match --key"));
-        }
+        let keys = AuditKeys { current: key, previous: header.previous_keys };
+        keys.ensure_current(self.trusted).map_err(|reason| broken(&reason))?;
         let base = unhex(&header.base).ok_or_else(|| broken("the base hash is invalid"))?;
-        Ok((header.first, key, ChainVerifier::new(header.first, Digest(base))))
+        Ok((header.first, keys, ChainVerifier::new(header.first, Digest(base))))
     }
 
     fn finish(self) -> Result<VerifiedChain, AuditChainError> {
-        let Some((first, key, verifier)) = self.chain else {
+        let Some((first, keys, verifier)) = self.chain else {
             return Err(AuditChainError { number: 0, reason: "the export is empty".to_owned() });
         };
         if !self.has_ended {
             let reason = "missing: the export is truncated".to_owned();
             return Err(AuditChainError { number: verifier.next_number(), reason });
         }
-        Ok(VerifiedChain::from_verifier(&verifier, first, &key))
+        Ok(VerifiedChain::from_verifier(&verifier, first, &keys))
     }
 }
 
@@ -215,7 +223,12 @@ mod tests {
     /// An export of `count` records with a checkpoint in the middle.
     fn export(key: &AuditKey, count: u64) -> Vec<String> {
         let base = Digest([0; 32]);
-        let mut lines = vec![header_line("c0ffee", &key.public_key(), 1, &base)];
+        let mut lines = vec![header_line(
+            "c0ffee",
+            &AuditKeys { current: key.public_key(), previous: Vec::new() },
+            1,
+            &base,
+        )];
         let mut hash = base;
         let mut sequence = 0;
         for number in 1..=count {

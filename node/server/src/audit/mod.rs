@@ -2,4 +2,5 @@
 
 pub mod events;
 pub mod export;
+pub mod keys;
 pub mod refusals;

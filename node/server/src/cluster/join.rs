@@ -32,6 +32,7 @@ use crate::cluster_ca::tls::peer_material;
 use crate::cluster_ca::{CertificateWithKey, check};
 use crate::config::Config;
 use crate::data_dir::{NodeDir, NodeFile};
+use crate::keys::KeyProvider;
 use crate::membership::members::{KnownMemberRecord, known_members};
 use crate::membership::seed::{Seed, SeedRole};
 use crate::unseal::sealing::create_master_key;
@@ -193,20 +194,20 @@ pub fn new_token() -> Result<Zeroizing<String>, Failure> {
 pub struct JoinService {
     raft: RaftHandle,
     state: StateStore,
-    root_key: Arc<RootKey>,
+    keys: Arc<KeyProvider>,
     spool: Option<Arc<Spool>>,
     slots: Semaphore,
 }
 
 impl JoinService {
-    /// A service that hands out this root key and records join attempts in the spool.
+    /// A service that hands out the root key and records join attempts in the spool.
     pub fn new(
         raft: RaftHandle,
         state: StateStore,
-        root_key: Arc<RootKey>,
+        keys: Arc<KeyProvider>,
         spool: Option<Arc<Spool>>,
     ) -> Self {
-        Self { raft, state, root_key, spool, slots: Semaphore::new(CONCURRENT_JOINS_MAX) }
+        Self { raft, state, keys, spool, slots: Semaphore::new(CONCURRENT_JOINS_MAX) }
     }
 
     /// Handles one join request from a node whose node key the connection has proven.
@@ -327,7 +328,17 @@ impl JoinService {
         };
         subject.push(("node", node_id.to_string()));
         tracing::info!(node_id, name = request.name, role = request.role.as_str(), "node.admitted");
-        let root_key = self.root_key.to_secret();
+        // The new node has no envelope from a rotation before its admission, whose log index is its ID.
+        self.raft
+            .wait_applied(node_id, DEADLINE)
+            .await
+            .map_err(|error| refuse(error.to_string()))?;
+        let keys = self.keys.current().map_err(|failure| refuse(failure.message))?;
+        // Checked last, so that a node that was removed meanwhile cannot receive a later key.
+        if !self.state.read(|view| view.state.cluster_members().contains_key(&node_id)) {
+            return Err(refuse(format!("node {node_id} was removed while it was joining")));
+        }
+        let root_key = keys.root.to_secret();
         let answer = JoinResponse {
             version: VERSION,
             node_id,

@@ -17,7 +17,6 @@ use conclave_raft::{
     PeerIdentity, PeerKind, RaftHandle, RefusedPeer, SERVICE_JOIN, Service, ServiceError,
 };
 use conclave_storage::StateStore;
-use conclave_storage::seal::RootKey;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -30,6 +29,7 @@ use crate::cluster_ca::inventory::{
     CertificateReport, CertificateReports, REPORT_TTL, ReportSnapshot,
 };
 use crate::data_dir::disk_space::ClusterDiskSpace;
+use crate::keys::KeyProvider;
 
 /// Asks the leader to transfer leadership. Body: id of the target (u64, big-endian; 0 for any).
 /// Response: id of the new leader.
@@ -88,17 +88,17 @@ pub struct PeerService {
 }
 
 impl PeerService {
-    /// A service that admits nodes with valid join tokens, gives them this root key, and records
+    /// A service that admits nodes with valid join tokens, gives them the root key, and records
     /// refused calls in the spool.
     pub fn new(
         raft: RaftHandle,
         state: StateStore,
-        root_key: Arc<RootKey>,
+        keys: Arc<KeyProvider>,
         spool: Option<Arc<Spool>>,
         reports: Arc<CertificateReports>,
     ) -> Arc<Self> {
         let refusals = spool.clone().map(|spool| RefusalRecorder::new(raft.clone(), spool));
-        let join_service = JoinService::new(raft.clone(), state, root_key, spool);
+        let join_service = JoinService::new(raft.clone(), state, keys, spool);
         let disks = Mutex::default();
         Arc::new(Self {
             join_service,

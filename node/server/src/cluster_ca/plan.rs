@@ -8,6 +8,7 @@ use conclave_domain::cluster_ca::{
     CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, Certificate, CertificateKey, CertificateOrigin,
     CertificateRecord, FOLLOWER_PREFIX, ROOT_CA, RenewalStatus,
 };
+use conclave_domain::keys::Mark;
 use conclave_domain::records::{ClusterMember, MemberRole};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
@@ -59,7 +60,7 @@ pub fn next_step(
         if let Some(step) = rotation_step(state, newest_root, root, acknowledged, now) {
             return Some(step);
         }
-    } else if renewal_reason(root, now).is_some() && may_rotate_root(root) {
+    } else if renewal_reason(state, root, now).is_some() && may_rotate_root(root) {
         return Some(CertificateStep::PublishRoot);
     }
     if let Some(done) = fulfilled_request(state) {
@@ -70,9 +71,9 @@ pub fn next_step(
     let mut below = issued_internally(state);
     below.find_map(|(key, record)| {
         if is_intermediate(record) {
-            return renewal_reason(record, now).map(|reason| issue(key, reason));
+            return renewal_reason(state, record, now).map(|reason| issue(key, reason));
         }
-        let due = renewal_reason(record, now)
+        let due = renewal_reason(state, record, now)
             .or_else(|| reissue_reason(state, key, record, configured, now));
         due.map(|reason| issue(key, reason))
     })
@@ -98,7 +99,9 @@ fn rotation_step(
             .certificates()
             .filter(|(key, _)| key.name == ROOT_CA)
             .all(|(_, root)| root.certificate.origin == CertificateOrigin::Internal);
-        let waited = ours_alone && now.0 - root.installed_at.0 >= ROOT_LOAD_DEADLINE_MS;
+        let is_urgent = exposed_certificates(state).next().is_some();
+        let waited =
+            ours_alone && (is_urgent || now.0 - root.installed_at.0 >= ROOT_LOAD_DEADLINE_MS);
         return (everybody || waited).then(|| CertificateStep::UseRoot(newest.clone()));
     }
     let mut spare = below().filter(|(key, record)| {
@@ -115,11 +118,38 @@ fn rotation_step(
     let reissued = issued_internally(state)
         .filter(|(_, record)| !is_intermediate(record))
         .all(|(_, record)| is_of_newest_issuer(state, &record.certificate));
-    let presented = state.cluster_members().iter().all(|(node, member)| {
-        presented_by(state, member).is_some_and(|(key, _)| acknowledged.presents(*node, key))
-    });
+    let presented = members_behind(state, acknowledged).next().is_none();
     let oldest = state.certificates().map(|(key, _)| key).find(|key| key.name == ROOT_CA)?;
     (reissued && presented).then(|| CertificateStep::Retire(oldest.clone()))
+}
+
+/// The members that have not confirmed that they present their newest certificate.
+pub fn members_behind<'a>(
+    state: &'a State,
+    acknowledged: &impl LoadedByMembers,
+) -> impl Iterator<Item = &'a ClusterMember> {
+    let behind = state.cluster_members().iter().filter(|(node, member)| {
+        !presented_by(state, member).is_some_and(|(key, _)| acknowledged.presents(**node, key))
+    });
+    behind.map(|(_, member)| member)
+}
+
+/// Identifies the key of a certificate that the cluster has issued, because each one has a new key.
+pub fn mark_of(record: &CertificateRecord) -> Option<Mark> {
+    let Certificate { origin, chain_pem, .. } = &record.certificate;
+    (*origin == CertificateOrigin::Internal).then(|| Mark::of(chain_pem.as_bytes()))
+}
+
+/// The certificates from before `keys rotate-all` that the cluster will replace without the operator.
+pub fn exposed_certificates(state: &State) -> impl Iterator<Item = &CertificateKey> {
+    let exposed = state.certificates().filter(|(_, record)| is_exposed(state, record));
+    exposed.map(|(key, _)| key).filter(|key| prepared_root(state) != Some(key))
+}
+
+fn is_exposed(state: &State, record: &CertificateRecord) -> bool {
+    state
+        .compromise()
+        .is_some_and(|latest| mark_of(record).is_some_and(|mark| latest.exposed.contains(&mark)))
 }
 
 /// The root that signed the cluster's CA.
@@ -171,12 +201,17 @@ fn is_of_newest_issuer(state: &State, certificate: &Certificate) -> bool {
     state.newest_certificate(&issuer.name).is_some_and(|(newest, _)| newest == issuer)
 }
 
-fn renewal_reason(record: &CertificateRecord, now: Timestamp) -> Option<&'static str> {
+fn renewal_reason(
+    state: &State,
+    record: &CertificateRecord,
+    now: Timestamp,
+) -> Option<&'static str> {
     match &record.renewal {
         RenewalStatus::Issuing => Some("renewal was requested"),
         RenewalStatus::Failed { retry_at: next_try, .. } if now >= *next_try => {
             Some("retrying a failed renewal")
         }
+        RenewalStatus::Ready if is_exposed(state, record) => Some("its key was exposed"),
         RenewalStatus::Ready if now >= record.certificate.renew_at => Some("renewal is due"),
         RenewalStatus::Failed { .. } | RenewalStatus::Ready => None,
     }

@@ -15,7 +15,6 @@ use conclave_domain::command::Command;
 use conclave_domain::feature_level;
 use conclave_domain::time::{Clock, Timestamp};
 use conclave_raft::status::NodeState;
-use conclave_storage::seal::AuditKey;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::propose::{propose, propose_audit};
@@ -131,13 +130,6 @@ fn to_command(node: u64, level: u32, batch: SpoolBatch) -> Command {
 
 /// Maintains the chain while this node leads.
 pub async fn maintain_audit_chain(node: Arc<RunningNode>) {
-    let key = match AuditKey::derive(&node.core.root_key) {
-        Ok(key) => key,
-        Err(fault) => {
-            tracing::error!(%fault, "audit.checkpoint");
-            return;
-        }
-    };
     let mut vouched_at = Instant::now();
     loop {
         sleep(MAINTAIN_EVERY).await;
@@ -145,7 +137,7 @@ pub async fn maintain_audit_chain(node: Arc<RunningNode>) {
             continue;
         }
         let tended = async {
-            if write_checkpoint(&node, &key, vouched_at.elapsed()).await? {
+            if write_checkpoint(&node, vouched_at.elapsed()).await? {
                 vouched_at = Instant::now();
             }
             trim_old_records(&node).await
@@ -157,17 +149,14 @@ pub async fn maintain_audit_chain(node: Arc<RunningNode>) {
 }
 
 /// Signs a checkpoint of the chain's head if one is due; returns whether it did.
-async fn write_checkpoint(
-    node: &RunningNode,
-    key: &AuditKey,
-    since: Duration,
-) -> Result<bool, Failure> {
+async fn write_checkpoint(node: &RunningNode, since: Duration) -> Result<bool, Failure> {
     let head = node.core.state.read(|view| view.state.audit_head());
     // The record of the last checkpoint itself does not count as new.
     let new = head.last.saturating_sub(head.last_checkpointed + 1);
     let is_first = head.last_checkpointed == 0 && head.last > 0;
     let is_due = new >= CHECKPOINT_RECORDS || new > 0 && since >= CHECKPOINT_EVERY || is_first;
     if is_due {
+        let key = node.core.keys.current()?.audit_key;
         let checkpoint = key.sign_checkpoint(head.last, head.hash, SystemClock.now());
         propose(&node.core.raft, Command::CheckpointAudit { checkpoint }).await?;
     }

@@ -151,7 +151,7 @@ fn presentable(state: &State) -> Vec<CertificateKey> {
 /// the whole cluster was down for long, it issues a stopgap: else it could not reach the others to
 /// get a new one, nor could they elect a leader that renews it.
 fn load_once(node: &RunningNode) -> Result<(), Failure> {
-    let Some(cipher) = node.core.cipher.load_full() else { return Ok(()) };
+    let Some(cipher) = node.core.keys.cipher() else { return Ok(()) };
     let found = node.core.state.read(|view| certificates_to_load(node, view.state, &cipher));
     let Some(found) = found.context(Exit::Fault, "certificates in the state")? else {
         return Ok(());
@@ -291,7 +291,6 @@ pub async fn renew(node: Arc<RunningNode>) {
         if node.core.raft.status().state != NodeState::Leader {
             continue;
         }
-        let Some(cipher) = node.core.cipher.load_full() else { continue };
         let reports = node.core.certificate_reports.snapshot(REPORT_TTL);
         let Some(step) = due_step(&node, &reports) else { continue };
         // A new leader's state may be far behind its log, so check again.
@@ -300,6 +299,8 @@ pub async fn renew(node: Arc<RunningNode>) {
         {
             continue;
         }
+        // Taken last, so that a step caused by a key rotation seals with the new key.
+        let Some(cipher) = node.core.keys.cipher() else { continue };
         match run_step(&node, &cipher, &step).await {
             Ok(()) => tracing::info!(?step, "certificates.step"),
             Err(failure) => {

@@ -1,25 +1,36 @@
-//! Opens the cipher as soon as the state has the keyring, and again whenever the keyring changes.
+//! Opens the cipher without waiting for a request, and stops a node that has the wrong root key.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_common::exit::Failure;
+use conclave_common::exit::{Exit, Failure};
 use tokio::time::sleep;
 
 use crate::running_node::RunningNode;
 
-/// How often to check while there is no keyring.
-const WHILE_SEALED: Duration = Duration::from_millis(20);
-/// How often to check for a new keyring.
-const WHILE_OPEN: Duration = Duration::from_secs(1);
+const EVERY: Duration = Duration::from_secs(1);
 
-/// Runs until the keyring cannot be opened, which means that the node has a wrong root key.
+/// Runs until the node has caught up with the leader and still cannot decrypt the keyring.
 pub async fn open_cipher(node: Arc<RunningNode>) -> Failure {
+    let (keys, raft) = (&node.core.keys, &node.core.raft);
     loop {
-        match node.core.open_cipher() {
-            Ok(true) => sleep(WHILE_OPEN).await,
-            Ok(false) => sleep(WHILE_SEALED).await,
-            Err(failure) => return failure,
+        // A new node first replays keyrings that are older than its root key, and a removed one may
+        // still receive a newer keyring.
+        let is_member = || {
+            node.core
+                .state
+                .read(|view| view.state.cluster_members().contains_key(&node.identity.node_id))
+        };
+        if keys.cipher().is_none()
+            && raft.read_barrier().await.is_ok()
+            && let Err(failure) = keys.current()
+            && is_member()
+        {
+            return Failure::new(
+                Exit::Fault,
+                format!("{failure}; remove the node and join it again"),
+            );
         }
+        sleep(EVERY).await;
     }
 }

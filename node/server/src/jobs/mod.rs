@@ -33,6 +33,6 @@ pub use cipher::open_cipher;
 pub use disk_space::{cluster_disk_space, watch_disk_space};
 pub use ldap_sync::ldap_sync;
 pub use membership::membership;
-pub use reseal::{reseal, rotate_keyring};
+pub use reseal::reseal;
 pub use rotation::rotation;
 pub use sweep::sweep;

@@ -9,14 +9,17 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::command::Command;
 use conclave_domain::decide::RESEAL_VALUES_MAX;
 use conclave_domain::id::ResourceId;
+use conclave_domain::keys::KeyCommand;
 use conclave_domain::records::{ResealedValue, Sealed, SealedLocation};
 use conclave_domain::state::State;
-use conclave_raft::status::NodeState;
+use conclave_domain::time::LogIndex;
 use conclave_storage::StateStore;
-use conclave_storage::seal::{Cipher, Keyring};
+use conclave_storage::seal::Cipher;
 use tokio::time::sleep;
 
 use crate::cluster::propose::propose;
+use crate::cluster_ca::inventory::REPORT_TTL;
+use crate::cluster_ca::plan;
 use crate::running_node::RunningNode;
 
 /// How often the leader checks whether there is something to do.
@@ -26,41 +29,42 @@ const EVERY: Duration = Duration::from_secs(1);
 const PAGE_RESOURCES: usize = 32;
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// Adds a new data key to the keyring; all nodes use it within a second. Returns its generation,
-/// once committed.
-///
-/// # Errors
-/// When this node is a follower, there is no keyring or no leader, or another rotation came first.
-pub async fn rotate_keyring(node: &RunningNode) -> Result<u32, Failure> {
-    if node.core.raft.status().state == NodeState::Follower {
-        let text = "this node is a follower and cannot rotate keys: run the command on a voter";
-        return Err(Failure::new(Exit::Refused, text));
-    }
-    let wrapped = node.core.state.read(|view| view.state.keyring().cloned()).ok_or_else(|| {
-        Failure::new(Exit::Unavailable, "this node is sealed: it does not have the keyring yet")
-    })?;
-    let mut keyring =
-        Keyring::unwrap(&wrapped, &node.core.root_key).context(Exit::Fault, "keyring")?;
-    let generation = keyring.rotate().context(Exit::Fault, "keyring")?;
-    let keyring = keyring.wrap(&node.core.root_key).context(Exit::Fault, "keyring")?;
-    propose(&node.core.raft, Command::InstallKeyring { keyring }).await?;
-    tracing::info!(generation, "keys.rotate");
-    Ok(generation)
-}
-
 /// Reseals old values while this node leads.
 pub async fn reseal(node: Arc<RunningNode>) {
     loop {
         sleep(EVERY).await;
-        let Some(cipher) = node.core.cipher.load_full() else { continue };
+        let Some(cipher) = node.core.keys.cipher() else { continue };
+        if !node.core.raft.is_leader() {
+            continue;
+        }
         let generation = cipher.generation();
-        let is_due = !node.reseal_progress.status(generation).complete;
-        if is_due && node.core.raft.is_leader() {
+        let is_complete = || node.reseal_progress.status(generation).complete;
+        // A recovery ends with one more pass, after the last member has stopped using the old keys.
+        let recovery = recovery_awaiting_last_pass(&node, generation);
+        if recovery.is_some() || !is_complete() {
             node.reseal_progress.start();
             let result = run_pass(&node, &cipher).await;
             node.reseal_progress.finish(generation, result);
         }
+        if let Some(compromise) = recovery.filter(|_| is_complete()) {
+            let command = Command::Keys(KeyCommand::CompleteRecovery { compromise });
+            match propose(&node.core.raft, command).await {
+                Ok(_) => tracing::info!(generation, "keys.recovered"),
+                Err(failure) => tracing::debug!(%failure, "keys.recovered failed; will retry"),
+            }
+        }
     }
+}
+
+fn recovery_awaiting_last_pass(node: &RunningNode, generation: u32) -> Option<LogIndex> {
+    node.core.state.read(|view| {
+        let compromise = view.state.compromise().filter(|latest| latest.completed_at.is_none())?;
+        let reports = node.core.certificate_reports.snapshot(REPORT_TTL);
+        let is_ready = view.state.keyring()?.generation == generation
+            && plan::exposed_certificates(view.state).next().is_none()
+            && plan::members_behind(view.state, &reports).next().is_none();
+        is_ready.then_some(compromise.index)
+    })
 }
 
 /// Checks all sealed values once.

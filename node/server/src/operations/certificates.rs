@@ -124,7 +124,7 @@ pub(super) async fn import_certificate(
     key_pem: &PrivateText,
     roots_pem: &str,
 ) -> Result<Response, Failure> {
-    let cipher = node.core.cipher.load_full().ok_or_else(sealed_failure)?;
+    let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
     let now = SystemClock.now();
     let imported = import::check(chain_pem, key_pem.expose(), roots_pem, now)
         .context(Exit::Refused, "certificate")?;
@@ -141,7 +141,7 @@ pub(super) async fn import_certificate(
 }
 
 pub(super) async fn request_authority(node: &RunningNode) -> Result<Response, Failure> {
-    let cipher = node.core.cipher.load_full().ok_or_else(sealed_failure)?;
+    let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
     let request = node.core.state.read(|view| {
         let cluster_id = &node.identity.cluster_id;
         ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now: SystemClock.now() }
@@ -157,7 +157,7 @@ pub(super) async fn import_authority(
     chain_pem: &str,
     roots_pem: &str,
 ) -> Result<Response, Failure> {
-    let cipher = node.core.cipher.load_full().ok_or_else(sealed_failure)?;
+    let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
     let certificates = node.core.state.read(|view| {
         let cluster_id = &node.identity.cluster_id;
         ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now: SystemClock.now() }
@@ -194,7 +194,7 @@ pub(super) async fn remove_name(
     certificate: &str,
     name: &str,
 ) -> Result<Response, Failure> {
-    let cipher = node.core.cipher.load_full().ok_or_else(sealed_failure)?;
+    let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
     let issued = node.core.state.read(|view| {
         let cluster_id = &node.identity.cluster_id;
         ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now: SystemClock.now() }

@@ -13,8 +13,6 @@ use conclave_domain::id::AccountName;
 use conclave_domain::time::Clock;
 use conclave_policy::parse_range;
 use conclave_raft::ChangeError;
-use conclave_raft::status::NodeState;
-use conclave_storage::seal::{AuditKey, Keyring};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -22,18 +20,17 @@ use super::certificates::{
     activate_root, import_authority, import_certificate, list_certificates, remove_certificate,
     remove_name, renew_certificate, request_authority,
 };
-use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL, NO_KEYRING, sealed_failure};
+use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL, sealed_failure};
 use super::reload::reload;
 use super::seeds::{self, SeedRequest};
 use super::status::status;
-use super::{history, rewrap};
+use super::{history, keys, rewrap};
 use crate::admin::protocol::{self, Request, Response};
 use crate::admin::socket::{listen, reply};
 use crate::audit::events::{self, ClusterAuditEvent};
 use crate::backup;
 use crate::cluster::propose::propose;
 use crate::cluster_ca::plan;
-use crate::jobs::rotate_keyring;
 use crate::running_node::{RunningNode, peer_client};
 use crate::setup::bootstrap::create_account;
 
@@ -106,7 +103,7 @@ async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failur
         }
         Request::CreateAccount { name } => {
             let name = AccountName::new(&name).context(Exit::Usage, "invalid account name")?;
-            let cipher = node.core.cipher.load_full().ok_or_else(sealed_failure)?;
+            let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
             create_account(&node.core.raft, &cipher, name).await.map(Response::Account)
         }
         Request::DeleteAccount { name } => {
@@ -146,23 +143,13 @@ async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failur
                 .context(Exit::Failed, "cannot create a snapshot")?;
             Ok(Response::Done)
         }
-        Request::RotateKeys => {
-            let generation = rotate_keyring(node).await?;
-            let deadline = Instant::now() + CHANGE_DEADLINE;
-            // Committed on the leader does not mean applied on this node yet.
-            while keys_status(node)?.generation < generation {
-                if Instant::now() >= deadline {
-                    let text = format!(
-                        "data key {generation} is active, but has not reached this node yet"
-                    );
-                    return Err(Failure::new(Exit::Unavailable, text));
-                }
-                sleep(CHANGE_POLL_INTERVAL).await;
-            }
-            node.core.open_cipher()?;
-            Ok(Response::Keys(keys_status(node)?))
+        Request::RotateKeys => keys::rotate_data_key(node).await,
+        Request::RotateRootKey => keys::rotate_root_key(node).await,
+        Request::RotateTokenKeys { account } => {
+            keys::rotate_token_keys(node, account.as_deref()).await
         }
-        Request::Keys => Ok(Response::Keys(keys_status(node)?)),
+        Request::RotateAllKeys { members } => keys::rotate_all(node, &members).await,
+        Request::Keys => keys::status(node).await,
         // This node is unsealed already.
         Request::Unseal { passphrase } => {
             drop(passphrase);
@@ -171,7 +158,7 @@ async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failur
         Request::Reload => Ok(Response::Reloaded(reload(node).await?)),
         Request::Rewrap { secret } => {
             rewrap::rewrap(node, secret).await?;
-            Ok(Response::Keys(keys_status(node)?))
+            keys::status(node).await
         }
         Request::History(filter) => {
             let state = node.core.state.clone();
@@ -230,28 +217,10 @@ async fn record_operation(
     outcome
 }
 
-fn keys_status(node: &RunningNode) -> Result<protocol::KeysStatus, Failure> {
-    let wrapped = node.core.state.read(|view| view.state.keyring().cloned()).ok_or_else(|| {
-        Failure::new(Exit::Unavailable, format!("this node is sealed: {NO_KEYRING}"))
-    })?;
-    let keyring = Keyring::unwrap(&wrapped, &node.core.root_key)
-        .context(Exit::Fault, "cannot decrypt the keyring")?;
-    let leads = node.core.raft.status().state == NodeState::Leader;
-    Ok(protocol::KeysStatus {
-        unseal: node.config().unseal.to_string(),
-        master_key: node.master_key().id(),
-        root_key: node.core.root_key.id(),
-        generation: keyring.generation(),
-        generations: keyring.generations(),
-        resealing: leads.then(|| node.reseal_progress.status(keyring.generation())),
-    })
-}
-
 async fn audit_page(node: &RunningNode, from: u64) -> Result<protocol::AuditPage, Failure> {
-    let key = AuditKey::derive(&node.core.root_key)
-        .context(Exit::Fault, "cannot derive the audit key")?;
     // Read the head first, so that all records up to it exist when they are read.
     let head = node.core.state.read(|view| view.state.audit_head());
+    let keys = node.core.keys.current()?;
     let state = node.core.state.clone();
     let records = tokio::task::spawn_blocking(move || {
         state.audit_records(from, PAGE_RECORDS_MAX, PAGE_BYTES_MAX)
@@ -259,9 +228,9 @@ async fn audit_page(node: &RunningNode, from: u64) -> Result<protocol::AuditPage
     let records = records.await.context(Exit::Failed, "cannot read the audit chain")?;
     Ok(protocol::AuditPage {
         cluster_id: node.identity.cluster_id.clone(),
-        key: key.public_key(),
+        keys: keys.audit_keys,
         head,
-        end: key.sign_checkpoint(head.last, head.hash, SystemClock.now()).to_text(),
+        end: keys.audit_key.sign_checkpoint(head.last, head.hash, SystemClock.now()).to_text(),
         records: records.context(Exit::Fault, "cannot read the audit chain")?,
     })
 }

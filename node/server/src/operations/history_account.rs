@@ -2,6 +2,7 @@
 
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, RoleId};
+use conclave_domain::keys::KeyEvent;
 use conclave_domain::pki::acme::command::AcmeEvent;
 use conclave_domain::pki::certificate_command::CertificateEvent;
 use conclave_domain::pki::command::CaEvent;
@@ -12,7 +13,9 @@ pub(super) fn account_of<'a>(
     actor: Option<&'a RoleId>,
 ) -> Option<&'a AccountName> {
     match event {
-        Event::AccountCreated { account, .. } | Event::AccountDeleted { account } => Some(account),
+        Event::AccountCreated { account, .. }
+        | Event::AccountDeleted { account }
+        | Event::Keys(KeyEvent::SigningKeyRotated(account, _)) => Some(account),
         Event::RoleAdded { role, .. }
         | Event::RoleRemoved { role }
         | Event::CredentialCreated { role, .. }
@@ -51,6 +54,7 @@ pub(super) fn account_of<'a>(
         | Event::CertificateMarked { .. }
         | Event::CertificateRetired { .. }
         | Event::LevelRaised { .. }
+        | Event::Keys(_)
         | Event::AuditAppended { .. }
         | Event::AuditCheckpointed { .. }
         | Event::AuditTrimmed { .. }

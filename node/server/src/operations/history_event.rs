@@ -3,6 +3,7 @@
 
 use conclave_common::clock::format_time;
 use conclave_domain::event::Event;
+use conclave_domain::keys::KeyEvent;
 use conclave_domain::pki::acme::command::AcmeEvent;
 use conclave_domain::pki::certificate_command::CertificateEvent;
 use conclave_domain::pki::command::CaEvent;
@@ -190,6 +191,17 @@ pub(super) fn describe_event(event: &Event) -> HistoryEvent {
             generation = key.generation,
         ),
         Event::LevelRaised { level } => event_fields!("feature-level-raised", level = *level),
+        Event::Keys(KeyEvent::RootRotated(root)) => {
+            event_fields!("root-key-rotated", generation = root.keyring.generation)
+        }
+        Event::Keys(KeyEvent::SigningKeyRotated(account, _)) => {
+            event_fields!("token-key-rotated", account = account.to_string())
+        }
+        Event::Keys(KeyEvent::RecoveryStarted(_)) => event_fields!("key-recovery-started"),
+        Event::Keys(KeyEvent::RecoveryCompleted) => event_fields!("key-recovery-completed"),
+        Event::Keys(KeyEvent::Dismissed(items)) => {
+            event_fields!("exposure-dismissed", count = items.len())
+        }
         Event::ServiceCa(event) => service_ca_event(event),
         // These are not kept in the history.
         Event::AuditAppended { .. } => event_fields!("audit-appended"),

@@ -6,6 +6,7 @@ pub mod dispatch;
 pub mod history;
 mod history_account;
 mod history_event;
+mod keys;
 pub mod reload;
 pub(crate) mod reporter;
 pub mod rewrap;

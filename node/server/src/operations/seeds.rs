@@ -100,7 +100,7 @@ async fn initial_certificate(
     group: Option<String>,
     names: &[String],
 ) -> Result<(String, CertificateWithKey), Failure> {
-    let cipher = node.core.cipher.load_full().ok_or_else(|| {
+    let cipher = node.core.keys.cipher().ok_or_else(|| {
         Failure::new(Exit::Unavailable, "this node is sealed: it has no keyring yet")
     })?;
     if role == SeedRole::Voter && (group.is_some() || !names.is_empty()) {

@@ -12,11 +12,11 @@ use arc_swap::ArcSwapOption;
 use conclave_api::App;
 use conclave_api_core::audit::Spool;
 use conclave_api_core::http::server::ServerTls;
-use conclave_common::exit::{Context, Exit, Failure};
+use conclave_common::exit::Failure;
 use conclave_raft::RaftHandle;
 use conclave_raft::status::NodeState;
 use conclave_raft::transport::Tls;
-use conclave_storage::seal::{Cipher, Keyring, MasterKey, RootKey};
+use conclave_storage::seal::MasterKey;
 use conclave_storage::{LogStore, StateStore};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -28,6 +28,7 @@ use crate::cluster_ca::inventory::{CertificateReports, LoadedCertificates};
 use crate::config::Config;
 use crate::data_dir::disk_space::DiskReserve;
 use crate::data_dir::{NodeDir, NodeFile};
+use crate::keys::KeyProvider;
 use crate::running_node::reseal_progress::ResealProgress;
 use crate::running_node::rotations::Rotations;
 
@@ -39,10 +40,8 @@ pub struct Core {
     pub log: LogStore,
     /// The state.
     pub state: StateStore,
-    /// The cluster's root key.
-    pub root_key: Arc<RootKey>,
-    /// Set once the keyring has been read from the state.
-    pub cipher: Arc<ArcSwapOption<Cipher>>,
+    /// The cluster's keys.
+    pub keys: Arc<KeyProvider>,
     /// Why the storage has failed, if it has. The process must then end.
     pub fault: watch::Receiver<Option<String>>,
     /// Handles calls of other nodes.
@@ -54,27 +53,6 @@ pub struct Core {
 }
 
 impl Core {
-    /// Opens the cipher with the active keyring, if the state has one that is not open yet. Returns
-    /// whether the cipher is open.
-    ///
-    /// # Errors
-    /// When this node's root key does not open the keyring.
-    pub fn open_cipher(&self) -> Result<bool, Failure> {
-        let in_force = self.state.read(|view| view.state.keyring().cloned());
-        let Some(wrapped) = in_force else { return Ok(false) };
-        let open = self.cipher.load().as_ref().map(|cipher| cipher.generation());
-        if open != Some(wrapped.generation) {
-            let keyring =
-                Keyring::unwrap(&wrapped, &self.root_key).context(Exit::Fault, "keyring")?;
-            let (state, root_key) = (self.state.clone(), self.root_key.clone());
-            let cipher = Cipher::new(&self.root_key, &keyring)
-                .with_keyring_source(Box::new(move || active_keyring(&state, &root_key)));
-            self.cipher.store(Some(Arc::new(cipher)));
-            tracing::info!(generation = wrapped.generation, "vault.open");
-        }
-        Ok(true)
-    }
-
     /// Stops Raft and closes the log.
     pub async fn stop(&self) {
         self.raft.shutdown().await;
@@ -82,11 +60,6 @@ impl Core {
             tracing::warn!(%fault, "log.close");
         }
     }
-}
-
-/// The keyring in the state, for a cipher that needs it during a read.
-fn active_keyring(state: &StateStore, root_key: &RootKey) -> Option<Keyring> {
-    state.read(|view| Keyring::unwrap(view.state.keyring()?, root_key).ok())
 }
 
 /// A whole node, ready to serve.

@@ -37,7 +37,7 @@ impl NodePort for RunningNode {
     }
 
     fn cipher(&self) -> Option<Arc<Cipher>> {
-        self.core.cipher.load_full()
+        self.core.keys.cipher()
     }
 
     fn now(&self) -> Timestamp {

@@ -42,8 +42,7 @@ impl ResealProgress {
 
     /// Resets the counters for a new run.
     pub fn start(&self) {
-        let mut progress = self.lock();
-        *progress = ResealState { through: progress.through, runs: true, ..ResealState::default() };
+        *self.lock() = ResealState { runs: true, ..ResealState::default() };
     }
 
     /// Records the result of a pass.

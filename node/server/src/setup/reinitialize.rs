@@ -104,8 +104,7 @@ async fn issue_cluster_certificate(
     core: &Core,
     cluster_id: &str,
 ) -> Result<NewCertificate, Failure> {
-    core.open_cipher()?;
-    let cipher = core.cipher.load_full();
+    let cipher = core.keys.cipher();
     let cipher = cipher.ok_or_else(|| {
         Failure::new(Exit::Fault, "the state has no keyring, so it cannot be decrypted")
     })?;

@@ -38,6 +38,7 @@ use crate::cluster_ca::tls::{peer_material, server_certificates};
 use crate::config::{AuditDurability, Config};
 use crate::data_dir::disk_space::DiskReserve;
 use crate::data_dir::{NodeDir, NodeFile};
+use crate::keys::KeyProvider;
 use crate::membership::members::KnownMemberRecord;
 use crate::process::raft_runtime::raft_runtime;
 use crate::running_node::reseal_progress::ResealProgress;
@@ -58,7 +59,7 @@ impl Core {
         spool: Option<Arc<Spool>>,
     ) -> Result<Self, Failure> {
         let folder = NodeDir::new(&config.node.data);
-        let root_key = Arc::new(folder.root_key(master)?);
+        let root_key = folder.root_key(master)?;
         let node_key = folder.node_key(master)?;
         let cluster = unhex(&node.cluster_id).ok_or_else(|| {
             Failure::new(Exit::Fault, "node.json: cluster_id is not 32 hex digits")
@@ -89,6 +90,7 @@ impl Core {
             "storage.opened"
         );
 
+        let keys = KeyProvider::new(state.clone(), root_key, node_key.clone());
         let reset_secret = reset_secret(&node_key);
         let identity = Identity {
             cluster,
@@ -121,22 +123,18 @@ impl Core {
         let raft = raft.context(Exit::Fault, "raft")?;
         let reports = Arc::new(CertificateReports::default());
         let peers =
-            PeerService::new(raft.clone(), state.clone(), root_key.clone(), spool, reports.clone());
+            PeerService::new(raft.clone(), state.clone(), keys.clone(), spool, reports.clone());
         raft.set_service(peers.clone());
-        let cipher = Arc::new(ArcSwapOption::empty());
-        let core = Self {
+        Ok(Self {
             raft,
             log,
             state,
-            root_key,
-            cipher,
+            keys,
             fault,
             peer_service: peers,
             peer_tls: tls,
             certificate_reports: reports,
-        };
-        core.open_cipher()?;
-        Ok(core)
+        })
     }
 }
 
@@ -232,7 +230,7 @@ impl RunningNode {
         let parts = Dependencies {
             state: core.state.clone(),
             proposer: Arc::new(RaftProposer::new(core.raft.clone())),
-            ciphers: core.cipher.clone(),
+            ciphers: core.keys.clone(),
             clock: Arc::new(SystemClock),
             spool: spool.clone(),
             metrics_text,

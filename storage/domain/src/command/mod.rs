@@ -13,6 +13,7 @@ use crate::audit::{AuditCheckpoint, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateKey, RenewalStatus};
 use crate::event::Event;
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::keys::KeyCommand;
 use crate::pki::command::CaCommand;
 use crate::records::{
     ClusterMember, Digest, Fingerprint, JoinToken, NewApiKey, RequestId, ResealedValue, Revision,
@@ -338,4 +339,6 @@ pub enum Command {
     },
     /// Changes a certificate authority for services, or issues with it.
     ServiceCa(CaCommand),
+    /// Rotates the root key or token-signing keys.
+    Keys(KeyCommand),
 }

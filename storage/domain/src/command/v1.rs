@@ -11,6 +11,7 @@ use crate::event::v1::{
     parse_ranges,
 };
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::keys::KeyCommand;
 use crate::pki::command::CaCommand;
 use crate::records::{Digest, Fingerprint, RequestId, Revision, Sealed, Version};
 use crate::time::Timestamp;
@@ -198,6 +199,7 @@ enum CommandV1 {
         command: Bytes,
     },
     ServiceCa(CaCommand),
+    Keys(KeyCommand),
 }
 
 impl From<&Envelope> for EnvelopeV1 {
@@ -373,6 +375,7 @@ impl From<&Command> for CommandV1 {
                 records: records.iter().map(|texts| Bytes(texts.as_bytes().to_vec())).collect(),
                 command: Bytes(codec::encode_body(&Self::from(&**command))),
             },
+            Command::Keys(command) => Self::Keys(command.clone()),
             Command::ServiceCa(command) => Self::ServiceCa(command.clone()),
         }
     }
@@ -512,6 +515,7 @@ impl TryFrom<CommandV1> for Command {
                 records: records.into_iter().map(audit_texts).collect::<Result<_, _>>()?,
                 command: Box::new(inner_command(&command)?),
             },
+            CommandV1::Keys(command) => Self::Keys(command),
             CommandV1::ServiceCa(command) => Self::ServiceCa(command),
         })
     }

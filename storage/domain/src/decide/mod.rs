@@ -9,6 +9,7 @@
 //! Changing the wording of one needs a new feature level ([`crate::feature_level`]).
 
 mod cluster_ca;
+mod keys;
 mod pki;
 
 use std::collections::BTreeSet;
@@ -28,6 +29,7 @@ use crate::event::Event;
 use crate::feature_level;
 use crate::host_factory::{self, EnrolmentKind};
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
+use crate::keys::KeyCommand;
 use crate::outcome::{Outcome, Rejection};
 use crate::rbac::{
     Denial, Subject, accounts_resource, admin_role, authorize, governing_policy, is_allowed,
@@ -137,6 +139,7 @@ impl DecisionContext<'_> {
             Command::RefoundCluster { node, member } => self.refound_cluster(*node, member),
             Command::RaiseLevel { level } => self.raise_level(*level),
             Command::ForgetHistory { before } => self.forget_history(*before),
+            Command::Keys(command) => self.change_keys(command),
             Command::ServiceCa(command) => {
                 let authorize =
                     |privilege: &str, resource: &ResourceId| self.authorize(privilege, resource);
@@ -191,6 +194,12 @@ impl DecisionContext<'_> {
             }
             Some(_) | None => single_event(Event::KeyringInstalled { keyring: keyring.clone() }),
         }
+    }
+
+    fn change_keys(&self, command: &KeyCommand) -> Decision {
+        self.require_node("rotate keys")?;
+        let events = keys::decide(self.state, command)?;
+        Ok((events.into_iter().map(Event::Keys).collect(), Outcome::Done))
     }
 
     fn reseal(&self, values: &[ResealedValue]) -> Decision {
@@ -946,6 +955,9 @@ impl DecisionContext<'_> {
 
     fn checkpoint_audit(&self, checkpoint: &AuditCheckpoint) -> Decision {
         self.require_node("vouch for the audit chain")?;
+        if self.state.retired_root_keys().iter().any(|root| root.audit_key == checkpoint.key) {
+            return Err(Rejection::Invalid("the audit key has been replaced".to_owned()));
+        }
         let head = self.state.audit_head();
         let number = checkpoint.number;
         let reach = u64::try_from(CHECKPOINT_LAG_MAX).unwrap_or(u64::MAX);
@@ -1096,6 +1108,7 @@ fn check_policy_change(
         | Event::Resealed { .. }
         | Event::ClusterRefounded { .. }
         | Event::LevelRaised { .. }
+        | Event::Keys(_)
         | Event::ServiceCa(_) => {
             return Err("not a change that a load makes".to_owned());
         }
@@ -1163,6 +1176,7 @@ fn check_api_change(account: &AccountName, change: &Event) -> Result<(), String>
         | Event::Resealed { .. }
         | Event::ClusterRefounded { .. }
         | Event::LevelRaised { .. }
+        | Event::Keys(_)
         | Event::ServiceCa(_) => {
             return Err("not a change that the API makes".to_owned());
         }

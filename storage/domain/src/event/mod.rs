@@ -11,6 +11,7 @@ use ipnet::IpNet;
 use crate::audit::{AuditCheckpoint, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateKey, RenewalStatus};
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::keys::KeyEvent;
 use crate::pki::command::CaEvent;
 use crate::records::{
     Annotation, ClusterMember, Digest, Fingerprint, IssuerKey, JoinToken, MembershipKey, NewApiKey,
@@ -137,6 +138,8 @@ pub enum Event {
     LevelRaised { level: u32 },
     /// A certificate authority for services changed, or issued a certificate.
     ServiceCa(Box<CaEvent>),
+    /// The root key or a token-signing key was rotated.
+    Keys(KeyEvent),
 }
 
 impl Event {

@@ -8,6 +8,7 @@ use crate::audit::{AuditCheckpoint, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateKey, CertificateOrigin, RenewalStatus};
 use crate::codec::{Bytes, DecodeError};
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::keys::KeyEvent;
 use crate::pki::command::CaEvent;
 use crate::pki::rows::CaSecret;
 use crate::records::{
@@ -223,6 +224,7 @@ pub(crate) enum EventV1 {
         digest: [u8; 32],
     },
     ServiceCa(Box<CaEvent>),
+    Keys(KeyEvent),
 }
 
 impl EventV1 {
@@ -395,6 +397,10 @@ impl EventV1 {
                 Self::ClusterRefounded { node: *node, member: member.into() }
             }
             Event::LevelRaised { level } => Self::LevelRaised { level: *level },
+            Event::Keys(event) => Self::Keys(match ciphertext {
+                CiphertextMode::Include => event.clone(),
+                CiphertextMode::Omit => event.without_ciphertext(),
+            }),
             Event::ServiceCa(event) => Self::ServiceCa(match ciphertext {
                 CiphertextMode::Include => event.clone(),
                 CiphertextMode::Omit => Box::new(event.without_ciphertext()),
@@ -544,6 +550,7 @@ impl TryFrom<EventV1> for Event {
                 Self::ClusterRefounded { node, member: member.into() }
             }
             EventV1::LevelRaised { level } => Self::LevelRaised { level },
+            EventV1::Keys(event) => Self::Keys(event),
             EventV1::ServiceCa(event) => Self::ServiceCa(event),
         })
     }

@@ -13,6 +13,7 @@
 //! Any effect on an account's roles, resources, memberships, permissions or annotations updates the
 //! account's revision.
 
+mod keys;
 mod pki;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -320,6 +321,9 @@ impl EffectWriter<'_> {
             Event::CertificateRetired { key } => self.delete(RowKey::Certificate(key.clone())),
             Event::Resealed { values } => values.iter().for_each(|value| self.reseal(value)),
             Event::LevelRaised { level } => self.put(Row::Level(*level)),
+            Event::Keys(event) => {
+                self.effects.extend(keys::evolve(self.state, self.index, self.at, event));
+            }
             Event::ServiceCa(event) => self.write_ca(|writer| writer.write_event(event)),
         }
     }
@@ -630,6 +634,7 @@ fn accounts_of_row(row: &Row) -> [Option<&AccountName>; 2] {
         | Row::AuditHead(_)
         | Row::AuditSource(..)
         | Row::Certificate(..)
+        | Row::RootKeys(_)
         | Row::Level(_)
         | Row::ServiceCa(_) => [None, None],
     }
@@ -659,6 +664,7 @@ fn accounts_of_key(key: &RowKey) -> [Option<&AccountName>; 2] {
         | RowKey::AuditHead
         | RowKey::AuditSource(_)
         | RowKey::Certificate(_)
+        | RowKey::RootKeys
         | RowKey::Level
         | RowKey::ServiceCa(_) => [None, None],
     }

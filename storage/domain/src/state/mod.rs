@@ -22,6 +22,7 @@ use crate::audit::AuditHead;
 use crate::cluster_ca::{CertificateKey, CertificateRecord};
 use crate::effect::Row;
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
+use crate::keys::{Compromise, RetiredRootKey, RootKeys};
 use crate::persistent::{InlineMap, Map, Set};
 use crate::pki::state::CaState;
 use crate::records::{
@@ -62,6 +63,7 @@ pub struct State {
     /// Policies with a [`CERTIFICATE_ANNOTATION`].
     with_certificate: Set<ResourceId>,
     keyring: Option<Arc<WrappedKeyring>>,
+    root_keys: Option<Arc<RootKeys>>,
     join_tokens: Map<Digest, JoinToken>,
     cluster_members: Arc<BTreeMap<u64, ClusterMember>>,
     stored_replies: StoredReplies,
@@ -373,6 +375,21 @@ impl State {
         self.keyring.as_deref()
     }
 
+    /// `None` while the cluster has its first root key.
+    pub fn root_keys(&self) -> Option<&RootKeys> {
+        self.root_keys.as_deref()
+    }
+
+    /// All root keys that have been replaced, oldest first.
+    pub fn retired_root_keys(&self) -> &[RetiredRootKey] {
+        self.root_keys().map_or(&[], |keys| &keys.retired)
+    }
+
+    /// The latest rotation of all keys.
+    pub fn compromise(&self) -> Option<&Compromise> {
+        self.root_keys()?.compromise.as_ref()
+    }
+
     /// The current members of the cluster, by node id.
     pub fn cluster_members(&self) -> &BTreeMap<u64, ClusterMember> {
         &self.cluster_members
@@ -523,6 +540,7 @@ impl State {
         let certificates = self.certificates.iter();
         rows.extend(certificates.map(|(key, one)| Row::Certificate(key.clone(), one.clone())));
         rows.extend(self.feature_level.map(Row::Level));
+        rows.extend(self.root_keys().cloned().map(Row::RootKeys));
         rows.extend(self.service_cas.rows().map(Row::ServiceCa));
         rows.sort_by_cached_key(Row::key);
         rows

@@ -72,6 +72,7 @@ impl State {
             Row::Certificate(key, record) => {
                 self.certificates.insert(key.clone(), record.clone());
             }
+            Row::RootKeys(keys) => self.root_keys = Some(Arc::new(keys.clone())),
             Row::Level(level) => self.feature_level = Some(*level),
             Row::ServiceCa(row) => self.service_cas.put(row),
         }
@@ -111,6 +112,7 @@ impl State {
             RowKey::Certificate(key) => {
                 self.certificates.remove(key);
             }
+            RowKey::RootKeys => self.root_keys = None,
             RowKey::Level => self.feature_level = None,
             RowKey::ServiceCa(key) => self.service_cas.delete(key),
         }

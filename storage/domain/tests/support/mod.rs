@@ -8,6 +8,7 @@ use conclave_domain::cluster_ca::{
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode, Proof, RequiredPrivilege};
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, Id, ResourceKind};
+use conclave_domain::keys::{KeyCommand, KeyEvent};
 use conclave_domain::outcome::{Outcome, Rejection, Reply};
 use conclave_domain::pki::acme::command::{AcmeCommand, AcmeEvent};
 use conclave_domain::pki::certificate_command::{CertificateCommand, CertificateEvent};
@@ -23,6 +24,7 @@ use conclave_domain::time::Timestamp;
 
 pub(crate) mod acme;
 pub(crate) mod certificates;
+mod keys;
 pub(crate) mod service_ca;
 
 use service_ca::{ca_commands, ca_events, ca_id};
@@ -51,6 +53,7 @@ variants!(COMMANDS, command_name, Command:
     ToggleAuthenticator, ChangeAccount, RotateSecret, AppendAudit, CheckpointAudit, TrimAudit,
     InstallCertificates, MarkCertificate, RetireCertificate,
     Reseal, ChainAudit, RefoundCluster, RaiseLevel, ForgetHistory, AsMember, WithAudit, ServiceCa,
+    Keys,
 );
 variants!(EVENTS, event_name, Event:
     KeyringInstalled, AccountCreated, RoleAdded, RoleRemoved, ResourceAdded, OwnerChanged,
@@ -62,7 +65,13 @@ variants!(EVENTS, event_name, Event:
     HostFactoryTokensExpired, AuthenticatorToggled, IssuerSet, IssuerRemoved,
     SecretRotated, AuditAppended, AuditCheckpointed, AuditTrimmed,
     CertificatesInstalled, CertificateMarked, CertificateRetired,
-    Resealed, ClusterRefounded, LevelRaised, ServiceCa,
+    Resealed, ClusterRefounded, LevelRaised, ServiceCa, Keys,
+);
+variants!(KEY_COMMANDS, key_command_name, KeyCommand, "Keys":
+    RotateRoot, RotateSigningKeys, RotateAll, CompleteRecovery, Dismiss,
+);
+variants!(KEY_EVENTS, key_event_name, KeyEvent, "Keys":
+    RootRotated, SigningKeyRotated, RecoveryStarted, RecoveryCompleted, Dismissed,
 );
 variants!(CA_COMMANDS, ca_command_name, CaCommand:
     PublishGeneration, Configure, ReplaceIntermediate, RemoveGeneration, Issue,
@@ -361,7 +370,12 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         Command::Reseal { values: resealed_by_service_ca() },
     ];
     let of_cas = ca_commands().into_iter().map(Command::ServiceCa);
-    let mut envelopes: Vec<Envelope> = bodies.into_iter().chain(of_cas).map(envelope).collect();
+    let mut envelopes: Vec<Envelope> = bodies
+        .into_iter()
+        .chain(of_cas)
+        .chain(keys::commands().map(Command::Keys))
+        .map(envelope)
+        .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {
         if place % 2 == 1 {
             one.actor = Actor::Node;
@@ -483,6 +497,7 @@ pub(crate) fn events() -> Vec<Event> {
         Event::Resealed { values: resealed_by_service_ca() },
     ];
     events.extend(ca_events().into_iter().map(|event| Event::ServiceCa(Box::new(event))));
+    events.extend(keys::events().map(Event::Keys));
     events
 }
 
@@ -549,6 +564,7 @@ pub(crate) fn without_ciphertext(event: &Event) -> Event {
                 }
             }
         }
+        Event::Keys(event) => *event = event.without_ciphertext(),
         Event::ServiceCa(event) => **event = event.without_ciphertext(),
         Event::RoleAdded { .. }
         | Event::RoleRemoved { .. }

@@ -188,6 +188,9 @@ fn record(resource: &ResourceId, failed: Option<&RotationError>, at: Timestamp) 
     }
 }
 
+/// The largest difference between the clocks of members that is taken into account.
+const CLOCK_TOLERANCE: Duration = Duration::from_hours(24);
+
 /// Returns whether the audit record is in the log with the new value.
 async fn rotate(
     node: &RunningNode,
@@ -205,8 +208,8 @@ async fn rotate(
         ))
     })?;
     let ttl = ttl(&due.annotations)?;
-    let cipher =
-        node.core.cipher.load_full().ok_or_else(|| RotationError::new("this node is sealed"))?;
+    let keys = node.core.keys.current().map_err(RotationError::new)?;
+    let cipher = keys.cipher();
     let open = |resource: &ResourceId, sealed: &Sealed| open(&cipher, resource, sealed);
     let mut siblings = BTreeMap::new();
     let (needed, useful) = rotator.siblings();
@@ -225,10 +228,18 @@ async fn rotate(
     }
     let mut seed = due.created_at.0.to_be_bytes().to_vec();
     seed.extend_from_slice(&due.fingerprint.0);
-    let random = cipher.rotation_bytes(resource, due.version, &seed);
-    let next = rotator.next_value(&due.annotations, random)?;
-    let target = RotationTarget { current: open(resource, &due.current)?, next, siblings };
+    let derive = |cipher: &Cipher| {
+        rotator.next_value(&due.annotations, cipher.rotation_bytes(resource, due.version, &seed))
+    };
+    let retired = keys.retired_ciphers(due.created_at.before(CLOCK_TOLERANCE));
+    let abandoned = retired.map(|cipher| derive(&cipher)).collect::<Result<_, _>>()?;
+    let (current, next) = (open(resource, &due.current)?, derive(&cipher)?);
+    let target = RotationTarget { current, next, abandoned, siblings };
     rotator.rotate(&target).await?;
+    // A former member could derive this value. The next attempt finds it among the abandoned ones.
+    if node.core.keys.current().map_err(RotationError::new)?.root.id() != keys.root.id() {
+        return Err(RotationError::new("the root key was replaced during the rotation"));
+    }
     let secret = Secret::new(target.next.as_bytes().to_vec());
     let value = cipher.seal(resource, &secret).map_err(RotationError::new)?;
     let fingerprint = cipher.fingerprint(resource, &secret);

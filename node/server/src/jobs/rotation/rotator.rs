@@ -36,6 +36,8 @@ pub(crate) struct RotationTarget {
     pub(crate) current: Zeroizing<String>,
     /// The next value.
     pub(crate) next: Zeroizing<String>,
+    /// The values that an interrupted attempt may have set under an earlier root key.
+    pub(crate) abandoned: Vec<Zeroizing<String>>,
     /// The values of the variables next to it, by name.
     pub(crate) siblings: BTreeMap<&'static str, Zeroizing<String>>,
 }

@@ -81,31 +81,34 @@ impl Rotator for PasswordRotator {
     ) -> BoxFuture<'a, Result<(), RotationError>> {
         Box::pin(async move {
             let login_target = LoginTarget::new(target).await?;
-            match login_target.log_in(&target.current).await {
-                Ok(login) => {
-                    let change = PasswordChange {
-                        target: login_target,
-                        login,
-                        role: target.siblings["username"].trim().replace('"', "\"\""),
-                        current: target.current.clone(),
-                        next: target.next.clone(),
-                    };
-                    // In a task of its own, so that it finishes even if this rotation is cancelled.
-                    let applied = tokio::spawn(change.apply()).await;
-                    applied.map_err(|_| RotationError::new("the rotator panicked; see the log"))?
+            let mut refusal = String::new();
+            // An earlier attempt may have been interrupted after it changed the password.
+            for password in [&target.current, &target.next].into_iter().chain(&target.abandoned) {
+                match login_target.log_in(password).await {
+                    Ok(_) if std::ptr::eq(password, &raw const target.next) => return Ok(()),
+                    Ok(login) => {
+                        let change = PasswordChange {
+                            target: login_target,
+                            login,
+                            role: target.siblings["username"].trim().replace('"', "\"\""),
+                            current: password.clone(),
+                            next: target.next.clone(),
+                        };
+                        // In a task of its own, so that it finishes even if this rotation is cancelled.
+                        let applied = tokio::spawn(change.apply()).await;
+                        return applied.map_err(|_| {
+                            RotationError::new("the rotator panicked; see the log")
+                        })?;
+                    }
+                    Err(LoginError::Credentials(error)) => refusal = error.to_string(),
+                    Err(refused) => return Err(refused.into()),
                 }
-                // An earlier attempt may have been interrupted after it set the next password.
-                Err(LoginError::Credentials(_)) => match login_target.log_in(&target.next).await {
-                    Ok(_login) => Ok(()),
-                    Err(LoginError::Credentials(error)) => Err(RotationError::new(format!(
-                        "the database accepts neither the current password nor the next one: \
-                         {error}; set the role's password in the database manually, and store \
-                         the same password in this variable"
-                    ))),
-                    Err(refused) => Err(refused.into()),
-                },
-                Err(refused) => Err(refused.into()),
             }
+            Err(RotationError::new(format!(
+                "the database accepts neither the current password nor the next one: {refusal}; set \
+                 the role's password in the database manually, and store the same password in this \
+                 variable"
+            )))
         })
     }
 }

@@ -1,0 +1,9 @@
+//! The keys that all members share: how a node obtains them, and how they are replaced.
+
+mod envelope;
+pub mod exposure;
+mod key_set;
+mod provider;
+
+pub use key_set::KeySet;
+pub use provider::KeyProvider;

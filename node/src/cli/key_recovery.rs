@@ -1,0 +1,168 @@
+//! `conclave keys rotate-all`: confirms the recipients of the new keys, and shows the progress.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use clap::Args;
+use conclave_client::input;
+use conclave_client::output::{OutputFormat, print_note};
+use conclave_common::exit::{Exit, Failure};
+use conclave_common::text::Text;
+use conclave_server::admin::client;
+use conclave_server::admin::protocol::{KeysStatus, MemberStatus, Request, Response};
+use conclave_server::config::Config;
+use tokio::time::sleep;
+
+use super::config_arg::ConfigArg;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const RESUME: &str = "The cluster finishes the remaining work in the background. To follow it, run \
+    `conclave keys status --wait` on any member.";
+
+/// Arguments of `keys rotate-all`.
+#[derive(Debug, Args)]
+pub struct RotateAllArgs {
+    #[command(flatten)]
+    config: ConfigArg,
+    /// Remove this member first, so that it does not receive the new keys. Can be repeated.
+    #[arg(long, value_name = "MEMBER")]
+    remove: Vec<String>,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+    /// Return as soon as the keys are replaced, without waiting for new certificates and re-encryption.
+    #[arg(long)]
+    no_wait: bool,
+}
+
+pub(super) async fn rotate_all(args: RotateAllArgs, output: OutputFormat) -> Result<(), Failure> {
+    let config = args.config.load()?;
+    let (removed, kept) = split_members(&config, &args.remove).await?;
+    confirm(&removed, &kept, args.yes)?;
+    for member in removed {
+        let response =
+            client::send(&config.node.data, &Request::Remove { member: member.name.clone() })
+                .await?;
+        let Response::Done = response else { return Err(response.into_failure()) };
+        print_note(format_args!("Removed {}.", member.name));
+    }
+    let members = kept.iter().map(|member| member.id).collect();
+    let mut status = request_keys(&config, &Request::RotateAllKeys { members }).await?;
+    print_note("Replaced the root, data, token-signing, session and audit keys.");
+    if args.no_wait {
+        print_note(RESUME);
+    } else {
+        status = wait(&config).await.inspect_err(|_| print_note(RESUME))?;
+    }
+    output.show(&status, || next_steps(&status))
+}
+
+/// Returns the members to remove and the members that remain.
+async fn split_members(
+    config: &Config,
+    remove: &[String],
+) -> Result<(Vec<MemberStatus>, Vec<MemberStatus>), Failure> {
+    let response = client::send(&config.node.data, &Request::Status).await?;
+    let Response::Status(status) = response else { return Err(response.into_failure()) };
+    let is_named = |member: &MemberStatus, name: &String| {
+        member.name == *name || member.id.to_string() == *name
+    };
+    for name in remove {
+        let Some(member) = status.members.iter().find(|member| is_named(member, name)) else {
+            let text =
+                format!("member {name} not found; if it has already been removed, omit --remove");
+            return Err(Failure::new(Exit::NotFound, text));
+        };
+        if member.name == config.node.name {
+            return Err(Failure::new(
+                Exit::Usage,
+                format!("{name} is this node; run the command on another voter"),
+            ));
+        }
+    }
+    Ok(status
+        .members
+        .into_iter()
+        .partition(|member| remove.iter().any(|name| is_named(member, name))))
+}
+
+fn confirm(removed: &[MemberStatus], kept: &[MemberStatus], yes: bool) -> Result<(), Failure> {
+    for (heading, members) in [("be removed", removed), ("receive the new keys", kept)] {
+        if !members.is_empty() {
+            print_note(format_args!("These members will {heading}:"));
+        }
+        for member in members {
+            print_note(format_args!("  {} at {}", member.name, member.peer_address));
+        }
+    }
+    if yes {
+        return Ok(());
+    }
+    print_note("All clients will have to log in again.");
+    print_note(
+        "If the stolen node had the backup key, replace that key first: later backups contain the new keys.",
+    );
+    if std::io::stdin().is_terminal() && input::read_line("To continue, type yes: ")? == "yes" {
+        return Ok(());
+    }
+    Err(Failure::new(Exit::Usage, "nothing was changed; to continue without a prompt, pass --yes"))
+}
+
+/// Prints the progress until the recovery is complete.
+pub(super) async fn wait(config: &Config) -> Result<KeysStatus, Failure> {
+    let mut shown = String::new();
+    loop {
+        let status = request_keys(config, &Request::Keys).await?;
+        if let Some(progress) = progress(&status).filter(|progress| *progress != shown) {
+            print_note(format_args!("Key rotation: {progress}"));
+            shown = progress;
+        }
+        if status.recovery.as_ref().is_none_or(|recovery| recovery.completed_at.is_some()) {
+            return Ok(status);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+pub(super) fn progress(status: &KeysStatus) -> Option<String> {
+    let recovery = status.recovery.as_ref()?;
+    Some(if let Some(at) = &recovery.completed_at {
+        format!("completed at {at}")
+    } else if !recovery.waiting_for.is_empty() {
+        let members = recovery.waiting_for.join(", ");
+        format!(
+            "waiting for {members} to load new certificates (start or remove any member that is down)"
+        )
+    } else if !recovery.old_certificates.is_empty() {
+        format!("replacing cluster certificates ({} remaining)", recovery.old_certificates.len())
+    } else if let Some(resealing) = &status.resealing {
+        format!("re-encrypting stored values ({} resources checked)", resealing.looked_at)
+    } else {
+        "re-encrypting stored values on the leader".to_owned()
+    })
+}
+
+fn next_steps(status: &KeysStatus) -> Text {
+    let ca = if status.recovery.as_ref().is_some_and(|recovery| recovery.external_ca) {
+        "The cluster's CA is signed by an external CA and was not replaced. Run `conclave cluster cert \
+         request`, import the signed certificate, and have the old one revoked."
+    } else {
+        "Export the new root with `conclave cluster cert export-ca`, and install it in place of the old \
+         root on all clients and load balancers."
+    };
+    Text::line("Next steps:")
+        .then("1. Rotate the API keys, secret values and CAs that `conclave keys exposed` lists.")
+        .then(format_args!("2. {ca}"))
+        .then(format_args!("3. Give your auditors the new audit key: {}", status.audit_key))
+        .then("4. Create a new backup. Restoring an older one also restores the old keys.")
+}
+
+/// Sends a request that returns the status of the keys.
+pub(super) async fn request_keys(
+    config: &Config,
+    request: &Request,
+) -> Result<KeysStatus, Failure> {
+    let response = client::send(&config.node.data, request).await?;
+    let Response::Keys(status) = response else { return Err(response.into_failure()) };
+    Ok(*status)
+}

@@ -1,0 +1,45 @@
+//! One sample of every command and event of key rotation.
+
+use conclave_domain::id::AccountName;
+use conclave_domain::keys::{KeyCommand, KeyEvent, Mark, RootKeyEnvelope, RootRotation};
+use conclave_domain::records::{Sealed, SigningKey, WrappedKeyring};
+use conclave_domain::time::LogIndex;
+
+fn root() -> RootRotation {
+    RootRotation {
+        keyring: WrappedKeyring { generation: 300, wrapped: Sealed(vec![1, 2]) },
+        envelopes: vec![RootKeyEnvelope { node_key: [3; 32], sealed: Sealed(vec![4, 5]) }],
+        previous: Sealed(vec![6, 7]),
+        previous_audit_key: [8; 32],
+    }
+}
+
+fn signing_key() -> (AccountName, SigningKey) {
+    let key = SigningKey { id: "next".to_owned(), public: vec![1], private: Sealed(vec![2]) };
+    (AccountName::new("demo").unwrap(), key)
+}
+
+pub(super) fn commands() -> [KeyCommand; 5] {
+    [
+        KeyCommand::RotateRoot(root()),
+        KeyCommand::RotateSigningKeys(vec![signing_key()]),
+        KeyCommand::RotateAll {
+            root: root(),
+            signing_keys: vec![signing_key()],
+            exposed: [Mark::of(b"a")].into(),
+        },
+        KeyCommand::CompleteRecovery { compromise: LogIndex(300) },
+        KeyCommand::Dismiss { compromise: LogIndex(300), items: [Mark::of(b"b")].into() },
+    ]
+}
+
+pub(super) fn events() -> [KeyEvent; 5] {
+    let (account, key) = signing_key();
+    [
+        KeyEvent::RootRotated(root()),
+        KeyEvent::SigningKeyRotated(account, key),
+        KeyEvent::RecoveryStarted([Mark::of(b"a")].into()),
+        KeyEvent::RecoveryCompleted,
+        KeyEvent::Dismissed([Mark::of(b"b")].into()),
+    ]
+}
