@@ -55,7 +55,22 @@ fn to_x25519(ed25519: &[u8; 32]) -> HpkePublicKey {
 
 #[cfg(test)]
 mod tests {
+    use conclave_domain::digest::unhex;
+
     use super::*;
+
+    #[test]
+    fn golden_envelope_still_opens() {
+        const PKCS8_PREFIX: &str = "302e020100300506032b657004220420";
+        const ENVELOPE: &str = "\
+            015d5e0ab8f10860df34903e0e3ddf22c3cc3770f2d26acb03991c54451c9e965f8ccc9514123e325d\
+            0424a9eafbaa89c2ae8305634c4783f191964d1daa9b65f25d1ae22f5482482a93f74f6ed0c29947";
+        let pkcs8 = [&unhex::<16>(PKCS8_PREFIX).unwrap()[..], &[1; 32]].concat();
+        let recipient = NodeKey::from_pkcs8(&pkcs8).unwrap();
+        let sealed = Sealed(unhex::<81>(ENVELOPE).unwrap().to_vec());
+        let envelope = RootKeyEnvelope { node_key: recipient.public_key(), sealed };
+        assert!(open(&envelope, &recipient).unwrap().to_secret().matches(&[2; 32]));
+    }
 
     #[test]
     fn only_the_recipient_opens_an_unmodified_envelope() {
