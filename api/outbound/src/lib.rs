@@ -4,3 +4,4 @@
 
 pub mod client;
 pub mod ldap;
+pub mod sigv4;

@@ -1,8 +1,10 @@
 //! Requests of the node to servers that operators configure through the API, such as a Vault. They follow
 //! the same rules as those to servers that policies name.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use http::{HeaderMap, Method};
+use http::{HeaderMap, Method, Response};
 use http_body_util::{BodyExt, Limited};
 use zeroize::Zeroizing;
 
@@ -29,32 +31,49 @@ pub struct ServerCall {
     pub server_name: Option<String>,
 }
 
+/// Parses the URL of a [`ServerCall`].
+pub fn parse_server_url(url: &str) -> Result<Target, OutboundError> {
+    let target = Target::parse_http_or_https(url)?;
+    let is_local = target.host == "localhost" || target.host.parse().is_ok_and(super::is_local);
+    if target.is_http && !is_local {
+        return Err(OutboundError::Url("the URL must start with https://"));
+    }
+    Ok(target)
+}
+
 impl OutboundClient {
     /// Sends a request. Returns status and body, whatever the status.
     ///
     /// # Errors
     /// Why there is no response.
     pub async fn call_server(&self, call: ServerCall) -> Result<(u16, Bytes), OutboundError> {
-        let target = Target::parse_http_or_https(&call.url)?;
-        let is_local = target.host == "localhost" || target.host.parse().is_ok_and(super::is_local);
-        if target.is_http && !is_local {
-            return Err(OutboundError::Url("the URL must start with https://"));
-        }
+        let response = self.call_server_within(call, RESPONSE_BYTES_MAX, self.timeout).await?;
+        Ok((response.status().as_u16(), response.into_body()))
+    }
+
+    /// As [`Self::call_server`], with other limits, and returns the headers too.
+    pub async fn call_server_within(
+        &self,
+        call: ServerCall,
+        bytes_max: usize,
+        time_max: Duration,
+    ) -> Result<Response<Bytes>, OutboundError> {
+        let target = parse_server_url(&call.url)?;
         let (certificate, server_name) = (call.client_certificate, call.server_name);
         let identity = ClientIdentity { certificate, server_name };
         let exchange = async {
             let (ca_pem, body) = (call.ca_pem.as_deref(), call.body);
             let answer =
                 self.exchange(&target, call.method, call.headers, body, ca_pem, &identity).await?;
-            let status = answer.status().as_u16();
-            let body = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX).collect().await;
+            let (head, body) = answer.into_parts();
+            let body = Limited::new(body, bytes_max).collect().await;
             let cut =
                 |_| OutboundError::InvalidResponse("the response is too large or was truncated");
-            Ok((status, body.map_err(cut)?.to_bytes()))
+            Ok(Response::from_parts(head, body.map_err(cut)?.to_bytes()))
         };
-        match tokio::time::timeout(self.timeout, exchange).await {
+        match tokio::time::timeout(time_max, exchange).await {
             Ok(answer) => answer,
-            Err(_elapsed) => Err(OutboundError::Timeout(self.timeout)),
+            Err(_elapsed) => Err(OutboundError::Timeout(time_max)),
         }
     }
 }

@@ -111,7 +111,7 @@ impl Target {
     }
 
     /// As [`Target::parse`], for signed documents, which may come over plain HTTP.
-    pub(super) fn parse_http_or_https(url: &str) -> Result<Self, OutboundError> {
+    pub(crate) fn parse_http_or_https(url: &str) -> Result<Self, OutboundError> {
         let uri: Uri =
             url.trim().parse().map_err(|_| OutboundError::Url("it is not a valid URL"))?;
         let is_plain = uri.scheme_str() == Some("http");
