@@ -19,4 +19,5 @@ mod revocation;
 mod schedule;
 mod service;
 
+pub use declared::material::{BY_CLUSTER, BY_OUTSIDE};
 pub use service::CaService;

@@ -34,10 +34,11 @@ const CA_LIFETIME_FACTOR: u32 = 4;
 /// The clocks of clients may be behind.
 const BACKDATING: Duration = Duration::from_hours(1);
 
-/// Who has created a generation.
-pub(super) const BY_CLUSTER: &str = "cluster";
+/// The provider of a generation whose root the cluster has generated.
+pub const BY_CLUSTER: &str = "cluster";
 const BY_VARIABLES: &str = "variables";
-pub(crate) const BY_OUTSIDE: &str = "outside";
+/// The provider of a generation that an external CA has signed.
+pub const BY_OUTSIDE: &str = "outside";
 
 /// When the certificate of a CA that is created now expires, unless its root expires earlier.
 pub(crate) fn ca_expiry(spec: &CaSpec, now: Timestamp) -> Timestamp {

@@ -39,8 +39,8 @@ pub(crate) enum KeyStep {
 
 /// The key that signs at a time: the newest whose time has come, or the first one.
 fn signing_key<'a>(state: &'a State, ca: &CaId, now: Timestamp) -> Option<(u32, &'a JwtKey)> {
-    let keys = state.service_cas().jwt_keys(ca);
-    keys.filter(|(number, key)| *number == 1 || key.signs_since <= now).last()
+    let keys = || state.service_cas().jwt_keys(ca);
+    keys().filter(|(_, key)| key.signs_since <= now).last().or_else(|| keys().next())
 }
 
 /// The next step, for CAs whose profiles have SPIFFE ids.

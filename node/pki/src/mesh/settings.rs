@@ -207,6 +207,18 @@ pub(crate) fn redacted(settings: &RawSettings) -> RawSettings {
     shown
 }
 
+/// The credentials for Vault in stored settings, each with the name of its setting.
+pub fn vault_credentials(settings: &Value) -> impl Iterator<Item = (&'static str, &Value)> {
+    fn field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
+        let (_, value) =
+            object.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?;
+        (!value.is_null() && value != "").then_some(value)
+    }
+    let params = field(settings, "AuthMethod").and_then(|method| field(method, "Params"));
+    let all = [("Token", field(settings, "Token")), ("AuthMethod", params)];
+    all.into_iter().filter_map(|(name, value)| Some((name, value?)))
+}
+
 fn auth_params_mut(settings: &mut RawSettings) -> Option<&mut Value> {
     let method = settings.get_mut("AuthMethod")?.as_object_mut()?;
     let name = method.keys().find(|name| name.eq_ignore_ascii_case("params"))?.clone();

@@ -1,0 +1,106 @@
+//! The messages of `conclave keys exposed`, `keys revoke` and `keys dismiss`.
+
+use serde::{Deserialize, Serialize};
+
+macro_rules! kinds {
+    ($($variant:ident $name:literal $remedy:literal,)*) => {
+        /// A kind of secret. Kinds are in the order of rotation: each one precedes those that it gives access to.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        pub enum Kind {
+            $(#[doc = $name] #[serde(rename = $name)] $variant,)*
+        }
+
+        impl Kind {
+            /// All kinds, in order.
+            pub const ALL: &[Self] = &[$(Self::$variant,)*];
+
+            /// Its name on the command line and in JSON.
+            pub const fn name(self) -> &'static str {
+                match self { $(Self::$variant => $name,)* }
+            }
+
+            /// The command that replaces or invalidates a secret of this kind.
+            pub const fn remedy(self) -> &'static str {
+                match self { $(Self::$variant => $remedy,)* }
+            }
+        }
+    };
+}
+
+kinds! {
+    Admin "admin" "conclave account reset-admin ACCOUNT",
+    HostFactoryToken "host-factory-token" "conclave keys revoke host-factory-token --all",
+    AcmeBinding "acme-binding" "conclave keys revoke acme-binding --all",
+    Password "password" "conclave keys revoke password --all",
+    UserApiKey "user-api-key" "conclave user rotate-api-key ID",
+    HostApiKey "host-api-key" "conclave host rotate-api-key ID",
+    Issuer "issuer" "PATCH /issuers/ACCOUNT/ID",
+    VaultCredentials "vault-credentials" "conclave connect ca set-config --config-file FILE",
+    Csr "csr" "conclave keys revoke csr --all",
+    PreparedRoot "prepared-root" "conclave keys revoke prepared-root --all",
+    ClusterCa "cluster-ca" "conclave cluster cert request",
+    EdgeCertificate "edge-certificate" "conclave cluster cert import ID --chain FILE --key FILE",
+    ServiceRoot "service-root" "conclave cert ca rotate ID",
+    ServiceCa "service-ca" "conclave cert ca rotate ID",
+    ExternalCa "external-ca" "conclave cert ca request ID",
+    VariableCa "variable-ca" "conclave variable set VARIABLE --file FILE",
+    MeshCa "mesh-ca" "conclave connect ca rotate",
+    DeclaredCertificate "declared-certificate" "conclave cert reissue ID",
+    InactiveCaKey "inactive-ca-key" "conclave keys revoke inactive-ca-key --all",
+    MeshCertificate "mesh-certificate" "conclave connect ca revoke ID",
+    JwtKey "jwt-key" "conclave keys revoke jwt-key --all",
+    Variable "variable" "conclave variable set ID",
+}
+
+/// Restricts a report.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Filter {
+    /// Only this kind.
+    pub kind: Option<Kind>,
+    /// Only this account.
+    pub account: Option<String>,
+}
+
+/// The exposed secrets that a command applies to.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Selection {
+    /// Their kind.
+    pub kind: Kind,
+    /// Their account; required if an ID exists in several.
+    pub account: Option<String>,
+    /// Their IDs; `None` for all.
+    pub ids: Option<Vec<String>>,
+}
+
+/// The secrets that must still be rotated.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Report {
+    /// When `keys rotate-all` last ran; `None` if it never has.
+    pub since: Option<String>,
+    /// The sum of all counts.
+    pub total: usize,
+    /// The kinds that have exposed secrets, in the order of rotation.
+    pub kinds: Vec<Group>,
+}
+
+/// The exposed secrets of one kind.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Group {
+    /// Their kind.
+    pub kind: Kind,
+    /// Their number, regardless of the limit.
+    pub count: usize,
+    /// See [`Kind::remedy`].
+    pub remedy: String,
+    /// The first ones, up to the limit.
+    pub items: Vec<Name>,
+}
+
+/// Identifies a secret within its kind.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Name {
+    /// `None` if it belongs to the cluster.
+    pub account: Option<String>,
+    /// The ID, as the remedy expects it.
+    pub id: String,
+}

@@ -1,0 +1,71 @@
+//! Finds exposed API keys and values by the time at which they were set. There can be too many to store a mark
+//! for each.
+
+use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::rbac::admin_role;
+use conclave_domain::state::State;
+use conclave_domain::time::Timestamp;
+use conclave_storage::StorageError;
+use conclave_storage::state::View;
+
+use super::item::Item;
+use crate::admin::exposure::Kind;
+use crate::keys::key_set::KeySet;
+
+pub(super) fn api_keys(state: &State, until: Timestamp) -> impl Iterator<Item = Item> {
+    let kinds = [(ResourceKind::User, Kind::UserApiKey), (ResourceKind::Host, Kind::HostApiKey)];
+    kinds.into_iter().flat_map(move |(roles, kind)| {
+        state.resources(None, Some(roles)).filter_map(move |(role, _)| {
+            state.credential(role).filter(|credential| credential.rotated_at <= until)?;
+            let kind = if *role == admin_role(role.account()) { Kind::Admin } else { kind };
+            Some(Item::new(kind, Some(role.account()), role.identifier()))
+        })
+    })
+}
+
+/// Visits the variables whose current value equals a retained version from before `until`.
+pub(super) fn variables(
+    view: &View<'_>,
+    keys: &KeySet,
+    until: Timestamp,
+    mut visit: impl FnMut(Item),
+) -> Result<(), StorageError> {
+    let cipher = keys.cipher();
+    let retired: Vec<_> = keys.retired_ciphers(Timestamp(i64::MIN)).collect();
+    for (id, _) in view.state.resources(None, Some(ResourceKind::Variable)) {
+        let Some(secret) = view.state.secret(id) else { continue };
+        let Some((version, current)) = secret.versions.last_key_value() else { continue };
+        let known = || secret.versions.values().filter(|old| old.created_at <= until);
+        let mut is_exposed = current.created_at <= until;
+        if !is_exposed
+            && known().next().is_some()
+            && let Some(sealed) = view.secret_value(id, *version)?
+        {
+            // Old versions have the fingerprints of old root keys. Computing those saves reading each version.
+            let value = cipher.open(id, &sealed)?;
+            let mut fingerprints = retired.iter().map(|cipher| cipher.fingerprint(id, &value));
+            is_exposed = fingerprints.any(|same| known().any(|old| old.fingerprint == same));
+        }
+        if is_exposed && let Some(item) = item_of(view.state, id) {
+            visit(item);
+        }
+    }
+    Ok(())
+}
+
+/// Returns `None` for the public parts of a declared certificate.
+fn item_of(state: &State, variable: &ResourceId) -> Option<Item> {
+    let account = variable.account();
+    let is_declared = |policy| {
+        ResourceId::new(account.clone(), ResourceKind::Policy, policy).is_ok_and(|policy| {
+            state.service_cas().declaration(&policy).is_some_and(|found| found.current.is_some())
+        })
+    };
+    match variable.identifier().rsplit_once('/') {
+        Some((policy, "tls.crt" | "ca.crt")) if is_declared(policy) => None,
+        Some((policy, "tls.key")) if is_declared(policy) => {
+            Some(Item::new(Kind::DeclaredCertificate, Some(account), policy))
+        }
+        _ => Some(Item::new(Kind::Variable, Some(account), variable.identifier())),
+    }
+}
