@@ -11,6 +11,9 @@ ROOT = """
 - !group ops
 - !user {id: carol, public_keys: [ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIA== laptop]}
 - !host reader
+- !user {id: admin, restricted_to: [127.0.0.0/8, "::1"]}
+- !variable pinned
+- !policy {id: conjur/ldap-sync/corp, body: [!webservice {annotations: {ldap-sync/schedule: PT1H}}]}
 - !policy {id: shop, owner: !group ops}
 - !grant {role: !group ops, member: !member {role: !user carol, admin: true}}
 """
@@ -35,6 +38,7 @@ CHANGED_IN_THE_COPY = """
 """
 # More than one page of the list.
 MANY = "".join(f"- !variable many/{number}\n" for number in range(510))
+SCHEDULED = ["variable:shop/rotated", "webservice:conjur/ldap-sync/corp"]
 BINARY = bytes(range(256))
 
 # The source stands in for Conjur, which has no service mesh.
@@ -63,11 +67,55 @@ def documents(login: dict[str, str]) -> Any:
     """All resources and the members of two roles, without the account and without what depends on time."""
     found = {}
     for one in conclave(login, "list", "-i"):
-        one["annotations"] = [note for note in one["annotations"] if note["name"] != "rotation/rotator"]
+        notes = [note | {"name": note["name"].removeprefix("paused/")} for note in one["annotations"]]
+        one["annotations"] = sorted(notes, key=lambda note: note["name"])
         found[one["id"]] = {key: one[key] for key in one.keys() - {"created_at", "policy_versions", "secrets"}}
     for role in ("group:ops", "layer:shop"):
         found[f"members of {role}"] = conclave(login, "role", "show", role)["members"]
     return json.loads(json.dumps(found).replace(f'"{login["CONJUR_ACCOUNT"]}:', '"'))
+
+
+def active_schedules(login: dict[str, str]) -> dict[str, str]:
+    notes = [note for one in SCHEDULED for note in conclave(login, "resource", "show", one)["annotations"]]
+    return {note["name"]: note["value"] for note in notes if note["name"] in ("rotation/rotator", "ldap-sync/schedule")}
+
+
+def set_value(login: dict[str, str], variable: str, value: str) -> None:
+    run(CONCLAVE, "variable", "set", "-i", variable, "-v", value, env=login)
+
+
+def versions_keep_their_numbers_or_are_reported(target: dict[str, str]) -> None:
+    for number in range(1, 23):
+        set_value(SOURCE, "pinned", f"v{number}")
+    as_text = [one for one in IMPORT if one != "--output=json"]
+    assert run(*as_text, "--strict", env=target, input=SOURCE_KEY).endswith("Items not copied: 0.")
+    get = [str(CONCLAVE), "variable", "get", "-i", "pinned", "--version"]
+    assert [run(*get, number, env=target) for number in ("3", "22")] == ["v3", "v22"]
+    refusal(6, *get, "1", env=target)
+
+    set_value(target, "pinned", "only here")
+    set_value(SOURCE, "pinned", "v23")
+    assert run(*as_text, "--check", env=target, input=SOURCE_KEY).endswith("Items not copied: 1.")
+    assert "version 23 of variable:pinned" in refusal(7, *IMPORT, "--strict", env=target, input=SOURCE_KEY)
+    refusal(6, *get, "24", env=target)
+    assert "differs: version 23 of variable:pinned" in refusal(7, *IMPORT, env=target, input=SOURCE_KEY)
+    assert run(*get, "24", env=target) == "v23"
+    conclave(target, "policy", "update", "-b", "root", "-f", "-", text="- !delete {record: !variable pinned}")
+    run(*IMPORT, "--strict", env=target, input=SOURCE_KEY)
+    assert run(*get, "23", env=target) == "v23"
+
+
+def schedules_resume_and_rotated_values_are_left_alone(target: dict[str, str]) -> None:
+    resume = ["import", "--resume-schedules"]
+    refusal(6, CONCLAVE, *resume, SCHEDULED[0], "variable:pinned", env=target)
+    assert conclave(target, *resume, "--check") == {"paused": SCHEDULED}
+    assert conclave(target, *resume, SCHEDULED[0]) == {"resumed": SCHEDULED[:1]}
+    assert conclave(target, *resume) == {"resumed": SCHEDULED[1:]}
+    assert active_schedules(target) == active_schedules(SOURCE)
+    set_value(SOURCE, "shop/rotated", "outdated")
+    report = json.loads(run(*IMPORT, env=target, input=SOURCE_KEY))
+    assert report["paused"] == [] and "value of variable:shop/rotated" in str(report["not_copied"]), report
+    refusal(6, CONCLAVE, "variable", "get", "-i", "shop/rotated", env=target)
 
 
 def wrong_key_and_check_copy_nothing(target: dict[str, str]) -> None:
@@ -82,9 +130,9 @@ def interrupted_import_continues(target: dict[str, str]) -> None:
         assert process.stderr and any(line.startswith(b"[2 of") for line in process.stderr)
         process.kill()
     report = json.loads(run(*IMPORT, env=target, input=SOURCE_KEY))
-    assert report["differences"] == [] and len(report["not_copied"]) == 2, report
-    assert "rotation/rotator of variable:shop/rotated" in report["not_copied"][1]
-    assert "rotator" not in str(conclave(target, "resource", "show", "variable:shop/rotated"))
+    assert report["differences"] == [] and report["not_copied"] == [], report
+    assert report["paused"] == SCHEDULED and "API keys" in report["never_copied"], report
+    assert active_schedules(target) == {}
     expected, copied = documents(SOURCE), documents(target)
     assert copied == expected, [(one, copied.get(id)) for id, one in expected.items() if one != copied.get(id)]
     value = subprocess.check_output([str(CONCLAVE), "variable", "get", "-i", "shop/binary"], env=os.environ | target)
@@ -123,6 +171,17 @@ def limited_login_copies_what_it_may_read(api_key: str) -> None:
     assert "value of variable:shop/binary: permission denied" in report["not_copied"]
 
 
+def restriction_that_would_lock_out_the_operator_is_reported(api_key: str) -> None:
+    conclave(SOURCE, "policy", "update", "-b", "root", "-f", "-", text="""
+- !user {id: admin, restricted_to: 192.0.2.0/24}
+- !permit {role: !host reader, privilege: read, resource: !user admin}
+""")
+    target = new_account("elsewhere")
+    report = json.loads(run(*IMPORT, "--source-login=host/reader", env=target, input=api_key))
+    assert "restricted_to of user:admin: it would block" in str(report["not_copied"]), report
+    assert conclave(target, "resource", "show", "user:admin")["restricted_to"] == []
+
+
 def main() -> None:
     os.chdir(SCRATCH)
     roles = conclave(SOURCE, "policy", "load", "-b", "root", "-f", "-", text=ROOT)["created_roles"]
@@ -135,9 +194,12 @@ def main() -> None:
     run_all([
         Case(wrong_key_and_check_copy_nothing, target),
         Case(interrupted_import_continues, target),
+        Case(versions_keep_their_numbers_or_are_reported, target, needs=[interrupted_import_continues]),
+        Case(schedules_resume_and_rotated_values_are_left_alone, target, needs=[interrupted_import_continues]),
         Case(enrolled_host_is_copied_and_policy_files_keep_working, target, needs=[interrupted_import_continues]),
         Case(next_import_sets_changed_values_and_reports_differences, target, needs=[interrupted_import_continues]),
         Case(limited_login_copies_what_it_may_read, roles["dev:host:reader"]["api_key"]),
+        Case(restriction_that_would_lock_out_the_operator_is_reported, roles["dev:host:reader"]["api_key"]),
     ])
 
 

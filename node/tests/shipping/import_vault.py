@@ -63,6 +63,24 @@ def check(url: str) -> None:
     assert "vault/team" in run(CONCLAVE, "resource", "show", "variable:secret/app/my db/port")
 
 
+def check_namespace_and_versions(url: str) -> None:
+    bao(url, "POST", "sys/namespaces/sales")
+    bao(url, "POST", "sales/sys/mounts/kv", type="kv", options={"version": "2"})
+    until("the mount is ready", lambda: bao(url, "POST", "sales/kv/data/db", data={"key": "a", "dropped": "x"}))
+    for value in "bcc":
+        bao(url, "POST", "sales/kv/data/db", data={"key": value})
+    bao(url, "POST", "sales/kv/destroy/db", versions=[2])
+    command = [str(CONCLAVE), "import", "--mount=kv", f"--from-vault={url}", f"--source-cert-file={ROOT_CERTIFICATE}"]
+    assert "the namespace" in refusal(5, *command, input="root")
+    assert "field dropped of kv/db" in refusal(7, *command, "--strict", env={"VAULT_NAMESPACE": "sales"}, input="root")
+    get = [str(CONCLAVE), "variable", "get", "-i", "kv/db/key", "--version"]
+    refusal(6, *get, "4")
+    printed = run(*command, "--namespace=sales", env={"VAULT_NAMESPACE": "other"}, input="root")
+    assert printed.endswith("Items not copied: 1."), printed
+    assert [run(*get, number) for number in "134"] == ["a", "c", "c"]
+    refusal(6, *get, "2")
+
+
 require("curl", "ss")
 inside_dev_cluster(voters=1, followers=0)
 os.chdir(SCRATCH)
@@ -73,3 +91,4 @@ with background("bao", BAO, "server", "-dev-tls", f"-dev-tls-cert-dir={SCRATCH}"
     address = until("OpenBao listens", lambda: address_of(process.pid))
     fill(address)
     check(address)
+    check_namespace_and_versions(address)

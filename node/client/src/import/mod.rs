@@ -30,7 +30,7 @@ use send::{ImportSummary, PolicySource, ensure_appendable, load_texts, set_value
 #[derive(Debug, Args)]
 pub struct ImportArgs {
     /// Directory of policy files.
-    #[arg(short = 'd', long = "dir", value_name = "DIR", required_unless_present_any = ["values", "source"])]
+    #[arg(short = 'd', long = "dir", value_name = "DIR", required_unless_present_any = ["values", "source", "resume_schedules"])]
     folder: Option<PathBuf>,
     /// Manifest that maps policy files to branches. Defaults to `conclave-import.yml` in the directory. Without a
     /// manifest, each subdirectory corresponds to a branch.
@@ -55,6 +55,11 @@ pub struct ImportArgs {
     /// is then nested inside the branch and replaces everything else in it.
     #[arg(long)]
     force: bool,
+    /// Resume the password rotations and LDAP Sync schedules that an import paused: all of them, or those of the
+    /// specified variables and webservices. With --check, only list them.
+    #[arg(long, value_name = "KIND:ID", num_args = 0..)]
+    #[arg(conflicts_with_all = ["folder", "values", "journal", "mode", "force", "source", "strict"])]
+    resume_schedules: Option<Vec<String>>,
     #[command(flatten)]
     remote: remote::RemoteArgs,
 }
@@ -65,6 +70,9 @@ pub struct ImportArgs {
 /// [`Exit::Configuration`] for invalid files, with file and line, before anything is sent; [`Exit::Refused`]
 /// when the server refuses a policy or some values; [`Exit::Unavailable`] when no server answers.
 pub async fn import(args: ImportArgs, output: OutputFormat) -> Result<(), Failure> {
+    if let Some(ids) = &args.resume_schedules {
+        return remote::resume(ids, args.check, &args.keys_file, output).await;
+    }
     if args.remote.is_given() {
         return remote::import(&args.remote, args.check, &args.keys_file, output).await;
     }

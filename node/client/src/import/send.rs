@@ -234,15 +234,7 @@ async fn set_value(
     entry: &ValueEntry,
 ) -> ValueOutcome {
     let id = &entry.id.identifier;
-    let done = match has_value(api, token, id, &entry.value).await {
-        Ok(true) => Ok(ValueOutcome::Unchanged),
-        Err(failure) if failure.exit == Exit::Unavailable => Err(failure),
-        // A role may be allowed to set a variable that it cannot read.
-        Ok(false) | Err(_) => {
-            api.set_secret(token, id, &entry.value).await.map(|()| ValueOutcome::Set)
-        }
-    };
-    match done {
+    match send_value(api, token, entry).await {
         Ok(fate) => fate,
         Err(failure) if matches!(failure.exit, Exit::Unavailable | Exit::Unauthenticated) => {
             ValueOutcome::Failed(failure)
@@ -253,16 +245,49 @@ async fn set_value(
     }
 }
 
-/// Looks at the versions first, because fetching an empty variable is recorded as a failure in the audit trail.
-async fn has_value(
+async fn send_value(
+    api: &HttpsClient,
+    token: &Token,
+    entry: &ValueEntry,
+) -> Result<ValueOutcome, Failure> {
+    let id = &entry.id.identifier;
+    let current = unless_refused(current_version(api, token, id).await)?.flatten();
+    let mut newest = None;
+    for (number, value) in entry.versions.iter().filter(|(number, _)| Some(**number) > current) {
+        // A rejected version must not leave an outdated value current. The comparison reports the gap.
+        match api.set_secret_version(token, id, Some(*number), value).await {
+            Err(failure) if failure.exit != Exit::Refused => return Err(failure),
+            result => newest = Some(result),
+        }
+    }
+    if let Some(result) = newest {
+        return result.map(|()| ValueOutcome::Set);
+    }
+    // Fetching an empty variable would be recorded as a failure in the audit trail.
+    if current.is_some()
+        && unless_refused(api.secret(token, id, None).await)?.as_ref() == Some(&entry.value)
+    {
+        return Ok(ValueOutcome::Unchanged);
+    }
+    api.set_secret(token, id, &entry.value).await.map(|()| ValueOutcome::Set)
+}
+
+/// A role may be allowed to set a variable that it cannot read.
+fn unless_refused<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match result {
+        Err(failure) if failure.exit == Exit::Unavailable => Err(failure),
+        result => Ok(result.ok()),
+    }
+}
+
+async fn current_version(
     api: &HttpsClient,
     token: &Token,
     id: &str,
-    value: &[u8],
-) -> Result<bool, Failure> {
+) -> Result<Option<u32>, Failure> {
     let path =
         format!("/resources/{}/variable/{}", escape_segment(api.account()), escape_segment(id));
     let resource: Value = parse_response(&api.call(token, Method::GET, &path, &[], None).await?)?;
-    let is_empty = resource["secrets"].as_array().is_some_and(Vec::is_empty);
-    Ok(!is_empty && *api.secret(token, id, None).await? == value)
+    let versions = resource["secrets"].as_array().into_iter().flatten();
+    Ok(versions.filter_map(|one| one["version"].as_u64()?.try_into().ok()).max())
 }

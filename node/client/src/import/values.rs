@@ -5,6 +5,7 @@
 //! app/tls/key: {base64: LS0tLS1CRUdJTg==}
 //! ```
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
@@ -17,12 +18,17 @@ use zeroize::Zeroizing;
 use super::yaml::{self, YamlNode, YamlValue};
 use crate::ids::FullId;
 
+/// The values of a variable by version number.
+pub(super) type Versions = BTreeMap<u32, Zeroizing<Vec<u8>>>;
+
 /// A variable and its new value.
 pub(super) struct ValueEntry {
     /// The variable.
     pub(super) id: FullId,
     /// Its value.
     pub(super) value: Zeroizing<Vec<u8>>,
+    /// Its versions, including the current one, if the source numbers them.
+    pub(super) versions: Versions,
     /// Its line in the file; 0 if unknown.
     pub(super) line: usize,
 }
@@ -57,7 +63,7 @@ pub(super) fn parse(
         if let Some(before) = seen.insert(id.identifier.clone(), line) {
             return Err(error_at(path, line, &format!("{text} is a duplicate of line {before}")));
         }
-        entries.push(ValueEntry { id, value, line });
+        entries.push(ValueEntry { id, value, versions: Versions::new(), line });
     }
     Ok(entries)
 }

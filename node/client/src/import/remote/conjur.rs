@@ -1,24 +1,28 @@
 //! Reads an account through Conjur's API: of a source, or of the copy in order to compare it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_common::exit::{Exit, Failure};
 use futures::stream::{self, StreamExt};
 use reqwest::Method;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use zeroize::Zeroizing;
 
 use super::contents::{Contents, LocalId, Record, Relation};
+use super::listing;
 use crate::api::{escape_segment, parse_response};
 use crate::import::send::{CHUNK_SIZE, IN_FLIGHT};
 use crate::progress::Progress;
 use crate::session::Session;
 
-const PAGE_SIZE: usize = 500;
+pub(super) const NEVER_COPIED: &str =
+    "API keys, passwords, host factory tokens, and the list of enabled authenticators";
+const DELETED: &str = "it was deleted during the import";
 const ROLE_KINDS: [&str; 6] = ["user", "host", "group", "layer", "policy", "host_factory"];
 
 type Body = Zeroizing<Vec<u8>>;
+/// A response, or the reason why the item cannot be read.
+type Fetched = Result<Body, &'static str>;
 
 #[derive(Deserialize)]
 struct ResourceDocument {
@@ -32,7 +36,12 @@ struct ResourceDocument {
     #[serde(default)]
     layers: Vec<String>,
     #[serde(default)]
-    secrets: Vec<IgnoredAny>,
+    secrets: Vec<SecretVersion>,
+}
+
+#[derive(Deserialize)]
+struct SecretVersion {
+    version: u32,
 }
 
 #[derive(Deserialize)]
@@ -61,51 +70,74 @@ struct Membership {
     policy: Option<String>,
 }
 
-/// Reads all that the login may see, with the newest values.
+/// Reads all that the login may see.
 pub(super) async fn read(session: &mut Session) -> Result<Contents, Failure> {
     let mut contents = read_without_values(session).await?;
-    let with_value = contents.records.iter().filter(|(_, record)| record.has_value);
-    let ids: Vec<LocalId> = with_value.map(|(id, _)| id.clone()).collect();
-    let values = read_each(session, "secrets", &ids).await?;
-    for (id, value) in ids.into_iter().zip(values) {
-        let Some(value) = value else {
-            contents.not_copied.push(format!("value of {id}: permission denied"));
-            continue;
-        };
-        contents.values.insert(id, value);
-    }
+    read_values(session, &mut contents).await?;
     read_public_keys(session, &mut contents).await?;
-    let never = "API keys, passwords, host factory tokens, older versions of values, and which \
-                 authenticators are enabled";
-    contents.not_copied.push(never.to_owned());
+    // Otherwise the copy would bring back a record that was deleted after it was listed.
+    let remaining = list(session).await?;
+    for (id, _) in contents.records.extract_if(.., |id, _| !remaining.contains_key(id)) {
+        contents.not_copied.push(format!("{id}: {DELETED}"));
+    }
     Ok(contents)
+}
+
+/// Reads even the current value by its number, which a concurrent update cannot change.
+async fn read_values(session: &mut Session, contents: &mut Contents) -> Result<(), Failure> {
+    let Contents { records, values, versions, not_copied, .. } = contents;
+    let wanted: Vec<_> = records
+        .iter()
+        .filter(|(id, _)| id.kind == "variable")
+        .flat_map(|(id, record)| {
+            record.version_numbers.iter().rev().map(move |number| (id, *number))
+        })
+        .collect();
+    let requests = wanted.iter().map(|(id, number)| (*id, Some(*number)));
+    let responses = read_versions(session, "secrets", requests).await?;
+    for ((id, number), response) in wanted.into_iter().zip(responses) {
+        let is_current = records[id].version_numbers.last() == Some(&number);
+        match response {
+            // Without the current value, an outdated one would take its place.
+            _ if !is_current && !values.contains_key(id) => {}
+            Ok(value) => {
+                values.entry(id.clone()).or_insert_with(|| value.clone());
+                versions.entry(id.clone()).or_default().insert(number, value);
+            }
+            Err(reason) if is_current => not_copied.push(format!("value of {id}: {reason}")),
+            Err(reason) => not_copied.push(format!("version {number} of {id}: {reason}")),
+        }
+    }
+    Ok(())
+}
+
+async fn list(session: &mut Session) -> Result<BTreeMap<LocalId, ResourceDocument>, Failure> {
+    let account = session.api.account().to_owned();
+    listing::read_all(async |offset, limit| {
+        session.renew().await?;
+        let path = format!("/resources/{}?limit={limit}&offset={offset}", escape_segment(&account));
+        let page: Vec<ResourceDocument> = parse_response(&get(session, &path).await?)?;
+        Ok(page.into_iter().map(|one| (LocalId::parse(&one.id, &account), one)).collect())
+    })
+    .await
 }
 
 pub(super) async fn read_without_values(session: &mut Session) -> Result<Contents, Failure> {
     let account = session.api.account().to_owned();
     let mut contents = Contents::default();
-    let path = format!("/resources/{}?limit={PAGE_SIZE}", escape_segment(&account));
-    let mut offset = 0;
-    loop {
-        session.renew().await?;
-        let body = get(session, &format!("{path}&offset={offset}")).await?;
-        let page: Vec<ResourceDocument> = parse_response(&body)?;
-        if page.is_empty() {
-            break;
-        }
-        offset += page.len();
-        for document in page {
-            add_resource(&mut contents, document, &account);
-        }
+    for document in list(session).await?.into_values() {
+        add_resource(&mut contents, document, &account);
     }
     let roles = contents.records.keys().filter(|id| ROLE_KINDS.contains(&id.kind.as_str()));
     let roles: Vec<LocalId> = roles.cloned().collect();
     for (role, body) in roles.iter().zip(read_each(session, "roles", &roles).await?) {
-        let Some(body) = body else {
-            contents.not_copied.push(format!("members of {role}: permission denied"));
-            continue;
+        let document: RoleDocument = match body {
+            Ok(body) => parse_response(&body)?,
+            Err(reason) => {
+                contents.not_copied.push(format!("members of {role}: {reason}"));
+                continue;
+            }
         };
-        let document: RoleDocument = parse_response(&body)?;
         for grant in document.members.iter().filter(|grant| !grant.ownership) {
             let member = LocalId::parse(&grant.member, &account);
             let relation =
@@ -123,7 +155,7 @@ async fn read_public_keys(session: &mut Session, contents: &mut Contents) -> Res
     users.dedup();
     let mut moved = BTreeSet::new();
     for (user, keys) in users.iter().zip(read_each(session, "public_keys", &users).await?) {
-        if let Some((record, keys)) = records.get_mut(user).zip(keys) {
+        if let Some((record, keys)) = records.get_mut(user).zip(keys.ok()) {
             let keys = String::from_utf8_lossy(&keys);
             record.public_keys =
                 keys.lines().filter(|key| !key.is_empty()).map(str::to_owned).collect();
@@ -134,25 +166,37 @@ async fn read_public_keys(session: &mut Session, contents: &mut Contents) -> Res
     Ok(())
 }
 
-/// Reads `/ROUTE/ID` for each id; `None` for what the login may not read.
+/// Reads `/ROUTE/ID` for each id.
 pub(super) async fn read_each(
     session: &mut Session,
     route: &'static str,
     ids: &[LocalId],
-) -> Result<Vec<Option<Body>>, Failure> {
-    let mut progress = Progress::new(route, ids.len());
-    let mut bodies = Vec::with_capacity(ids.len());
-    for chunk in ids.chunks(CHUNK_SIZE) {
+) -> Result<Vec<Fetched>, Failure> {
+    read_versions(session, route, ids.iter().map(|id| (id, None))).await
+}
+
+/// As [`read_each`], with an optional version number for each id.
+pub(super) async fn read_versions(
+    session: &mut Session,
+    route: &'static str,
+    requests: impl Iterator<Item = (&LocalId, Option<u32>)>,
+) -> Result<Vec<Fetched>, Failure> {
+    let paths: Vec<String> = requests
+        .map(|(id, version)| {
+            let query = version.map(|number| format!("?version={number}")).unwrap_or_default();
+            format!("/{route}/{}{query}", id.in_account(session.api.account()).path())
+        })
+        .collect();
+    let mut progress = Progress::new(route, paths.len());
+    let mut bodies = Vec::with_capacity(paths.len());
+    for chunk in paths.chunks(CHUNK_SIZE) {
         session.renew().await?;
-        let session = &*session;
-        let path =
-            |id: &LocalId| format!("/{route}/{}", id.in_account(session.api.account()).path());
-        let mut answers =
-            stream::iter(chunk).map(async |id| get(session, &path(id)).await).buffered(IN_FLIGHT);
+        let mut answers = stream::iter(chunk).map(|path| get(session, path)).buffered(IN_FLIGHT);
         while let Some(answer) = answers.next().await {
             bodies.push(match answer {
-                Err(failure) if matches!(failure.exit, Exit::Forbidden | Exit::NotFound) => None,
-                answer => Some(answer?),
+                Err(failure) if failure.exit == Exit::Forbidden => Err("permission denied"),
+                Err(failure) if failure.exit == Exit::NotFound => Err(DELETED),
+                answer => Ok(answer?),
             });
             progress.advance(1);
         }
@@ -185,7 +229,7 @@ fn add_resource(contents: &mut Contents, document: ResourceDocument, account: &s
         restricted_to: document.restricted_to,
         layers: document.layers.iter().map(|layer| LocalId::parse(layer, account)).collect(),
         public_keys: Vec::new(),
-        has_value: !document.secrets.is_empty(),
+        version_numbers: document.secrets.iter().map(|one| one.version).collect(),
     };
     contents.records.insert(id, record);
 }

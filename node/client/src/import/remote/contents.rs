@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use conclave_domain::records::{SECRET_VERSIONS_KEPT, Version};
 use zeroize::Zeroizing;
 
 use crate::ids::FullId;
-use crate::import::values::ValueEntry;
+use crate::import::values::{ValueEntry, Versions};
 
 /// An id without the account, which may have another name in the copy.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,6 +23,8 @@ pub(super) struct Contents {
     /// Each with the policy that declared it.
     pub(super) relations: BTreeMap<Relation, LocalId>,
     pub(super) values: BTreeMap<LocalId, Zeroizing<Vec<u8>>>,
+    /// Includes the current values. Empty if the source does not number them.
+    pub(super) versions: BTreeMap<LocalId, Versions>,
     /// What has no counterpart in the copy, and why.
     pub(super) not_copied: Vec<String>,
 }
@@ -35,7 +38,7 @@ pub(super) struct Record {
     pub(super) restricted_to: BTreeSet<String>,
     pub(super) layers: Vec<LocalId>,
     pub(super) public_keys: Vec<String>,
-    pub(super) has_value: bool,
+    pub(super) version_numbers: BTreeSet<u32>,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -76,11 +79,20 @@ impl LocalId {
 impl Contents {
     /// Takes out the values of those variables that are copied.
     pub(super) fn take_values(&mut self, account: &str) -> Vec<ValueEntry> {
-        std::mem::take(&mut self.values)
-            .into_iter()
-            .filter(|(id, _)| self.records.contains_key(id))
-            .map(|(id, value)| ValueEntry { id: id.in_account(account), value, line: 0 })
-            .collect()
+        let mut entries = Vec::new();
+        for (id, value) in self.values.extract_if(.., |id, _| self.records.contains_key(id)) {
+            let mut versions = self.versions.remove(&id).unwrap_or_default();
+            let evicted =
+                versions.last_key_value().and_then(|(newest, _)| Version(*newest).evicted());
+            let too_old = versions.extract_if(.., |number, _| Some(Version(*number)) <= evicted);
+            if let Some((last, _)) = too_old.last() {
+                self.not_copied.push(format!(
+                    "versions of {id} up to {last}: only the last {SECRET_VERSIONS_KEPT} versions are kept"
+                ));
+            }
+            entries.push(ValueEntry { id: id.in_account(account), value, versions, line: 0 });
+        }
+        entries
     }
 }
 
@@ -93,7 +105,7 @@ impl Record {
             restricted_to: BTreeSet::new(),
             layers: Vec::new(),
             public_keys: Vec::new(),
-            has_value: false,
+            version_numbers: BTreeSet::new(),
         }
     }
 }

@@ -1,16 +1,21 @@
 //! Imports from a running Conjur or Vault: reads it, sends what it has, and compares the result. Every step can be
 //! repeated, so an interrupted import needs no journal. No value is written to this machine's disk.
 
+mod admin;
 mod compare;
 mod conjur;
 mod contents;
+mod listing;
 mod plan;
 mod policy_text;
+mod report;
+mod schedules;
 mod vault;
 
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
+use conclave_common::environment::text_var;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use serde_json::json;
@@ -22,7 +27,10 @@ use crate::netrc::NetrcEntry;
 use crate::output::{OutputFormat, print_note};
 use crate::retry::IMPORT_WINDOW;
 use crate::session::Session;
+use compare::Stage;
 use contents::Contents;
+use report::Report;
+pub(super) use schedules::resume;
 
 #[derive(Debug, Args)]
 #[command(group(
@@ -39,6 +47,12 @@ pub(super) struct RemoteArgs {
     /// Mount path in Vault. The secrets are imported into a policy of the same name.
     #[arg(long, value_name = "PATH", default_value = "secret", requires = "from_vault")]
     mount: String,
+    /// Vault namespace that contains the mount. Defaults to the `VAULT_NAMESPACE` environment variable.
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["from_conjur", "folder", "values"])]
+    namespace: Option<String>,
+    /// Fail without importing anything if an item of the source cannot be copied.
+    #[arg(long, conflicts_with_all = ["folder", "values"])]
+    strict: bool,
     /// Source account in Conjur. Defaults to the name of the current account.
     #[arg(long, value_name = "NAME", requires = "from_conjur")]
     source_account: Option<String>,
@@ -76,26 +90,40 @@ pub(super) async fn import(
     let mut contents = read_source(args, url, &account)
         .await
         .map_err(|failure| Failure::new(failure.exit, format!("source {url}: {failure}")))?;
-    let policies = plan::plan(&mut contents);
+    let target = conjur::read_without_values(&mut session).await?;
+    let mut paused = schedules::pause(&mut contents, &target);
+    let admin = admin::take_restriction(&session, &mut contents).await?;
+    let mut policies = plan::plan(&mut contents);
+    policies.extend(plan::amend("restricted_to of admin", admin.as_slice()));
+    paused.retain(|id| contents.records.contains_key(id));
     let values = contents.take_values(&account);
     let records = contents.records.len();
-    for note in &contents.not_copied {
-        print_note(format_args!("not copied: {note}"));
-    }
-    let only_here = compare::check_target(&mut session, &contents).await?;
-    for right in &only_here {
-        print_note(format_args!("not in the source: {right}"));
-    }
-    if is_check {
-        let result = json!({
-            "records": records,
-            "values": values.len(),
-            "not_copied": contents.not_copied,
-            "only_here": only_here,
-        });
-        return output.show(&result, || {
-            format!("{records} records and {} values can be copied", values.len())
-        });
+    let mut report = Report {
+        never_copied: if args.from_vault.is_some() {
+            vault::NEVER_COPIED
+        } else {
+            conjur::NEVER_COPIED
+        },
+        not_copied: std::mem::take(&mut contents.not_copied),
+        only_here: compare::check_target(&target, &contents)?,
+        paused: paused.iter().map(ToString::to_string).collect(),
+    };
+    let conflicts = compare::version_conflicts(&mut session, &target, &values, Stage::BeforeImport);
+    report.not_copied.extend(conflicts.await?);
+    report.print_notes();
+    let is_refused = args.strict && !report.not_copied.is_empty();
+    if is_check || is_refused {
+        let values = values.len();
+        output.show(&report.added_to(json!({ "records": records, "values": values })), || {
+            Text::line(format_args!("{records} records and {values} values can be copied"))
+                .then(report.last_line())
+        })?;
+        let text = format!(
+            "nothing was imported because {} of the source's items cannot be copied; correct the \
+             reported items, or omit --strict",
+            report.not_copied.len()
+        );
+        return if is_refused { Err(Failure::new(Exit::Refused, text)) } else { Ok(()) };
     }
 
     ensure_appendable(keys_file)?;
@@ -107,19 +135,21 @@ pub(super) async fn import(
     summary.print_notes(keys_file);
     sent?;
 
+    report.not_copied.extend_from_slice(&summary.refused);
+    contents.records.extend(admin);
     let differences = compare::differences(&mut session, &contents, &values).await?;
     for difference in &differences {
         print_note(format_args!("differs: {difference}"));
     }
-    let mut result = summary.to_json();
-    result["not_copied"] = json!(contents.not_copied);
-    result["only_here"] = json!(only_here);
+    let mut result = report.added_to(summary.to_json());
     result["differences"] = json!(differences);
     output.show(&result, || {
         let (sent, values, count) = (summary.to_text(), values.len(), differences.len());
-        Text::line(sent).then(format_args!(
-            "Compared {records} records and {values} values: {count} differences."
-        ))
+        Text::line(sent)
+            .then(format_args!(
+                "Compared {records} records and {values} values: {count} differences."
+            ))
+            .then(report.last_line())
     })?;
     if differences.is_empty() {
         return Ok(());
@@ -137,7 +167,10 @@ async fn read_source(args: &RemoteArgs, url: &str, own_account: &str) -> Result<
     let key_file = args.source_key_file.as_deref();
     if args.from_vault.is_some() {
         let token = input::read_secret_line(key_file, "Token for Vault: ")?;
-        return vault::read(&api, &token, args.mount.trim_matches('/')).await;
+        // Not read by the argument parser, for which the variable would conflict with other sources.
+        let namespace = args.namespace.clone().or_else(|| text_var("VAULT_NAMESPACE"));
+        let namespace = namespace.as_deref().filter(|path| !path.is_empty());
+        return vault::read(&api, &token, namespace, args.mount.trim_matches('/')).await;
     }
     let api_key = input::read_secret_line(key_file, "API key for Conjur: ")?;
     let login = NetrcEntry { login: args.source_login.clone(), api_key };

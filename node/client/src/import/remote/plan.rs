@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_policy::dynamic::DYNAMIC_PREFIX;
 use zeroize::Zeroizing;
 
-use super::contents::{Contents, LocalId};
+use super::contents::{Contents, LocalId, Record};
 use super::policy_text::{declaration, has_parent_segment, statement};
 use crate::import::policy_files::{ImportMode, PolicyFile};
 use crate::import::send::PolicySource;
@@ -66,9 +66,9 @@ pub(super) fn plan(contents: &mut Contents) -> Vec<PolicySource> {
 fn adapt_records(contents: &mut Contents, built_in: &BTreeSet<LocalId>) {
     let Contents { records, not_copied, .. } = contents;
     for (id, record) in records.extract_if(.., |id, _| built_in.contains(id)) {
-        if record.annotations.len() + record.restricted_to.len() + record.public_keys.len() > 0 {
+        if record.annotations.len() + record.public_keys.len() > 0 {
             not_copied.push(format!(
-                "annotations, keys and restricted_to of {id}: built-in records are not modified"
+                "annotations and public keys of {id}: they cannot be set on a built-in record"
             ));
         }
     }
@@ -97,10 +97,6 @@ fn adapt_records(contents: &mut Contents, built_in: &BTreeSet<LocalId>) {
                 *other = replacement;
             }
         }
-        if record.annotations.remove("rotation/rotator").is_some() {
-            let reason = "it would rotate the password immediately; add it after you retire the source server";
-            not_copied.push(format!("annotation rotation/rotator of {id}: {reason}"));
-        }
         for (name, _) in record.annotations.extract_if(.., |_, value| has_parent_segment(value)) {
             not_copied.push(format!(
                 "annotation {name} of {id}: the value contains `..`, which a policy load would \
@@ -108,6 +104,16 @@ fn adapt_records(contents: &mut Contents, built_in: &BTreeSet<LocalId>) {
             ));
         }
     }
+}
+
+/// The loads that add attributes to existing records.
+pub(super) fn amend(name: &str, records: &[(LocalId, Record)]) -> Vec<PolicySource> {
+    let (mut loads, mut statements) = (Vec::new(), Statements::new());
+    for (id, record) in records {
+        statements.entry(record.policy.clone()).or_default().extend(declaration(id, record));
+    }
+    add_loads(&mut loads, name, &statements);
+    loads
 }
 
 fn add_loads(loads: &mut Vec<PolicySource>, name: &str, statements: &Statements) {

@@ -1,8 +1,12 @@
 //! Reads a key-value mount of Vault, version 1 or 2. Each field becomes the variable `MOUNT/PATH/FIELD`.
 
-use conclave_common::exit::{Exit, Failure};
+use std::collections::BTreeSet;
+
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::records::Version;
 use futures::stream::{self, StreamExt};
 use reqwest::Method;
+use serde::Deserialize as _;
 use serde_json::Value;
 use zeroize::Zeroizing;
 
@@ -11,16 +15,34 @@ use crate::api::{Caller, ClientRequest, HttpsClient, escape_segment, parse_respo
 use crate::import::send::IN_FLIGHT;
 use crate::progress::Progress;
 
+pub(super) const NEVER_COPIED: &str =
+    "Vault's access policies, AppRoles and other authentication methods";
+
+#[derive(Default)]
+struct Secret {
+    fields: Value,
+    custom_metadata: Value,
+    /// The fields of each version, including the current one.
+    versions: Vec<(u32, Value)>,
+    forbidden_versions: Vec<u32>,
+}
+
 struct Mount<'a> {
     api: &'a HttpsClient,
     token: &'a str,
+    namespace: Option<&'a str>,
     name: &'a str,
 }
 
-pub(super) async fn read(api: &HttpsClient, token: &str, name: &str) -> Result<Contents, Failure> {
-    let mount = Mount { api, token, name };
+pub(super) async fn read(
+    api: &HttpsClient,
+    token: &str,
+    namespace: Option<&str>,
+    name: &str,
+) -> Result<Contents, Failure> {
+    let mount = Mount { api, token, namespace, name };
     let is_versioned = mount.is_versioned().await?;
-    let (list_prefix, read_prefix) = if is_versioned { ("metadata/", "data/") } else { ("", "") };
+    let list_prefix = if is_versioned { "metadata/" } else { "" };
     let mut contents = Contents::default();
     let policy = LocalId::new("policy", name);
     contents.records.insert(policy.clone(), Record::new(LocalId::admin(), LocalId::root()));
@@ -28,21 +50,11 @@ pub(super) async fn read(api: &HttpsClient, token: &str, name: &str) -> Result<C
     let paths = mount.list(list_prefix, &mut contents.not_copied).await?;
     let mut progress = Progress::new("secrets", paths.len());
     let mut answers = stream::iter(&paths)
-        .map(async |path| (path, mount.get(&format!("{name}/{read_prefix}{path}"), "").await))
+        .map(async |path| (path, mount.secret(path, is_versioned).await))
         .buffered(IN_FLIGHT);
     while let Some((path, answer)) = answers.next().await {
         match answer {
-            Ok(mut data) if is_versioned => {
-                let fields = data.get_mut("data").map(Value::take).unwrap_or_default();
-                add_fields(
-                    &mut contents,
-                    &policy,
-                    path,
-                    fields,
-                    &data["metadata"]["custom_metadata"],
-                );
-            }
-            Ok(fields) => add_fields(&mut contents, &policy, path, fields, &Value::Null),
+            Ok(secret) => add_fields(&mut contents, &policy, path, secret),
             Err(failure) if failure.exit == Exit::NotFound => {
                 contents.not_copied.push(format!("{name}/{path}: the secret is deleted"));
             }
@@ -56,7 +68,6 @@ pub(super) async fn read(api: &HttpsClient, token: &str, name: &str) -> Result<C
     progress.finish();
     // A token that has expired meanwhile is refused like one that lacks a right.
     mount.is_versioned().await?;
-    contents.not_copied.push("Vault's access policies, and older versions of values".to_owned());
     Ok(contents)
 }
 
@@ -65,7 +76,7 @@ impl Mount<'_> {
         let name = self.name;
         let found = self.get(&format!("sys/internal/ui/mounts/{name}"), "").await;
         let found = found.map_err(|failure| {
-            let fix = "check the mount, the token and --source-cert-file";
+            let fix = "check the mount, the namespace, the token and --source-cert-file";
             Failure::new(failure.exit, format!("--mount {name}: {failure}; {fix}"))
         })?;
         // Reading from other kinds of mounts can create credentials.
@@ -105,23 +116,64 @@ impl Mount<'_> {
         Ok(paths)
     }
 
+    async fn secret(&self, path: &str, is_versioned: bool) -> Result<Secret, Failure> {
+        if !is_versioned {
+            let fields = self.get(&format!("{}/{path}", self.name), "").await?;
+            return Ok(Secret { fields, ..Secret::default() });
+        }
+        let path = format!("{}/data/{path}", self.name);
+        let response = self.get(&path, "").await?;
+        let metadata = &response["metadata"];
+        let current = u32::deserialize(&metadata["version"])
+            .context(Exit::Failed, format!("invalid version number of {path}"))?;
+        let mut secret = Secret {
+            custom_metadata: metadata["custom_metadata"].clone(),
+            fields: data_of(response),
+            ..Secret::default()
+        };
+        // One version more than Conclave keeps, so that the report shows whether any are left behind.
+        for number in Version(current).evicted().map_or(1, |oldest| oldest.0)..current {
+            match self.get(&path, &format!("?version={number}")).await {
+                Err(failure) if failure.exit == Exit::NotFound => {}
+                Err(failure) if failure.exit == Exit::Forbidden => {
+                    secret.forbidden_versions.push(number);
+                }
+                response => secret.versions.push((number, data_of(response?))),
+            }
+        }
+        secret.versions.push((current, secret.fields.clone()));
+        Ok(secret)
+    }
+
     async fn get(&self, path: &str, query: &str) -> Result<Value, Failure> {
         let segments: Vec<String> = path.split('/').map(escape_segment).collect();
-        let request = ClientRequest::new(Method::GET, format!("/v1/{}{query}", segments.join("/")));
+        let mut request =
+            ClientRequest::new(Method::GET, format!("/v1/{}{query}", segments.join("/")));
+        if let Some(namespace) = self.namespace {
+            request = request.header("x-vault-namespace", namespace);
+        }
         let body = self.api.send(Caller::Bearer(self.token), request).await?.success()?;
-        Ok(parse_response::<Value>(&body)?.get_mut("data").map(Value::take).unwrap_or_default())
+        parse_response(&body).map(data_of)
     }
 }
 
-fn add_fields(
-    contents: &mut Contents,
-    policy: &LocalId,
-    path: &str,
-    fields: Value,
-    metadata: &Value,
-) {
-    let Value::Object(fields) = fields else { return };
+fn data_of(mut response: Value) -> Value {
+    response.get_mut("data").map(Value::take).unwrap_or_default()
+}
+
+fn add_fields(contents: &mut Contents, policy: &LocalId, path: &str, mut secret: Secret) {
+    let Value::Object(fields) = secret.fields else { return };
     let path = format!("{}/{path}", policy.identifier);
+    for number in secret.forbidden_versions {
+        contents.not_copied.push(format!("version {number} of {path}: read permission denied"));
+    }
+    let all_fields = secret.versions.iter().filter_map(|(_, fields)| fields.as_object()).flatten();
+    let names: BTreeSet<_> = all_fields.map(|(name, _)| name).collect();
+    for field in names.into_iter().filter(|name| !fields.contains_key(*name)) {
+        contents
+            .not_copied
+            .push(format!("field {field} of {path}: it exists only in previous versions"));
+    }
     for (field, value) in fields {
         let id = LocalId::new("variable", &format!("{path}/{field}"));
         if contents.records.contains_key(&id) {
@@ -130,19 +182,31 @@ fn add_fields(
                 .push(format!("field {field} of {path}: another field already maps to {id}"));
             continue;
         }
-        let value = Zeroizing::new(text_of(value).into_bytes());
-        if value.iter().all(u8::is_ascii_whitespace) {
-            contents.not_copied.push(format!("value of {id}: it is empty"));
-        } else {
+        if let Some(value) = unless_empty(value) {
             contents.values.insert(id.clone(), value);
+            let versions = contents.versions.entry(id.clone()).or_default();
+            for (number, fields) in &mut secret.versions {
+                let Some(value) = fields.get_mut(&field).map(Value::take) else { continue };
+                if let Some(value) = unless_empty(value) {
+                    versions.insert(*number, value);
+                } else {
+                    contents.not_copied.push(format!("version {number} of {id}: it is empty"));
+                }
+            }
+        } else {
+            contents.not_copied.push(format!("value of {id}: it is empty"));
         }
         let mut record = Record::new(policy.clone(), policy.clone());
         // With a prefix, because annotations such as rotation/rotator have an effect.
-        for (name, value) in metadata.as_object().into_iter().flatten() {
+        for (name, value) in secret.custom_metadata.as_object().into_iter().flatten() {
             record.annotations.insert(format!("vault/{name}"), text_of(value.clone()));
         }
         contents.records.insert(id, record);
     }
+}
+
+fn unless_empty(value: Value) -> Option<Zeroizing<Vec<u8>>> {
+    Some(Zeroizing::new(text_of(value).into_bytes())).filter(|bytes| !bytes.trim_ascii().is_empty())
 }
 
 /// A string as it is, anything else as JSON.

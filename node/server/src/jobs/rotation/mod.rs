@@ -54,6 +54,8 @@ const DEADLINE: Duration = Duration::from_secs(30);
 const CONCURRENT_ROTATIONS_MAX: usize = 8;
 /// Minimum and maximum validity of a value.
 const TTL_BOUNDS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_hours(24 * 3660));
+/// The largest difference between the clocks of members that is taken into account.
+const CLOCK_TOLERANCE: Duration = Duration::from_hours(24);
 
 /// A variable that is due, with what its rotation needs.
 struct DueVariable {
@@ -187,9 +189,6 @@ fn record(resource: &ResourceId, failed: Option<&RotationError>, at: Timestamp) 
         message,
     }
 }
-
-/// The largest difference between the clocks of members that is taken into account.
-const CLOCK_TOLERANCE: Duration = Duration::from_hours(24);
 
 /// Returns whether the audit record is in the log with the new value.
 async fn rotate(

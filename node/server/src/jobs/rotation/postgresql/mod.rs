@@ -85,7 +85,7 @@ impl Rotator for PasswordRotator {
             // An earlier attempt may have been interrupted after it changed the password.
             for password in [&target.current, &target.next].into_iter().chain(&target.abandoned) {
                 match login_target.log_in(password).await {
-                    Ok(_) if std::ptr::eq(password, &raw const target.next) => return Ok(()),
+                    Ok(_) if *password == target.next => return Ok(()),
                     Ok(login) => {
                         let change = PasswordChange {
                             target: login_target,
