@@ -71,6 +71,7 @@ impl Balancer {
             .arg(&file)
             .arg("-f")
             .arg(&more)
+            .env("RUN_AS", "")
             .env("BIND", setup.listen.to_string())
             .env("CLUSTER_CA", &setup.root_certificate)
             .env("CLUSTER_NAME", setup.name)

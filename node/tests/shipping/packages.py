@@ -1,51 +1,14 @@
 """Three fresh systems with systemd run the commands of the pages about packages and upgrading: two with the deb, one
 with the rpm."""
 
-import contextlib
 import json
 import re
-import sys
-from collections.abc import Iterator
-from pathlib import Path
 
-from containers import Container, bind, isolate, machine_spec, require_root
-from tools import CONCLAVE, DEPLOY, NODE, SCRATCH, Case, code_blocks, require, run, run_all, toolbox, until
+from containers import Container, isolate, require_root
+from machines import TEST_SETTINGS, booted, build_packages
+from tools import NODE, Case, code_blocks, require, run, run_all, toolbox, until
 
-ADDRESSES = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
 WITH_RPM = "n3"
-# A busy machine must not cause elections between the commands of a page.
-TEST_SETTINGS = "[raft]\nheartbeat_ms = 300\nelection_min_ms = 1000\nelection_max_ms = 2000\n[node]\ndisk_reserve_mb = 64"
-PACKAGES = SCRATCH / "packages"
-
-
-def build_packages() -> None:
-    # Once, and not in each of the four builds.
-    run("strip", "-o", SCRATCH / "conclave", CONCLAVE)
-    for revision in "12":
-        for script in ("deb.sh", "rpm.sh"):
-            run(DEPLOY / "package" / script, SCRATCH / "conclave", PACKAGES / revision, env={"PACKAGE_REVISION": revision})
-
-
-@contextlib.contextmanager
-def booted(name: str, base: Path) -> Iterator[Container]:
-    machine, spec = Container(name), machine_spec(name, base, "/lib/systemd/systemd")
-    spec["mounts"].append(bind(PACKAGES, "/mnt"))
-    spec["process"]["env"].append("CONCLAVE_CONFIG=/etc/conclave/conclave.toml")
-    (machine.root / "etc/hostname").write_text(name)
-    hosts = "".join(f"{address} {host}.test {host}\n" for host, address in ADDRESSES.items())
-    (machine.root / "etc/hosts").write_text(f"127.0.0.1 localhost\n{hosts}")
-    # They would take the lock of apt at some times of the day.
-    run("rm", "-r", machine.root / "etc/systemd/system/timers.target.wants")
-    with machine.running(spec):
-        pid = str(machine.state()["pid"])
-        run("ip", "link", "add", name, "up", "master", "lan", "type", "veth", "peer", "name", "eth0", "netns", pid)
-        run("nsenter", "-n", "-t", pid, "ip", "-b", "-", input=f"address add {ADDRESSES[name]}/24 dev eth0\nlink set eth0 up\n")
-        until("systemd has booted", lambda: machine.shell("systemctl is-active multi-user.target"))
-        try:
-            yield machine
-        except AssertionError:
-            print(machine.shell("journalctl -n 20 -u conclave"), file=sys.stderr)
-            raise
 
 
 def paste(machine: Container, block: str, revision: int = 1, typed: str = "") -> str:
@@ -149,7 +112,7 @@ def main() -> None:
     require("dpkg-shlibdeps", "rpmbuild", "strip", tier="system")
     base = toolbox.installed("rootfs/systemd", "system")
     isolate()
-    build_packages()
+    build_packages("12", "deb.sh", "rpm.sh")
     run("ip", "link", "add", "lan", "up", "type", "bridge")
     with booted("n1", base) as n1, booted("n2", base) as n2, booted("n3", base) as n3:
         run_all([

@@ -8,6 +8,11 @@ fn three_machines_with_systemd_follow_the_page_about_packages() {
 }
 
 #[test]
+fn planned_operations_behind_haproxy_fail_no_request() {
+    run_shipping_script("operations.py");
+}
+
+#[test]
 fn image_runs_read_only_without_capabilities() {
     run_shipping_script("image.py");
 }

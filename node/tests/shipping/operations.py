@@ -1,0 +1,260 @@
+"""Runs the manual's procedures under load, from the package, behind HAProxy, with a name-constrained company CA."""
+
+import base64
+import contextlib
+import csv
+import http.client
+import json
+import re
+import shutil
+import socket
+import ssl
+import textwrap
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from containers import Container, isolate, require_root
+from machines import ADDRESSES, PACKAGES, TEST_SETTINGS, booted, build_packages
+from tools import NODE, SCRATCH, Case, code_blocks, require, run, run_all, toolbox, until
+
+SITE = "secrets.example.com"
+SECRET = "/secrets/acme/variable/password"
+# The working directory of all machines, so that no step has to copy files.
+SHARED = PACKAGES / "1"
+INSTALL, CREATE, JOIN, USE = code_blocks("install/packages.md")
+CERTIFICATES = "cluster-certificates.md"
+
+
+def example(page: str, fragment: str) -> str:
+    """The first code block of a page that contains the fragment."""
+    blocks = re.findall(r"^ *```\w+\n(.*?)^ *```", (NODE / "docs" / page).read_text(), re.MULTILINE | re.DOTALL)
+    return textwrap.dedent(next(block for block in blocks if fragment in block))
+
+
+def paste(machine: Container, block: str, typed: str = "") -> str:
+    return machine.shell(f"cd /mnt/1\n{block}", typed)
+
+
+def status(machine: Container) -> Any:
+    return json.loads(machine.shell("conclave cluster status --output json"))
+
+
+def install_haproxy(machine: Container) -> None:
+    """Copies Debian's binary and unit, because the machine has no package mirror."""
+    servers = toolbox.installed("servers", "system")
+    for path in ("usr/sbin/haproxy", "lib/systemd/system/haproxy.service"):
+        shutil.copy(servers / path, machine.root / path)
+    for library in re.findall(r"=> /(\S+)", run("ldd", servers / "usr/sbin/haproxy")):
+        if not (machine.root / library).exists():
+            shutil.copy(f"/{library}", machine.root / library)
+    # The unit reloads with the `kill` of procps, which the minimal system lacks.
+    machine.shell("install /dev/stdin /bin/kill", '#!/bin/sh\nkill "$@"\n')
+    machine.shell("useradd -rU haproxy; mkdir -p /etc/haproxy /var/lib/haproxy/dev; systemctl daemon-reload")
+
+
+class Client:
+    """Never retries a request."""
+
+    def __init__(self, roots: str, api_key: str, host: str = SITE) -> None:
+        tls = ssl.create_default_context(cafile=SHARED / roots)
+        self.connection = http.client.HTTPSConnection(host, context=tls, timeout=30)
+        self.headers: dict[str, str] = {}
+        token = self.expect(200, "POST", "/authn/acme/admin/authenticate", api_key.encode())
+        self.headers["Authorization"] = f'Token token="{base64.b64encode(token).decode()}"'
+
+    def expect(self, code: int, method: str, path: str, body: bytes | None = None) -> bytes:
+        self.connection.request(method, path, body, self.headers)
+        response = self.connection.getresponse()
+        content = response.read()
+        assert response.status == code, (method, path, response.status, content)
+        return content
+
+
+class Site:
+    def __init__(self, stack: contextlib.ExitStack, base: Path) -> None:
+        self.boot = lambda name: stack.enter_context(booted(name, base))
+        self.balancer = self.boot("secrets")
+        self.voters: list[Container] = []
+        self.api_key = ""
+
+    def install(self, name: str) -> Container:
+        machine = self.boot(name)
+        api, tls = example("load-balancer.md", "[tls]").split("\n\n")
+        paste(machine, INSTALL.replace("[node]", tls + TEST_SETTINGS).replace("[api]", api))
+        self.voters.append(machine)
+        return machine
+
+    def follow(self, page: str, fragment: str) -> None:
+        paste(self.voters[0], example(page, fragment))
+
+    def ask_balancer(self, command: str) -> str:
+        with socket.socket(socket.AF_UNIX) as admin, contextlib.suppress(OSError):
+            admin.connect(f"/proc/{self.balancer.state()['pid']}/root/run/haproxy-conclave.sock")
+            admin.sendall(f"{command}\n".encode())
+            return admin.makefile().read()
+        return ""
+
+    def worker(self) -> str:
+        return "".join(re.findall(r"^Pid: (\d+)", self.ask_balancer("show info"), re.MULTILINE))
+
+    def wait_for_checks(self, result: str = "L7OK") -> None:
+        def have_result() -> bool:
+            rows = csv.DictReader(self.ask_balancer("show stat -1 4 -1").splitlines())
+            checks = {row["svname"]: row["check_status"].lstrip("* ") for row in rows}
+            assert checks == {voter.name: result for voter in self.voters}, checks
+            return True
+
+        until(f"all health checks report {result}", have_result, 60)
+
+    def reload_balancer(self, result: str = "L7OK") -> None:
+        previous = self.worker()
+        paste(self.balancer, example("load-balancer.md", "haproxy -c"))
+        until("HAProxy has reloaded", lambda: self.worker() not in ("", previous), 60)
+        self.wait_for_checks(result)
+
+    def update_balancer(self) -> None:
+        votes = {voter.name: True for voter in self.voters}
+        until("all members vote", lambda: {one["name"]: one["votes"] for one in status(self.voters[0])["members"]} == votes)
+        self.follow("load-balancer.md", "cluster haproxy")
+        self.reload_balancer()
+
+    def finish_root_change(self) -> None:
+        until("the old root is retired", lambda: paste(self.voters[0], "conclave cluster cert export-ca").count("BEGIN") == 1)
+        self.update_balancer()
+
+    @contextlib.contextmanager
+    def under_load(self) -> Iterator[None]:
+        """Writes over a persistent connection, and reads each value back over a new one."""
+        stop = threading.Event()
+
+        def work() -> int:
+            writer, count = Client("ca.pem", self.api_key), 0
+            while not stop.wait(0.02):
+                count += 1
+                writer.expect(201, "POST", SECRET, b"%d" % count)
+                assert Client("ca.pem", self.api_key).expect(200, "GET", SECRET) == b"%d" % count
+            return count
+
+        with ThreadPoolExecutor() as pool:
+            rounds = pool.submit(work)
+            try:
+                yield
+            finally:
+                stop.set()
+            assert rounds.result() > 0
+
+
+def set_up(site: Site) -> None:
+    install_haproxy(site.balancer)
+    first = site.install("n1")
+    site.api_key = paste(first, CREATE).split("shown only once:\n")[1].split()[0]
+    paste(first, USE, site.api_key)
+    for name in ("n2", "n3"):
+        paste(site.install(name), JOIN)
+    site.update_balancer()
+    paste(first, """openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650 -subj /CN=Company \
+        -addext keyUsage=critical,keyCertSign,cRLSign -keyout company-root.key -out company-root.pem
+        cat company-root.pem /var/lib/conclave/tls/root.pem > ca.pem""")
+
+
+def balancer_is_unprivileged_and_hides_metrics(site: Site) -> None:
+    assert site.balancer.shell(f"stat -c %U:%G /proc/{site.worker()}") == "haproxy:haproxy"
+    for path in ("/metrics", "/metrics/", "/api//metrics?x"):
+        Client("ca.pem", site.api_key, "n1.example.com").expect(200, "GET", path)
+        Client("ca.pem", site.api_key).expect(404, "GET", path)
+
+
+def change_to_the_company_root(site: Site) -> None:
+    with site.under_load():
+        for step in ("cert request", "openssl x509", "haproxy --root"):
+            site.follow(CERTIFICATES, step)
+        site.reload_balancer()
+        site.follow(CERTIFICATES, "import cluster-ca")
+        site.finish_root_change()
+    shutil.copy(SHARED / "company-root.pem", SHARED / "ca.pem")
+
+
+def replace_a_voter(site: Site) -> None:
+    with site.under_load():
+        paste(site.voters.pop(), example("operations.md", "drain --wait") + "systemctl stop conclave")
+        seed = example("operations.md", "--replace n3")
+        paste(site.voters[0], seed.replace("--name n3", "--name n4").replace("n3.seed", "n4.seed"))
+        paste(site.install("n4"), JOIN)
+        site.update_balancer()
+
+
+def rolling_restart(site: Site) -> None:
+    with site.under_load():
+        for voter in sorted(site.voters, key=lambda voter: status(voter)["part"] == "leader"):
+            paste(voter, example("upgrading.md", "systemctl restart"))
+            site.wait_for_checks()
+
+
+def remove_a_voter(site: Site) -> None:
+    with site.under_load():
+        leaving = site.voters.pop()
+        paste(leaving, example("operations.md", "drain --wait"))
+        paste(site.voters[0], example("operations.md", "cluster remove").replace("n3", leaving.name))
+        leaving.shell("systemctl stop conclave")
+        site.update_balancer()
+
+
+def restore_onto_new_machines(site: Site) -> None:
+    Client("ca.pem", site.api_key).expect(201, "POST", SECRET, b"backed up")
+    paste(site.voters[0], "conclave backup create --out conclave.backup; cp /etc/conclave/master.key n1-master.key")
+    site.voters.clear()
+    first = site.install("n5")
+    paste(first, """install -m 0600 -o conclave n1-master.key /etc/conclave/master.key
+        conclave restore conclave.backup
+        systemctl enable --now conclave""")
+    paste(first, example("operations.md", "seed --name n2").replace("n2", "n6"))
+    paste(site.install("n6"), JOIN)
+    site.update_balancer()
+    assert Client("ca.pem", site.api_key).expect(200, "GET", SECRET) == b"backed up"
+
+
+def nodes_of_the_old_cluster_fail_the_checks(site: Site) -> None:
+    Client("ca.pem", site.api_key, "n1.example.com").expect(200, "GET", "/health/ready")
+    paste(site.balancer, "sed -i 's/n[56].example.com/n1.example.com/' haproxy.cfg")
+    site.reload_balancer("L6RSP")
+    site.update_balancer()
+
+
+def change_to_a_generated_root(site: Site) -> None:
+    site.follow(CERTIFICATES, "rotate-ca\n   conclave cluster cert export-ca")
+    with site.under_load():
+        site.update_balancer()
+        site.follow(CERTIFICATES, "--activate")
+        site.finish_root_change()
+
+
+def main() -> None:
+    require_root()
+    require("dpkg-shlibdeps", "haproxy", "strip", tier="system")
+    base = toolbox.installed("rootfs/systemd", "system")
+    isolate()
+    build_packages("1", "deb.sh")
+    run("ip", "link", "add", "lan", "up", "type", "bridge")
+    run("ip", "address", "add", "10.0.0.100/24", "dev", "lan")
+    # Only this script's mount namespace sees the file.
+    (SCRATCH / "hosts").write_text("".join(f"{address} {name}.example.com\n" for name, address in ADDRESSES.items()))
+    run("mount", "--bind", SCRATCH / "hosts", "/etc/hosts")
+    with contextlib.ExitStack() as stack:
+        site = Site(stack, base)
+        run_all([
+            Case(set_up, site),
+            Case(balancer_is_unprivileged_and_hides_metrics, site, needs=[set_up]),
+            Case(change_to_the_company_root, site, needs=[set_up]),
+            Case(replace_a_voter, site, needs=[change_to_the_company_root]),
+            Case(rolling_restart, site, needs=[change_to_the_company_root]),
+            Case(remove_a_voter, site, needs=[change_to_the_company_root]),
+            Case(restore_onto_new_machines, site, needs=[change_to_the_company_root]),
+            Case(nodes_of_the_old_cluster_fail_the_checks, site, needs=[restore_onto_new_machines]),
+            Case(change_to_a_generated_root, site, needs=[change_to_the_company_root]),
+        ])
+
+
+main()
