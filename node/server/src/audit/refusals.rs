@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use conclave_api_core::audit::Spool;
 use conclave_raft::{NodeRole, RaftHandle, RefusedPeer};
+use conclave_storage::StateStore;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
@@ -51,9 +52,9 @@ pub struct RefusalRecorder {
 
 impl RefusalRecorder {
     /// Starts a task that records in the spool until this is dropped.
-    pub fn new(raft: RaftHandle, spool: Arc<Spool>) -> Self {
+    pub fn new(raft: RaftHandle, state: StateStore, spool: Arc<Spool>) -> Self {
         let (sender, receiver) = mpsc::channel(QUEUED_MAX);
-        tokio::spawn(record_all(receiver, raft, spool));
+        tokio::spawn(record_all(receiver, raft, state, spool));
         Self { sender }
     }
 
@@ -65,7 +66,12 @@ impl RefusalRecorder {
     }
 }
 
-async fn record_all(mut receiver: mpsc::Receiver<Refusal>, raft: RaftHandle, spool: Arc<Spool>) {
+async fn record_all(
+    mut receiver: mpsc::Receiver<Refusal>,
+    raft: RaftHandle,
+    state: StateStore,
+    spool: Arc<Spool>,
+) {
     let mut ledger = RefusalCounts::default();
     let mut pending: VecDeque<(Instant, Refusal)> = VecDeque::new();
     loop {
@@ -84,13 +90,14 @@ async fn record_all(mut receiver: mpsc::Receiver<Refusal>, raft: RaftHandle, spo
             }
             () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {
                 let Some((_, refusal)) = pending.pop_front() else { continue };
-                if is_allowed_now(&raft, &refusal) {
+                if is_allowed_now(&raft, &refusal) || is_being_added(&state, &refusal) {
                     continue;
                 }
                 refusal
             }
         };
         if let Some(unrecorded) = ledger.count(&refusal, Instant::now()) {
+            tracing::warn!(?refusal, unrecorded, "peer.refused");
             events::record(&spool, audit_event(&raft, &refusal, unrecorded)).await;
         }
     }
@@ -103,6 +110,12 @@ fn is_allowed_now(raft: &RaftHandle, refusal: &Refusal) -> bool {
     known.is_some_and(|known| {
         refusal.operation == "connect" || known.voter || known.info.role == NodeRole::Voter
     })
+}
+
+/// Whether the peer has been admitted, but the leader has yet to add it to Raft.
+fn is_being_added(state: &StateStore, refusal: &Refusal) -> bool {
+    let is_admitted = |id| state.read(|view| view.state.cluster_members().contains_key(&id));
+    refusal.operation == "connect" && refusal.member.is_some_and(is_admitted)
 }
 
 fn audit_event(raft: &RaftHandle, refusal: &Refusal, unrecorded: u64) -> ClusterAuditEvent {

@@ -4,7 +4,7 @@
 //! log entry. The leader then adds the new member to Raft ([`crate::jobs`]).
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -12,6 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use conclave_api_core::audit::Spool;
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_common::text::Text;
 use conclave_domain::command::Command;
 use conclave_domain::digest::{hex, unhex};
 use conclave_domain::outcome::{Outcome, Rejection};
@@ -22,7 +23,7 @@ use conclave_raft::{Identity, NodeKey, RaftHandle, ServiceError, join_call};
 use conclave_storage::seal::{RootKey, Secret};
 use conclave_storage::{Datadir, FailPoints, StateStore};
 use serde::{Deserialize, Serialize};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use zeroize::{Zeroize, Zeroizing};
 
 use super::propose::propose_from;
@@ -30,7 +31,7 @@ use crate::audit::events::{self, ClusterAuditEvent};
 use crate::cluster_ca::node_names::check_new_member;
 use crate::cluster_ca::tls::peer_material;
 use crate::cluster_ca::{CertificateWithKey, check};
-use crate::config::Config;
+use crate::config::{Config, SettingDifference, SharedSettings};
 use crate::data_dir::{NodeDir, NodeFile};
 use crate::keys::KeyProvider;
 use crate::membership::members::{KnownMemberRecord, known_members};
@@ -68,6 +69,9 @@ struct JoinResponse {
     /// The cluster's root key, base64. The connection is encrypted, and the node has been admitted.
     root_key: String,
     members: Vec<KnownMemberRecord>,
+    /// The settings of the voter; older versions do not send them.
+    #[serde(default)]
+    settings: Option<SharedSettings>,
 }
 
 /// The result of `cluster join`.
@@ -81,6 +85,32 @@ pub struct JoinResult {
     pub role: SeedRole,
     /// Its id.
     pub node_id: u64,
+    /// How its settings differ from those of the voter that admitted it; `None` if that voter sent none.
+    pub differing_settings: Option<Vec<SettingDifference>>,
+}
+
+impl JoinResult {
+    /// What the operator should review before the node starts, if anything.
+    pub fn settings_warning(&self) -> Option<Text> {
+        let Some(differences) = &self.differing_settings else {
+            return Some(Text::line(
+                "warning: the voter that admitted this node did not report its settings; compare \
+                 the configuration files manually",
+            ));
+        };
+        if differences.is_empty() {
+            return None;
+        }
+        let mut rows = vec![["SETTING", "THIS NODE", "CLUSTER"].map(str::to_owned).to_vec()];
+        for SettingDifference { key, local, cluster } in differences {
+            rows.push(vec![key.clone(), local.clone(), cluster.clone()]);
+        }
+        let heading =
+            "warning: these settings differ from those of the voter that admitted this node:";
+        let advice =
+            "If a difference is unintended, edit the configuration before you start the node.";
+        Some(Text::line(heading).then(Text::table(&rows)).then(advice))
+    }
 }
 
 /// Joins the cluster of a seed with the configured data directory. `passphrase` is set if a person
@@ -167,6 +197,9 @@ pub async fn join(
         name: node.name,
         role: node.role,
         node_id: node.node_id,
+        differing_settings: answer.settings.map(|cluster| {
+            SharedSettings::of(config).differences(cluster, seed.role == SeedRole::Voter)
+        }),
     })
 }
 
@@ -197,6 +230,8 @@ pub struct JoinService {
     keys: Arc<KeyProvider>,
     spool: Option<Arc<Spool>>,
     slots: Semaphore,
+    /// Set once the node serves.
+    pub(super) config: OnceLock<watch::Receiver<Arc<Config>>>,
 }
 
 impl JoinService {
@@ -207,7 +242,14 @@ impl JoinService {
         keys: Arc<KeyProvider>,
         spool: Option<Arc<Spool>>,
     ) -> Self {
-        Self { raft, state, keys, spool, slots: Semaphore::new(CONCURRENT_JOINS_MAX) }
+        Self {
+            raft,
+            state,
+            keys,
+            spool,
+            slots: Semaphore::new(CONCURRENT_JOINS_MAX),
+            config: OnceLock::new(),
+        }
     }
 
     /// Handles one join request from a node whose node key the connection has proven.
@@ -344,6 +386,7 @@ impl JoinService {
             node_id,
             root_key: STANDARD.encode(root_key.expose_secret()),
             members: known_members(&self.raft),
+            settings: self.config.get().map(|config| SharedSettings::of(&config.borrow())),
         };
         let bytes = serde_json::to_vec(&answer).map_err(|error| refuse(error.to_string()));
         drop(Zeroizing::new(answer.root_key));

@@ -19,6 +19,7 @@ use conclave_raft::{
 use conclave_storage::StateStore;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::join::JoinService;
@@ -28,6 +29,7 @@ use crate::audit::refusals::{Refusal, RefusalRecorder};
 use crate::cluster_ca::inventory::{
     CertificateReport, CertificateReports, REPORT_TTL, ReportSnapshot,
 };
+use crate::config::Config;
 use crate::data_dir::disk_space::ClusterDiskSpace;
 use crate::keys::KeyProvider;
 
@@ -97,7 +99,8 @@ impl PeerService {
         spool: Option<Arc<Spool>>,
         reports: Arc<CertificateReports>,
     ) -> Arc<Self> {
-        let refusals = spool.clone().map(|spool| RefusalRecorder::new(raft.clone(), spool));
+        let refusals =
+            spool.clone().map(|spool| RefusalRecorder::new(raft.clone(), state.clone(), spool));
         let join_service = JoinService::new(raft.clone(), state, keys, spool);
         let disks = Mutex::default();
         Arc::new(Self {
@@ -155,9 +158,10 @@ impl PeerService {
     }
 
     fn record_refusal(&self, refusal: Refusal) {
-        tracing::warn!(?refusal, "peer.refused");
         if let Some(refusals) = &self.refusals {
             refusals.record(refusal);
+        } else {
+            tracing::warn!(?refusal, "peer.refused");
         }
     }
 
@@ -165,6 +169,11 @@ impl PeerService {
     pub fn serve_health_of(&self, app: &Arc<App>, level: u32) {
         // Already set on a second call, which changes nothing.
         drop(self.app.set((Arc::downgrade(app), level)));
+    }
+
+    /// Tells joining nodes the current values of this configuration from now on.
+    pub(crate) fn serve_settings_of(&self, config: watch::Receiver<Arc<Config>>) {
+        drop(self.join_service.config.set(config));
     }
 
     /// Answers calls about the members from now on.

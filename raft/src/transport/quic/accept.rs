@@ -1,6 +1,7 @@
 //! Accepts connections of peers and serves their streams.
 
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -25,9 +26,22 @@ pub(super) struct Rejection {
     reason: String,
     member: Option<u64>,
     maybe_outdated: bool,
-    /// Whether to report it: not for network errors, or if this node was not ready.
-    is_reported: bool,
+    severity: Severity,
 }
+
+/// Who needs to know about a rejection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Severity {
+    /// Nobody. A dialer makes parallel attempts while a node is down, and abandons all but one when it is back.
+    Routine,
+    /// The log: this node has a problem.
+    Problem,
+    /// The node, which audits it: the peer may be an intruder.
+    Suspicious,
+}
+
+/// QUIC's error codes for TLS alerts (RFC 9001 section 4.8).
+const TLS_ALERTS: Range<u64> = 0x100..0x200;
 
 /// How quinn describes an Initial packet that it cannot decrypt.
 const UNDECRYPTABLE: &str = "authentication failed";
@@ -36,12 +50,20 @@ impl Rejection {
     /// For errors before the peer's hello.
     fn from_connection_error(error: &ConnectionError, speaks: Versions) -> Self {
         // A first packet that cannot be decrypted was damaged or late, and says nothing about its sender.
-        let is_reported = matches!(error, ConnectionError::TransportError(error) if error.reason != UNDECRYPTABLE);
+        let severity = if matches!(error, ConnectionError::TransportError(error) if error.reason != UNDECRYPTABLE)
+        {
+            Severity::Suspicious
+        } else if matches!(error, ConnectionError::ConnectionClosed(close) if TLS_ALERTS.contains(&close.error_code.into()))
+        {
+            Severity::Problem
+        } else {
+            Severity::Routine
+        };
         Self {
             reason: describe_error(error, speaks),
             member: None,
             maybe_outdated: false,
-            is_reported,
+            severity,
         }
     }
 }
@@ -58,15 +80,16 @@ impl From<IdentityError> for Rejection {
             | IdentityError::WrongCluster
             | IdentityError::Lane(_) => (None, false),
         };
-        let is_reported = !matches!(error, IdentityError::WrongNode { .. });
-        Self { reason: error.to_string(), member, maybe_outdated, is_reported }
+        let has_moved = matches!(error, IdentityError::WrongNode { .. });
+        let severity = if has_moved { Severity::Routine } else { Severity::Suspicious };
+        Self { reason: error.to_string(), member, maybe_outdated, severity }
     }
 }
 
 /// For network errors.
 impl From<String> for Rejection {
     fn from(reason: String) -> Self {
-        Self { reason, member: None, maybe_outdated: false, is_reported: false }
+        Self { reason, member: None, maybe_outdated: false, severity: Severity::Routine }
     }
 }
 
@@ -113,9 +136,14 @@ impl QuicEndpoint {
     }
 
     fn report_rejection(&self, from: SocketAddr, rejection: Rejection) {
-        let Rejection { reason, member, maybe_outdated, is_reported } = rejection;
-        tracing::warn!(%from, %reason, "peer refused");
-        if let Some(node) = self.node.get().filter(|_| is_reported) {
+        let Rejection { reason, member, maybe_outdated, severity } = rejection;
+        // The node warns about an unknown peer once it is sure that the peer has not just joined.
+        if severity == Severity::Routine || maybe_outdated {
+            tracing::debug!(%from, %reason, "peer refused");
+        } else {
+            tracing::warn!(%from, %reason, "peer refused");
+        }
+        if let Some(node) = self.node.get().filter(|_| severity == Severity::Suspicious) {
             node.server.on_refused(RefusedPeer {
                 member,
                 address: Some(from),
@@ -173,7 +201,10 @@ impl QuicEndpoint {
                 reason: error.to_string(),
                 member: Some(proven.from),
                 maybe_outdated: false,
-                is_reported: matches!(error, AdmissionError::Disk(_)),
+                severity: match error {
+                    AdmissionError::Disk(_) => Severity::Suspicious,
+                    AdmissionError::NotChecked(_) => Severity::Problem,
+                },
             })?;
             PeerKind::Member(proven.from)
         };
@@ -291,5 +322,33 @@ async fn serve_stream(
             Ok(())
         }
         other => Err(format!("unknown kind of stream {other} in lane {lane:?}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quinn::{ConnectionClose, TransportErrorCode};
+
+    use super::*;
+    use crate::transport::quic::settings::QuicSettings;
+
+    #[test]
+    fn abandoned_handshakes_are_routine_but_certificate_errors_are_not() {
+        let versions = QuicSettings::new(SocketAddr::from(([127, 0, 0, 1], 0)), [0; 32]).versions;
+        let severity = |error| Rejection::from_connection_error(&error, versions).severity;
+        let closed = |error_code| {
+            ConnectionError::ConnectionClosed(ConnectionClose {
+                error_code,
+                frame_type: None,
+                reason: bytes::Bytes::new(),
+            })
+        };
+        let unknown_ca = TransportErrorCode::crypto(48);
+        assert_eq!(severity(closed(TransportErrorCode::APPLICATION_ERROR)), Severity::Routine);
+        assert_eq!(severity(closed(unknown_ca)), Severity::Problem);
+        assert_eq!(
+            severity(ConnectionError::TransportError(unknown_ca.into())),
+            Severity::Suspicious
+        );
     }
 }
