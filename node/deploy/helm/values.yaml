@@ -10,6 +10,10 @@ image:
 # cannot look up an existing key and would generate a new one each time.
 masterKeySecret: ""
 
+# The name of an existing Secret for scheduled backups, which is mounted at /run/backup. It must contain the entry
+# `backup.key` and, for an S3 store, the entry `credentials`. Set the destination and schedule in `config.backup`.
+backupSecret: ""
+
 clusterDomain: cluster.local
 
 voters:

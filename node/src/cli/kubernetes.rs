@@ -6,7 +6,7 @@ use conclave_server::process::shutdown::watch_stop_signals;
 use conclave_server::process::telemetry;
 
 use super::config_arg::ConfigArg;
-use crate::kubernetes::{SeedSecret, issue_seeds, set_up};
+use crate::kubernetes::{SeedSecret, Sibling, issue_seeds, set_up};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KubernetesCommand {
@@ -26,6 +26,9 @@ pub(super) struct SetUpArgs {
     /// Name of the node that initializes the cluster if the Secret contains no cluster ID.
     #[arg(long, value_name = "NAME")]
     first_voter: Option<String>,
+    /// Nodes that must report an empty volume before the first voter creates a cluster, each with its seed Secret.
+    #[arg(long, value_name = "SECRET/NODE", value_delimiter = ',', requires = "first_voter")]
+    siblings: Vec<Sibling>,
 }
 
 #[derive(Debug, Args)]
@@ -53,7 +56,7 @@ pub(super) async fn kubernetes(command: KubernetesCommand) -> Result<(), Failure
             let secret = SeedSecret::in_pod(&args.secret)?;
             let is_first = args.first_voter.as_ref() == Some(&config.node.name);
             tokio::select! {
-                result = Box::pin(set_up(&config, &secret, is_first)) => result,
+                result = Box::pin(set_up(&config, &secret, is_first, &args.siblings)) => result,
                 _ = stop.recv() => Err(Failure::new(Exit::Failed, "stopped before the node was set up")),
             }
         }

@@ -5,7 +5,9 @@
 mod issuer;
 mod new_node;
 mod seed_secret;
+mod siblings;
 
 pub(crate) use issuer::issue_seeds;
 pub(crate) use new_node::set_up;
 pub(crate) use seed_secret::SeedSecret;
+pub(crate) use siblings::Sibling;

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use conclave_common::exit::Failure;
 use conclave_server::cluster::join;
-use conclave_server::config::Config;
+use conclave_server::config::{Config, SettingDifference};
 use conclave_server::data_dir::NodeDir;
 use conclave_server::membership::seed::Seed;
 use conclave_server::setup::bootstrap;
 use tokio::time::{sleep, timeout};
 
 use super::seed_secret::{POLL_EVERY, SeedSecret};
+use super::siblings::{Sibling, may_create_cluster};
 
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -19,6 +20,7 @@ pub(crate) async fn set_up(
     config: &Config,
     secret: &SeedSecret,
     is_first_voter: bool,
+    siblings: &[Sibling],
 ) -> Result<(), Failure> {
     if NodeDir::new(&config.node.data).is_set_up() {
         // A request from a start on an empty volume would make the leader remove this member. The node
@@ -30,7 +32,7 @@ pub(crate) async fn set_up(
         return Ok(());
     }
     // A first voter that has lost its volume must not create a second cluster.
-    if is_first_voter && secret.read().await?.cluster_id().is_none() {
+    if is_first_voter && may_create_cluster(&config.node.name, secret, siblings).await? {
         let created = bootstrap::init(config, None, None).await?;
         tracing::info!(cluster = created.cluster_id, "kubernetes.cluster_created");
         return Ok(());
@@ -40,6 +42,9 @@ pub(crate) async fn set_up(
     secret.delete_seed(&config.node.name).await?;
     let joined = join::join(config, &seed, None).await?;
     tracing::info!(cluster = joined.cluster_id, "kubernetes.joined");
+    for SettingDifference { key, local, cluster } in joined.differing_settings.iter().flatten() {
+        tracing::warn!(key, local, cluster, "kubernetes.setting_differs");
+    }
     Ok(())
 }
 
@@ -50,7 +55,7 @@ async fn wait_for_seed(secret: &SeedSecret, name: &str) -> Result<Seed, Failure>
         if let Some(seed) = entries.seed(name) {
             return Ok(seed);
         }
-        if !entries.requests().any(|requested| requested == name) {
+        if !entries.has_request(name) {
             secret.request_seed(name).await?;
         }
         sleep(POLL_EVERY).await;

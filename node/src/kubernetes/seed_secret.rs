@@ -125,6 +125,10 @@ impl Entries {
         requested.filter_map(|(key, _)| key.strip_prefix(SEED_PREFIX))
     }
 
+    pub(super) fn has_request(&self, node: &str) -> bool {
+        self.requests().any(|requested| requested == node)
+    }
+
     pub(super) fn seed(&self, node: &str) -> Option<Seed> {
         Seed::parse(std::str::from_utf8(self.0.get(&seed_key(node))?).ok()?).ok()
     }

@@ -5,6 +5,9 @@ import base64
 import contextlib
 import json
 import shutil
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 from containers import isolate, require_root
@@ -37,10 +40,20 @@ class Member(contextlib.ExitStack):
         self.command = ["unshare", "--mount", "sh", "-c", MOUNT_ACCOUNT, str(self.directory), "env",
                         f"CONCLAVE_CONFIG={self.directory}/conclave.toml", f"CREDENTIALS_DIRECTORY={self.directory}",
                         f"KUBERNETES_SERVICE_HOST={ADDRESS}", "KUBERNETES_SERVICE_PORT=443", str(CONCLAVE)]
+        siblings = get("configmap", "conclave-siblings")["data"]["SIBLINGS"]
+        self.set_up = [word.replace("$(SIBLINGS)", siblings) for word in self.spec["initContainers"][0]["args"]]
+
+    @contextlib.contextmanager
+    def setting_up(self) -> Iterator[Path]:
+        """Runs the init container during the block, and yields its log."""
+        with background(f"{self.name}-set-up", *self.command, *self.set_up):
+            yield SCRATCH / f"{self.name}-set-up.log"
+
+    def initialize(self) -> None:
+        until(f"{self.name} is set up", lambda: run("timeout", "120", *self.command, *self.set_up) == "")
 
     def start(self) -> None:
-        until(f"{self.name} is set up",
-              lambda: run("timeout", "120", *self.command, *self.spec["initContainers"][0]["args"]) == "")
+        self.initialize()
         for container in self.spec["containers"]:
             self.enter_context(background(f"{self.name}-{container['name']}", *self.command, *container["args"]))
 
@@ -90,9 +103,49 @@ def request_is_withdrawn_when_the_volume_is_back(member: Member) -> None:
     assert f"seed.{member.name}" not in get("secret", "conclave-voter-seeds")["data"]
 
 
+def first_waits_for(first: Member, *others: Member) -> None:
+    names = ",".join(member.name for member in others)
+    with first.setting_up() as log:
+        until(f"the first voter waits for {names}", lambda: f'pods="{names}"' in log.read_text())
+    assert not (first.directory / "data").exists()
+
+
+def lost_secret_and_volume_create_no_second_cluster(first: Member, *others: Member) -> None:
+    for member in (first, *others):
+        member.close()
+    shutil.rmtree(first.directory / "data")
+    for member in others:
+        # The Secrets as they were before the cluster existed.
+        outdated = {"data": {"cluster-id": None}, "stringData": {f"seed.{member.name}": "requested"}}
+        run("kubectl", "patch", "secret", f"{member.spec['serviceAccountName']}-seeds", "-p", json.dumps(outdated))
+    first_waits_for(first, *others)
+    with first.setting_up() as log:
+        for member in others:
+            member.start()
+        until("the first voter joins", lambda: "kubernetes.joined" in log.read_text())
+    first.start()
+
+
+def backups_are_configured() -> None:
+    template = ["helm", "template", "other", str(DEPLOY / "helm"), "--set=image.repository=conclave"]
+    secret, store = "--set=backupSecret=backups", "--set=config.backup.to=s3://bucket/prefix"
+    assert "config.backup.to is empty" in refusal(1, *template, secret)
+    assert "backupSecret is empty" in refusal(1, *template, store)
+    rendered = run(*template, secret, store)
+    assert 'secretName: "backups"' in rendered and "mountPath: /run/backup" in rendered
+    config = run("kubectl", "create", "--dry-run=server", "--validate=strict", "-f", "-",
+                 r"-o=jsonpath={.data.other-voter-0\.toml}", input=rendered)
+    assert tomllib.loads(config)["backup"] == {
+        "to": "s3://bucket/prefix", "key_file": "/run/backup/backup.key", "credentials_file": "/run/backup/credentials"}
+
+
 def form_cluster() -> None:
     with (Member("voter", 0, "127.0.1.1") as first, Member("voter", 1, "127.0.1.2") as second,
           Member("voter", 2, "127.0.1.3") as third, Member("follower", 0, "127.0.1.4") as follower):
+        with second.setting_up(), third.setting_up():
+            first_waits_for(first, follower)
+            with follower.setting_up():
+                first.initialize()
         for member in (first, second, third):
             member.start()
         # Members change one at a time: once the follower is added, two voters are a majority without the first.
@@ -108,6 +161,10 @@ def form_cluster() -> None:
         first.start()
         after = first.status_when_complete()
         assert after["cluster_id"] == before["cluster_id"] and after["node_id"] != before["node_id"]
+        second.status_when_complete()
+        third.status_when_complete()
+        lost_secret_and_volume_create_no_second_cluster(first, follower, second, third)
+        assert first.status_when_complete()["cluster_id"] == before["cluster_id"]
         request_is_withdrawn_when_the_volume_is_back(third)
 
 
@@ -115,4 +172,4 @@ require_root()
 from_conda(*PACKAGES, tier="system")
 isolate()
 with api_server():
-    run_all([install_and_upgrade, Case(form_cluster, needs=[install_and_upgrade])])
+    run_all([backups_are_configured, install_and_upgrade, Case(form_cluster, needs=[install_and_upgrade])])

@@ -1,3 +1,14 @@
+{{- $config := deepCopy .Values.config }}
+{{- if .Values.backupSecret }}
+  {{- $to := dig "backup" "to" "" $config | required "backupSecret is set, but config.backup.to is empty: set it to the backup destination" }}
+  {{- $files := dict "key_file" "/run/backup/backup.key" }}
+  {{- if hasPrefix "s3://" $to }}
+    {{- $_ := set $files "credentials_file" "/run/backup/credentials" }}
+  {{- end }}
+  {{- $_ := merge $config.backup $files }}
+{{- else if and $config.backup (not $config.backup.key_file) }}
+  {{- fail "config.backup is set, but backupSecret is empty: set it to the name of the Secret that contains the backup key" }}
+{{- end }}
 {{- range $role, $set := dict "voter" .Values.voters "follower" .Values.followers }}
 {{- $name := print $.Release.Name "-" $role }}
 ---
@@ -17,7 +28,7 @@ data:
     "api" (dict "listen" "0.0.0.0:8443" "url" (print "https://" $host ":8443") "health_listen" "0.0.0.0:8444")
     "tls" (dict "names" (include "conclave.hostNames" (list $ "voter") | splitList ",")) }}
   {{ $pod }}.toml: |
-    {{- range $section, $settings := mergeOverwrite (deepCopy $.Values.config) $fixed }}
+    {{- range $section, $settings := mergeOverwrite (deepCopy $config) $fixed }}
     [{{ $section }}]
     {{- range $key, $value := $settings }}
     {{ $key }} = {{ include "conclave.tomlValue" $value }}

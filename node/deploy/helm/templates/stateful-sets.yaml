@@ -43,7 +43,14 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
       - name: set-up
-        args: [kubernetes, set-up, --secret={{ $name }}-seeds, --first-voter={{ $.Release.Name }}-voter-0]
+        args:
+        - kubernetes
+        - set-up
+        - --secret={{ $name }}-seeds
+        - --first-voter={{ $.Release.Name }}-voter-0
+        - --siblings=$(SIBLINGS)
+        envFrom:
+        - configMapRef: {name: {{ $.Release.Name }}-siblings}
         resources: {{ toJson $set.resources }}
         {{- include "conclave.container" $ | nindent 8 }}
         - {name: token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
@@ -52,6 +59,9 @@ spec:
         args: [server]
         resources: {{ toJson $set.resources }}
         {{- include "conclave.container" $ | nindent 8 }}
+        {{- if $.Values.backupSecret }}
+        - {name: backup-secret, mountPath: /run/backup, readOnly: true}
+        {{- end }}
         ports:
         - {name: https, containerPort: 8443}
         - {name: health, containerPort: 8444}
@@ -99,6 +109,12 @@ spec:
         secret:
           secretName: {{ $.Values.masterKeySecret | default (print $.Release.Name "-master-key") }}
           defaultMode: 0440
+      {{- with $.Values.backupSecret }}
+      - name: backup-secret
+        secret:
+          secretName: {{ quote . }}
+          defaultMode: 0440
+      {{- end }}
       {{- with $.Values.extraVolumes }}
       {{- toYaml . | nindent 6 }}
       {{- end }}
