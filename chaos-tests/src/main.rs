@@ -34,7 +34,7 @@ struct Cli {
 enum Command {
     /// Inject faults into a cluster of real processes. Drills: leader-kill, leader-pause, leader-isolate,
     /// restart-all, power-cut, calm, revocation, canary, disk-faults, garbage, all-routes, certificates,
-    /// failover, hand-over, upgrade, converge, audit, jobs.
+    /// failover, hand-over, upgrade, converge, audit, jobs, theft.
     Drill(DrillArgs),
     /// Inject faults into simulated clusters. The same seed gives the same run.
     Sim(SimArgs),

@@ -57,3 +57,14 @@ fn certificate_rotation_survives_a_leader_kill_and_refuses_no_client() {
     assert!(report["connections"].as_u64() > Some(50), "{report:#}");
     assert!(report["connections_refused"].is_null(), "{report:#}");
 }
+
+#[test]
+fn copy_of_a_follower_is_useless_after_all_keys_are_rotated() {
+    let report = drill("theft", &["--seed", "7"]);
+    assert_nothing_lost(&report);
+    let refused = &report["refused_after_theft"];
+    for what in ["token", "cookie", "certificate at the peer port", "keyring", "root key"] {
+        assert_eq!(refused[what], 4, "{report:#}");
+    }
+    assert!(refused["value"].as_u64() > report["acknowledged"].as_u64(), "{report:#}");
+}

@@ -30,6 +30,8 @@ pub mod report;
 pub mod results;
 mod revocation;
 mod steps;
+mod stolen_copy;
+mod theft;
 pub mod upgrade;
 
 use tokio::time::Instant;
@@ -40,7 +42,7 @@ use report::DrillReport;
 pub use steps::DrillOptions;
 
 /// Every drill by its name.
-pub const DRILL_NAMES: [&str; 18] = [
+pub const DRILL_NAMES: [&str; 19] = [
     "leader-kill",
     "leader-pause",
     "leader-isolate",
@@ -59,6 +61,7 @@ pub const DRILL_NAMES: [&str; 18] = [
     "converge",
     "audit",
     "jobs",
+    "theft",
 ];
 
 /// Runs a drill. Errors of the harness make the verdict unknown.
@@ -101,6 +104,7 @@ pub async fn run(name: &str, options: DrillOptions) -> Result<DrillReport, Harne
             let options = DrillOptions { faults: vec![failover::HAND_OVER.to_owned()], ..options };
             failover::run(&options, &mut report).await
         }
+        "theft" => theft::run(&options, &mut report).await,
         "jobs" => jobs::run(&options, &mut report).await,
         "upgrade" => upgrade::run(&options, &mut report).await,
         _ => {

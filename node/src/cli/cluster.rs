@@ -16,14 +16,17 @@ use conclave_server::admin::client;
 use conclave_server::admin::protocol::{Request, Response};
 use conclave_server::cluster::join;
 use conclave_server::config::validate_node_name;
+use conclave_server::data_dir::owner::become_node_user;
 use conclave_server::membership::seed::{Seed, SeedRole};
+use conclave_server::process::systemd::start_command;
 use conclave_server::setup::{bootstrap, recover};
 use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::cluster_cert::{self, ClusterCertCommand};
+use super::cluster_haproxy::{self, HaproxyArgs};
 use super::cluster_history::{self, ClusterHistoryArgs};
-use super::cluster_status::{members_text, status_text};
+use super::cluster_status::{self, ClusterStatusArgs, members_text};
 use super::config_arg::ConfigArg;
 use super::connection::{CLUSTER_HELP, Connection};
 use super::stdout::{is_stdout, label};
@@ -40,10 +43,8 @@ pub enum ClusterCommand {
     Join(JoinArgs),
     /// Show the status of a node and its cluster.
     #[command(after_help = CLUSTER_HELP)]
-    Status(ConfigArg),
-    /// List the members and their replication lag.
-    ///
-    /// Only the leader reports the lag, health and version of other members.
+    Status(ClusterStatusArgs),
+    /// List the members with their state, replication lag and version.
     #[command(after_help = CLUSTER_HELP)]
     Members(ConfigArg),
     /// Show elections, replication lag, unreachable members and errors from the last 24 hours.
@@ -51,6 +52,9 @@ pub enum ClusterCommand {
     /// Each node keeps its own history in memory. The history is cleared when the node restarts.
     #[command(after_help = CLUSTER_HELP)]
     History(ClusterHistoryArgs),
+    /// Print an `haproxy.cfg` for the current members and root certificates.
+    #[command(after_help = CLUSTER_HELP)]
+    Haproxy(HaproxyArgs),
     /// Manage the cluster's own TLS certificates and CA.
     #[command(subcommand)]
     Cert(ClusterCertCommand),
@@ -69,6 +73,8 @@ pub enum ClusterCommand {
     Remove(RemoveArgs),
     /// Create a new cluster from this node's data after a permanent loss of quorum.
     #[command(after_help = "\
+First remove all other nodes from the load balancer, and make sure that they cannot start again.
+
 Run this command on a stopped voter or follower that still has its data directory and master key. Changes
 that were not replicated to this node are lost, so choose the surviving node with the highest log index.
 The command shows the index before it asks for confirmation. It also contacts the other voters, and fails
@@ -220,6 +226,11 @@ pub enum AccountCommand {
     /// The special account `!` manages other accounts over HTTPS. In that account, the read, execute and update
     /// privileges on `webservice:accounts` allow a role to list, create and delete accounts, respectively.
     Create(AccountArgs),
+    /// Regain access to the admin user of an account, and print its new API key.
+    ///
+    /// Run this command on any voter. It replaces the API key of admin, and removes its password and its
+    /// `restricted_to` addresses. It also invalidates all access tokens of the account, so clients must log in again.
+    ResetAdmin(AccountArgs),
     /// List the names of all accounts.
     List(ConfigArg),
     /// Permanently delete an account, including all of its roles, policies and secrets.
@@ -257,34 +268,35 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<Ex
                 refuse_journal("the admin's API key")?;
             }
             let config = args.config.load()?;
-            let secret = args.passphrase.new_secret(&config)?;
+            let secret = become_node_user(&config, args.passphrase.new_secret(&config)?)?;
             let founded = bootstrap::init(&config, args.account.as_deref(), secret).await?;
-            output.show(&founded, || founded.to_text())
+            output.show(&founded, || founded.to_text(start_command(&config.file)))
         }
         ClusterCommand::Join(args) => {
             let config = args.config.load()?;
-            let joined =
-                join::join(&config, &Seed::read(&args.seed)?, args.passphrase.new_secret(&config)?)
-                    .await?;
+            let seed = Seed::read(&args.seed)?;
+            let secret = become_node_user(&config, args.passphrase.new_secret(&config)?)?;
+            let joined = join::join(&config, &seed, secret).await?;
+            if let Some(warning) = joined.settings_warning() {
+                print_note(warning);
+            }
             output.show(&joined, || {
                 let (cluster, role) = (&joined.cluster_id, joined.role.as_str());
                 Text::line(format_args!(
                     "Joined cluster {cluster} as {role} {} (node {}).",
                     joined.name, joined.node_id
                 ))
-                .then("Start the node: conclave server")
+                .then(format_args!("Start the node: {}", start_command(&config.file)))
                 .then(format_args!("Delete {}.", args.seed.display()))
             })
         }
         ClusterCommand::Seed(args) => seed(args, output).await,
-        ClusterCommand::Status(config) => {
-            let status = Connection::open(&config).await?.status().await?;
-            output.show(&status, || status_text(&status))
-        }
+        ClusterCommand::Status(args) => return cluster_status::show(&args, output).await,
         ClusterCommand::Members(config) => {
             let status = Connection::open(&config).await?.status().await?;
             output.show(&status.members, || members_text(&status))
         }
+        ClusterCommand::Haproxy(args) => cluster_haproxy::show(&args, output).await,
         ClusterCommand::History(args) => cluster_history::show(&args, output).await,
         ClusterCommand::TransferLeader(args) => {
             let data = args.config.load()?.node.data;
@@ -393,8 +405,9 @@ fn check_seed_args(args: &SeedArgs) -> Result<(), Failure> {
 /// # Errors
 /// As the command says.
 pub async fn account(command: AccountCommand, output: OutputFormat) -> Result<(), Failure> {
-    let args = match command {
-        AccountCommand::Create(args) => args,
+    let (config, request) = match command {
+        AccountCommand::Create(args) => (args.config, Request::CreateAccount { name: args.name }),
+        AccountCommand::ResetAdmin(args) => (args.config, Request::ResetAdmin { name: args.name }),
         AccountCommand::List(config) => {
             let names = client::accounts(&config.load()?.node.data).await?;
             return output.show(&names, || Text::lines(&names));
@@ -414,7 +427,8 @@ pub async fn account(command: AccountCommand, output: OutputFormat) -> Result<()
         }
     };
     refuse_journal("the admin's API key")?;
-    let account = client::create_account(&args.config.load()?.node.data, &args.name).await?;
+    let response = client::send(&config.load()?.node.data, &request).await?;
+    let Response::Account(account) = response else { return Err(response.into_failure()) };
     output.show(&account, || {
         Text::line(format_args!(
             "Account {}: log in as {} with this API key, which cannot be shown again:",
@@ -426,7 +440,7 @@ pub async fn account(command: AccountCommand, output: OutputFormat) -> Result<()
 
 async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure> {
     let config = args.config.load()?;
-    let typed = args.passphrase.existing_passphrase(&config)?;
+    let typed = become_node_user(&config, args.passphrase.existing_passphrase(&config)?)?;
     let survivor = recover::inspect(&config, typed.as_ref())?;
     let account = &survivor.status;
     print_note(account.to_text());
@@ -450,7 +464,7 @@ async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure
         let (name, cluster) = (&recovered.name, &recovered.cluster_id);
         let root = recovered.root_certificate.display();
         Text::line(format_args!("{name} is the only node of the new cluster {cluster}."))
-            .then("Start the node: conclave server")
+            .then(format_args!("Start the node: {}", start_command(&config.file)))
             .then(
                 "Wipe the data directories of all other nodes and join them again with new seeds.",
             )

@@ -64,6 +64,12 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
             output.show(&json!({ "ok": config.file, "changes": changes }), || {
                 format!("{} is valid", config.file.display())
             })?;
+            if output == OutputFormat::Text && config.audit.retention.is_none() {
+                print_note(
+                    "warning: audit.retention_days is not set, so the audit trail grows until the disk \
+                     is full; set it to the number of days to retain records",
+                );
+            }
             if output != OutputFormat::Text || changes.is_empty() {
                 return Ok(());
             }

@@ -14,6 +14,7 @@
 //! ```
 
 pub mod disk_space;
+pub mod owner;
 mod resealing;
 
 use std::io::Write;
@@ -39,6 +40,8 @@ const NODE_VERSION: u32 = 1;
 const SETUP_MARKER: &str = "unfinished";
 /// Marks a directory whose node is becoming the first of a new cluster.
 const RECOVERY_MARKER: &str = "recovering";
+/// Belongs to the file system, if the directory is the root of a volume.
+const LOST_AND_FOUND: &str = "lost+found";
 /// Labels of the sealed files.
 const NODE_KEY_LABEL: &str = "node key";
 const CLUSTER_KEY_LABEL: &str = "cluster certificate and key";
@@ -278,7 +281,7 @@ impl NodeDir {
                  backup, or set node.data to a different directory"
             );
             return Err(Failure::new(Exit::Configuration, text));
-        } else if std::fs::read_dir(&self.root).is_ok_and(|mut found| found.next().is_some()) {
+        } else if !self.is_empty() {
             let text = format!(
                 "{data} is not empty and contains no node; set node.data to a different directory"
             );
@@ -300,7 +303,7 @@ impl NodeDir {
             std::fs::read_dir(&self.root).context(Exit::Configuration, self.root.display())?
         {
             let entry = entry.context(Exit::Configuration, self.root.display())?;
-            if entry.file_name() == SETUP_MARKER {
+            if entry.file_name() == SETUP_MARKER || entry.file_name() == LOST_AND_FOUND {
                 continue;
             }
             let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
@@ -466,6 +469,11 @@ impl NodeDir {
             certificate_pem: certificate_pem.to_owned(),
             key_pem: Zeroizing::new(key_pem.to_owned()),
         })
+    }
+
+    fn is_empty(&self) -> bool {
+        let mut entries = std::fs::read_dir(&self.root).into_iter().flatten();
+        entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == LOST_AND_FOUND))
     }
 
     fn node_json(&self) -> PathBuf {

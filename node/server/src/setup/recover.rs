@@ -24,6 +24,7 @@ use crate::config::Config;
 use crate::data_dir::{NodeDir, NodeFile};
 use crate::membership::members::voter_info;
 use crate::membership::seed::SeedRole;
+use crate::process::systemd::start_command;
 
 /// How long to wait for a connection to another voter.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
@@ -105,7 +106,9 @@ impl SurvivorStatus {
             format!("  {part} {} at {} {answers}", other.name, other.api_url)
         });
         condition.then(Text::lines(others)).then(Text::document(
-            "Recovery makes this node the only member of a new cluster, with the data on its disk:\n\
+            "First remove all other nodes from the load balancer, and make sure that they cannot start\n\
+             again. Otherwise, they can form a second cluster that serves outdated secrets.\n\
+             Recovery makes this node the only member of a new cluster, with the data on its disk:\n\
              - committed writes that were not replicated to this node are LOST, even if\n\
              \x20 clients were told that they succeeded;\n\
              - entries that only this node has are kept, even if clients were told that they\n\
@@ -116,7 +119,7 @@ impl SurvivorStatus {
     }
 
     /// Refuses if the cluster still has its majority: then no recovery is needed.
-    fn ensure_majority_lost(&self) -> Result<(), Failure> {
+    fn ensure_majority_lost(&self, start: &str) -> Result<(), Failure> {
         let me = usize::from(self.role == SeedRole::Voter);
         let others = || self.others.iter().filter(|other| other.votes);
         let reachable: Vec<&str> =
@@ -125,11 +128,11 @@ impl SurvivorStatus {
             return Ok(());
         }
         let text = if reachable.is_empty() {
-            format!("{} forms a majority by itself: start it with `conclave server`", self.name)
+            format!("{} forms a majority by itself: start it with `{start}`", self.name)
         } else {
             format!(
                 "the majority is not lost: the addresses of {} still accept connections. Run \
-                 `conclave server` on this node instead. If those voters are permanently lost, \
+                 `{start}` on this node instead. If those voters are permanently lost, \
                  stop the processes that listen on their addresses",
                 reachable.join(", ")
             )
@@ -149,6 +152,7 @@ pub fn inspect(config: &Config, passphrase: Option<&Secret>) -> Result<Survivor,
     let datadir = Datadir::open(&config.node.data, FailPoints::new());
     let datadir = datadir.context(Exit::Configuration, "data directory")?;
     let master = crate::startup::master_key::open_master_key(&config.unseal, &folder, passphrase)?;
+    let start = start_command(&config.file);
     let begun = folder.pending_recovery()?;
     // The mark is removed last, after node.json was written: an attempt interrupted in between is
     // complete.
@@ -156,7 +160,7 @@ pub fn inspect(config: &Config, passphrase: Option<&Secret>) -> Result<Survivor,
         folder.clear_recovery_marker()?;
         let text = format!(
             "the recovery is already complete: {} is the only node of the new cluster {}. Start it \
-             with `conclave server`",
+             with `{start}`",
             node.name, node.cluster_id
         );
         return Err(Failure::new(Exit::Refused, text));
@@ -190,7 +194,7 @@ pub fn inspect(config: &Config, passphrase: Option<&Secret>) -> Result<Survivor,
         begun,
     };
     if !begun {
-        account.ensure_majority_lost()?;
+        account.ensure_majority_lost(start)?;
     }
     state.read(|view| ensure_certificate_can_be_issued(config, view.state))?;
     let config = config.clone();

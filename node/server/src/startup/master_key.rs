@@ -1,6 +1,7 @@
 //! Waits for the master key when a node starts. Usually it is there at once. If a person has to
 //! type a passphrase, or the HSM is unavailable, the node answers meanwhile that it is sealed.
 
+use std::future::pending;
 use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
@@ -11,7 +12,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::sealed_server::{PassphraseAttempt, SealedServer};
-use crate::config::{Config, SecretSource, UnsealConfig};
+use crate::config::{Config, SecretSource, UnsealConfig, environment};
 use crate::data_dir::NodeDir;
 use crate::process::systemd;
 use crate::unseal::sealing::{MasterKeyError, derive_master_key};
@@ -36,15 +37,14 @@ pub async fn master_key_now(config: &Config) -> Result<MasterKey, Failure> {
 /// When waiting does not help; the text says what does.
 pub async fn wait_for_master_key(config: &Config) -> Result<MasterKey, Failure> {
     let mut running = try_unseal(config, None);
-    let (what, reason) = match timeout(SEALED_AFTER, &mut running).await {
+    let Sealed { what, reason, can_retry } = match timeout(SEALED_AFTER, &mut running).await {
         Ok(ended) => match ended.context(Exit::Failed, "unseal")? {
             Ok(master) => return Ok(master),
-            Err(MasterKeyError::Failed(failure)) => return Err(failure),
-            Err(MasterKeyError::Waiting { public_reason: what, reason }) => (what, reason),
+            Err(error) => stay_sealed(error)?,
         },
         Err(_elapsed) => {
             let text = format!("{} has not responded for {SEALED_AFTER:?}", config.unseal);
-            ("its HSM is not responding", text)
+            Sealed { what: "its HSM is not responding", reason: text, can_retry: true }
         }
     };
     // Lock the directory, so that no other process uses it meanwhile.
@@ -54,6 +54,9 @@ pub async fn wait_for_master_key(config: &Config) -> Result<MasterKey, Failure> 
     let (ask, attempts) = mpsc::channel(1);
     let server = SealedServer::open(config, what, reason, ask).await?;
     systemd::notify_sealed(what);
+    if !can_retry {
+        return pending().await;
+    }
     let master =
         wait_for_key(config, &server, attempts, Some(running).filter(|one| !one.is_finished()))
             .await?;
@@ -61,6 +64,28 @@ pub async fn wait_for_master_key(config: &Config) -> Result<MasterKey, Failure> 
     drop(datadir);
     tracing::info!(master_key = master.id(), "node.unsealed");
     Ok(master)
+}
+
+/// Why a node is sealed: `what` for clients, and `reason` for operators.
+struct Sealed {
+    what: &'static str,
+    reason: String,
+    can_retry: bool,
+}
+
+/// Fails if the node should exit instead.
+fn stay_sealed(error: MasterKeyError) -> Result<Sealed, Failure> {
+    match error {
+        MasterKeyError::Waiting { public_reason: what, reason } => {
+            Ok(Sealed { what, reason, can_retry: true })
+        }
+        // After an exit, systemd would restart the node until the token is locked.
+        MasterKeyError::PinRejected(reason) if environment::is_systemd_service() => {
+            let reason = format!("{reason}. Restart the service after you correct the PIN");
+            Ok(Sealed { what: "its HSM rejected the login", reason, can_retry: false })
+        }
+        MasterKeyError::PinRejected(_) | MasterKeyError::Failed(_) => Err(error.into()),
+    }
 }
 
 async fn wait_for_key(
@@ -74,9 +99,13 @@ async fn wait_for_key(
         if let Some(attempt) = running.take() {
             match attempt.await.context(Exit::Failed, "unseal")? {
                 Ok(master) => return Ok(master),
-                Err(MasterKeyError::Failed(failure)) => return Err(failure),
-                Err(MasterKeyError::Waiting { public_reason: what, reason }) => {
+                Err(error) => {
+                    let Sealed { what, reason, can_retry } = stay_sealed(error)?;
                     server.set_reason(what, reason);
+                    if !can_retry {
+                        systemd::notify_sealed(what);
+                        return pending().await;
+                    }
                 }
             }
         }

@@ -41,13 +41,17 @@ pub(super) enum HsmError {
     Unavailable(String),
     /// An operator has to fix something.
     Misconfigured(String),
+    /// Trying again could lock the token.
+    PinRejected(String),
 }
 
 impl From<HsmError> for Failure {
     fn from(error: HsmError) -> Self {
         match error {
             HsmError::Unavailable(why) => Self::new(Exit::Unavailable, why),
-            HsmError::Misconfigured(why) => Self::new(Exit::Configuration, why),
+            HsmError::Misconfigured(why) | HsmError::PinRejected(why) => {
+                Self::new(Exit::Configuration, why)
+            }
         }
     }
 }
@@ -243,7 +247,7 @@ fn in_session<T>(
                 ],
             ) =>
         {
-            return Err(HsmError::Misconfigured(format!(
+            return Err(HsmError::PinRejected(format!(
                 "the token {:?} rejected the PIN ({}): correct the PIN in {}. The login is not \
                  retried, because tokens lock after several failures",
                 config.token,

@@ -1,0 +1,24 @@
+//! Tests of setting up a data directory, and of the advice of `config check`.
+
+use std::fs;
+
+use crate::node::{MASTER_KEY_SETTING, SingleNode};
+
+#[test]
+fn setup_accepts_and_keeps_lost_and_found() {
+    let node = SingleNode::new("master_key_file = \"missing/master.key\"");
+    let recovered = node.write_secret("data/lost+found/1", "");
+    node.run_err(&["cluster", "init"], 3);
+    assert!(node.path("data/unfinished").exists());
+    node.configure(MASTER_KEY_SETTING);
+    assert!(node.run_ok(&["cluster", "init"]).contains("Start the node: conclave server"));
+    assert!(fs::exists(recovered).unwrap());
+}
+
+#[test]
+fn config_check_warns_about_unlimited_audit_retention() {
+    let node = SingleNode::new(MASTER_KEY_SETTING);
+    assert!(node.run_err(&["config", "check"], 0).contains("audit.retention_days"));
+    node.configure_with(MASTER_KEY_SETTING, "[audit]\nretention_days = 30");
+    assert_eq!(node.run_err(&["config", "check"], 0), "");
+}
