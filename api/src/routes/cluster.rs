@@ -16,7 +16,9 @@ pub(crate) async fn members(call: &mut RequestContext) -> Result<ApiResponse, Ap
 }
 
 pub(crate) async fn status(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    respond(authorize(call, "status")?.status(&call.caller()?.account))
+    let reporter = authorize(call, "status")?;
+    let account = call.caller()?.account.clone();
+    respond(reporter.status(account).await)
 }
 
 pub(crate) async fn history(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {

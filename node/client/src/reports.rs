@@ -25,12 +25,13 @@ pub struct Reports {
 }
 
 impl Reports {
-    /// Logs in.
+    /// Logs in, even without a leader, which is when the status is needed most.
     ///
     /// # Errors
     /// When no server or login is configured, or the server refuses the login.
     pub async fn open() -> Result<Self, Failure> {
-        Ok(Self { session: Session::open().await?, cursor: None })
+        let session = Session::open_with(|api| api.logs_in_locally = true).await?;
+        Ok(Self { session, cursor: None })
     }
 
     /// Reads a document that needs `read` on `webservice`. The fields of `filter` become query parameters.

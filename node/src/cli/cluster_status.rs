@@ -1,11 +1,68 @@
-//! The text of `conclave cluster status` and `conclave cluster members`.
+//! `conclave cluster status`, and the text of `conclave cluster members`.
 
+use std::io::{IsTerminal, stdout};
+use std::process::ExitCode;
+
+use clap::Args;
+use conclave_client::output::OutputFormat;
+use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
+use conclave_server::admin::health::{Health, Severity};
 use conclave_server::admin::protocol::{AdminStatus, MemberStatus};
 
+use super::config_arg::ConfigArg;
+use super::connection::Connection;
 use super::stdout::label;
 
-pub(super) fn status_text(status: &AdminStatus) -> Text {
+/// The exit codes of `--check` differ from every [`Exit`], so that a failed check is not taken for a verdict.
+const EXIT_WARNING: u8 = 9;
+const EXIT_CRITICAL: u8 = 10;
+
+/// Arguments of `cluster status`.
+#[derive(Debug, Args)]
+pub struct ClusterStatusArgs {
+    #[command(flatten)]
+    config: ConfigArg,
+    /// Report the cluster's health in the exit code: 0 for healthy, 9 for warning or 10 for critical.
+    #[arg(long)]
+    check: bool,
+}
+
+pub(super) async fn show(
+    args: &ClusterStatusArgs,
+    output: OutputFormat,
+) -> Result<ExitCode, Failure> {
+    let status = Connection::open(&args.config).await?.status().await?;
+    // Scripts expect the output to end with the members.
+    let health = status.health.as_ref().filter(|_| args.check || stdout().is_terminal());
+    output
+        .show(&status, || status_text(&status).then(health.map(health_text).unwrap_or_default()))?;
+    if !args.check {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let health = health.ok_or_else(|| {
+        let message = format!("node {} does not support --check; upgrade the node", status.name);
+        Failure::new(Exit::Failed, message)
+    })?;
+    Ok(match health.status {
+        Severity::Healthy => ExitCode::SUCCESS,
+        Severity::Warning => EXIT_WARNING.into(),
+        Severity::Critical => EXIT_CRITICAL.into(),
+    })
+}
+
+fn health_text(health: &Health) -> Text {
+    let problems = health.problems.iter().flat_map(|problem| {
+        [
+            format!("  {:8} {}", problem.severity.as_str(), problem.message),
+            format!("{:10} {}", "", problem.remedy),
+        ]
+    });
+    Text::lines([String::new(), format!("health     {}", health.status.as_str())])
+        .then(Text::lines(problems))
+}
+
+fn status_text(status: &AdminStatus) -> Text {
     let leader = status.leader.map_or_else(
         || label("unknown", "none known").to_owned(),
         |id| match status.members.iter().find(|member| member.id == id) {
@@ -75,9 +132,13 @@ fn feature_level_text(status: &AdminStatus) -> Text {
 fn member_state(member: &MemberStatus) -> String {
     const SILENT_MS: u64 = 5_000;
     let disk = member.disk.filter(|disk| disk.is_low).map(|disk| format!("disk {}", disk.as_str()));
+    // Older versions do not send `reachable`.
+    let is_overdue = member.seen.as_ref().is_some_and(|report| report.silent_ms >= SILENT_MS);
+    let is_unreachable = member.reachable.map_or(is_overdue, |reachable| !reachable);
     match &member.seen {
-        None => disk.unwrap_or_else(|| "-".to_owned()),
-        Some(report) if report.silent_ms >= SILENT_MS => {
+        None if is_unreachable => label("unreachable", "silent").to_owned(),
+        None => disk.unwrap_or_else(|| label("unknown", "-").to_owned()),
+        Some(report) if is_unreachable => {
             format!("{} {} s", label("unreachable for", "silent"), report.silent_ms / 1000)
         }
         Some(report) if report.version.is_empty() => {

@@ -43,6 +43,7 @@ async fn reports_are_the_same_over_https_but_limited_to_the_account() {
         "cluster members",
         "cluster cert list",
         "cluster cert show cluster",
+        "cluster haproxy",
     ] {
         wait_until(line, async || {
             let (local, remote) = (local(&cluster, line).await, remote(&cluster, line).await);
@@ -66,6 +67,8 @@ async fn reports_are_the_same_over_https_but_limited_to_the_account() {
     remote(&cluster, "audit export").await.assert_exit_code(3);
 
     check_filters(&cluster).await;
+    check_other_account(&cluster).await;
+    local(&cluster, "account delete tenant --confirm tenant").await.assert_success();
     check_other_account(&cluster).await;
     check_entry_larger_than_a_page(&cluster).await;
 }
@@ -132,7 +135,15 @@ async fn check_other_account(cluster: &DevCluster) {
         let text = output.assert_success();
         assert!(!text.is_empty() && text.lines().all(|line| line.contains("tenant")), "{text}");
         assert!(!text.contains("dev:"), "{text}");
+        assert!(!text.contains("predecessor"), "{text}");
     }
+    // A later account with the same name must not see this.
+    let policy = cluster.write("marker.yml", "- !variable predecessor");
+    tenant(&format!("policy load -b root -f {policy}")).await.assert_success();
+    wait_until("the marker is in the audit trail", async || {
+        tenant("audit query").await.assert_success().contains("predecessor")
+    })
+    .await;
 }
 
 async fn check_entry_larger_than_a_page(cluster: &DevCluster) {
@@ -168,7 +179,8 @@ async fn out_accepts_a_hyphen_and_a_new_installation_has_no_upgrade_notes() {
     assert!(refused.stderr.contains("not a signed export"), "{}", refused.stderr);
 
     wait_until("the cluster is at the newest feature level", async || {
-        local(&cluster, "config check").await.stderr.is_empty()
+        let notes = local(&cluster, "config check").await.stderr;
+        notes.lines().count() == 1 && notes.starts_with("warning: audit.retention_days")
     })
     .await;
     assert!(local(&cluster, "config check --upgrade-notes").await.stderr.contains("changed in"));

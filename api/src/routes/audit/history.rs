@@ -10,7 +10,7 @@ use super::request::{add_audit_event, authorize, number, one_of, text, time};
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     add_audit_event(call, "the change history");
-    let (_permit, _) = authorize(call)?;
+    let access = authorize(call)?;
     let query = &call.query;
     let filter = HistoryFilter {
         from: number(query, "from")?.unwrap_or(0),
@@ -19,7 +19,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         role: text(query, "role"),
         about: text(query, "about"),
         event: one_of(query, "event", EVENT_TYPES)?,
-        since: time(query, "since")?,
+        since: access.since(time(query, "since")?),
         until: time(query, "until")?,
     };
     let page = call.services.cluster_reporter()?.changes(&call.caller()?.account, &filter);

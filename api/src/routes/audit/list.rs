@@ -44,8 +44,10 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         format!("{user} failed to list audit records"),
     );
     let account = call.caller()?.account.clone();
-    let search = Search::from_query(account.clone(), call.route.name, about, &call.query)?;
-    let (permit, head) = request::authorize(call)?;
+    let mut search = Search::from_query(account.clone(), call.route.name, about, &call.query)?;
+    let access = request::authorize(call)?;
+    search.since = access.since(search.since);
+    let request::Access { permit, head, .. } = access;
     let state = call.services.state.clone();
     let found = tokio::task::spawn_blocking(move || search.run(&state, head, &permit)).await;
     let Found { records, from, from_time } = match found {

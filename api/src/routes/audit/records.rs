@@ -9,7 +9,7 @@ use super::request::{add_audit_event, authorize, number, one_of, text, time};
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     add_audit_event(call, "audit records");
-    let (_permit, head) = authorize(call)?;
+    let access = authorize(call)?;
     let query = &call.query;
     let filter = AuditFilter {
         from: number(query, "from")?.unwrap_or(0),
@@ -19,11 +19,11 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         result: one_of(query, "result", &RESULTS)?,
         subject: text(query, "subject"),
         request: text(query, "request"),
-        since: time(query, "since")?,
+        since: access.since(time(query, "since")?),
         until: time(query, "until")?,
     };
     let records = call.services.state.audit_records(filter.from, PAGE_RECORDS_MAX, PAGE_BYTES_MAX);
     let records = records
         .map_err(|fault| ApiError::Internal(format!("cannot read the audit chain: {fault}")))?;
-    Ok(ApiResponse::json(&filter.select(Some(&call.caller()?.account), records, head.last)))
+    Ok(ApiResponse::json(&filter.select(Some(&call.caller()?.account), records, access.head.last)))
 }

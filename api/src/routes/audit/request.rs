@@ -10,6 +10,7 @@ use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::time::{milliseconds, parse_iso8601};
 use conclave_domain::audit::AuditHead;
 use conclave_domain::rbac::{Permit, audit_resource};
+use http::StatusCode;
 
 /// Records that the caller lists `what`, and with which parameters.
 pub(super) fn add_audit_event(call: &mut RequestContext, what: &str) {
@@ -26,11 +27,28 @@ pub(super) fn add_audit_event(call: &mut RequestContext, what: &str) {
     );
 }
 
-pub(super) fn authorize(call: &mut RequestContext) -> Result<(Permit, AuditHead), ApiError> {
+/// What the caller may read.
+pub(super) struct Access {
+    pub(super) permit: Permit,
+    pub(super) head: AuditHead,
+    account_created_at: String,
+}
+
+impl Access {
+    /// The start of a search. Records name their account, so older ones belong to a deleted one of the same name.
+    pub(super) fn since(&self, requested: Option<String>) -> Option<String> {
+        requested.max(Some(self.account_created_at.clone()))
+    }
+}
+
+pub(super) fn authorize(call: &mut RequestContext) -> Result<Access, ApiError> {
     call.with_view(|view, caller| {
         let webservice = audit_resource(&caller.account);
         let permit = require_privilege(view.state, caller.as_subject(), "read", &webservice)?;
-        Ok((permit, view.state.audit_head()))
+        let account =
+            view.state.account(&caller.account).ok_or(ApiError::Empty(StatusCode::NOT_FOUND))?;
+        let account_created_at = milliseconds(account.created_at);
+        Ok(Access { permit, head: view.state.audit_head(), account_created_at })
     })
 }
 

@@ -12,6 +12,7 @@ use conclave_raft::status::NodeStatus;
 use serde::{Deserialize, Serialize};
 
 use crate::admin::cluster_history::{ClusterHistory, Election, Sample};
+use crate::admin::health::Problem;
 
 /// A member that was not heard for this long is silent.
 const SILENT_AFTER_MS: u128 = 3000;
@@ -35,6 +36,20 @@ pub struct Observation {
     pub disk: Option<DiskSpace>,
     /// Milliseconds that its clock is ahead of the median clock.
     pub clock_ahead_ms: Option<i64>,
+    /// The highest feature level that it supports; 0 if unknown.
+    pub level: u32,
+    /// Milliseconds since its last status or, before the first, since the leader began to ask.
+    pub report_age_ms: Option<u64>,
+    /// On the leader's own entry: the problems that no other member can know.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<Problem>,
+}
+
+impl Observation {
+    /// Whether the member has responded recently.
+    pub fn is_reachable(&self) -> bool {
+        self.silent_ms.is_some_and(|ms| u128::from(ms) < SILENT_AFTER_MS)
+    }
 }
 
 /// The document of `GET /cluster`.
@@ -96,6 +111,11 @@ impl ClusterMonitor {
         self.lock().0.clone()
     }
 
+    /// The last known version of a member, which a leader that was elected after its death lacks.
+    pub fn version_of(&self, member: u64) -> Option<String> {
+        self.lock().0.members.iter().find(|one| one.id == member)?.observation.version.clone()
+    }
+
     /// Equal on nodes that know the same.
     pub fn revision(&self) -> u64 {
         let (cluster, history) = &*self.lock();
@@ -147,10 +167,12 @@ impl ClusterMonitor {
                     (false, false) => "follower",
                 },
                 api_url: member.info.api_url.clone(),
-                contact: match observation.silent_ms {
-                    Some(ms) if u128::from(ms) < SILENT_AFTER_MS => Contact::Heard,
-                    _ if observations.is_empty() => Contact::Unknown,
-                    _ => Contact::Silent,
+                contact: if observation.is_reachable() {
+                    Contact::Heard
+                } else if observations.is_empty() {
+                    Contact::Unknown
+                } else {
+                    Contact::Silent
                 },
                 last_heard: heard_at.or(last_heard),
                 observation,

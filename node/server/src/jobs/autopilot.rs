@@ -82,15 +82,7 @@ async fn poll_members(node: &RunningNode) {
     let requests = others.map(|id| async move {
         let about = match fetch_status(&node.core.raft, id, disks, STATUS_DEADLINE).await {
             Ok(about) => Some(about),
-            // The member is alive, but its version does not know the call.
-            Err(CallError::Refused { reason, .. }) if reason.contains("no service") => {
-                Some(PeerStatus {
-                    version: "older".to_owned(),
-                    level: 0,
-                    unhealthy_reason: None,
-                    disk: None,
-                })
-            }
+            // The member is alive, but still starting.
             Err(CallError::Refused { reason, .. }) => {
                 let (version, level) = (String::new(), 0);
                 Some(PeerStatus { version, level, unhealthy_reason: Some(reason), disk: None })

@@ -1,16 +1,20 @@
 //! Asks the leader about the members, for the monitor of this node and for the routes below `/cluster`.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_common::clock::{SystemClock, format_time};
 use conclave_domain::time::Clock;
-use conclave_raft::status::NodeState;
+use conclave_raft::status::{NodeState, NodeStatus};
+use futures::future::join_all;
+use serde::de::DeserializeOwned;
 use tokio::time::{sleep, timeout};
 
 use crate::admin::cluster_history::Election;
+use crate::admin::health::Problem;
 use crate::cluster::monitor::{Observation, Observations};
-use crate::cluster::peer_service::SERVICE_MEMBERS;
+use crate::cluster::peer_service::{PeerStatus, SERVICE_MEMBERS, SERVICE_STATUS};
 use crate::cluster_ca::inventory::REPORT_TTL;
 use crate::running_node::RunningNode;
 
@@ -66,16 +70,79 @@ async fn record_elections(node: &RunningNode) {
 }
 
 pub(crate) async fn refresh(node: &RunningNode) {
-    let raft = &node.core.raft;
-    let observations = match raft.leader().filter(|leader| *leader != node.identity.node_id) {
-        Some(leader) => {
-            let answer = raft.call(leader, SERVICE_MEMBERS, Vec::new(), CALL_TIMEOUT).await;
-            answer.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok())
-        }
+    let observations = ask_leader(node).await;
+    let (counts, now) = (node.app.take_request_counts(), SystemClock.now());
+    node.cluster_monitor.record(&node.core.raft.status(), &observations, counts, now);
+}
+
+/// What can be found out about the members now. Those about which nothing is known are missing.
+pub(crate) async fn survey(node: &RunningNode, status: &NodeStatus) -> Observations {
+    let mut observations = match status.reachable_leader() {
+        Some(_) => ask_leader(node).await,
+        None if node.core.raft.is_removed() => Observations::new(),
+        None => ask_voters(node, status).await,
+    };
+    // The leader's copy of this node's status may be seconds old.
+    let Observation { lag_entries, problems, .. } =
+        observations.remove(&status.node_id).unwrap_or_default();
+    let own = from_response(node.core.peer_service.own_status().ok());
+    observations.insert(status.node_id, Observation { lag_entries, problems, ..own });
+    observations
+}
+
+async fn ask_leader(node: &RunningNode) -> Observations {
+    let observations = match node.core.raft.leader().filter(|id| *id != node.identity.node_id) {
+        Some(leader) => ask(node, leader, SERVICE_MEMBERS).await,
         None => observe(node),
     };
-    let (counts, now) = (node.app.take_request_counts(), SystemClock.now());
-    node.cluster_monitor.record(&raft.status(), &observations.unwrap_or_default(), counts, now);
+    observations.unwrap_or_default()
+}
+
+/// Shows which voters are missing for a majority.
+async fn ask_voters(node: &RunningNode, status: &NodeStatus) -> Observations {
+    let voters = status.members.iter().filter(|one| one.voter && one.id != status.node_id);
+    let calls = voters
+        .map(|one| async move { (one.id, from_response(ask(node, one.id, SERVICE_STATUS).await)) });
+    join_all(calls).await.into_iter().collect()
+}
+
+async fn ask<T: DeserializeOwned>(node: &RunningNode, member: u64, service: u8) -> Option<T> {
+    let response = node.core.raft.call(member, service, Vec::new(), CALL_TIMEOUT).await;
+    serde_json::from_slice(&response.ok()?).ok()
+}
+
+fn from_response(response: Option<PeerStatus>) -> Observation {
+    let Some(PeerStatus { version, level, unhealthy_reason, disk }) = response else {
+        return Observation::default();
+    };
+    Observation {
+        silent_ms: Some(0),
+        version: Some(version),
+        level,
+        unhealthy_reason,
+        disk,
+        ..Observation::default()
+    }
+}
+
+/// The problems of the jobs that run only on the leader.
+fn leader_problems(node: &RunningNode) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    if node.exposed_secrets.load(Ordering::Relaxed) > 0 {
+        problems.push(Problem::warning(
+            "exposed-secrets",
+            "Some exposed secrets have not been rotated.",
+            "Run `conclave keys exposed` on any member to list them.",
+        ));
+    }
+    if node.rotations.status().iter().any(|rotation| rotation.failures > 0) {
+        problems.push(Problem::warning(
+            "rotation-failing",
+            "The rotation of at least one secret is failing.",
+            "Run `conclave cluster status` on the leader to see the variables and their errors.",
+        ));
+    }
+    problems
 }
 
 /// What this node knows about the members; `None` unless it leads.
@@ -85,24 +152,24 @@ fn observe(node: &RunningNode) -> Option<Observations> {
     let clocks = node.core.certificate_reports.snapshot(REPORT_TTL);
     let median = clocks.median_clock();
     let observations = status.members.iter().map(|member| {
-        let (silent_for, reported) = if member.id == status.node_id {
+        let is_self = member.id == status.node_id;
+        let health = node.member_monitor.member(member.id);
+        let report_age = health.as_ref().map(|health| health.silent_for().as_millis());
+        let (silent_for, reported) = if is_self {
             (Some(Duration::ZERO), node.core.peer_service.own_status().ok())
         } else {
-            (
-                member.silent_for,
-                node.member_monitor.member(member.id).and_then(|health| health.status),
-            )
+            (member.silent_for, health.and_then(|health| health.status))
         };
         let observation = Observation {
             silent_ms: silent_for.and_then(|time| u32::try_from(time.as_millis()).ok()),
             lag_entries: member.matched.and(member.lag),
-            version: reported.as_ref().map(|one| one.version.clone()),
-            disk: reported.as_ref().and_then(|one| one.disk),
-            unhealthy_reason: reported.and_then(|one| one.unhealthy_reason),
+            report_age_ms: report_age.and_then(|ms| u64::try_from(ms).ok()),
+            problems: if is_self { leader_problems(node) } else { Vec::new() },
             clock_ahead_ms: clocks
                 .members
                 .get(&member.id)
                 .map(|(_, ahead)| ahead.saturating_sub(median)),
+            ..from_response(reported)
         };
         (member.id, observation)
     });

@@ -32,11 +32,13 @@ impl ClusterReporter for Reporter {
         })
     }
 
-    fn status(&self, account: &AccountName) -> Result<Value, ReportError> {
-        let mut status = status(&*self.node()?);
-        let prefix = format!("{account}:");
-        status.rotations.retain(|rotation| rotation.resource.starts_with(&prefix));
-        Ok(json!(status))
+    fn status(&self, account: AccountName) -> BoxFuture<'_, Result<Value, ReportError>> {
+        Box::pin(async move {
+            let mut status = status(&*self.node()?).await;
+            let prefix = format!("{account}:");
+            status.rotations.retain(|rotation| rotation.resource.starts_with(&prefix));
+            Ok(json!(status))
+        })
     }
 
     fn changes(&self, account: &AccountName, filter: &HistoryFilter) -> Result<Value, ReportError> {

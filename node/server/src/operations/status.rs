@@ -2,15 +2,33 @@
 
 use std::time::Duration;
 
-use conclave_raft::status::NodeState;
+use conclave_raft::status::{NodeState, NodeStatus};
 
+use super::certificates::read_inventory;
 use super::change::NO_KEYRING;
+use super::health;
+use crate::admin::health::Health;
 use crate::admin::protocol;
+use crate::cluster::monitor::{Observation, Observations};
 use crate::jobs;
+use crate::jobs::monitor::{CALL_TIMEOUT, survey};
 use crate::running_node::RunningNode;
 
-pub(super) fn status(node: &RunningNode) -> protocol::AdminStatus {
-    let status = node.core.raft.status();
+pub(super) async fn status(node: &RunningNode) -> protocol::AdminStatus {
+    let raft = node.core.raft.status();
+    let (observations, inventory) =
+        tokio::join!(survey(node, &raft), read_inventory(node, CALL_TIMEOUT));
+    let status = describe(node, raft, &observations);
+    let mut problems = health::problems(node, &status, inventory);
+    problems.extend(observations.into_values().flat_map(|observation| observation.problems));
+    protocol::AdminStatus { health: Some(Health::of(problems)), ..status }
+}
+
+fn describe(
+    node: &RunningNode,
+    status: NodeStatus,
+    observations: &Observations,
+) -> protocol::AdminStatus {
     let protocols = node.core.raft.protocol_versions();
     let counters = node.core.log.counters();
     let leads = status.state == NodeState::Leader;
@@ -47,18 +65,21 @@ pub(super) fn status(node: &RunningNode) -> protocol::AdminStatus {
         level_max: node.config().cluster.level_max,
         writes_refused: node.app.storage_status().writes_refused.clone(),
         remove_dead_after_s: node.config().cluster.remove_dead_after.map(|after| after.as_secs()),
+        health: None,
         members: status
             .members
             .into_iter()
-            .map(|member| protocol::MemberStatus {
+            .map(|member| (observations.get(&member.id), member))
+            .map(|(observed, member)| protocol::MemberStatus {
                 disk: disks.get(&member.id).copied(),
-                seen: member_report(node, member.id),
+                reachable: observed.map(Observation::is_reachable),
+                seen: observed.and_then(|observed| member_report(node, member.id, observed)),
                 protocol: protocols.get(&member.id).copied(),
                 id: member.id,
                 name: member.info.name,
                 role: member.info.role.into(),
                 votes: member.voter,
-                lag: member.lag,
+                lag: if leads { member.lag } else { observed.and_then(|one| one.lag_entries) },
                 peer_address: member.info.peer_address,
                 api_url: member.info.api_url,
             })
@@ -66,23 +87,16 @@ pub(super) fn status(node: &RunningNode) -> protocol::AdminStatus {
     }
 }
 
-/// What this node knows about a member: about itself always, about others only as leader.
-fn member_report(node: &RunningNode, member: u64) -> Option<protocol::MemberReport> {
-    if member == node.identity.node_id {
-        return Some(protocol::MemberReport {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            level: node.config().cluster.level_max,
-            obstacle: node.app.unhealthy_reason().map(str::to_owned),
-            silent_ms: 0,
-        });
-    }
-    let health = node.member_monitor.member(member)?;
-    let silent_ms = u64::try_from(health.silent_for().as_millis()).unwrap_or(u64::MAX);
-    let about = health.status;
+fn member_report(
+    node: &RunningNode,
+    member: u64,
+    observed: &Observation,
+) -> Option<protocol::MemberReport> {
+    let version = observed.version.clone().or_else(|| node.cluster_monitor.version_of(member));
     Some(protocol::MemberReport {
-        version: about.as_ref().map(|about| about.version.clone()).unwrap_or_default(),
-        level: about.as_ref().map_or(0, |about| about.level),
-        obstacle: about.and_then(|about| about.unhealthy_reason),
-        silent_ms,
+        version: version.unwrap_or_default(),
+        level: observed.level,
+        obstacle: observed.unhealthy_reason.clone(),
+        silent_ms: observed.report_age_ms.or(observed.silent_ms.map(u64::from))?,
     })
 }

@@ -1,0 +1,83 @@
+//! The verdict on a cluster's health. Only data; `operations::health` finds the problems.
+
+use std::cmp::Reverse;
+
+use serde::{Deserialize, Serialize};
+
+/// How urgently the operator must act.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// There is nothing to do.
+    Healthy,
+    /// The cluster serves requests, but needs attention.
+    Warning,
+    /// Requests fail.
+    Critical,
+}
+
+impl Severity {
+    /// The name, as in JSON.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+}
+
+/// Something that the operator should fix.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    /// Warning or critical.
+    pub severity: Severity,
+    /// A stable name for scripts; `monitoring.md` lists them.
+    pub code: String,
+    /// What is wrong.
+    pub message: String,
+    /// What to do.
+    pub remedy: String,
+}
+
+impl Problem {
+    pub(crate) fn warning(code: &str, message: impl Into<String>, remedy: &str) -> Self {
+        Self {
+            severity: Severity::Warning,
+            code: code.to_owned(),
+            message: message.into(),
+            remedy: remedy.to_owned(),
+        }
+    }
+
+    pub(crate) fn critical(code: &str, message: impl Into<String>, remedy: &str) -> Self {
+        Self { severity: Severity::Critical, ..Self::warning(code, message, remedy) }
+    }
+
+    pub(crate) fn sealed(reason: &str) -> Self {
+        Self::critical(
+            "sealed",
+            format!("This node is sealed: {reason}."),
+            "If the node uses a passphrase, run `conclave unseal`. Otherwise, check its log.",
+        )
+    }
+}
+
+/// The health of a cluster, as one node sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Health {
+    /// That of the worst problem.
+    pub status: Severity,
+    /// The worst first.
+    pub problems: Vec<Problem>,
+}
+
+impl Health {
+    pub(crate) fn of(mut problems: Vec<Problem>) -> Self {
+        problems.sort_by_key(|problem| Reverse(problem.severity));
+        Self {
+            status: problems.first().map_or(Severity::Healthy, |worst| worst.severity),
+            problems,
+        }
+    }
+}

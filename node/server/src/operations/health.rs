@@ -1,0 +1,127 @@
+//! Finds the problems behind the verdict of `cluster status`. Those that only the leader can know come from
+//! `jobs::monitor::leader_problems`. Several accounts may read the texts, so they name nothing in an account.
+
+use conclave_common::exit::Failure;
+use conclave_domain::state::State;
+
+use crate::admin::health::Problem;
+use crate::admin::protocol::{AdminStatus, ClusterCertificates, MemberStatus};
+use crate::running_node::RunningNode;
+
+/// Well above the entries that are in flight on a busy cluster.
+const LAG_MAX: u64 = 10_000;
+
+pub(super) fn problems(
+    node: &RunningNode,
+    status: &AdminStatus,
+    inventory: Result<ClusterCertificates, Failure>,
+) -> Vec<Problem> {
+    // Everything else that a removed node knows is outdated.
+    if node.core.raft.is_removed() {
+        return vec![Problem::critical(
+            "removed",
+            "This node has been removed from the cluster.",
+            "Stop the node, or delete its data directory and join with a new seed.",
+        )];
+    }
+    let mut problems = Vec::new();
+    problems.extend(status.sealed_reason.as_deref().map(Problem::sealed));
+    problems.extend(leadership(status));
+    problems.extend(status.writes_refused.as_deref().map(writes_refused));
+    problems.extend(status.members.iter().filter_map(|one| member(one, status.leader.is_some())));
+    problems.extend(certificates_and_clocks(inventory));
+    problems.extend(node.core.state.read(|view| key_rotation(view.state)));
+    problems
+}
+
+fn leadership(status: &AdminStatus) -> Option<Problem> {
+    if status.leader.is_none() {
+        return Some(Problem::critical(
+            "no-leader",
+            "The cluster has no leader, or this node cannot reach it.",
+            "Start and unseal a majority of the voters, and check the network between the members.",
+        ));
+    }
+    status.members.iter().any(|member| member.reachable.is_none()).then(|| {
+        Problem::warning(
+            "members-unknown",
+            "The leader did not report the state of every member.",
+            "Try again, or run `conclave cluster status` on the leader.",
+        )
+    })
+}
+
+fn writes_refused(reason: &str) -> Problem {
+    Problem::critical(
+        "writes-refused",
+        format!("The cluster is rejecting writes: {reason}."),
+        "Free up or add disk space on the affected members.",
+    )
+}
+
+/// The most important problem of a member. Without a leader no voter is ready, which is reported only once.
+fn member(member: &MemberStatus, has_leader: bool) -> Option<Problem> {
+    let obstacle = member.seen.as_ref().and_then(|report| report.obstacle.as_ref());
+    let (code, condition, remedy) = if !member.reachable? {
+        (
+            "member-unreachable",
+            "unreachable".to_owned(),
+            "Start and unseal the node, and check its network connection. If it is permanently \
+             lost, run `conclave cluster remove`.",
+        )
+    } else if let Some(reason) = obstacle.filter(|_| has_leader) {
+        (
+            "member-not-ready",
+            format!("not ready: {reason}"),
+            "Check the node's log. If the node is drained, run `conclave cluster drain --undo` on it.",
+        )
+    } else if member.disk.is_some_and(|disk| disk.is_low) {
+        ("disk-low", "low on disk space".to_owned(), "Free up or add disk space on the node.")
+    } else {
+        let lag = member.lag.filter(|lag| *lag > LAG_MAX)?;
+        (
+            "member-lagging",
+            format!("{lag} log entries behind the leader"),
+            "If the lag does not decrease, check the node's disk and network connection.",
+        )
+    };
+    Some(Problem::warning(code, format!("Member {} is {condition}.", member.name), remedy))
+}
+
+fn certificates_and_clocks(inventory: Result<ClusterCertificates, Failure>) -> Vec<Problem> {
+    let warning = |message| {
+        Problem::warning("certificate", message, "Run `conclave cluster cert list` for details.")
+    };
+    let ClusterCertificates { certificates, clocks } = match inventory {
+        Ok(inventory) => inventory,
+        Err(failure) => return vec![warning(format!("The certificate check failed: {failure}."))],
+    };
+    let certificates = certificates.iter().filter_map(|certificate| {
+        let condition = match certificate.state.as_str() {
+            "Expired" => "has expired",
+            "Expiring" => "is due for renewal",
+            "Failed" => "is in the Failed state",
+            _ => return None,
+        };
+        Some(warning(format!("Certificate {} {condition}.", certificate.name)))
+    });
+    let clocks = clocks.iter().map(|clock| {
+        let seconds = clock.seconds_ahead.unsigned_abs();
+        Problem::warning(
+            "clock-offset",
+            format!("The clock of member {} is off by {seconds} seconds.", clock.node),
+            "Check time synchronization on the node.",
+        )
+    });
+    certificates.chain(clocks).collect()
+}
+
+fn key_rotation(state: &State) -> Option<Problem> {
+    state.compromise()?.completed_at.is_none().then(|| {
+        Problem::warning(
+            "key-rotation-unfinished",
+            "The key rotation started by `conclave keys rotate-all` has not finished.",
+            "Run `conclave keys status` on the leader to see the remaining steps.",
+        )
+    })
+}

@@ -1,0 +1,86 @@
+//! Tests of `cluster status` and its verdict, from every kind of node and over HTTPS.
+
+use reqwest::{Method, StatusCode};
+use serde_json::Value;
+
+use crate::fixture::{ACCOUNT, DevCluster, Node, Output, conclave, run, wait_for};
+
+const CHECK: [&str; 5] = ["cluster", "status", "--check", "--output", "json"];
+
+async fn check_over_https(cluster: &DevCluster, node: &Node) -> Output {
+    let mut command = conclave(&cluster.path(""));
+    command.args(CHECK).env("CONJUR_CERT_FILE", cluster.path("root.pem"));
+    command.env("CONJUR_APPLIANCE_URL", node.client().url()).env("CONJUR_ACCOUNT", ACCOUNT);
+    command.env("CONJUR_AUTHN_LOGIN", "admin").env("CONJUR_AUTHN_API_KEY", cluster.admin_key());
+    run(command).await
+}
+
+/// Waits for exactly these problems and the version of every reachable member, and returns the members.
+async fn expect(check: impl AsyncFn() -> Output, exit_code: i32, codes: &[&str]) -> Vec<Value> {
+    wait_for(&format!("the problems are {codes:?}"), async || {
+        let output = check().await;
+        let status: Value =
+            serde_json::from_str(&output.stdout).map_err(|_| output.stderr.clone())?;
+        let problems = status["health"]["problems"].as_array().unwrap();
+        let found: Vec<_> = problems.iter().map(|one| one["code"].as_str().unwrap()).collect();
+        let members = status["members"].as_array().unwrap();
+        let mut reachable = members.iter().filter(|one| one["reachable"] == true);
+        if found != codes || reachable.any(|one| one["seen"]["version"] != status["version"]) {
+            return Err(status.to_string());
+        }
+        output.assert_exit_code(exit_code);
+        Ok(members.clone())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn every_node_reports_dead_members_and_the_loss_of_the_leader() {
+    let cluster = DevCluster::builder().voters(3).followers(1).start().await;
+    for node in cluster.nodes() {
+        let members = expect(async || node.operator_cli(&CHECK).await, 0, &[]).await;
+        assert_eq!(members.iter().filter(|one| one["reachable"] == true).count(), 4);
+        assert!(members.iter().all(|one| one["lag"].is_u64()), "{members:?}");
+    }
+    let voters: Vec<_> = cluster.voters().collect();
+    let survivors = [voters[2], cluster.follower()];
+
+    voters[0].kill().await;
+    for node in survivors {
+        let members =
+            expect(async || check_over_https(&cluster, node).await, 9, &["member-unreachable"])
+                .await;
+        assert_eq!(members[0]["reachable"], false);
+    }
+
+    voters[1].kill().await;
+    for node in survivors {
+        let codes = ["no-leader", "member-unreachable", "member-unreachable"];
+        expect(async || check_over_https(&cluster, node).await, 10, &codes).await;
+        let output = node.operator_cli(&["cluster", "status"]).await;
+        assert_eq!(output.assert_success().matches("silent").count(), 2);
+    }
+}
+
+#[tokio::test]
+async fn member_that_is_down_delays_key_rotation_and_later_learns_of_its_removal() {
+    let cluster = DevCluster::builder().followers(1).start().await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower());
+    wait_for("the cluster is at the newest feature level", async || {
+        let status: Value =
+            serde_json::from_str(&leader.operator_cli(&CHECK).await.stdout).unwrap();
+        (status["level"] == status["level_max"]).then_some(()).ok_or(status)
+    })
+    .await;
+    let admin = cluster.admin().await;
+    follower.kill().await;
+    leader.operator_cli(&["keys", "rotate-all", "--yes", "--no-wait"]).await.assert_success();
+    let codes = ["member-unreachable", "key-rotation-unfinished"];
+    expect(async || leader.operator_cli(&CHECK).await, 9, &codes).await;
+
+    leader.operator_cli(&["cluster", "remove", follower.name()]).await.assert_success();
+    follower.restart().await;
+    expect(async || follower.operator_cli(&CHECK).await, 10, &["removed"]).await;
+    let read = admin.at(follower).secret_request(Method::GET, "app/db/password");
+    read.send_once().await.unwrap().assert_status(StatusCode::SERVICE_UNAVAILABLE);
+}
