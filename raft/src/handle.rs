@@ -143,9 +143,10 @@ impl RaftHandle {
         }
     }
 
-    /// Time since this node's state was known to be up to date; `None` if it has not been since the start.
+    /// Time since this node's state was known to be up to date; `None` if that is unknown, in which case the
+    /// state may be older than what this node served before it started.
     pub fn staleness(&self) -> Option<Duration> {
-        self.0.staleness()
+        if self.0.is_new_leader() { self.0.staleness.age() } else { self.0.staleness() }
     }
 
     /// Whether this node has found out that it was removed from the cluster.

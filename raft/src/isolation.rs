@@ -43,12 +43,19 @@ impl RaftNode {
     /// Updates what the two checks are based on. Called regularly.
     pub(crate) fn update_isolation(&self) {
         if let Some(quorum_age) = self.recent_quorum() {
-            self.staleness.record_quorum(quorum_age);
+            self.staleness.record_quorum(quorum_age, self.quorum.has_applied_own_term());
         }
         // The limit grows with the round trips, which must not end an isolation.
         let limit = to_real_time(self.config.election_max * LEADERLESS_TIMEOUTS);
         self.staleness.expire_contact(limit.max(LEADERLESS_MIN));
         let is_removed = self.is_refused_by_half_of_the_voters();
+        // Before the verdict is visible, so that no restart can undo it. This blocks, but only once.
+        if is_removed
+            && let Some(file) = &self.mark_file
+            && let Err(fault) = file.revoke()
+        {
+            self.fail(&fault.to_string());
+        }
         let was_removed = self.removal.set_removed(is_removed);
         if is_removed && !was_removed {
             tracing::error!(

@@ -17,6 +17,7 @@
 //! - `discovery`: finds the current members after a long outage. `retention`: when to build snapshots and
 //!   purge the log. `watchers`: small tasks that follow the engine.
 //! - `isolation`: whether this node has lost its leader, or has been removed; `removal` has the evidence.
+//! - [`resume`]: lets a follower serve after a restart without a leader.
 //! - `crash_detection`: starts an election early when the leader's process has ended.
 //! - `slow_disk`: throttles entries while flushes are behind, and gives up leadership when a sync hangs.
 //! - `disk_state`: detects old copies of a disk. `reinitialize`: turns one node's disk into a new cluster.
@@ -52,6 +53,7 @@ mod quorum;
 mod read_barrier;
 mod reinitialize;
 mod removal;
+pub mod resume;
 mod retention;
 mod round_trips;
 mod runtime;

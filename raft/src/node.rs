@@ -19,6 +19,7 @@ use crate::error::CallError;
 use crate::members::{MemberList, Members};
 use crate::quorum::QuorumTracker;
 use crate::removal::Removal;
+use crate::resume::MarkFile;
 use crate::service::{Service, ServiceError};
 use crate::staleness::Staleness;
 use crate::transport::{Peer, PeerIdentity, Priority, RefusedPeer, Transport};
@@ -52,6 +53,7 @@ pub(crate) struct RaftNode {
     pub(crate) state: StateStore,
     pub(crate) applied: Arc<AppliedIndex>,
     pub(crate) staleness: Staleness,
+    pub(crate) mark_file: Option<MarkFile>,
     pub(crate) removal: Removal,
     /// When the last append or heartbeat arrived.
     pub(crate) last_append: Mutex<Instant>,
@@ -199,6 +201,11 @@ impl RaftNode {
     /// Time since the last append or heartbeat.
     pub(crate) fn leader_silence(&self) -> Duration {
         self.last_append.lock().unwrap_or_else(PoisonError::into_inner).elapsed()
+    }
+
+    /// Whether this node leads, but may not yet have applied all that earlier leaders committed.
+    pub(crate) fn is_new_leader(&self) -> bool {
+        self.is_leader() && !self.quorum.has_applied_own_term()
     }
 
     /// Time since this node's state was known to be up to date.

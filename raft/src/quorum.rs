@@ -62,6 +62,14 @@ impl QuorumTracker {
         (metrics.state == ServerState::Leader).then_some(metrics.current_term)
     }
 
+    /// Whether this node has applied an entry of the term in which it leads.
+    pub(crate) fn has_applied_own_term(&self) -> bool {
+        let Some(metrics) = self.metrics.get() else { return false };
+        let metrics = metrics.borrow_watched();
+        metrics.state == ServerState::Leader
+            && metrics.last_applied.is_some_and(|id| id.leader_id.term == metrics.current_term)
+    }
+
     /// Time since a majority acknowledged this leader; `None` if it is not the leader or has had no
     /// majority yet.
     pub(crate) fn age(&self) -> Option<Duration> {

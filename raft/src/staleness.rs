@@ -32,6 +32,8 @@ struct PendingCommit {
 #[derive(Debug, Default)]
 struct StalenessState {
     up_to_date_at: Option<Instant>,
+    /// When the state was up to date in an earlier run; see [`crate::resume`].
+    inherited_at: Option<Instant>,
     contact_at: Option<Instant>,
     pending: Option<PendingCommit>,
     ticked_at: Option<Instant>,
@@ -53,6 +55,18 @@ impl StalenessState {
 pub(crate) struct Staleness(Mutex<StalenessState>);
 
 impl Staleness {
+    /// Starts with the staleness that is known from an earlier run, if any.
+    pub(crate) fn inherit(age: Option<Duration>) -> Self {
+        let inherited_at = age.and_then(|age| Instant::now().checked_sub(age));
+        Self(Mutex::new(StalenessState { inherited_at, ..StalenessState::default() }))
+    }
+
+    /// Records that the inherited staleness, if there is one, has reached at least `age`.
+    pub(crate) fn raise_inherited(&self, age: Duration) {
+        let mut inner = self.lock_state();
+        inner.inherited_at = inner.inherited_at.min(Instant::now().checked_sub(age));
+    }
+
     /// Records an accepted append: received at `at` from a leader that last had a majority `quorum_age`
     /// earlier and had committed up to `commit` (counted from 1).
     pub(crate) fn record_append(
@@ -79,9 +93,12 @@ impl Staleness {
     }
 
     /// Records that this node, as the leader, had a majority `quorum_age` ago.
-    pub(crate) fn record_quorum(&self, quorum_age: Duration) {
-        let mut inner = self.lock_state();
-        inner.contact_at = inner.contact_at.max(Instant::now().checked_sub(quorum_age));
+    pub(crate) fn record_quorum(&self, quorum_age: Duration, is_up_to_date: bool) {
+        let (mut inner, at) = (self.lock_state(), Instant::now().checked_sub(quorum_age));
+        inner.contact_at = inner.contact_at.max(at);
+        if is_up_to_date {
+            inner.up_to_date_at = inner.up_to_date_at.max(at);
+        }
     }
 
     /// Forgets the last contact if it is older than `limit`. The next one counts once this node has caught up again.
@@ -111,7 +128,8 @@ impl Staleness {
 
     /// Time since the state was known to be up to date.
     pub(crate) fn age(&self) -> Option<Duration> {
-        self.lock_state().up_to_date_at.map(|at| at.elapsed())
+        let inner = self.lock_state();
+        inner.up_to_date_at.max(inner.inherited_at).map(|at| at.elapsed())
     }
 
     /// Time since the last contact with a leader that had a majority; `None` until the state was up to date,

@@ -10,7 +10,8 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::adapter::{
-    AppliedIndex, Engine, FatalErrorHook, Flusher, LogAdapter, Network, StateMachine, convert,
+    AppliedIndex, CommitSync, Engine, FatalErrorHook, Flusher, LogAdapter, Network, StateMachine,
+    convert,
 };
 use crate::config::{Config, ConfigError, Tweaks};
 use crate::error::StorageError;
@@ -19,6 +20,7 @@ use crate::members::{MemberList, Members};
 use crate::node::{CommandCheck, RaftNode};
 use crate::quorum::QuorumTracker;
 use crate::removal::Removal;
+use crate::resume::MarkFile;
 use crate::server::NodeServer;
 use crate::staleness::Staleness;
 use crate::transport::Transport;
@@ -36,6 +38,8 @@ pub struct NodeParts {
     pub log: LogStore,
     /// The open state.
     pub state: StateStore,
+    /// Lets a follower serve after a restart without a leader; `None` on voters.
+    pub mark_file: Option<MarkFile>,
     /// The transport to the peers, not yet serving.
     pub transport: Arc<dyn Transport>,
     /// Called once when this node's storage has failed; the process must then exit.
@@ -73,7 +77,8 @@ impl RaftHandle {
         parts: NodeParts,
         tweaks: Option<Tweaks>,
     ) -> Result<Self, StartError> {
-        let NodeParts { config, log, state, transport, on_fatal_error, check_command } = parts;
+        let NodeParts { config, log, state, mark_file, transport, on_fatal_error, check_command } =
+            parts;
         let mut engine_config = config.to_engine_config()?;
         let log = Arc::new(log);
         align_log_with_state(&log, &state)?;
@@ -96,6 +101,7 @@ impl RaftHandle {
             state.clone(),
             Arc::clone(&applied),
             flusher.clone(),
+            mark_file.is_some().then(|| CommitSync::new(Arc::clone(&log))),
             Arc::clone(&on_fatal_error),
         );
         let network = Network {
@@ -120,6 +126,7 @@ impl RaftHandle {
         // may have been acknowledged just before a crash.
         let own_disk_state = disk_state::encode_disk_state(&log)
             .map_err(|error| StartError::Engine(error.to_string()))?;
+        let inherited = mark_file.as_ref().and_then(|file| file.resume(node_id, &log, &state));
 
         let node = Arc::new(RaftNode {
             members: Members::new(config.node_id, MemberList::from_known(&config.known_members)),
@@ -128,7 +135,8 @@ impl RaftHandle {
             log,
             state,
             applied,
-            staleness: Staleness::default(),
+            staleness: Staleness::inherit(inherited),
+            mark_file,
             removal: Removal::default(),
             last_append: Mutex::new(Instant::now()),
             service: ArcSwapOption::empty(),
@@ -155,6 +163,7 @@ impl RaftHandle {
         node.spawn(watchers::watch_engine(weak(), engine.clone()));
         node.spawn(watchers::watch_applied(weak()));
         node.spawn(watchers::watch_time(weak()));
+        node.spawn(watchers::save_marks(weak()));
         node.spawn(slow_disk::watch_syncs(weak()));
         node.spawn(round_trips::run(weak()));
         node.spawn(crash_detection::run(weak(), engine.clone()));

@@ -1,6 +1,7 @@
 //! Background tasks that keep a node up to date with its engine: members, failures, staleness.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
@@ -9,6 +10,9 @@ use crate::adapter::{Engine, convert};
 use crate::node::RaftNode;
 use crate::runtime::run_blocking;
 use crate::staleness;
+
+/// A restart can add this much to a follower's staleness.
+const MARK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Follows the member list in the log, and logs each new leader.
 pub(crate) async fn watch_members(node: Weak<RaftNode>, raft: Engine) {
@@ -64,6 +68,24 @@ pub(crate) async fn watch_applied(node: Weak<RaftNode>) {
         let Some(node) = node.upgrade() else { return };
         let index = *applied.borrow_and_update();
         node.staleness.record_applied(index);
+    }
+}
+
+/// Regularly saves a follower's staleness for its next run. After a failure the previous mark is still true.
+pub(crate) async fn save_marks(node: Weak<RaftNode>) {
+    let mut was_failing = false;
+    while let Some(node) = node.upgrade() {
+        let save = move || Some(node.mark_file.as_ref()?.save(&node.staleness, &node.state));
+        let Ok(Some(saved)) = run_blocking(save).await else { return };
+        if !was_failing && let Err(error) = &saved {
+            tracing::warn!(
+                %error,
+                "cannot save the time of the last sync; after a restart, this follower may have \
+                 to wait for a leader"
+            );
+        }
+        was_failing = saved.is_err();
+        tokio::time::sleep(MARK_INTERVAL).await;
     }
 }
 

@@ -80,15 +80,16 @@ async fn pass_barrier(
     match (entry.route.access, entry.route.barrier) {
         (_, Barrier::Local) => {}
         // The log decides about a write again, with the caller's role and permissions of that moment.
-        // Only credentials that can be revoked, which the log does not see, need a barrier before it.
+        // It does not see the credential, so a barrier is needed if that can be revoked, or if this node may
+        // have missed the replacement of the token-signing key.
         (Access::Write, _) => {
             let is_revocable = !credential.is_some_and(Credential::is_access_token);
-            if is_revocable && call.services.check_takes_writes().is_ok() {
+            if (is_revocable || !call.is_in_sync()) && call.services.check_takes_writes().is_ok() {
                 call.write_barrier().await?;
             }
         }
         (_, Barrier::Strict) => call.read_barrier().await?,
-        (_, Barrier::BestEffort) => call.best_effort_barrier().await,
+        (_, Barrier::BestEffort) => call.best_effort_barrier().await?,
     }
     call.fix_view();
     Ok(())

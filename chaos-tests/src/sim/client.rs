@@ -232,7 +232,7 @@ impl SimulationState {
         let invoked = self.now();
         let may_answer = match promise {
             Consistency::Linearizable => running.handle.read_barrier().await.is_ok(),
-            // As in the HTTP API: it serves reads once it has caught up since its start.
+            // As in the HTTP API: it serves reads once it knows its staleness.
             Consistency::Prefix => running.handle.staleness().is_some(),
         };
         let outcome = if may_answer {

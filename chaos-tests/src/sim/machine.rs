@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use conclave_raft::resume::MarkFile;
 use conclave_raft::sim::{self as raft_sim, Tweaks};
 use conclave_raft::{Config, KnownMember, NodeInfo, NodeParts, NodeRole, RaftHandle};
 use conclave_storage::datadir::Datadir;
@@ -14,11 +15,14 @@ use conclave_storage::sim_disk::SimDisk;
 use conclave_storage::state::StateStore;
 
 use super::bug::Bug;
+use super::host::SimHost;
 use super::network::SimNetwork;
 use crate::checker::terms::TermSample;
 
 /// The data directory on every simulated disk.
-const ROOT: &str = "/conclave";
+pub const ROOT: &str = "/conclave";
+/// The staleness limit of followers.
+pub const STALENESS_MAX: Duration = Duration::from_mins(5);
 
 /// A running node process.
 #[derive(Clone)]
@@ -50,6 +54,8 @@ pub struct Machine {
     pub role: NodeRole,
     /// Its disk.
     pub disk: SimDisk,
+    /// Its clocks.
+    pub host: Arc<SimHost>,
     /// The fail points and seeded bugs of its store.
     pub points: FailPoints,
     /// The error of its wall clock in milliseconds.
@@ -81,6 +87,7 @@ impl Machine {
             id,
             role,
             disk,
+            host: Arc::new(SimHost::new()),
             points,
             skew_ms: 0,
             running: None,
@@ -112,11 +119,15 @@ impl Machine {
     /// Why it cannot start.
     pub async fn start(&mut self, network: &SimNetwork) -> Result<(), String> {
         self.incarnation += 1;
+        self.host.start_process();
         let failure = |error: &dyn std::fmt::Display| format!("node {} failed: {error}", self.id);
         let disk = Arc::new(self.disk.clone());
         let datadir = Datadir::on_disk(disk, Path::new(ROOT), self.points.clone())
             .map_err(|error| failure(&error))?;
         let (log, _) = LogStore::open(&datadir).map_err(|error| failure(&error))?;
+        // With the seeded bug, a follower serves at once although it does not sync its commit index.
+        let mark_file = (self.role == NodeRole::Follower && !self.tweaks.always_level)
+            .then(|| MarkFile::open(&datadir, &log, self.host.clone(), STALENESS_MAX));
         let state = StateStore::open(&datadir).map_err(|error| failure(&error))?;
         let had_voted = log.vote().is_some();
         let fault = Arc::new(Mutex::new(None));
@@ -127,6 +138,7 @@ impl Machine {
             config: config(self.id, self.founder.clone()),
             log,
             state: state.clone(),
+            mark_file,
             transport: network.transport(self.id, self.incarnation),
             on_fatal_error: Arc::new(move |text: &str| {
                 if !over.load(Ordering::SeqCst) {
@@ -163,11 +175,15 @@ impl Machine {
     /// Kills the process. With a seed it also cuts the power, so that unsynced data may be lost.
     pub fn crash(&mut self, network: &SimNetwork, power: Option<u64>) {
         network.detach(self.id);
+        self.host.kill_process();
         if let Some(running) = &self.running {
             running.is_stopped.store(true, Ordering::SeqCst);
         }
         match power {
-            Some(seed) => self.disk.crash(seed),
+            Some(seed) => {
+                self.disk.crash(seed);
+                self.host.power_off();
+            }
             None => self.disk.kill(),
         }
         if let Some(running) = self.running.take() {

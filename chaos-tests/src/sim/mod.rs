@@ -1,7 +1,8 @@
 //! Seeded simulation: whole clusters in one thread, with the real state machine and consensus, over a
 //! simulated network, disks and time.
 //!
-//! - [`network`]: delay, loss, duplication, partitions; [`machine`]: a disk and its node process
+//! - [`network`]: delay, loss, duplication, partitions; [`machine`]: a disk and its node process;
+//!   [`host`]: its clocks
 //! - [`client`]: the recorded load; [`faults`]: injected faults
 //! - [`bug`]: known bugs to enable; [`trace`]: a digest to check that runs are deterministic
 //!
@@ -14,6 +15,7 @@
 pub mod bug;
 pub mod client;
 pub mod faults;
+pub mod host;
 pub mod machine;
 pub mod network;
 mod terms;

@@ -35,7 +35,7 @@ fn stores(datadir: &Datadir) -> (LogAdapter, StateMachine) {
     let log = LogAdapter::new(log, flusher, Arc::clone(&hook)).zero_based();
     // The suite applies entries without appending them first.
     let synced = Flusher::always_synced();
-    (log, StateMachine::new(state, applied, synced, hook))
+    (log, StateMachine::new(state, applied, synced, None, hook))
 }
 
 /// The suite purges without a snapshot, which storage normally refuses.

@@ -1,5 +1,6 @@
 //! Implements openraft's traits over our storage and transport.
 
+mod commit_sync;
 #[cfg(test)]
 mod conformance;
 pub(crate) mod convert;
@@ -11,6 +12,7 @@ pub(crate) mod replay;
 mod snapshot;
 mod state_machine;
 
+pub(crate) use commit_sync::CommitSync;
 pub use fatal::FatalErrorHook;
 pub(crate) use flusher::Flusher;
 pub(crate) use log::LogAdapter;

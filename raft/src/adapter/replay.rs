@@ -32,6 +32,12 @@ pub(crate) fn known_committed(log: &LogStore) -> Result<Option<EngineLogId>, Sto
     Ok(last_id(log)?.filter(is_known).map(|last| committed.min(last)))
 }
 
+/// The commit index that the log has saved; 0 if there is none.
+pub(crate) fn saved_commit_index(log: &LogStore) -> Result<u64, StorageError> {
+    let id = log.read_committed()?.map(|bytes| engine_id(&bytes)).transpose()?;
+    Ok(id.map_or(0, |id| to_log_index(id.index)))
+}
+
 /// Applies the entries up to `last` that the state does not have yet.
 pub(crate) fn apply_through(
     log: &LogStore,

@@ -8,6 +8,7 @@ use futures::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 
+use super::commit_sync::CommitSync;
 use super::convert::{self, damaged};
 use super::fatal::{FatalErrorHook, report_fatal};
 use super::flusher::Flusher;
@@ -40,6 +41,8 @@ pub(crate) struct StateMachine {
     store: StateStore,
     applied: Arc<AppliedIndex>,
     flusher: Flusher,
+    /// Only followers have one.
+    commit_sync: Option<CommitSync>,
     hook: FatalErrorHook,
 }
 
@@ -48,15 +51,19 @@ impl StateMachine {
         store: StateStore,
         applied: Arc<AppliedIndex>,
         flusher: Flusher,
+        commit_sync: Option<CommitSync>,
         hook: FatalErrorHook,
     ) -> Self {
         applied.send_replace(store.applied_index());
-        Self { store, applied, flusher, hook }
+        Self { store, applied, flusher, commit_sync, hook }
     }
 
-    async fn apply_batch(&self, batch: Vec<CommittedEntry>) -> Result<Vec<Vec<u8>>, io::Error> {
+    async fn apply_batch(&mut self, batch: Vec<CommittedEntry>) -> Result<Vec<Vec<u8>>, io::Error> {
         let Some(last) = batch.last().map(|entry| entry.index) else { return Ok(Vec::new()) };
         self.flusher.wait_synced(last).await;
+        if let Some(commit_sync) = &mut self.commit_sync {
+            commit_sync.cover(last, &self.hook).await?;
+        }
         let bytes: usize = batch.iter().map(entry_bytes).sum();
         let is_small = batch.len() <= APPLY_INLINE_MAX.0 && bytes <= APPLY_INLINE_MAX.1;
         // Heartbeats share this thread, so it must not be held up.

@@ -27,6 +27,8 @@ const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(2);
 const BEST_EFFORT_TIME_MAX: Duration = Duration::from_secs(10);
 /// Pause between attempts, unless a new leader is known earlier.
 const LEADERLESS_PAUSE: Duration = Duration::from_millis(50);
+/// A node that was in sync with a leader this recently verifies a writer's access token without a barrier.
+const IN_SYNC_MAX: Duration = Duration::from_secs(1);
 
 impl RequestContext {
     /// Whether the client asked for the local view.
@@ -43,7 +45,7 @@ impl RequestContext {
         self.linearizable_barrier().await
     }
 
-    /// Waits until this node has caught up with a leader once since it started. Before that, the
+    /// Waits until this node has caught up with a leader, or has resumed as a follower. Before that, the
     /// local view may be older than what this node returned before a power failure.
     async fn wait_for_first_sync(&mut self) -> Result<(), ApiError> {
         let give_up = self.deadline.min(Instant::now() + LEADERLESS_TIME_MAX);
@@ -57,12 +59,19 @@ impl RequestContext {
         Ok(())
     }
 
-    /// As [`RequestContext::read_barrier`], but without a leader the view stays unconfirmed.
-    pub async fn best_effort_barrier(&mut self) {
+    /// As [`RequestContext::read_barrier`], but without a leader the view stays unconfirmed, unless it may be
+    /// older than what this node returned before it started.
+    pub async fn best_effort_barrier(&mut self) -> Result<(), ApiError> {
         let deadline = self.deadline;
         self.deadline = deadline.min(Instant::now() + BEST_EFFORT_TIME_MAX);
-        let _unconfirmed = self.read_barrier().await;
+        let confirmed = self.read_barrier().await;
         self.deadline = deadline;
+        if self.services.proposer.staleness().is_some() { Ok(()) } else { confirmed }
+    }
+
+    /// Whether this node is known to have been in sync with a leader a moment ago.
+    pub fn is_in_sync(&self) -> bool {
+        self.services.proposer.staleness().is_some_and(|age| age <= IN_SYNC_MAX)
     }
 
     /// As [`RequestContext::read_barrier`], even when the client asked for the local view.
@@ -75,10 +84,14 @@ impl RequestContext {
         self.barrier_until(self.deadline).await
     }
 
-    /// The barrier before a write. If the client has left meanwhile, the write is dropped: it may have
-    /// sent a later one to another node.
+    /// The barrier before a write.
     pub async fn write_barrier(&mut self) -> Result<(), ApiError> {
         self.barrier_across_election().await?;
+        self.check_client_waits()
+    }
+
+    /// Drops a write whose client has left: it may have sent a later one to another node.
+    pub(super) fn check_client_waits(&self) -> Result<(), ApiError> {
         if self.progress.cancellation.as_ref().is_some_and(Cancellation::is_cancelled) {
             return Err(ApiError::unavailable(
                 "the client disconnected before the write was proposed",

@@ -17,6 +17,7 @@ use crate::credentials::random::unique_id;
 use crate::error::ApiError;
 use crate::ports::{Cipher, ProposeError};
 use crate::request::context::RequestContext;
+use crate::request::route_info::Access;
 use crate::request::run_to_end::Cancellation;
 use crate::services::Services;
 
@@ -113,6 +114,9 @@ impl RequestContext {
         body: Command,
     ) -> Result<Reply, ApiError> {
         self.refuse_ignored_protections()?;
+        if self.route.access == Access::Write {
+            self.check_client_waits()?;
+        }
         let body = self.with_token_groups(&actor, body);
         let envelope = Envelope {
             request_id,
@@ -129,6 +133,10 @@ impl RequestContext {
                 let reason = refusal.reason();
                 tracing::warn!(%reason, request_id = %self.request_id, "write.propose gave up");
             })?;
+        if reply.is_ok() {
+            // A change that takes several commands is finished once it has begun.
+            self.progress.cancellation = None;
+        }
         self.log_index = self.log_index.max(index);
         self.refresh_view();
         Ok(reply)

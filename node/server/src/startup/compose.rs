@@ -21,6 +21,7 @@ use conclave_domain::digest::unhex;
 use conclave_domain::feature_level;
 use conclave_domain::time::Clock;
 use conclave_raft::metrics::RaftMetrics;
+use conclave_raft::resume::MarkFile;
 use conclave_raft::transport::{Quic, QuicSettings, Tls};
 use conclave_raft::{Identity, RaftHandle, apply_committed};
 use conclave_storage::seal::MasterKey;
@@ -40,6 +41,8 @@ use crate::data_dir::disk_space::DiskReserve;
 use crate::data_dir::{NodeDir, NodeFile};
 use crate::keys::KeyProvider;
 use crate::membership::members::KnownMemberRecord;
+use crate::membership::seed::SeedRole;
+use crate::process::host::SystemHost;
 use crate::process::raft_runtime::raft_runtime;
 use crate::running_node::reseal_progress::ResealProgress;
 use crate::running_node::rotations::Rotations;
@@ -72,10 +75,16 @@ impl Core {
         let tls = Tls::new(material).context(Exit::Fault, "TLS between nodes")?;
         // Opening verifies every record, which can take long and must not block the runtime.
         let (for_log, for_state) = (datadir.clone(), datadir.clone());
-        let log = tokio::task::spawn_blocking(move || LogStore::open(&for_log));
+        let (is_follower, limit) = (node.role == SeedRole::Follower, config.reads.max_staleness);
+        let log = tokio::task::spawn_blocking(move || {
+            LogStore::open(&for_log).map(|(log, recovery)| {
+                let open = || MarkFile::open(&for_log, &log, Arc::new(SystemHost), limit);
+                (is_follower.then(open), log, recovery)
+            })
+        });
         let state = tokio::task::spawn_blocking(move || StateStore::open(&for_state));
         let (log, state) = tokio::try_join!(log, state).context(Exit::Fault, "storage")?;
-        let (log, recovery) = log.context(Exit::Fault, "storage")?;
+        let (mark_file, log, recovery) = log.context(Exit::Fault, "storage")?;
         let state = state.context(Exit::Fault, "storage")?;
         let (for_log, for_state) = (log.clone(), state.clone());
         let replayed = tokio::task::spawn_blocking(move || apply_committed(&for_log, &for_state));
@@ -113,6 +122,7 @@ impl Core {
             config: raft_config,
             log: log.clone(),
             state: state.clone(),
+            mark_file,
             transport: Arc::new(quic),
             on_fatal_error: Arc::new(move |text: &str| {
                 fault_told.send_replace(Some(text.to_owned()));
@@ -239,6 +249,7 @@ impl RunningNode {
         let app = App::new(parts).context(Exit::Configuration, "api")?;
         core.peer_service.serve_health_of(&app, config.cluster.level_max);
         let config = watch::Sender::new(Arc::new(config.clone()));
+        core.peer_service.serve_settings_of(config.subscribe());
         let master = Mutex::new(Arc::new(master));
         let listener = Mutex::new(Some(listener));
         let health_listener = Mutex::new(health_listener);
@@ -256,6 +267,7 @@ impl RunningNode {
             audit_dir: audit_folder,
             rotations,
             reseal_progress: resealing,
+            exposed_secrets: 0.into(),
             member_monitor: MemberMonitor::default(),
             cluster_monitor,
             disk_reserve: Mutex::new(reserve),

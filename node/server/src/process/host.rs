@@ -1,0 +1,33 @@
+//! The clocks and file IDs of Linux, with which a follower resumes after a restart.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
+use std::{fs, io};
+
+use conclave_common::clock::SystemClock;
+use conclave_domain::time::Clock as _;
+use conclave_raft::resume::{Host, Moment};
+use rustix::time::{ClockId, clock_gettime};
+
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+
+/// The machine that runs this process.
+pub struct SystemHost;
+
+impl Host for SystemHost {
+    fn now(&self) -> io::Result<Moment> {
+        let boot_id = fs::read_to_string(BOOT_ID)
+            .map_err(|error| io::Error::other(format!("cannot read {BOOT_ID}: {error}")))?;
+        let uptime = clock_gettime(ClockId::Boottime).try_into().map_err(io::Error::other)?;
+        let wall_ms = u64::try_from(SystemClock.now().0).map_err(io::Error::other)?;
+        Ok(Moment { boot_id, uptime, wall: Duration::from_millis(wall_ms) })
+    }
+
+    /// Inode numbers are reused, but no tool can set the creation time.
+    fn file_id(&self, path: &Path) -> io::Result<String> {
+        let metadata = fs::metadata(path)?;
+        let created = metadata.created()?.duration_since(UNIX_EPOCH).map_err(io::Error::other)?;
+        Ok(format!("{} {}", metadata.ino(), created.as_nanos()))
+    }
+}
