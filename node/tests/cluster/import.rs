@@ -21,7 +21,9 @@ async fn imported_version_numbers_only_increase_and_survive_a_restart() {
         set(number, "other").await.assert_status(StatusCode::UNPROCESSABLE_ENTITY);
     }
     admin.set_secret("pinned", "e").await;
-    cluster.leader().await.restart().await;
+    let node = cluster.leader().await;
+    node.kill().await;
+    node.restart().await;
     admin.wait_for_secret("pinned", "e").await;
     let get = async |number: u32| admin.get(&format!("{PATH}?version={number}")).send().await;
     for (number, value) in [(43, "c"), (44, "c"), (50, "d"), (51, "e")] {
