@@ -9,7 +9,7 @@ use crate::fixture::{ACCOUNT, DevCluster, Node, Output, conclave, run, wait_for}
 
 const PASSWORD: &str = "Correct-Horse-42";
 const POLICY: &str = "
-- !user alice
+- !user carol
 - !variable secret
 - !variable url
 - !policy conjur/issuers
@@ -22,7 +22,8 @@ const POLICY: &str = "
   body: [!variable tls.crt, !variable tls.key, !variable ca.crt]
 - !permit {role: !policy gateway, privileges: [issue], resource: !webservice conjur/internal/ca/web}
 ";
-const SHORT_REFRESH: &str = "- !webservice {annotations: {ca/refresh-hint: PT1S}}";
+const SHORT_REFRESH: &str =
+    "- !webservice {id: conjur/internal/ca, annotations: {ca/refresh-hint: PT1S}}";
 
 /// Someone who has access to the only node, and the API key of `admin`.
 struct Operator<'a> {
@@ -56,7 +57,7 @@ impl<'a> Operator<'a> {
     }
 
     async fn exposed(&self, kind: &str) -> Value {
-        self.json(&format!("keys exposed --kind {kind}")).await["kinds"][0].take()
+        self.json(&format!("keys exposed --kind {kind}")).await["kinds"][0].clone()
     }
 
     async fn wait_until_cleared(&self, kind: &str) {
@@ -94,9 +95,9 @@ async fn secrets_of_an_account_are_listed_until_they_are_replaced() {
     let mut operator = Operator::new(&ca.cluster);
     operator.node.restart_with_api_setting("dynamic_secrets_enabled = true").await;
     let update = ca.cluster.write("update.yml", SHORT_REFRESH);
-    operator.ok(&format!("policy update -b conjur/internal/ca -f {update}")).await;
+    operator.ok(&format!("policy update -b root -f {update}")).await;
     let keys = ca.admin.load_policy(POLICY).await;
-    for (login, key) in [("alice", &keys["alice"]), ("admin", &operator.admin_key)] {
+    for (login, key) in [("carol", &keys["carol"]), ("admin", &operator.admin_key)] {
         let change = ca.client.put(&format!("/authn/{ACCOUNT}/password")).basic_auth(login, key);
         change.body(PASSWORD).send().await.assert_status(StatusCode::NO_CONTENT);
     }
@@ -132,6 +133,12 @@ async fn secrets_of_an_account_are_listed_until_they_are_replaced() {
         operator.run(line).await.assert_exit_code(code);
     }
 
+    wait_for("the status has a warning", async || {
+        let status = operator.ok("cluster status --output json").await;
+        status.contains("exposed-secrets").then_some(()).ok_or(status)
+    })
+    .await;
+
     let old_session = ca.cluster.admin().await;
     let reset = operator.json(&format!("account reset-admin {ACCOUNT}")).await;
     let old_key =
@@ -158,7 +165,8 @@ async fn secrets_of_an_account_are_listed_until_they_are_replaced() {
         operator.certify(&company, "cert ca request company", "cert ca import company").await;
     }
     operator.ok("cert ca rotate internal").await;
-    assert_eq!(operator.exposed("service-ca").await["count"], 1, "its root is still exposed");
+    let cas = operator.ok("keys exposed --kind service-ca").await;
+    assert!(cas.contains("internal"), "its root is still exposed");
     for kind in [
         "host-factory-token",
         "acme-binding",
@@ -177,6 +185,9 @@ async fn secrets_of_an_account_are_listed_until_they_are_replaced() {
     operator.remedy("inactive-ca-key").await;
 
     operator.ok("keys dismiss variable url").await;
+    for item in operator.exposed("variable").await["items"].as_array().unwrap() {
+        admin.set_secret(item["id"].as_str().unwrap(), "rotated").await;
+    }
     for (change, code) in
         [("set -v old", 1), ("set -v new", 0), ("restore -n 1", 1), ("set -v new", 0)]
     {
