@@ -75,7 +75,7 @@ async fn member_that_is_down_delays_key_rotation_and_later_learns_of_its_removal
     let admin = cluster.admin().await;
     follower.kill().await;
     leader.operator_cli(&["keys", "rotate-all", "--yes", "--no-wait"]).await.assert_success();
-    let codes = ["member-unreachable", "key-rotation-unfinished"];
+    let codes = ["member-unreachable", "key-rotation-unfinished", "exposed-secrets"];
     expect(async || leader.operator_cli(&CHECK).await, 9, &codes).await;
 
     leader.operator_cli(&["cluster", "remove", follower.name()]).await.assert_success();
