@@ -63,8 +63,8 @@ async fn every_node_reports_dead_members_and_the_loss_of_the_leader() {
 }
 
 #[tokio::test]
-async fn member_that_is_down_delays_key_rotation_and_later_learns_of_its_removal() {
-    let cluster = DevCluster::builder().followers(1).start().await;
+async fn removal_while_down_and_unfinished_key_rotation_are_reported() {
+    let cluster = DevCluster::builder().followers(2).start().await;
     let (leader, follower) = (cluster.leader().await, cluster.follower());
     wait_for("the cluster is at the newest feature level", async || {
         let status: Value =
@@ -74,13 +74,14 @@ async fn member_that_is_down_delays_key_rotation_and_later_learns_of_its_removal
     .await;
     let admin = cluster.admin().await;
     follower.kill().await;
-    leader.operator_cli(&["keys", "rotate-all", "--yes", "--no-wait"]).await.assert_success();
-    let codes = ["member-unreachable", "key-rotation-unfinished", "exposed-secrets"];
-    expect(async || leader.operator_cli(&CHECK).await, 9, &codes).await;
-
     leader.operator_cli(&["cluster", "remove", follower.name()]).await.assert_success();
     follower.restart().await;
     expect(async || follower.operator_cli(&CHECK).await, 10, &["removed"]).await;
     let read = admin.at(follower).secret_request(Method::GET, "app/db/password");
     read.send_once().await.unwrap().assert_status(StatusCode::SERVICE_UNAVAILABLE);
+
+    cluster.nodes()[2].kill().await;
+    leader.operator_cli(&["keys", "rotate-all", "--yes", "--no-wait"]).await.assert_success();
+    let codes = ["member-unreachable", "key-rotation-unfinished", "exposed-secrets"];
+    expect(async || leader.operator_cli(&CHECK).await, 9, &codes).await;
 }

@@ -39,7 +39,8 @@ fn leadership(status: &AdminStatus) -> Option<Problem> {
         return Some(Problem::critical(
             "no-leader",
             "The cluster has no leader, or this node cannot reach it.",
-            "Start and unseal a majority of the voters, and check the network between the members.",
+            "Start and unseal a majority of the voters, and check the network. If the other members \
+             have a leader, check that they still list this node as a member.",
         ));
     }
     status.members.iter().any(|member| member.reachable.is_none()).then(|| {
