@@ -138,6 +138,7 @@ impl App {
             body: Some(body),
             client_ip,
             peer_ip,
+            is_proxied: peer.is_proxied,
             certificates: peer.certificates,
             request_id: request_id.clone(),
             now: self.clock.now(),

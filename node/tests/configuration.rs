@@ -65,6 +65,8 @@ fn is_key(text: &str) -> bool {
 fn relative_paths_start_at_directory_of_config_file() {
     let config = parse(&sample_with("data = \"/var/lib/conclave\"", "data = \"data\"")).unwrap();
     assert_eq!(config.node.data, Path::new("/etc/conclave/data"));
+    let text = sample_with("# files = \"/etc/conclave/connect\"", "files = \"mesh\"");
+    assert_eq!(parse(&text).unwrap().connect.files, Path::new("/etc/conclave/mesh"));
 }
 
 #[test]

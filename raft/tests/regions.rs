@@ -147,6 +147,7 @@ async fn start(network: &TestNetwork, id: u64, known: Vec<KnownMember>) -> RaftH
     let disk = Arc::new(SimDisk::new(id));
     let datadir = Datadir::on_disk(disk, Path::new("/data"), FailPoints::new()).unwrap();
     let parts = NodeParts {
+        mark_file: None,
         config: Config { known_members: known, ..Config::new(id) },
         log: LogStore::open(&datadir).unwrap().0,
         state: StateStore::open(&datadir).unwrap(),

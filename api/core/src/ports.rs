@@ -212,7 +212,7 @@ pub trait ClusterReporter: Send + Sync + 'static {
     fn members(&self) -> BoxFuture<'_, Result<Value, ReportError>>;
 
     /// The status of this node, without the variables of other accounts.
-    fn status(&self, account: &AccountName) -> Result<Value, ReportError>;
+    fn status(&self, account: AccountName) -> BoxFuture<'_, Result<Value, ReportError>>;
 
     /// A page of an account's change history. Blocks while the disk is read.
     fn changes(&self, account: &AccountName, filter: &HistoryFilter) -> Result<Value, ReportError>;

@@ -386,6 +386,11 @@ pub(super) fn operations() -> Vec<Operation> {
             .responds(201, Empty, "The secret is marked for rotation")
             .errors([403, 404, 422]),
         operation("secrets.set", "Set a secret value")
+            .query(
+                "as_version",
+                Number,
+                "The version number to assign, which must be greater than the current version",
+            )
             .accepts(Bytes, "The secret value, which is stored unmodified")
             .responds(201, Empty, "The value was stored")
             .errors([403, 404, 405, 422]),

@@ -91,8 +91,8 @@ impl ClusterReporter for EmptyCluster {
         Box::pin(async { Ok(json!({"node": "n1", "leader": null, "term": 1, "members": []})) })
     }
 
-    fn status(&self, _: &AccountName) -> Result<Value, ReportError> {
-        Ok(json!({"name": "n1", "leader": null, "term": 1, "members": []}))
+    fn status(&self, _: AccountName) -> BoxFuture<'_, Result<Value, ReportError>> {
+        Box::pin(async { Ok(json!({"name": "n1", "leader": null, "term": 1, "members": []})) })
     }
 
     fn changes(&self, _: &AccountName, _: &HistoryFilter) -> Result<Value, ReportError> {

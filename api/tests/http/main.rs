@@ -33,6 +33,7 @@ mod mocks;
 mod negative;
 mod oidc;
 mod openapi;
+mod out_of_sync;
 mod outbound_proxy;
 mod panics;
 mod permission_matrix;

@@ -115,6 +115,9 @@ pub struct DrillReport {
     /// Further writes; with `--load`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub background: Option<BackgroundResult>,
+    /// Refused uses of the copy, by kind; drill `theft`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub refused_after_theft: BTreeMap<&'static str, u64>,
     /// Number of new terms.
     pub elections: u64,
     /// Operations skipped because too many were in flight.
@@ -168,6 +171,7 @@ impl DrillReport {
             routes: None,
             logins: Vec::new(),
             background: None,
+            refused_after_theft: BTreeMap::new(),
             elections: 0,
             skipped: 0,
             processors_busy: None,
@@ -272,6 +276,9 @@ impl DrillReport {
                 "rotations   p50 {:.0} ms, p99 {:.0} ms, max {:.0} ms; {} of {} connections failed\n",
                 time.p50, time.p99, time.max, self.connections_refused, self.connections
             );
+        }
+        for (what, count) in &self.refused_after_theft {
+            text += &format!("refused     {what}: {count}\n");
         }
         for found in &self.failovers {
             text += &failover_lines(found);

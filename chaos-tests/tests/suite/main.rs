@@ -6,4 +6,5 @@
 #[path = "../support/drill.rs"]
 mod drill;
 mod drills;
+mod follower_restart;
 mod simulation;

@@ -44,6 +44,8 @@ pub struct HttpsClient {
     /// How the user specifies the CA certificate of this server.
     ca_option: Option<&'static str>,
     retry_window: Duration,
+    /// Whether the node may check a login against its own copy of the data, which needs no leader.
+    pub(crate) logs_in_locally: bool,
 }
 
 /// An access token, ready for the header.
@@ -274,6 +276,7 @@ impl HttpsClient {
             url: url.trim_end_matches('/').to_owned(),
             account: account.to_owned(),
             ca_option: None,
+            logs_in_locally: false,
             retry_window: retry::WINDOW,
         })
     }
@@ -345,7 +348,10 @@ impl HttpsClient {
     ///
     /// # Errors
     /// When the server refuses, or does not answer.
-    pub(super) async fn request_token(&self, ask: ClientRequest) -> Result<Token, Failure> {
+    pub(super) async fn request_token(&self, mut ask: ClientRequest) -> Result<Token, Failure> {
+        if self.logs_in_locally {
+            ask = ask.header("x-conclave-consistency", "local");
+        }
         let answer = self.send(Caller::Anonymous, ask).await?;
         Ok(Token {
             json: body_text(
@@ -506,7 +512,19 @@ impl HttpsClient {
     /// # Errors
     /// When the server refuses, or does not answer.
     pub async fn set_secret(&self, token: &Token, id: &str, value: &[u8]) -> Result<(), Failure> {
+        self.set_secret_version(token, id, None, value).await
+    }
+
+    /// As [`Self::set_secret`], optionally with the number of the new version.
+    pub(crate) async fn set_secret_version(
+        &self,
+        token: &Token,
+        id: &str,
+        version: Option<u32>,
+        value: &[u8],
+    ) -> Result<(), Failure> {
         let request = ClientRequest::new(Method::POST, self.secret_path(id))
+            .query_opt("as_version", version)
             .bytes(Zeroizing::new(value.to_vec()))
             .retry(Retry::WithIdempotencyKey);
         self.send(Caller::Token(token), request).await?.success().map(drop)

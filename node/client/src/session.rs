@@ -135,9 +135,15 @@ impl Session {
     /// # Errors
     /// When there are none, or the server refuses them.
     pub(super) async fn open() -> Result<Self, Failure> {
+        Self::open_with(|_| ()).await
+    }
+
+    /// As [`Self::open`], with a client that `configure` has changed.
+    pub(super) async fn open_with(configure: fn(&mut HttpsClient)) -> Result<Self, Failure> {
         let environment = ClientEnvironment::read();
         let settings = Settings::load(&environment)?;
-        let api = api(&settings)?;
+        let mut api = api(&settings)?;
+        configure(&mut api);
         let credentials = active_credentials(environment, &settings)?;
         let authn = settings.authn;
         let token = fetch_token(&api, &authn, &credentials).await?;

@@ -34,6 +34,13 @@ groups:
     annotations:
       summary: "Certificate {{ $labels.name }} expires in less than five days"
       runbook: monitoring.md#expiring-certificate
+  - alert: ConclaveExposedSecrets
+    expr: max by (job) (conclave_exposed_secrets) > 0
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: "Exposed secrets that have not been rotated: {{ $value }}"
+      runbook: monitoring.md#exposed-secrets
   - alert: ConclaveRotationFailing
     expr: max by (job) (conclave_rotation_failing) > 0
     for: 15m
@@ -41,6 +48,17 @@ groups:
     annotations:
       summary: "Failing password rotations: {{ $value }}"
       runbook: monitoring.md#failing-rotation
+  - alert: ConclaveDiskFilling
+    # The last condition waits for an hour of samples, so that a node's first writes are not taken for a trend.
+    expr: >-
+      conclave_disk_free_bytes < 2 * conclave_disk_reserve_bytes
+      or (predict_linear(conclave_disk_free_bytes[1d], 7 * 86400) < conclave_disk_reserve_bytes
+      and conclave_disk_free_bytes offset 1h)
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: "The disk of {{ $labels.instance }} is nearly full or will be within seven days"
+      runbook: monitoring.md#low-disk-space
   - alert: ConclaveClockOffset
     expr: max by (job, member) (abs(conclave_clock_ahead_seconds)) > 30
     for: 5m

@@ -13,6 +13,7 @@
 //! cluster        calls between nodes, joining, proposals, the members' health
 //! keys           the root key and the cipher, which follow the replicated state
 //! data_dir       the node's own files
+//! haproxy        the configuration of a load balancer
 //! cluster_ca     the certificates of the nodes
 //! unseal         where the master key comes from
 //! audit          records of cluster changes, and the export format
@@ -29,6 +30,7 @@ pub mod cluster;
 pub mod cluster_ca;
 pub mod config;
 pub mod data_dir;
+pub mod haproxy;
 pub mod jobs;
 pub mod keys;
 pub mod membership;

@@ -1,5 +1,8 @@
 //! `conclave audit query` and `conclave audit tail`.
 
+use std::collections::BTreeMap;
+use std::io::{IsTerminal, stdout};
+
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use conclave_api_core::audit::filter::{AuditFilter, ChainRecord, RESULTS};
@@ -17,14 +20,15 @@ use super::search::{Newest, TimeRange, parse_id};
 const OPERATIONS: &str = "\
     access, add, append, append-audit, ask, authenticate, authorize, backup, bind, change, \
     change-intention, change-key, check, configure, connect, create, create-host, create-tokens, \
-    deactivate, delete, drain, enable, fetch, fetch minimum, get, graph, import, issue, \
-    issue-seed, join, k8s-inject-client-cert, leaf, list, list-cas, login, logout, order, \
-    propose, prove, raise-level, read, read-configuration, read-crl, read-intentions, \
-    read-roots, read-status, recover, register, reload-configuration, remove, remove-dead, \
-    remove-member, renew, replace, request, restore, revoke, revoke-token, rewrap-master-key, \
-    rotate, run, show, show-session, sign, snapshot, take-over, token, transfer-leader, unbind, \
-    undrain, update, update-authenticator-configuration, validate, validate-status, \
-    validate-token, vote, watch";
+    deactivate, delete, dismiss-exposed, drain, enable, fetch, fetch minimum, get, graph, \
+    import, issue, issue-seed, join, k8s-inject-client-cert, leaf, list, list-cas, login, \
+    logout, order, propose, prove, raise-level, read, read-configuration, read-crl, \
+    read-intentions, read-roots, read-status, recover, register, reload-configuration, remove, \
+    remove-dead, remove-member, renew, replace, request, reset-admin, restore, revoke, \
+    revoke-exposed, revoke-token, rewrap-master-key, rotate, rotate-all-keys, rotate-data-key, \
+    rotate-root-key, rotate-token-keys, run, show, show-session, sign, snapshot, take-over, \
+    token, transfer-leader, unbind, undrain, update, update-authenticator-configuration, \
+    validate, validate-status, validate-token, vote, watch";
 
 /// Arguments of `audit tail`.
 #[derive(Debug, Args)]
@@ -81,6 +85,7 @@ pub(super) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
     };
     let mut filter =
         AuditFilter { from: 0, node, user, operation, result, subject, request, since, until };
+    let names = node_names(&mut connection, output).await;
     let mut shown = 0;
     loop {
         let page = connection.audit(&filter).await?;
@@ -92,7 +97,7 @@ pub(super) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
                 ));
                 return Ok(());
             }
-            show(record, output)?;
+            show(record, &names, output)?;
             shown += 1;
         }
         let Some(next) = page.next else { break };
@@ -136,6 +141,7 @@ pub(super) async fn tail(args: TailArgs, output: OutputFormat) -> Result<(), Fai
     let mut connection = Connection::open(&args.config).await?;
     let last =
         connection.audit(&AuditFilter { from: u64::MAX, ..AuditFilter::default() }).await?.last;
+    let names = node_names(&mut connection, output).await;
     let mut next = 0;
     let newest = Newest::find(args.lines, (0, last), async |from, found| {
         let keep = |record| {
@@ -145,13 +151,13 @@ pub(super) async fn tail(args: TailArgs, output: OutputFormat) -> Result<(), Fai
         next = read_to_end(&mut connection, from, keep).await?;
         Ok(())
     });
-    newest.await?.items.iter().try_for_each(|record| show(record, output))?;
+    newest.await?.items.iter().try_for_each(|record| show(record, &names, output))?;
     if !args.follow {
         return Ok(());
     }
     loop {
         connection.wait_for_audit_records().await?;
-        next = read_to_end(&mut connection, next, |record| show(&record, output)).await?;
+        next = read_to_end(&mut connection, next, |record| show(&record, &names, output)).await?;
     }
 }
 
@@ -170,16 +176,28 @@ async fn read_to_end(
     }
 }
 
+type NodeNames = BTreeMap<u64, String>;
+
+/// Empty for scripts, which parse the IDs, and for callers that may not list the members.
+async fn node_names(connection: &mut Connection, output: OutputFormat) -> NodeNames {
+    if matches!(output, OutputFormat::Json) || !stdout().is_terminal() {
+        return NodeNames::new();
+    }
+    let members = connection.status().await.map(|status| status.members).unwrap_or_default();
+    members.into_iter().map(|member| (member.id, member.name)).collect()
+}
+
 /// Prints a record: one readable line, or with `--output json` a line like that of an export.
-fn show(record: &ChainRecord, output: OutputFormat) -> Result<(), Failure> {
+fn show(record: &ChainRecord, names: &NodeNames, output: OutputFormat) -> Result<(), Failure> {
     if matches!(output, OutputFormat::Json) {
         return print(chain_record_line(record));
     }
     let ChainRecord { number, node, .. } = record;
+    let node = names.get(node).cloned().unwrap_or_else(|| format!("node {node}"));
     let value: Value = serde_json::from_str(&record.text).unwrap_or_default();
     let text = |field: &str| value[field].as_str().unwrap_or_default().to_owned();
     let shown = if let Some(gap) = value.get("gap") {
-        format!("{number} node {} has lost its records {} to {}", node, gap["from"], gap["to"])
+        format!("{number} {node} has lost its records {} to {}", gap["from"], gap["to"])
     } else if let Some(checkpoint) = value.get("checkpoint") {
         format!("{number} signed checkpoint for the records up to {}", checkpoint["number"])
     } else {
@@ -187,7 +205,7 @@ fn show(record: &ChainRecord, output: OutputFormat) -> Result<(), Failure> {
         // Conjur's sentence for a refused policy load does not include the user.
         let lacks_user = message.starts_with("Failed to load policy");
         let user = if lacks_user { format!(" (user {})", text("user")) } else { String::new() };
-        format!("{number} {at} node {node} {} {message}{user}", text("result"))
+        format!("{number} {at} {node} {} {message}{user}", text("result"))
     };
     print(shown)
 }

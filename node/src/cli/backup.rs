@@ -12,6 +12,7 @@ use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_server::backup::{self, BackupInfo};
 use conclave_server::config::Config;
+use conclave_server::process::systemd::start_command;
 use conclave_server::setup::restore;
 use conclave_server::unseal::{BackupKeySource, SealConfig, backup_master_key};
 use conclave_storage::seal::{MasterKey, Secret};
@@ -111,7 +112,7 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
             "Node {} ({}) is the only member. Clients can continue to trust {root}.",
             restored.node_id, restored.name
         ))
-        .then("Start the node: conclave server")
+        .then(format_args!("Start the node: {}", start_command(&config.file)))
     })
 }
 

@@ -14,6 +14,7 @@ use conclave_server::config::Config;
 use tokio::time::sleep;
 
 use super::config_arg::ConfigArg;
+use super::exposure;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RESUME: &str = "The cluster finishes the remaining work in the background. To follow it, run \
@@ -54,7 +55,8 @@ pub(super) async fn rotate_all(args: RotateAllArgs, output: OutputFormat) -> Res
     } else {
         status = wait(&config).await.inspect_err(|_| print_note(RESUME))?;
     }
-    output.show(&status, || next_steps(&status))
+    let exposed = exposure::summary(&config).await;
+    output.show(&status, || next_steps(&status).then("").then(exposed))
 }
 
 /// Returns the members to remove and the members that remain.

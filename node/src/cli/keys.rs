@@ -7,6 +7,7 @@ use conclave_common::text::Text;
 use conclave_server::admin::protocol::{KeysStatus, Request};
 
 use super::config_arg::ConfigArg;
+use super::exposure::{self, DismissArgs, ExposedArgs, RevokeArgs};
 use super::key_recovery::{self, RotateAllArgs, request_keys};
 use super::stdout::label;
 use super::unseal::PassphraseArg;
@@ -39,6 +40,20 @@ Examples:
   conclave keys status --wait              follow the progress again after an interruption
   conclave keys exposed                    list the secrets that you must still rotate")]
     RotateAll(RotateAllArgs),
+    /// List the secrets that you must still rotate after `keys rotate-all`.
+    ///
+    /// Run this command on any member. It shows how many secrets of each kind remain, and how to replace them.
+    Exposed(ExposedArgs),
+    /// Permanently invalidate exposed tokens, passwords or keys.
+    ///
+    /// Run this command on any voter. It affects only the secrets that `keys exposed` lists. Clients that still
+    /// depend on a revoked secret stop working.
+    Revoke(RevokeArgs),
+    /// Remove items that are not secret from the list of exposed secrets.
+    ///
+    /// Run this command on any voter. The items are not changed, and are not listed again until the next `keys
+    /// rotate-all`.
+    Dismiss(DismissArgs),
     /// Show the node's unseal method, the encryption keys, and the progress of re-encryption.
     Status(StatusArgs),
     /// Switch this node to the master key specified in its configuration file.
@@ -102,6 +117,9 @@ pub async fn keys(command: KeysCommand, output: OutputFormat) -> Result<(), Fail
             });
         }
         KeysCommand::RotateAll(args) => return key_recovery::rotate_all(args, output).await,
+        KeysCommand::Exposed(args) => return exposure::exposed(args, output).await,
+        KeysCommand::Revoke(args) => return exposure::revoke(args, output).await,
+        KeysCommand::Dismiss(args) => return exposure::dismiss(args, output).await,
         KeysCommand::Status(args) => {
             let config = args.config.load()?;
             if args.wait {

@@ -72,6 +72,7 @@ impl Fixture {
         let known = known_members(&self.node.core.raft);
         config.known_members = known.iter().map(|one| one.to_known().unwrap()).collect();
         let parts = NodeParts {
+            mark_file: None,
             config,
             log: LogStore::open(&datadir).unwrap().0,
             state: StateStore::open(&datadir).unwrap(),

@@ -24,6 +24,12 @@ def audit_trail():
     return subprocess.run(query, check=True, capture_output=True, text=True).stdout
 
 
+def rotate_root_twice():
+    config = FOLDER / nodes("leader")[0]["name"] / "conclave.toml"
+    for _ in range(2):
+        subprocess.run([sys.argv[1], "keys", "rotate-root", "--config", config], check=True)
+
+
 def load(ttl):
     CLUSTER.load(POLICY.replace("PT1H", ttl) + """
 - !policy
@@ -109,11 +115,23 @@ try:
     assert opens(value()) and len(versions()) == 5, versions()
     assert log().count("ALTER ROLE") == changes + 1, log()[-3000:]
 
-    # Values are rotated when their lifetime ends.
+    # The root key is replaced twice between the change in the database and its commit. The password that was derived
+    # from the old key is used to log in, and is then replaced rather than stored.
     until("all are back", lambda: len(nodes("standby")) == 2)
+    before, changes = value(), log().count("ALTER ROLE")
+    way.cut = rotate_root_twice
+    way.was_cut.clear()
+    way.armed.set()
+    force()
+    assert way.was_cut.wait(120), "the root key was not replaced"
+    until("the rotation finishes with the new root key", lambda: value() not in ("", before))
+    assert opens(value()) and not opens(before) and len(versions()) == 6, versions()
+    assert log().count("ALTER ROLE") == changes + 2, log()[-3000:]
+
+    # Values are rotated when their lifetime ends.
     load("PT2S")
     force()
-    until("by its life", lambda: versions()[-1]["version"] >= 8)
+    until("by its life", lambda: versions()[-1]["version"] >= 9)
     print("all facts hold for rotation")
 finally:
     DATABASE.stop()

@@ -141,7 +141,7 @@ def balancer(file, scratch, **variables):
     """Runs HAProxy with one of the files of `node/deploy/haproxy`, and yields its port."""
     port = free_port()
     environment = dict(os.environ, BIND=f"127.0.0.1:{port}", CLUSTER_CA=CERT,
-                       CLUSTER_NAME="localhost", **variables)
+                       CLUSTER_NAME="localhost", RUN_AS="", **variables)
     said = scratch / f"{file.name}.log"
     log = said.open("wb")
     process = subprocess.Popen([program("haproxy"), "-f", str(file)], env=environment, stdout=log,

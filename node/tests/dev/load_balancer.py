@@ -140,6 +140,8 @@ def followers():
         assert status == 200 and json.loads(body)["client_ip"] == "127.0.0.1", (status, body)
         status, _ = request("POST", port, SECRET, b"no", token, tls=tls)
         assert status == 405, status
+        for path in ("/metrics", "//metrics/", "/api/metrics?x"):
+            assert request("GET", port, path, token=token, tls=tls)[0] == 404, path
 
 
 def dying_follower():

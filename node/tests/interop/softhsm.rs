@@ -67,6 +67,11 @@ fn unavailable_hsm_is_retried_and_a_wrong_pin_is_not() {
     let error = node.run_err(&["server"], 3);
     assert!(error.contains("rejected the PIN (Login: PinIncorrect)"), "{error}");
     assert!(error.contains("pin") && !error.contains("000000"), "{error}");
+    // systemd would restart it, so there it stays sealed.
+    let mut service = node.command_through(&[], &["server"]);
+    node.child = Some(service.env("NOTIFY_SOCKET", node.path("notify")).spawn().unwrap());
+    node.wait_until("sealed", || node.health().1.contains("its HSM rejected the login"));
+    node.kill();
     node.write_secret("pin", PIN);
     node.configure(&hsm_section("pin").replace("\"n1\"", "\"other\""));
     let error = node.run_err(&["server"], 3);

@@ -9,5 +9,6 @@ mod history;
 mod node;
 mod reload;
 mod seed;
+mod setup;
 mod systemd;
 mod unseal;

@@ -91,6 +91,40 @@ tests:
         runbook: monitoring.md#failing-rotation
 - interval: 1m
   input_series:
+  - {series: 'conclave_exposed_secrets{job="conclave"}', values: 3x60 0}
+  alert_rule_test:
+  - {alertname: ConclaveExposedSecrets, eval_time: 59m}
+  - alertname: ConclaveExposedSecrets
+    eval_time: 60m
+    exp_alerts:
+    - exp_labels: {severity: warning, job: conclave}
+      exp_annotations:
+        summary: "Exposed secrets that have not been rotated: 3"
+        runbook: monitoring.md#exposed-secrets
+  - {alertname: ConclaveExposedSecrets, eval_time: 61m}
+- interval: 1m
+  input_series:
+  - {series: 'conclave_disk_free_bytes{instance="n1"}', values: 9000-1x90}
+  - {series: 'conclave_disk_reserve_bytes{instance="n1"}', values: 1000x90}
+  - {series: 'conclave_disk_free_bytes{instance="n2"}', values: 90000-1x90}
+  - {series: 'conclave_disk_reserve_bytes{instance="n2"}', values: 1000x90}
+  - {series: 'conclave_disk_free_bytes{instance="n3"}', values: 1500x90}
+  - {series: 'conclave_disk_reserve_bytes{instance="n3"}', values: 1000x90}
+  alert_rule_test:
+  - {alertname: ConclaveDiskFilling, eval_time: 29m}
+  - alertname: ConclaveDiskFilling
+    eval_time: 90m
+    exp_alerts:
+    - exp_labels: {severity: warning, instance: n1}
+      exp_annotations:
+        summary: "The disk of n1 is nearly full or will be within seven days"
+        runbook: monitoring.md#low-disk-space
+    - exp_labels: {severity: warning, instance: n3}
+      exp_annotations:
+        summary: "The disk of n3 is nearly full or will be within seven days"
+        runbook: monitoring.md#low-disk-space
+- interval: 1m
+  input_series:
   - {series: 'conclave_clock_ahead_seconds{member="7"}', values: -31x5}
   - {series: 'conclave_clock_ahead_seconds{member="9"}', values: 30x5}
   alert_rule_test:

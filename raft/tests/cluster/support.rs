@@ -164,6 +164,7 @@ impl TestNode {
         (self.settings)(&mut config);
         let reads_first = self.checks_commands;
         let parts = NodeParts {
+            mark_file: None,
             config,
             log,
             state: state.clone(),

@@ -59,6 +59,9 @@ pub const CERTIFICATE_RULES: u32 = 9;
 /// The root key and the token-signing keys can be replaced.
 pub const KEY_ROTATION: u32 = 10;
 
+/// A secret version can be stored under a given number, so the numbers can have gaps.
+pub const IMPORTED_VERSIONS: u32 = 10;
+
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
 pub fn required_level(envelope: &Envelope) -> u32 {
@@ -82,6 +85,7 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         }
         (Command::ServiceCa(_), _) => SERVICE_CAS,
         (Command::Keys(_), _) => KEY_ROTATION,
+        (Command::ImportSecret { .. }, _) => IMPORTED_VERSIONS,
         _ => 0,
     })
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::sha256;
-use crate::id::AccountName;
+use crate::id::{AccountName, RoleId};
 use crate::records::{SigningKey, WrappedKeyring};
 use crate::sealed::{self, Sealed};
 use crate::time::{LogIndex, Timestamp};
@@ -116,6 +116,20 @@ pub enum KeyCommand {
         /// The items.
         items: BTreeSet<Mark>,
     },
+    /// Removes the password of a user.
+    RemovePassword(RoleId),
+    /// Replaces the API key of `admin`, and removes its password and its address restrictions.
+    ResetAdmin {
+        /// The account.
+        account: AccountName,
+        /// The new API key.
+        #[serde(with = "sealed")]
+        api_key: Sealed,
+        /// Its SHA-256.
+        api_key_digest: [u8; 32],
+        /// A new token-signing key, because access tokens outlive the API key.
+        signing_key: SigningKey,
+    },
 }
 
 /// What a [`KeyCommand`] has changed.
@@ -131,6 +145,8 @@ pub enum KeyEvent {
     RecoveryCompleted,
     /// The operator has decided not to rotate these items.
     Dismissed(BTreeSet<Mark>),
+    /// A user no longer has a password.
+    PasswordRemoved(RoleId),
 }
 
 impl KeyEvent {
@@ -146,7 +162,7 @@ impl KeyEvent {
             }
             Self::SigningKeyRotated(_, key) => key.private.0.clear(),
             Self::RecoveryStarted(exposed) => exposed.clear(),
-            Self::RecoveryCompleted | Self::Dismissed(_) => {}
+            Self::RecoveryCompleted | Self::Dismissed(_) | Self::PasswordRemoved(_) => {}
         }
         event
     }

@@ -218,6 +218,9 @@ pub enum ResolveRejection {
     /// Two records depend on each other.
     #[error("Dependency cycle encountered between {0} and {1}")]
     Cycle(String, String),
+    /// Another role tries to restrict the addresses of `admin`.
+    #[error("Only admin can change restricted_to of user 'admin'; log in as admin")]
+    AdminRestriction,
     /// The same record twice.
     #[error("{0} is declared more than once")]
     Duplicate(String),
@@ -353,6 +356,7 @@ impl PolicyError {
                 | ResolveRejection::IllegalAbsolute(_)
                 | ResolveRejection::IllegalAccount { .. }
                 | ResolveRejection::Duplicate(_)
+                | ResolveRejection::AdminRestriction
                 | ResolveRejection::NotARecord(_)
                 | ResolveRejection::InvalidId { .. } => "",
             },

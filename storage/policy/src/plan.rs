@@ -28,7 +28,7 @@ use conclave_domain::state::State;
 use conclave_domain::text::SourceLocation;
 use ipnet::IpNet;
 
-use super::error::{InvalidRecord, PolicyError};
+use super::error::{InvalidRecord, PolicyError, ResolveRejection};
 use super::load::{IgnoredChange, LoadRequest, Plan, PolicyRules};
 use super::no_effect::NoEffectWarnings;
 use super::resolve::{Deletion, DesiredRecord, DesiredState, resolve};
@@ -534,6 +534,10 @@ impl<'a> Planner<'a> {
         for record in &self.desired.records[range] {
             self.check_role(&record.owner, record.owner_location)?;
             self.check_rules(record)?;
+            if record.restricts_admin() && *self.actor.role != record.id {
+                let rejection = ResolveRejection::AdminRestriction;
+                return Err(PolicyError::Resolve { rejection, location: Some(record.location) });
+            }
             if self.rules.dynamic_secrets {
                 dynamic::validate_record(self.state, self.actor, record)?;
             }
@@ -610,6 +614,7 @@ impl<'a> Planner<'a> {
             if id.kind().is_role() {
                 match self.role(id) {
                     None => self.add_role(record),
+                    Some(_) if record.restricts_admin() => self.update_restrictions(record),
                     Some(role) if self.is_declared_here(role.policy.as_ref()) => {
                         self.update_restrictions(record);
                     }

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::rbac::admin_role;
 use conclave_domain::records::{MembershipKey, PermissionKey};
 use conclave_domain::text::SourceLocation;
 use ipnet::IpNet;
@@ -42,6 +43,13 @@ pub(super) struct DesiredRecord {
 }
 
 impl DesiredRecord {
+    /// Whether it sets `restricted_to` of the built-in `admin`, the only role that owns itself.
+    pub(super) fn restricts_admin(&self) -> bool {
+        !self.restricted_to.is_empty()
+            && self.owner == self.id
+            && self.id == admin_role(self.id.account())
+    }
+
     /// The value of an annotation.
     pub(super) fn annotation(&self, name: &str) -> Option<&str> {
         self.annotations.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
@@ -613,6 +621,7 @@ fn sort_by_dependency(desired: &mut DesiredState) -> Result<(), PolicyError> {
         while let Some((index, followed)) = path.last_mut() {
             let record = &records[*index];
             let reference = match *followed {
+                0 if record.restricts_admin() => None,
                 0 => Some(&record.owner),
                 n => record.layers.get(n - 1).map(|(layer, _)| layer),
             };

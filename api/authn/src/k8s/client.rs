@@ -34,6 +34,14 @@ pub(super) const RESPONSE_BYTES_MAX: usize = 2 << 20;
 /// Largest file of a service account that is read.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
+/// Whether `url` is `own_url`, or a name that the API server has in every cluster.
+fn is_own_cluster(url: &str, own_url: &str) -> bool {
+    let [url, own_url] =
+        [url, own_url].map(|url| url.trim().trim_end_matches('/').trim_end_matches(":443"));
+    let suffix = url.strip_prefix("https://kubernetes.default");
+    url == own_url || matches!(suffix, Some("" | ".svc" | ".svc.cluster.local"))
+}
+
 /// A Kubernetes cluster and the credentials for its API.
 pub(super) struct KubernetesClient {
     base_url: String,
@@ -41,11 +49,13 @@ pub(super) struct KubernetesClient {
     token: Zeroizing<String>,
     /// Whether this node runs in the cluster, whose API is then never reached through a proxy.
     is_in_cluster: bool,
+    /// Whether the service names another server, to which the mounted credentials must not be sent.
+    ignores_url: bool,
 }
 
 impl KubernetesClient {
-    /// Finds the cluster of a service and its credentials. For a node in a cluster, that is this
-    /// cluster, with the service account files that Kubernetes mounts; otherwise the service's
+    /// Finds the cluster of a service and its credentials. For a node with mounted service account
+    /// files, that is its own cluster, which is also the default; otherwise the service's
     /// variables name it. Mounted credentials are never sent to an address from a variable. They
     /// are read each time, since Kubernetes renews the token every hour.
     pub(super) async fn read(
@@ -60,12 +70,18 @@ impl KubernetesClient {
                 "{code} Variable '{name}' is not set, and no service account file is available"
             ))
         };
-        let is_in_cluster = api_url.is_some();
         let mut files = (None, None);
         if api_url.is_some() {
             files.0 = read_optional_file(&service_account.join("token")).await?;
             files.1 = read_optional_file(&service_account.join("ca.crt")).await?;
         }
+        let is_mounted = files.0.is_some() || files.1.is_some();
+        let other_url = variables
+            .non_empty(API_URL)
+            .filter(|url| !api_url.as_deref().is_some_and(|own| is_own_cluster(url, own)));
+        let ignores_url = is_mounted && other_url.is_some();
+        let other_url = other_url.filter(|_| !is_mounted);
+        let is_in_cluster = other_url.is_none();
         let own = |name| variables.non_empty(name).map(|text| Zeroizing::new(text.to_owned()));
         let token =
             files.0.or_else(|| own(TOKEN)).ok_or_else(|| missing_variable("CONJ00153E", TOKEN))?;
@@ -78,11 +94,11 @@ impl KubernetesClient {
                 "CONJ00154E The CA certificate of the Kubernetes API cannot be used: {error}"
             ))
         })?;
-        let base = api_url.or_else(|| variables.non_empty(API_URL).map(str::to_owned));
+        let base = other_url.map(str::to_owned).or(api_url);
         let base = base.ok_or_else(|| missing_variable("CONJ00042E", API_URL))?;
         let base = base.trim().trim_end_matches('/').to_owned();
-        let cluster =
-            Self { base_url: base, authorities: authorities.to_string(), token, is_in_cluster };
+        let authorities = authorities.to_string();
+        let cluster = Self { base_url: base, authorities, token, is_in_cluster, ignores_url };
         cluster.target("/api")?;
         cluster.headers()?;
         Ok(cluster)
@@ -134,8 +150,21 @@ impl KubernetesClient {
         }
     }
 
+    /// For status checks only: as in Conjur, logins continue to use this node's own cluster.
+    pub(super) fn check_url_is_used(&self) -> Result<(), Denied> {
+        if self.ignores_url {
+            return Err(Denied::new(format!(
+                "Variable '{API_URL}' is ignored because this node uses its mounted service \
+                 account with {}; delete the variable, or unmount the service account",
+                self.base_url
+            )));
+        }
+        Ok(())
+    }
+
     /// Checks that the cluster responds and accepts the credentials.
     pub(super) async fn check_access(&self, outbound: &OutboundClient) -> Result<(), StatusError> {
+        self.check_url_is_used()?;
         match self.get(outbound, "/apis").await? {
             Ok(_list) => Ok(()),
             Err(error) => Err(api_error(&error).into()),

@@ -126,6 +126,7 @@ impl TokenReviewer {
         call: &mut RequestContext,
         webservice: &ResourceId,
     ) -> Result<(), StatusError> {
+        KubernetesClient::read(call, webservice).await?.check_url_is_used()?;
         let nothing = ReviewRequest { token: TEST_TOKEN, audience: None, subject: "" };
         if self.send(call, webservice, &nothing).await?.authenticated {
             let reason = "The Kubernetes TokenReview API accepted an invalid token";

@@ -217,7 +217,7 @@ async fn accept_connections(
             }
             match tls {
                 None => {
-                    let peer = Peer { address, certificates: Arc::default() };
+                    let peer = Peer { address, is_proxied: false, certificates: Arc::default() };
                     serve_connection(&protocol, stream, peer, service, watcher).await;
                 }
                 Some(tls) => {
@@ -272,10 +272,10 @@ async fn handshake(
         Ok::<_, std::io::Error>((accepted, client))
     };
     match tokio::time::timeout(HANDSHAKE_TIME_MAX, accepting).await {
-        Ok(Ok((stream, address))) => {
+        Ok(Ok((stream, client))) => {
             let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
             let certificates = chain.iter().map(|der| der.clone().into_owned()).collect();
-            Some((stream, Peer { address, certificates }))
+            Some((stream, Peer { address: client, is_proxied: client != address, certificates }))
         }
         Ok(Err(error)) => {
             tracing::debug!(%address, %error, "tls.handshake");

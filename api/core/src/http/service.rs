@@ -16,6 +16,8 @@ use tower::ServiceExt as _;
 pub struct Peer {
     /// Its address; the client's address, if a load balancer sends it in a PROXY header.
     pub address: std::net::SocketAddr,
+    /// Whether the address comes from a PROXY header.
+    pub is_proxied: bool,
     /// The client's certificate chain, as checked by the listener's verifier; empty without one.
     pub certificates: Arc<[CertificateDer<'static>]>,
 }

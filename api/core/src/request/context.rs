@@ -78,6 +78,8 @@ pub struct RequestContext {
     pub client_ip: IpAddr,
     /// Address of the other end of the connection: the client, or a proxy in front of it.
     pub peer_ip: IpAddr,
+    /// Whether the connection came through a load balancer that uses the PROXY protocol.
+    pub is_proxied: bool,
     /// The client's certificate chain. Only possession of the key is verified, not who issued it.
     pub certificates: Arc<[CertificateDer<'static>]>,
     /// The ID of the request in responses, logs and audit records.

@@ -10,10 +10,14 @@ use conclave_api_core::request::secret_value::seal_value;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
 use conclave_domain::id::ResourceKind;
+use conclave_domain::records::Version;
 use http::StatusCode;
 use zeroize::Zeroizing;
 
 use super::is_dynamic;
+
+/// Leaves room for later versions, also in clients that use signed 32-bit numbers.
+const IMPORTED_VERSION_MAX: u32 = 1_000_000_000;
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let resource = call.id()?;
@@ -26,6 +30,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             authorize::require_privilege(view.state, caller.as_subject(), "update", &resource)
         })
         .await?;
+    let version = call.number("as_version", 1..=IMPORTED_VERSION_MAX)?.map(Version);
     let bytes_max = call.services.settings().body_bytes_max;
     let mut value = call.take_body(bytes_max).await?;
     check_value(resource.kind(), &value)?;
@@ -42,7 +47,10 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let secret = Secret::new(std::mem::take(&mut *value));
     let (sealed, fingerprint) = seal_value(&cipher, permit.resource(), &secret)?;
     let actor = Actor::Role(permit.role().clone());
-    let command = Command::SetSecret { resource, value: sealed, fingerprint };
+    let command = match version {
+        Some(version) => Command::ImportSecret { resource, version, value: sealed, fingerprint },
+        None => Command::SetSecret { resource, value: sealed, fingerprint },
+    };
     call.propose(id, actor, command).await??;
     Ok(ApiResponse::empty(StatusCode::CREATED))
 }

@@ -5,7 +5,13 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use http::header::HeaderValue;
 
+/// Set by a load balancer that terminates TLS, which cannot know every spelling of this route's path.
+const NO_METRICS_HEADER: &str = "x-conclave-no-metrics";
+
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    if call.is_proxied || call.headers.contains_key(NO_METRICS_HEADER) {
+        return Err(ApiError::NOT_FOUND);
+    }
     let services = call.services.clone();
     let Some(render) = services.metrics_text.as_ref().filter(|_| services.settings().metrics)
     else {

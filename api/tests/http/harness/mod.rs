@@ -109,7 +109,7 @@ pub(crate) struct TestServer {
 
 /// A client on this machine, without a certificate.
 pub(crate) fn local_peer() -> Peer {
-    Peer { address: ([127, 0, 0, 1], 5000).into(), certificates: Arc::default() }
+    Peer { address: ([127, 0, 0, 1], 5000).into(), is_proxied: false, certificates: Arc::default() }
 }
 
 impl TestServer {
@@ -259,7 +259,8 @@ impl TestServer {
         }
         let request = request.body(body.into()).unwrap();
         let address = format!("{peer}:5000").parse().unwrap();
-        let response = self.service.call(request, Peer { address, certificates }).await;
+        let peer = Peer { address, is_proxied: false, certificates };
+        let response = self.service.call(request, peer).await;
         let (parts, body) = response.into_parts();
         let body = body.collect().await.unwrap().to_bytes().to_vec();
         Reply { status: parts.status, headers: parts.headers, body }

@@ -99,6 +99,19 @@ async fn kubernetes_api_url_with_a_metadata_address_is_never_called() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn api_url_applies_in_a_pod_without_service_account_files() {
+    let (dir, own_cluster) = (tempfile::tempdir().unwrap(), ClosedPort::new());
+    let fixture = K8sFixture::with(|settings, _| {
+        settings.kubernetes.api_url = Some(format!("https://{}", own_cluster.address()));
+        settings.kubernetes.service_account = dir.path().to_owned();
+    })
+    .await;
+    let chain = fixture.obtain_certificate("host/apps/web", "web-1", "authenticator").await.chain;
+    assert_eq!(fixture.authenticate(&chain, "host/apps/web").await.status, StatusCode::OK);
+    assert_eq!(fixture.server.authenticator_status("authn-k8s/dev").await.status, StatusCode::OK);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn service_account_files_override_variables_and_go_only_to_their_own_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
@@ -120,6 +133,9 @@ async fn service_account_files_override_variables_and_go_only_to_their_own_clust
     let chain = fixture.obtain_certificate("host/apps/web", "web-1", "authenticator").await.chain;
     let login = "host/apps/web";
     assert_eq!(fixture.authenticate(&chain, login).await.status, StatusCode::OK);
+    let status = fixture.server.authenticator_status("authn-k8s/dev").await;
+    assert_eq!(status.status, StatusCode::INTERNAL_SERVER_ERROR);
+    assert!(status.text().contains("'kubernetes/api-url' is ignored"), "{}", status.text());
     // The token is renewed while the server runs.
     fixture.cluster.set_token("renewed");
     fixture.server.assert_refused(

@@ -8,8 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 use super::protocol::{
-    AdminStatus, AuditPage, CreatedAccount, HistoryFilter, HistoryPage, Request, Response,
-    StateHash,
+    AdminStatus, AuditPage, HistoryFilter, HistoryPage, Request, Response, StateHash,
 };
 use super::socket_path;
 use crate::membership::seed::Seed;
@@ -115,18 +114,6 @@ pub async fn accounts(data: &Path) -> Result<Vec<String>, Failure> {
     let response = send(data, &Request::Accounts).await?;
     if let Response::Accounts { names } = response {
         return Ok(names);
-    }
-    Err(response.into_failure())
-}
-
-/// Creates an account.
-///
-/// # Errors
-/// As [`send`].
-pub async fn create_account(data: &Path, name: &str) -> Result<CreatedAccount, Failure> {
-    let response = send(data, &Request::CreateAccount { name: name.to_owned() }).await?;
-    if let Response::Account(account) = response {
-        return Ok(account);
     }
     Err(response.into_failure())
 }

@@ -4,6 +4,8 @@
 
 pub mod client;
 pub mod cluster_history;
+pub mod exposure;
+pub mod health;
 pub mod protocol;
 mod results;
 pub(crate) mod socket;

@@ -19,6 +19,7 @@ use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 
 use super::cluster_history::ClusterHistory;
+use super::exposure;
 use crate::audit::keys::{AuditKeys, PreviousAuditKey};
 use crate::config::ReloadResult;
 use crate::membership::seed::{Seed, SeedRole};
@@ -93,6 +94,22 @@ pub enum Request {
     RotateAllKeys {
         /// The IDs of the members that the operator has approved as recipients.
         members: Vec<u64>,
+    },
+    /// The secrets that must still be rotated.
+    Exposed {
+        /// Which ones to count.
+        filter: exposure::Filter,
+        /// The maximum number of IDs for each kind.
+        limit: usize,
+    },
+    /// Stops listing exposed secrets.
+    DismissExposed(exposure::Selection),
+    /// Invalidates exposed secrets.
+    RevokeExposed(exposure::Selection),
+    /// Replaces the credentials of an account's `admin`.
+    ResetAdmin {
+        /// The name of the account.
+        name: String,
     },
     /// The status of the data keys.
     Keys,
@@ -219,6 +236,13 @@ pub enum Response {
     },
     /// To [`Request::Keys`] and the requests that change a key.
     Keys(Box<KeysStatus>),
+    /// To [`Request::Exposed`].
+    Exposed(exposure::Report),
+    /// To [`Request::DismissExposed`] and [`Request::RevokeExposed`].
+    Resolved {
+        /// The number of secrets.
+        count: usize,
+    },
     /// To [`Request::Reload`].
     Reloaded(ReloadResult),
     /// To [`Request::Audit`].
@@ -305,6 +329,8 @@ impl Response {
             | Self::StateHash(_)
             | Self::Leader { .. }
             | Self::Keys(_)
+            | Self::Exposed(_)
+            | Self::Resolved { .. }
             | Self::Reloaded(_)
             | Self::Audit(_)
             | Self::History(_)

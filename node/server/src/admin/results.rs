@@ -4,6 +4,7 @@
 use conclave_api_core::disk_space::DiskSpace;
 use serde::{Deserialize, Serialize};
 
+use super::health::Health;
 use crate::membership::seed::SeedRole;
 
 /// The status of a node.
@@ -66,6 +67,9 @@ pub struct AdminStatus {
     /// Why the cluster refuses client writes; `None` if it accepts them.
     #[serde(default)]
     pub writes_refused: Option<String>,
+    /// The verdict and its reasons; older versions do not send it.
+    #[serde(default)]
+    pub health: Option<Health>,
 }
 
 /// One member of the cluster.
@@ -79,7 +83,7 @@ pub struct MemberStatus {
     pub role: SeedRole,
     /// Whether it is a voter now.
     pub votes: bool,
-    /// Log entries that it is behind the leader; `None` except on the leader.
+    /// Log entries that it is behind the leader; `None` without a leader.
     pub lag: Option<u64>,
     /// Address of its peer endpoint.
     pub peer_address: String,
@@ -88,7 +92,10 @@ pub struct MemberStatus {
     /// Peer protocol version that this node uses with it.
     #[serde(default)]
     pub protocol: Option<u8>,
-    /// What it last reported; `None` except on the leader.
+    /// Whether it responds to the leader or, without one, to this node; `None` if that is unknown.
+    #[serde(default)]
+    pub reachable: Option<bool>,
+    /// What it last reported.
     #[serde(default)]
     pub seen: Option<MemberReport>,
     /// Its disk space, as the leader knows it.

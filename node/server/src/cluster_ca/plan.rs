@@ -262,9 +262,6 @@ pub fn leaf_requirements(
     let role = if name.starts_with(FOLLOWER_PREFIX) { LeafRole::Follower } else { LeafRole::Voter };
     // The leader's configuration has the load balancer of the voters, not those of follower groups.
     let added = if name == CLUSTER_CERT { configured } else { &[] };
-    // The first name becomes the common name, so a new first name in the configuration changes
-    // that.
-    let configured = union(added, &certificate.configured_names);
     let holders: Vec<(&u64, &ClusterMember)> = state
         .cluster_members()
         .iter()
@@ -274,6 +271,13 @@ pub fn leaf_requirements(
         .iter()
         .flat_map(|(_, member)| hosts(&member.api_url, &member.peer_address))
         .collect();
+    // The first name becomes the common name. A leader without `tls.names` adds only its own hosts,
+    // which must not change that.
+    let configured = if added.iter().all(|name| hosts.contains(name)) {
+        union(&certificate.configured_names, added)
+    } else {
+        union(added, &certificate.configured_names)
+    };
     LeafRequirements {
         names: union(&configured, &hosts.into_iter().collect::<Vec<_>>()),
         configured,

@@ -22,7 +22,7 @@ const DAMAGED: &str = "a certificate in tls/ is damaged; copy it from another me
 ///
 /// # Errors
 /// When a certificate or key cannot be read.
-pub(crate) fn peer_material(
+pub fn peer_material(
     cluster_id: &str,
     roots_pem: &str,
     issued: &CertificateWithKey,

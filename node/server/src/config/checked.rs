@@ -380,7 +380,7 @@ fn validate_tls(names: Vec<String>, checker: &mut Checker<'_>) -> TlsConfig {
 }
 
 /// The default names: the hosts that this node advertises.
-fn default_tls(advertise: &str, url: &str) -> TlsConfig {
+pub(super) fn default_tls(advertise: &str, url: &str) -> TlsConfig {
     let host = url.trim_start_matches("https://");
     let host = host.split('/').next().unwrap_or_default();
     let mut names = Vec::new();

@@ -111,12 +111,15 @@ pub(super) fn validate_connect(
         checker.refuse(&invalid("connect.cluster_id", id, fix));
     }
     let policy = parse_name("connect.default_policy", raw.default_policy.as_deref(), &POLICIES);
+    let files = raw.files.filter(|path| !path.as_os_str().is_empty());
+    let files = files.unwrap_or_else(|| FILES.into());
+    let files = checker.resolve_path("connect.files", &files.to_string_lossy());
     ConnectConfig {
         account,
         datacenter,
         cluster_id,
         allows_by_default: checker.check(policy).unwrap_or_default(),
-        files: raw.files.unwrap_or_else(|| FILES.into()),
+        files: checker.check(files).unwrap_or_default(),
         ca_provider,
         ca_config,
     }

@@ -19,6 +19,11 @@ pub fn program_path() -> OsString {
     std::env::var_os("PATH").unwrap_or_default()
 }
 
+/// Whether systemd runs this process as a service.
+pub fn is_systemd_service() -> bool {
+    path_var("NOTIFY_SOCKET").is_some()
+}
+
 /// The directory of credentials that systemd has created for this process.
 pub fn credentials_dir() -> Option<PathBuf> {
     path_var("CREDENTIALS_DIRECTORY")

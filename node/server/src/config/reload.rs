@@ -81,9 +81,9 @@ impl Config {
 }
 
 /// A key with its printable value.
-struct ConfigKey {
-    name: &'static str,
-    value: String,
+pub(super) struct ConfigKey {
+    pub(super) name: &'static str,
+    pub(super) value: String,
     is_reloadable: bool,
 }
 
@@ -92,7 +92,7 @@ pub fn is_reloadable(config: &Config, name: &str) -> Option<bool> {
     keys(config).iter().find(|key| key.name == name).map(|key| key.is_reloadable)
 }
 
-fn keys(config: &Config) -> Vec<ConfigKey> {
+pub(super) fn keys(config: &Config) -> Vec<ConfigKey> {
     let Config {
         file: _,
         node,
@@ -207,7 +207,7 @@ fn text(value: impl std::fmt::Display) -> String {
     format!("{:?}", value.to_string())
 }
 
-fn list<T: std::fmt::Display>(values: &[T]) -> String {
+pub(super) fn list<T: std::fmt::Display>(values: &[T]) -> String {
     let quoted: Vec<String> = values.iter().map(text).collect();
     format!("[{}]", quoted.join(", "))
 }

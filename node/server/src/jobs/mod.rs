@@ -14,6 +14,7 @@ mod autopilot;
 mod certificates;
 mod cipher;
 mod disk_space;
+mod exposure;
 mod ldap_sync;
 mod membership;
 pub mod monitor;
@@ -31,6 +32,7 @@ pub use certificates::{
 };
 pub use cipher::open_cipher;
 pub use disk_space::{cluster_disk_space, watch_disk_space};
+pub use exposure::count_exposed_secrets;
 pub use ldap_sync::ldap_sync;
 pub use membership::membership;
 pub use reseal::reseal;

@@ -24,7 +24,7 @@ use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL, sealed_failure};
 use super::reload::reload;
 use super::seeds::{self, SeedRequest};
 use super::status::status;
-use super::{history, keys, rewrap};
+use super::{exposure, history, keys, rewrap};
 use crate::admin::protocol::{self, Request, Response};
 use crate::admin::socket::{listen, reply};
 use crate::audit::events::{self, ClusterAuditEvent};
@@ -54,7 +54,7 @@ pub async fn serve(node: Arc<RunningNode>, stopped: watch::Receiver<bool>) -> Re
 
 async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failure> {
     match request {
-        Request::Status => Ok(Response::Status(Box::new(status(node)))),
+        Request::Status => Ok(Response::Status(Box::new(status(node).await))),
         Request::ClusterHistory => Ok(Response::ClusterHistory(node.cluster_monitor.history())),
         Request::Seed { name, role, life_s, group, names, cidr } => {
             let mut subject = vec![("name", name.clone()), ("role", role.as_str().to_owned())];
@@ -149,6 +149,10 @@ async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failur
             keys::rotate_token_keys(node, account.as_deref()).await
         }
         Request::RotateAllKeys { members } => keys::rotate_all(node, &members).await,
+        Request::Exposed { filter, limit } => exposure::report(node, &filter, limit).await,
+        Request::DismissExposed(selection) => exposure::dismiss(node, &selection).await,
+        Request::RevokeExposed(selection) => exposure::revoke(node, &selection).await,
+        Request::ResetAdmin { name } => exposure::reset_admin(node, name).await,
         Request::Keys => keys::status(node).await,
         // This node is unsealed already.
         Request::Unseal { passphrase } => {

@@ -21,6 +21,7 @@ pub(super) fn account_of<'a>(
         | Event::CredentialCreated { role, .. }
         | Event::RestrictionChanged { role, .. }
         | Event::ApiKeyRotated { role, .. }
+        | Event::Keys(KeyEvent::PasswordRemoved(role))
         | Event::PasswordChanged { role, .. } => Some(role.account()),
         Event::ResourceAdded { resource, .. }
         | Event::OwnerChanged { resource, .. }

@@ -199,6 +199,9 @@ pub(super) fn describe_event(event: &Event) -> HistoryEvent {
         }
         Event::Keys(KeyEvent::RecoveryStarted(_)) => event_fields!("key-recovery-started"),
         Event::Keys(KeyEvent::RecoveryCompleted) => event_fields!("key-recovery-completed"),
+        Event::Keys(KeyEvent::PasswordRemoved(role)) => {
+            event_fields!("password-removed", role = role.to_string())
+        }
         Event::Keys(KeyEvent::Dismissed(items)) => {
             event_fields!("exposure-dismissed", count = items.len())
         }

@@ -73,7 +73,7 @@ pub(super) async fn rotate_all(node: &RunningNode, approved: &[u64]) -> Result<R
     }
     let (root, next) = keys.rotate_root(&state)?;
     let signing_keys = new_signing_keys(&state, &next, None)?;
-    let exposed = block_in_place(|| exposure::marks(&state));
+    let exposed = block_in_place(|| exposure::marks(&state, &keys, SystemClock.now()))?;
     let event = rotated("rotate-all-keys", "all keys", describe(&next));
     commit(node, Command::Keys(KeyCommand::RotateAll { root, signing_keys, exposed }), event)
         .await?;

@@ -3,6 +3,8 @@
 pub mod certificates;
 pub mod change;
 pub mod dispatch;
+mod exposure;
+mod health;
 pub mod history;
 mod history_account;
 mod history_event;

@@ -14,6 +14,8 @@ const UPKEEP_EVERY: Duration = Duration::from_secs(5);
 
 /// Variables whose last rotation failed; on the leader, else 0.
 pub const ROTATIONS_FAILING: &str = "conclave_rotation_failing";
+/// Secrets from before `keys rotate-all` that have not been rotated.
+pub const EXPOSED_SECRETS: &str = "conclave_exposed_secrets";
 /// Rotations tried, by outcome; on the leader.
 pub const ROTATIONS: &str = "conclave_rotations_total";
 
@@ -80,7 +82,9 @@ fn describe() {
         "Offset of a member's clock from the leader's clock (positive if ahead)"
     );
     describe_counter!(ROTATIONS, Unit::Count, "Rotation attempts, by outcome (leader only)");
+    describe_gauge!(EXPOSED_SECRETS, Unit::Count, "Exposed secrets that have not been rotated");
     // Alerts on a missing metric never fire, so these exist from the start.
+    gauge!(EXPOSED_SECRETS).set(0.0);
     gauge!(ROTATIONS_FAILING).set(0.0);
     for outcome in ["success", "failure"] {
         counter!(ROTATIONS, "outcome" => outcome).increment(0);

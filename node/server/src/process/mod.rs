@@ -1,5 +1,6 @@
 //! The process around a node: stop signals, systemd, logs, metrics, and the threads of Raft.
 
+pub mod host;
 pub mod metrics;
 pub mod raft_runtime;
 pub mod shutdown;

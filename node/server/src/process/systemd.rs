@@ -1,6 +1,19 @@
 //! Tells systemd the state of the server (`Type=notify`). Does nothing outside a unit.
 
+use std::path::Path;
+
 use sd_notify::NotifyState;
+
+const UNIT_CONFIG: &str = "/etc/conclave/conclave.toml";
+const UNIT_FILES: [&str; 2] =
+    ["/usr/lib/systemd/system/conclave.service", "/etc/systemd/system/conclave.service"];
+
+/// The command that starts the node with this configuration file.
+pub fn start_command(config: &Path) -> &'static str {
+    let has_unit = std::path::absolute(config).is_ok_and(|path| path == Path::new(UNIT_CONFIG))
+        && UNIT_FILES.iter().any(|unit| Path::new(unit).exists());
+    if has_unit { "systemctl enable --now conclave" } else { "conclave server" }
+}
 
 /// The ports are open. There may be no leader: after an outage, the start of the first voter must not wait for others.
 pub(crate) fn notify_running() {

@@ -1,11 +1,13 @@
 //! A running node: what its jobs and the handlers of requests work with. [`crate::startup::compose`] builds it.
 
+pub(crate) mod exposure;
 pub mod peer_client;
 pub mod pki;
 pub mod reseal_progress;
 pub mod rotations;
 
 use std::path::PathBuf;
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwapOption;
@@ -84,6 +86,8 @@ pub struct RunningNode {
     pub rotations: Rotations,
     /// Progress of resealing old values while this node leads.
     pub reseal_progress: ResealProgress,
+    /// The number of exposed secrets at the last scan.
+    pub exposed_secrets: AtomicU32,
     /// Health of the other members while this node leads.
     pub member_monitor: MemberMonitor,
     /// The members and their last day, as the leader has told them.

@@ -99,6 +99,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     jobs.spawn(jobs::rotation(node.clone()));
     jobs.spawn(jobs::ldap_sync(node.clone()));
     jobs.spawn(jobs::reseal(node.clone()));
+    jobs.spawn(jobs::count_exposed_secrets(node.clone()));
     jobs.spawn(conclave_pki::job::maintain(node.clone(), service_cas));
     jobs.spawn(jobs::maintain_audit_chain(node.clone()));
     jobs.spawn(jobs::load_certificates(node.clone()));

@@ -51,14 +51,14 @@ pub struct InitResult {
 
 impl InitResult {
     /// As text for people.
-    pub fn to_text(&self) -> Text {
+    pub fn to_text(&self, start_command: &str) -> Text {
         let Self { cluster_id, node_id, name, .. } = self;
         let text = Text::line(format_args!(
             "Created cluster {cluster_id}; this is node {node_id} ({name})."
         ))
         .then(format_args!("Root certificate for clients: {}", self.root_certificate.display()))
         .then("Back up the key file, passphrase or HSM key separately from the data.")
-        .then("Start the node: conclave server");
+        .then(format_args!("Start the node: {start_command}"));
         let Some(account) = &self.account else { return text };
         text.then(format_args!(
             "Account {}: log in as {} with this API key, which is shown only once:",

@@ -15,6 +15,7 @@ use crate::audit::events::ClusterAuditEvent;
 use crate::backup::{self, BackupInfo, OpenBackup};
 use crate::cluster_ca::{CertificateError, CertificateWithKey, issuer, plan};
 use crate::config::Config;
+use crate::data_dir::owner::become_node_user;
 use crate::data_dir::{NodeDir, NodeFile};
 use crate::membership::members::voter_info;
 use crate::membership::seed::SeedRole;
@@ -70,6 +71,7 @@ pub async fn restore(
     let folder = NodeDir::new(data);
     ensure_not_set_up(config)?;
     let backup = backup::open(file, backup_key)?;
+    let secret = become_node_user(config, secret)?;
     folder.begin_setup()?;
     let datadir = Datadir::open(data, FailPoints::new()).context(Exit::Fault, "data directory")?;
     let (master, sealing) = unseal::create_master_key(config, secret).await?;

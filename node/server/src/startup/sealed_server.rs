@@ -19,6 +19,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::admin::health::{Health, Problem};
 use crate::admin::protocol::{AdminStatus, Request, Response};
 use crate::admin::socket::{listen, reply};
 use crate::cluster_ca::self_signed;
@@ -184,6 +185,7 @@ fn status(identity: &NodeFile, api_url: &str, reason: &str) -> AdminStatus {
         level: 0,
         level_max: 0,
         remove_dead_after_s: None,
+        health: Some(Health::of(vec![Problem::sealed(reason)])),
         writes_refused: None,
     }
 }

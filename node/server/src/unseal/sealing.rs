@@ -98,6 +98,8 @@ pub enum MasterKeyError {
         /// The reason for operators.
         reason: String,
     },
+    /// The HSM rejected the PIN. Trying again could lock the token.
+    PinRejected(String),
     /// An operator has to fix something.
     Failed(Failure),
 }
@@ -114,6 +116,7 @@ impl From<HsmError> for MasterKeyError {
             HsmError::Unavailable(why) => {
                 Self::Waiting { public_reason: "its HSM is not responding", reason: why }
             }
+            HsmError::PinRejected(why) => Self::PinRejected(why),
             HsmError::Misconfigured(why) => Self::Failed(Failure::new(Exit::Configuration, why)),
         }
     }
@@ -123,6 +126,7 @@ impl From<MasterKeyError> for Failure {
     fn from(no_key: MasterKeyError) -> Self {
         match no_key {
             MasterKeyError::Waiting { reason: why, .. } => Self::new(Exit::Unavailable, why),
+            MasterKeyError::PinRejected(why) => Self::new(Exit::Configuration, why),
             MasterKeyError::Failed(failure) => failure,
         }
     }

@@ -9,6 +9,7 @@ mod company;
 mod conjur;
 mod connect;
 mod declared;
+mod exposure;
 mod internal_ca;
 mod mesh;
 mod mesh_root;

@@ -341,4 +341,15 @@ pub enum Command {
     ServiceCa(CaCommand),
     /// Rotates the root key or token-signing keys.
     Keys(KeyCommand),
+    /// Adds a version with the number that it has on another server.
+    ImportSecret {
+        /// The variable.
+        resource: ResourceId,
+        /// Must be greater than the current version.
+        version: Version,
+        /// The value, sealed for this resource.
+        value: Sealed,
+        /// Fingerprint of the plain value.
+        fingerprint: Fingerprint,
+    },
 }

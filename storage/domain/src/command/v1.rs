@@ -200,6 +200,12 @@ enum CommandV1 {
     },
     ServiceCa(CaCommand),
     Keys(KeyCommand),
+    ImportSecret {
+        resource: ResourceId,
+        version: u32,
+        value: Bytes,
+        fingerprint: [u8; 16],
+    },
 }
 
 impl From<&Envelope> for EnvelopeV1 {
@@ -376,6 +382,12 @@ impl From<&Command> for CommandV1 {
                 command: Bytes(codec::encode_body(&Self::from(&**command))),
             },
             Command::Keys(command) => Self::Keys(command.clone()),
+            Command::ImportSecret { resource, version, value, fingerprint } => Self::ImportSecret {
+                resource: resource.clone(),
+                version: version.0,
+                value: Bytes(value.0.clone()),
+                fingerprint: fingerprint.0,
+            },
             Command::ServiceCa(command) => Self::ServiceCa(command.clone()),
         }
     }
@@ -516,6 +528,14 @@ impl TryFrom<CommandV1> for Command {
                 command: Box::new(inner_command(&command)?),
             },
             CommandV1::Keys(command) => Self::Keys(command),
+            CommandV1::ImportSecret { resource, version, value, fingerprint } => {
+                Self::ImportSecret {
+                    resource,
+                    version: Version(version),
+                    value: Sealed(value.0),
+                    fingerprint: Fingerprint(fingerprint),
+                }
+            }
             CommandV1::ServiceCa(command) => Self::ServiceCa(command),
         })
     }

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::id::AccountName;
+use crate::event::Event;
+use crate::id::{AccountName, RoleId};
 use crate::keys::{KeyCommand, KeyEvent, RootRotation};
 use crate::outcome::Rejection;
-use crate::records::SigningKey;
+use crate::rbac::admin_role;
+use crate::records::{Digest, NewApiKey, SigningKey};
 use crate::state::State;
 use crate::time::LogIndex;
 
-pub(super) fn decide(state: &State, command: &KeyCommand) -> Result<Vec<KeyEvent>, Rejection> {
+pub(super) fn decide(state: &State, command: &KeyCommand) -> Result<Vec<Event>, Rejection> {
     match command {
         KeyCommand::RotateRoot(root) => Ok(vec![rotate_root(state, root)?]),
         KeyCommand::RotateSigningKeys(keys) => rotate_signing_keys(state, keys),
@@ -18,34 +20,49 @@ pub(super) fn decide(state: &State, command: &KeyCommand) -> Result<Vec<KeyEvent
             ensure_unchanged("accounts", state.accounts().all(|(name, _)| rotated.contains(name)))?;
             let mut events = vec![rotate_root(state, root)?];
             events.extend(rotate_signing_keys(state, signing_keys)?);
-            events.push(KeyEvent::RecoveryStarted(exposed.clone()));
+            events.push(Event::Keys(KeyEvent::RecoveryStarted(exposed.clone())));
             Ok(events)
         }
         KeyCommand::CompleteRecovery { compromise } => {
             ensure_latest(state, *compromise)?;
-            Ok(vec![KeyEvent::RecoveryCompleted])
+            Ok(vec![Event::Keys(KeyEvent::RecoveryCompleted)])
         }
         KeyCommand::Dismiss { compromise, items } => {
             ensure_latest(state, *compromise)?;
-            Ok(vec![KeyEvent::Dismissed(items.clone())])
+            Ok(vec![Event::Keys(KeyEvent::Dismissed(items.clone()))])
+        }
+        KeyCommand::RemovePassword(role) => Ok(vec![remove_password(state, role)?]),
+        KeyCommand::ResetAdmin { account, api_key, api_key_digest, signing_key } => {
+            let role = admin_role(account);
+            let key = NewApiKey { sealed: api_key.clone(), digest: Digest(*api_key_digest) };
+            let mut events = rotate_signing_keys(state, &[(account.clone(), signing_key.clone())])?;
+            events.push(remove_password(state, &role)?);
+            events.push(Event::ApiKeyRotated { role: role.clone(), key });
+            events.push(Event::RestrictionChanged { role, restricted_to: Vec::new() });
+            Ok(events)
         }
     }
 }
 
-fn rotate_root(state: &State, root: &RootRotation) -> Result<KeyEvent, Rejection> {
+fn remove_password(state: &State, role: &RoleId) -> Result<Event, Rejection> {
+    state.credential(role).ok_or_else(|| Rejection::NoCredentials { role: role.clone() })?;
+    Ok(Event::Keys(KeyEvent::PasswordRemoved(role.clone())))
+}
+
+fn rotate_root(state: &State, root: &RootRotation) -> Result<Event, Rejection> {
     let next = state.keyring().and_then(|keyring| keyring.generation.checked_add(1));
     ensure_unchanged("keys", next == Some(root.keyring.generation))?;
     let members: BTreeSet<_> =
         state.cluster_members().values().map(|member| member.node_key).collect();
     let recipients: BTreeSet<_> = root.envelopes.iter().map(|envelope| envelope.node_key).collect();
     ensure_unchanged("members", recipients == members)?;
-    Ok(KeyEvent::RootRotated(root.clone()))
+    Ok(Event::Keys(KeyEvent::RootRotated(root.clone())))
 }
 
 fn rotate_signing_keys(
     state: &State,
     keys: &[(AccountName, SigningKey)],
-) -> Result<Vec<KeyEvent>, Rejection> {
+) -> Result<Vec<Event>, Rejection> {
     let mut new_ids = BTreeSet::new();
     let events = keys.iter().map(|(account, key)| {
         ensure_unchanged("accounts", state.account(account).is_some())?;
@@ -53,7 +70,7 @@ fn rotate_signing_keys(
         if state.account_by_key_id(&key.id).is_some() || !new_ids.insert(&key.id) {
             return Err(Rejection::Exists { what: "signing key".to_owned(), id: key.id.clone() });
         }
-        Ok(KeyEvent::SigningKeyRotated(account.clone(), key.clone()))
+        Ok(Event::Keys(KeyEvent::SigningKeyRotated(account.clone(), key.clone())))
     });
     events.collect()
 }

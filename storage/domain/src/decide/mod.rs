@@ -82,7 +82,10 @@ impl DecisionContext<'_> {
                 Ok(self.policy_loaded(policy, changes, &envelope.client_ip, text, text_sha256))
             }
             Command::SetSecret { resource, value, fingerprint } => {
-                self.set_secret(resource, value, *fingerprint)
+                self.set_secret(resource, None, value, *fingerprint)
+            }
+            Command::ImportSecret { resource, version, value, fingerprint } => {
+                self.set_secret(resource, Some(*version), value, *fingerprint)
             }
             Command::ExpireSecret { resource } => self.expire_secret(resource),
             Command::RotateApiKey { role, key, proof } => self.rotate_api_key(role, key, proof),
@@ -199,7 +202,7 @@ impl DecisionContext<'_> {
     fn change_keys(&self, command: &KeyCommand) -> Decision {
         self.require_node("rotate keys")?;
         let events = keys::decide(self.state, command)?;
-        Ok((events.into_iter().map(Event::Keys).collect(), Outcome::Done))
+        Ok((events, Outcome::Done))
     }
 
     fn reseal(&self, values: &[ResealedValue]) -> Decision {
@@ -411,6 +414,7 @@ impl DecisionContext<'_> {
     fn set_secret(
         &self,
         resource: &ResourceId,
+        requested: Option<Version>,
         value: &Sealed,
         fingerprint: Fingerprint,
     ) -> Decision {
@@ -418,8 +422,15 @@ impl DecisionContext<'_> {
         if !matches!(resource.kind(), ResourceKind::Variable | ResourceKind::PublicKey) {
             return Err(Rejection::Invalid(format!("{resource} cannot hold a secret")));
         }
-        let (version, same) = self.next_version(resource, fingerprint);
-        if same {
+        let (next, same) = self.next_version(resource, fingerprint);
+        let version = requested.unwrap_or(next);
+        if version < next {
+            return Err(Rejection::Invalid(format!(
+                "version {} is not greater than the current version of {resource}",
+                version.0
+            )));
+        }
+        if same && version == next {
             return Ok((Vec::new(), Outcome::SecretSet { version, added: false }));
         }
         let event = Event::SecretVersionAdded {

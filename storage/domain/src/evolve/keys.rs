@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::effect::{Effect, Row, RowKey};
 use crate::keys::{Compromise, KeyEvent, RetiredRootKey, RootKeys};
-use crate::records::Account;
+use crate::records::{Account, Credential};
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
 
@@ -45,6 +45,11 @@ pub(super) fn evolve(
             let revoked =
                 state.join_tokens().map(|(digest, _)| Effect::Delete(RowKey::JoinToken(*digest)));
             revoked.chain([update(state, |keys| keys.compromise = Some(compromise))]).collect()
+        }
+        KeyEvent::PasswordRemoved(role) => {
+            let Some(credential) = state.credential(role) else { return Vec::new() };
+            let credential = Credential { password_hash: None, ..credential.clone() };
+            vec![Effect::put(Row::Credential(role.clone(), credential))]
         }
         KeyEvent::RecoveryCompleted => {
             update_compromise(state, |compromise| compromise.completed_at = Some(at))

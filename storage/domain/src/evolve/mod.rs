@@ -33,8 +33,8 @@ use crate::rbac::{accounts_resource, admin_role, root_policy};
 use crate::records::{
     Account, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint, HostFactoryToken,
     Issuer, Membership, MembershipKey, NewApiKey, POLICY_VERSIONS_KEPT, Permission, PolicyVersion,
-    RequestId, ResealedValue, Resource, Revision, Role, SECRET_VERSIONS_KEPT, Sealed,
-    SealedLocation, SecretVersion, SigningKey, StoredReply, Version,
+    RequestId, ResealedValue, Resource, Revision, Role, Sealed, SealedLocation, SecretVersion,
+    SigningKey, StoredReply, Version,
 };
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
@@ -524,8 +524,8 @@ impl EffectWriter<'_> {
         expires_at: Option<Timestamp>,
     ) {
         if let Some(secret) = self.state.secret(resource) {
-            let surplus = (secret.versions.len() + 1).saturating_sub(SECRET_VERSIONS_KEPT);
-            for old in secret.versions.keys().take(surplus) {
+            // By number rather than by count: after a gap, two versions could share a slot on disk.
+            for old in secret.versions.keys().take_while(|old| Some(**old) <= version.evicted()) {
                 // On disk the new version overwrites this one, as in a ring buffer.
                 let is_displaced = version.evicted() == Some(*old);
                 if !is_displaced {

@@ -2,6 +2,7 @@
 
 use conclave_domain::id::AccountName;
 use conclave_domain::keys::{KeyCommand, KeyEvent, Mark, RootKeyEnvelope, RootRotation};
+use conclave_domain::rbac::admin_role;
 use conclave_domain::records::{Sealed, SigningKey, WrappedKeyring};
 use conclave_domain::time::LogIndex;
 
@@ -19,7 +20,8 @@ fn signing_key() -> (AccountName, SigningKey) {
     (AccountName::new("demo").unwrap(), key)
 }
 
-pub(super) fn commands() -> [KeyCommand; 5] {
+pub(super) fn commands() -> [KeyCommand; 7] {
+    let (account, key) = signing_key();
     [
         KeyCommand::RotateRoot(root()),
         KeyCommand::RotateSigningKeys(vec![signing_key()]),
@@ -30,16 +32,24 @@ pub(super) fn commands() -> [KeyCommand; 5] {
         },
         KeyCommand::CompleteRecovery { compromise: LogIndex(300) },
         KeyCommand::Dismiss { compromise: LogIndex(300), items: [Mark::of(b"b")].into() },
+        KeyCommand::RemovePassword(admin_role(&account)),
+        KeyCommand::ResetAdmin {
+            account,
+            api_key: Sealed(vec![9]),
+            api_key_digest: [10; 32],
+            signing_key: key,
+        },
     ]
 }
 
-pub(super) fn events() -> [KeyEvent; 5] {
+pub(super) fn events() -> [KeyEvent; 6] {
     let (account, key) = signing_key();
     [
         KeyEvent::RootRotated(root()),
-        KeyEvent::SigningKeyRotated(account, key),
+        KeyEvent::SigningKeyRotated(account.clone(), key),
         KeyEvent::RecoveryStarted([Mark::of(b"a")].into()),
         KeyEvent::RecoveryCompleted,
         KeyEvent::Dismissed([Mark::of(b"b")].into()),
+        KeyEvent::PasswordRemoved(admin_role(&account)),
     ]
 }

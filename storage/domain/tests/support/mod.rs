@@ -50,7 +50,7 @@ variants!(COMMANDS, command_name, Command:
     ChangePassword, AddMember, RemoveMember, IssueJoinToken, AdmitMember, RemoveMemberNode,
     DeleteAccount,
     CreateHostFactoryTokens, RevokeHostFactoryToken, EnrolHost, SweepHostFactoryTokens,
-    ToggleAuthenticator, ChangeAccount, RotateSecret, AppendAudit, CheckpointAudit, TrimAudit,
+    ToggleAuthenticator, ChangeAccount, RotateSecret, ImportSecret, AppendAudit, CheckpointAudit, TrimAudit,
     InstallCertificates, MarkCertificate, RetireCertificate,
     Reseal, ChainAudit, RefoundCluster, RaiseLevel, ForgetHistory, AsMember, WithAudit, ServiceCa,
     Keys,
@@ -68,10 +68,10 @@ variants!(EVENTS, event_name, Event:
     Resealed, ClusterRefounded, LevelRaised, ServiceCa, Keys,
 );
 variants!(KEY_COMMANDS, key_command_name, KeyCommand, "Keys":
-    RotateRoot, RotateSigningKeys, RotateAll, CompleteRecovery, Dismiss,
+    RotateRoot, RotateSigningKeys, RotateAll, CompleteRecovery, Dismiss, RemovePassword, ResetAdmin,
 );
 variants!(KEY_EVENTS, key_event_name, KeyEvent, "Keys":
-    RootRotated, SigningKeyRotated, RecoveryStarted, RecoveryCompleted, Dismissed,
+    RootRotated, SigningKeyRotated, RecoveryStarted, RecoveryCompleted, Dismissed, PasswordRemoved,
 );
 variants!(CA_COMMANDS, ca_command_name, CaCommand:
     PublishGeneration, Configure, ReplaceIntermediate, RemoveGeneration, Issue,
@@ -374,6 +374,12 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .into_iter()
         .chain(of_cas)
         .chain(keys::commands().map(Command::Keys))
+        .chain([Command::ImportSecret {
+            resource: id("variable:app/pw"),
+            version: Version(300),
+            value: Sealed(vec![0, 255, 1]),
+            fingerprint: Fingerprint([8; 16]),
+        }])
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {

@@ -397,7 +397,7 @@ impl CaDecision<'_> {
     }
 
     /// Writes all variables of a declaration with the same version number, which none of them has yet.
-    /// Versions have no gaps, so a variable that is behind gets the value more than once.
+    /// No number is skipped, so a variable that is behind gets the value more than once.
     fn write_values(
         &self,
         policy: &ResourceId,
