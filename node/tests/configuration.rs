@@ -3,6 +3,8 @@
 
 #![expect(clippy::expect_used, reason = "helpers of tests fail loudly")]
 
+#[path = "configuration/backup.rs"]
+mod backup;
 #[path = "configuration/limits.rs"]
 mod limits;
 #[path = "configuration/reference.rs"]

@@ -48,6 +48,20 @@ groups:
     annotations:
       summary: "Failing password rotations: {{ $value }}"
       runbook: monitoring.md#failing-rotation
+  - alert: ConclaveBackupFailing
+    expr: conclave_backup_failing > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "Scheduled backups are failing on {{ $labels.instance }}"
+      runbook: monitoring.md#failing-backup
+  - alert: ConclaveBackupOverdue
+    expr: conclave_backup_age_seconds > 2 * conclave_backup_interval_seconds
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.instance }} has found no new backup for more than two backup intervals"
+      runbook: monitoring.md#overdue-backup
   - alert: ConclaveDiskFilling
     # The last condition waits for an hour of samples, so that a node's first writes are not taken for a trend.
     expr: >-

@@ -7,12 +7,12 @@
 //! ```
 
 use std::fs::File;
-use std::io::{self, BufReader, Write};
-use std::path::Path;
+use std::io::{self, BufReader, Read, Write};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use conclave_domain::digest::{hex, unhex};
-use conclave_domain::time::Clock;
+use conclave_domain::time::{Clock, Timestamp};
 use conclave_storage::StorageError;
 use conclave_storage::backup::{
     BackupError, BackupHeader, BackupOrigin, BackupReader, BackupWriter,
@@ -47,7 +47,7 @@ const BLOCK_DEADLINE: Duration = Duration::from_mins(1);
 /// # Errors
 /// When the client has disconnected.
 pub async fn send(node: &RunningNode, write: &mut OwnedWriteHalf) -> io::Result<()> {
-    let (description, mut writer) = match begin(node).await {
+    let (_, description, mut writer) = match begin(node, None).await {
         Ok(begun) => begun,
         Err(failure) => return write_line(write, &Response::refused(&failure)).await,
     };
@@ -78,10 +78,16 @@ pub async fn send(node: &RunningNode, write: &mut OwnedWriteHalf) -> io::Result<
     write_line(write, &ended).await
 }
 
-async fn begin(node: &RunningNode) -> Result<(BackupInfo, BackupWriter), Failure> {
+/// Takes a snapshot. A backup for the store is encrypted with `store_key`, any other with the master key.
+pub(crate) async fn begin(node: &RunningNode, store_key: Option<&MasterKey>) -> Result<(Timestamp, BackupInfo, BackupWriter), Failure> {
     // So that it has everything that was committed before the request. A node without contact to
     // the others still returns what it has, and says so.
     let level = node.core.raft.read_barrier().await.is_ok();
+    if !level && store_key.is_some() {
+        let text = "this node cannot reach a leader, so its data may be outdated; to back it up \
+                    anyway, run `conclave backup create --out FILE`";
+        return Err(Failure::new(Exit::Unavailable, text));
+    }
     let root_key = node.core.keys.current()?.root;
     node.core.raft.create_snapshot(SNAPSHOT_DEADLINE).await.context(Exit::Failed, "snapshot")?;
     let snapshot = node.core.state.current_snapshot();
@@ -101,7 +107,7 @@ async fn begin(node: &RunningNode) -> Result<(BackupInfo, BackupWriter), Failure
     let files = snapshot.manifest().files.len();
     // Read together, since the master key may be changing.
     let (master_key, sealing, writer) = node.with_master_key(|master| {
-        let sealing = node.dir.seal_config()?;
+        let (master, sealing) = match store_key { Some(key) => (key, SealConfig::by_key()), None => (master, node.dir.seal_config()?), };
         let text = serde_json::to_string(&sealing).context(Exit::Failed, "unseal.json")?;
         let origin = BackupOrigin {
             cluster,
@@ -130,7 +136,8 @@ async fn begin(node: &RunningNode) -> Result<(BackupInfo, BackupWriter), Failure
         is_current: Some(level),
     };
     // A backup contains every secret, so nothing is sent before the audit record is written.
-    let message = format!("the operator created a backup of the cluster as of index {index}");
+    let action = if store_key.is_some() { "the node started to store" } else { "the operator created" };
+let message = format!("{action} a backup of the cluster as of index {index}");
     let event = ClusterAuditEvent {
         operation: "backup",
         subject: vec![("index", index.to_string())],
@@ -141,7 +148,7 @@ async fn begin(node: &RunningNode) -> Result<(BackupInfo, BackupWriter), Failure
     let appended = node.spool.append(&[event.into_record(made_at)]).await;
     appended.context(Exit::Unavailable, "audit record")?;
     tracing::info!(index, bytes = description.bytes, "backup.begun");
-    Ok((description, writer))
+    Ok((made_at, description, writer))
 }
 
 async fn write_line(write: &mut OwnedWriteHalf, response: &Response) -> io::Result<()> {
@@ -213,6 +220,14 @@ pub async fn receive(
     Ok(*description)
 }
 
+/// Asks the node for a backup in its store, and waits as long as the upload takes.
+///
+/// # Errors
+/// When no node responds.
+pub async fn request_stored(data: &Path) -> Result<Response, Failure> {
+    read_response(&mut client::connect(data, &Request::StoreBackup).await?).await
+}
+
 type Stream = tokio::io::BufReader<tokio::net::UnixStream>;
 
 async fn read_response(stream: &mut Stream) -> Result<Response, Failure> {
@@ -239,10 +254,12 @@ fn timed_out(limit: Duration) -> Failure {
 
 /// An open backup.
 pub struct OpenBackup {
+/// Its file, or its name in a store.
+pub path: PathBuf,
     /// What it contains.
     pub info: BackupInfo,
     /// Reads its state.
-    pub reader: BackupReader<BufReader<File>>,
+    pub reader: BackupReader<BufReader<Box<dyn Read + Send>>>,
 }
 
 /// How the node that created a backup got its master key.
@@ -266,7 +283,7 @@ fn seal_config_in(header: &BackupHeader) -> Result<SealConfig, String> {
     SealConfig::parse(text).map_err(|error| error.to_string())
 }
 
-fn describe(header: &BackupHeader, reader: &BackupReader<BufReader<File>>) -> BackupInfo {
+fn describe(header: &BackupHeader, reader: &BackupReader<BufReader<Box<dyn Read + Send>>>) -> BackupInfo {
     let contents = reader.contents();
     BackupInfo {
         cluster_id: hex(&header.cluster),
@@ -292,26 +309,25 @@ fn describe(header: &BackupHeader, reader: &BackupReader<BufReader<File>>) -> Ba
 /// key does not match, or the file cannot be read.
 pub fn open(path: &Path, master: &MasterKey) -> Result<OpenBackup, Failure> {
     let file = File::open(path).context(Exit::Configuration, path.display())?;
-    let reader = BackupReader::open(BufReader::with_capacity(1 << 20, file), master);
-    let reader = reader.map_err(|error| backup_failure(path, &error))?;
-    let header = reader.header().clone();
-    let description = describe(&header, &reader);
-    Ok(OpenBackup { info: description, reader })
+    OpenBackup::new(path.to_owned(), Box::new(file), master)
 }
 
-/// Reads a whole backup and checks every chunk and file in it. `on_progress` gets the bytes read.
-///
-/// # Errors
-/// As [`open`].
-pub fn verify(
-    path: &Path,
-    master: &MasterKey,
-    mut on_progress: impl FnMut(&BackupInfo, usize),
-) -> Result<BackupInfo, Failure> {
-    let OpenBackup { info: mut description, mut reader } = open(path, master)?;
-    let bytes = reader.verify(|bytes| on_progress(&description, bytes));
-    description.bytes = bytes.map_err(|error| backup_failure(path, &error))?;
-    Ok(description)
+impl OpenBackup {
+    /// As [`open`], for a stream.
+    pub(crate) fn new(path: PathBuf, input: Box<dyn Read + Send>, key: &MasterKey) -> Result<Self, Failure> {
+        let reader = BackupReader::open(BufReader::with_capacity(1 << 20, input), key);
+        let reader = reader.map_err(|error| backup_failure(&path, &error))?;
+        Ok(Self { path, info: describe(reader.header(), &reader), reader })
+    }
+
+    /// Reads the whole backup and checks every chunk and file in it. `on_progress` gets the bytes read.
+    ///
+    /// # Errors
+    /// As [`open`].
+    pub fn verify(mut self, mut on_progress: impl FnMut(&BackupInfo, usize)) -> Result<BackupInfo, Failure> {
+        let bytes = self.reader.verify(|bytes| on_progress(&self.info, bytes));
+        Ok(BackupInfo { bytes: bytes.map_err(|error| backup_failure(&self.path, &error))?, ..self.info })
+    }
 }
 
 /// The failure for a backup that cannot be used, with its exit code.

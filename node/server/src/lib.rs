@@ -8,6 +8,7 @@
 //! operations     what the admin socket does: status, seeds, certificates, keys, reload
 //! setup          create, restore and recover a cluster
 //! startup        wait for the master key, and build the node
+//! backup_store   scheduled backups in a directory or an S3 bucket
 //! backup, jobs   backups; background tasks
 //! running_node   the node that jobs and operations work with
 //! cluster        calls between nodes, joining, proposals, the members' health
@@ -26,6 +27,7 @@
 pub mod admin;
 pub mod audit;
 pub mod backup;
+pub mod backup_store;
 pub mod cluster;
 pub mod cluster_ca;
 pub mod config;

@@ -2,7 +2,7 @@
 //! a file, and create a new cluster from it.
 
 use std::io::IsTerminal;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use conclave_client::input;
@@ -11,6 +11,7 @@ use conclave_client::progress::Progress;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_server::backup::{self, BackupInfo};
+use conclave_server::backup_store::{load_key, verify_deeply};
 use conclave_server::config::Config;
 use conclave_server::process::systemd::start_command;
 use conclave_server::setup::restore;
@@ -18,6 +19,7 @@ use conclave_server::unseal::{BackupKeySource, SealConfig, backup_master_key};
 use conclave_storage::seal::{MasterKey, Secret};
 use serde_json::json;
 
+use super::backup_store::{self, KeyArgs, ListArgs, SelectionArgs};
 use super::config_arg::ConfigArg;
 use super::stdout::{is_stdout, label};
 use super::unseal::PassphraseArg;
@@ -28,8 +30,9 @@ pub enum BackupCommand {
     /// Back up the cluster to an encrypted file without interrupting service.
     #[command(after_help = "\
 Run this command on any voter or follower. The backup is a consistent snapshot of all accounts, policies,
-secrets, keys, certificates and audit records. It can be decrypted only with the master key of the node
-that created it. Keep a copy of that key, and store it separately from the backups.
+secrets, keys, certificates and audit records. With --store, it is encrypted with the backup key. With
+--out, it is encrypted with the master key of the node that created it.
+Keep a copy of that key, and store it separately from the backups.
 
 Examples:
   conclave backup create --config n1.toml --out conclave-$(date +%F).backup
@@ -46,6 +49,10 @@ Examples:
   conclave backup verify --config n1.toml conclave-2026-11-22.backup
   conclave backup verify --master-key-file n1-master.key conclave-2026-11-22.backup")]
     Verify(VerifyArgs),
+/// Generate the key that encrypts scheduled backups.
+Key(KeyArgs),
+/// List the verified backups in the backup store. No running node is required.
+List(ListArgs),
 }
 
 /// Arguments of `backup create`.
@@ -54,8 +61,11 @@ pub struct CreateArgs {
     #[command(flatten)]
     config: ConfigArg,
     /// Backup file to create, or - for standard output. The file must not already exist.
-    #[arg(long, value_name = "FILE")]
-    out: PathBuf,
+    #[arg(long, value_name = "FILE", required_unless_present = "store")]
+out: Option<PathBuf>,
+/// Create and verify a backup in the configured backup store, and apply its retention settings.
+#[arg(long, conflicts_with = "out")]
+store: bool,
 }
 
 /// Arguments of `backup verify`.
@@ -63,10 +73,13 @@ pub struct CreateArgs {
 pub struct VerifyArgs {
     #[command(flatten)]
     config: ConfigArg,
-    /// File that contains the master key or passphrase of the node that created the backup. Defaults to the
-    /// key source in the configuration file.
-    #[arg(long, value_name = "FILE", conflicts_with = "config")]
+    /// File that contains the backup key, or the master key or passphrase of the node that created the backup.
+    /// Defaults to the key source in the configuration file.
+    #[arg(long, value_name = "FILE", visible_alias = "backup-key-file", conflicts_with = "config")]
     master_key_file: Option<PathBuf>,
+/// Also unpack the backup into the temporary directory (TMPDIR), and decrypt every value.
+#[arg(long)]
+deep: bool,
     /// The backup file.
     file: PathBuf,
 }
@@ -76,8 +89,8 @@ pub struct VerifyArgs {
 pub struct RestoreArgs {
     #[command(flatten)]
     config: ConfigArg,
-    /// File that contains the master key, passphrase or HSM PIN of the node that created the backup, if it
-    /// differs from that of the new node.
+    /// File that contains the backup key, or the master key, passphrase or HSM PIN of the node that created the
+    /// backup. Defaults to the key source in the configuration file.
     #[arg(long, value_name = "FILE")]
     backup_key_file: Option<PathBuf>,
     /// Configuration file of the node that created the backup. Its `[unseal]` section is used for decryption.
@@ -85,8 +98,11 @@ pub struct RestoreArgs {
     backup_config: Option<PathBuf>,
     #[command(flatten)]
     passphrase: PassphraseArg,
+#[command(flatten)]
+selection: SelectionArgs,
     /// The backup file.
-    file: PathBuf,
+#[arg(required_unless_present = "from")]
+    file: Option<PathBuf>,
 }
 
 /// Runs `conclave restore`.
@@ -96,10 +112,15 @@ pub struct RestoreArgs {
 pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Failure> {
     let config = args.config.load()?;
     restore::ensure_not_set_up(&config)?;
-    let (master, secret) = master_key_and_secret(&args, &config)?;
+    let (backup, secret) = if let Some(file) = &args.file {
+let (master, secret) = master_key_and_secret(&args, file, &config)?;
+(backup::open(file, &master)?, secret)
+} else {
+(args.selection.open(&config, args.backup_key_file.as_deref())?, args.passphrase.new_secret(&config)?)
+};
     let mut bytes = Progress::in_mebibytes("MiB restored");
     let read = |found: &BackupInfo, more: usize| bytes.advance_bytes(found.state_bytes, more);
-    let restored = restore::restore(&config, &args.file, &master, secret, read);
+    let restored = restore::restore(&config, backup, secret, read);
     let restored = restored.await?;
     bytes.finish();
     output.show(&restored, || {
@@ -118,12 +139,13 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
 
 /// The master key that decrypts the backup, and the unseal secret of the new node if it is known already.
 fn master_key_and_secret(
-    args: &RestoreArgs,
+    args: &RestoreArgs, file: &Path,
     config: &Config,
 ) -> Result<(MasterKey, Option<Secret>), Failure> {
     let backup_config = args.backup_config.as_deref().map(Config::load).transpose()?;
-    let sealing = backup::read_seal_config(&args.file)?;
+    let sealing = backup::read_seal_config(file)?;
     if args.backup_key_file.is_none() && backup_config.is_none() {
+if let Some(key) = matching_store_key(config, file) { return Ok((key, args.passphrase.new_secret(config)?)); }
         // The new node has the same unseal method as the old one, so ask for the secret only once.
         let known = args.passphrase.existing_passphrase(config)?;
         let typed = move || {
@@ -159,9 +181,10 @@ fn prompt_passphrase() -> Result<Secret, Failure> {
 
 async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> {
     let data = args.config.load()?.node.data;
+let Some(out) = &args.out  else { return backup_store::create(&data, output).await };
     let mut bytes = Progress::in_mebibytes("MiB written");
     let advance = |begun: &BackupInfo, more| bytes.advance_bytes(begun.bytes, more);
-    let created = if is_stdout(&args.out) {
+    let created = if is_stdout(out) {
         if std::io::stdout().is_terminal() {
             let message =
                 "cannot write a backup to a terminal; redirect the output or use --out FILE";
@@ -170,7 +193,7 @@ async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> 
         refuse_journal("the backup")?;
         backup::receive(&data, print_bytes, advance).await?
     } else {
-        backup::create(&data, &args.out, advance).await?
+        backup::create(&data, out, advance).await?
     };
     bytes.finish();
     if created.is_current == Some(false) {
@@ -178,16 +201,41 @@ async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> 
             "conclave: this node could not reach a leader, so the backup may lack the latest changes",
         );
     }
-    if is_stdout(&args.out) {
+    if is_stdout(out) {
         print_note(info_text(&created));
         return Ok(());
     }
     output.show(&json!({ "file": args.out, "backup": created }), || {
-        let shown = args.out.display();
+        let shown = out.display();
         Text::line(format_args!("Wrote {shown}:"))
             .then(info_text(&created))
             .then(format_args!("Verify the backup: conclave backup verify {shown}"))
     })
+}
+
+/// The configured backup key, if the file is a scheduled backup that it opens.
+fn matching_store_key(config: &Config, file: &Path) -> Option<MasterKey> {
+    let key = load_key(&config.backup.as_ref()?.key_file).ok()?;
+    backup::open(file, &key).is_ok().then_some(key)
+}
+
+fn verify(args: &VerifyArgs) -> Result<BackupInfo, Failure> {
+    let unlock = |source: BackupKeySource<'_>| {
+        unlock_backup(&backup::read_seal_config(&args.file)?, source, prompt_passphrase).map(|(key, _)| key)
+    };
+    let key = if let Some(path) = &args.master_key_file {
+        unlock(BackupKeySource::File(path, None))?
+    } else {
+        let config = args.config.load()?;
+        matching_store_key(&config, &args.file).map_or_else(|| unlock(BackupKeySource::Unseal(&config.unseal)), Ok)?
+    };
+    let mut bytes = Progress::in_mebibytes("MiB read");
+    let verified = backup::open(&args.file, &key)?.verify(|found, more| bytes.advance_bytes(found.state_bytes, more));
+    bytes.finish();
+    if args.deep && verified.is_ok() {
+        verify_deeply(backup::open(&args.file, &key)?, &std::env::temp_dir())?;
+    }
+    verified
 }
 
 fn info_text(info: &BackupInfo) -> Text {
@@ -210,25 +258,10 @@ fn info_text(info: &BackupInfo) -> Text {
 pub async fn backup(command: BackupCommand, output: OutputFormat) -> Result<(), Failure> {
     match command {
         BackupCommand::Create(args) => create(&args, output).await,
+BackupCommand::Key(args) => backup_store::create_key(&args, output),
+BackupCommand::List(args) => backup_store::list(&args, output),
         BackupCommand::Verify(args) => {
-            let config;
-            let key = if let Some(path) = &args.master_key_file {
-                BackupKeySource::File(path, None)
-            } else {
-                config = args.config.load()?;
-                BackupKeySource::Unseal(&config.unseal)
-            };
-            let mut bytes = Progress::in_mebibytes("MiB read");
-            let verified = match backup::read_seal_config(&args.file) {
-                Ok(sealing) => {
-                    let (master, _) = unlock_backup(&sealing, key, prompt_passphrase)?;
-                    backup::verify(&args.file, &master, |found, more| {
-                        bytes.advance_bytes(found.state_bytes, more);
-                    })
-                }
-                Err(no_backup) => Err(no_backup),
-            };
-            bytes.finish();
+            let verified = verify(&args);
             match verified {
                 Ok(found) => output.show(&json!({ "intact": true, "backup": found }), || {
                     Text::line(format_args!("Intact: {}", args.file.display()))

@@ -91,6 +91,7 @@ fn status_text(status: &AdminStatus) -> Text {
     .then(writes_text(status))
     .then(feature_level_text(status))
     .then(rotations_text(status))
+    .then(backups_text(status))
     .then("")
     .then(members_text(status))
 }
@@ -158,6 +159,16 @@ fn rotations_text(status: &AdminStatus) -> Text {
     Text::line(summary).then(Text::lines(failing.iter().map(|one| {
         let error = one.error.as_deref().unwrap_or_default();
         format!("  {} failed {} times: {error}", one.resource, one.failures)
+    })))
+}
+
+/// The newest backup that any member has found, if backups are scheduled, and where they fail.
+fn backups_text(status: &AdminStatus) -> Text {
+    let backups = || status.members.iter().filter_map(|one| Some((one, one.backup.as_ref()?)));
+    let newest = backups().map(|(_, backup)| backup.newest_at.as_deref()).max();
+    let summary = newest.map(|time| format!("backup     {}", time.unwrap_or("none")));
+    Text::lines(summary).then(Text::lines(backups().filter_map(|(member, backup)| {
+        Some(format!("  failing on {}: {}", member.name, backup.error.as_ref()?))
     })))
 }
 

@@ -3,6 +3,7 @@
 pub mod audit;
 mod audit_search;
 pub mod backup;
+pub mod backup_store;
 pub mod cert;
 pub mod cluster;
 pub mod cluster_cert;

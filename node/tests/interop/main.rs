@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail loudly")]
 
 mod backup_keys;
+mod backup_s3;
 mod clients;
 mod cluster_certificates;
 mod connect;

@@ -104,6 +104,36 @@ tests:
   - {alertname: ConclaveExposedSecrets, eval_time: 61m}
 - interval: 1m
   input_series:
+  - {series: 'conclave_backup_failing{instance="n1"}', values: 1x15 0}
+  - {series: 'conclave_backup_age_seconds{instance="n1"}', values: 0+60x15 0}
+  - {series: 'conclave_backup_interval_seconds{instance="n1"}', values: 270x16}
+  - {series: 'conclave_backup_failing{instance="n2"}', values: 0x16}
+  - {series: 'conclave_backup_age_seconds{instance="n2"}', values: 400x16}
+  - {series: 'conclave_backup_interval_seconds{instance="n2"}', values: 270x16}
+  - {series: 'conclave_backup_failing{instance="n3"}', values: NaN+0x16}
+  - {series: 'conclave_backup_age_seconds{instance="n3"}', values: NaN+0x16}
+  - {series: 'conclave_backup_interval_seconds{instance="n3"}', values: NaN+0x16}
+  alert_rule_test:
+  - {alertname: ConclaveBackupFailing, eval_time: 14m}
+  - alertname: ConclaveBackupFailing
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: {severity: warning, instance: n1}
+      exp_annotations:
+        summary: "Scheduled backups are failing on n1"
+        runbook: monitoring.md#failing-backup
+  - {alertname: ConclaveBackupFailing, eval_time: 16m}
+  - {alertname: ConclaveBackupOverdue, eval_time: 14m}
+  - alertname: ConclaveBackupOverdue
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: {severity: warning, instance: n1}
+      exp_annotations:
+        summary: "n1 has found no new backup for more than two backup intervals"
+        runbook: monitoring.md#overdue-backup
+  - {alertname: ConclaveBackupOverdue, eval_time: 16m}
+- interval: 1m
+  input_series:
   - {series: 'conclave_disk_free_bytes{instance="n1"}', values: 9000-1x90}
   - {series: 'conclave_disk_reserve_bytes{instance="n1"}', values: 1000x90}
   - {series: 'conclave_disk_free_bytes{instance="n2"}', values: 90000-1x90}

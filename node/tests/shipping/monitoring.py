@@ -74,8 +74,11 @@ def main() -> None:
     inside_dev_cluster(voters=1, followers=1)
     cluster = Path(os.environ["CONCLAVE_DEV_DIR"])
     nodes = json.loads((cluster / "nodes.json").read_text())
+    (cluster / "n1/backups").mkdir()
+    run(CONCLAVE, "backup", "key", "--out", cluster / "n1/backup.key")
     with (cluster / "n1/conclave.toml").open("a") as file:
         file.write('\n[[audit.output]]\nto = "file"\npath = "audit.log"\n')
+        file.write('[backup]\nto = "backups"\nkey_file = "backup.key"\n')
     run(CONCLAVE, "config", "reload", "--config", cluster / "n1/conclave.toml")
 
     config = yaml.safe_load(code_blocks("monitoring.md")[0])

@@ -202,14 +202,23 @@ def remove_a_voter(site: Site) -> None:
         site.update_balancer()
 
 
+def configure_backups(machine: Container) -> None:
+    paste(machine, example("backup.md", "-o conclave backup.key"))
+    machine.shell("cat >> /etc/conclave/conclave.toml", example("backup.md", "[backup]"))
+
+
 def restore_onto_new_machines(site: Site) -> None:
     Client("ca.pem", site.api_key).expect(201, "POST", SECRET, b"backed up")
-    paste(site.voters[0], "conclave backup create --out conclave.backup; cp /etc/conclave/master.key n1-master.key")
+    site.follow("backup.md", "backup key")
+    configure_backups(site.voters[0])
+    site.follow("backup.md", "create --store")
+    paste(site.voters[0], "mkdir store; cp /var/backups/conclave/*.json /var/backups/conclave/*.backup store")
     site.voters.clear()
     first = site.install("n5")
-    paste(first, """install -m 0600 -o conclave n1-master.key /etc/conclave/master.key
-        conclave restore conclave.backup
-        systemctl enable --now conclave""")
+    configure_backups(first)
+    paste(first, "install -m 0600 -o conclave store/* /var/backups/conclave")
+    for step in ("restore --from", "systemctl enable"):
+        site.follow("backup.md", step)
     paste(first, example("operations.md", "seed --name n2").replace("n2", "n6"))
     paste(site.install("n6"), JOIN)
     site.update_balancer()

@@ -8,6 +8,13 @@ use crate::codec::Bytes;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Sealed(pub Vec<u8>);
 
+impl Sealed {
+    /// The generation of the data key in a version 1 header.
+    pub fn generation(&self) -> Option<u32> {
+        self.0.strip_prefix(&[1])?.first_chunk().copied().map(u32::from_be_bytes)
+    }
+}
+
 impl std::fmt::Debug for Sealed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Sealed({} bytes)", self.0.len())

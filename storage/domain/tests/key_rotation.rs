@@ -115,6 +115,11 @@ fn commands_prepared_before_a_rotation_are_rejected() {
     assert!(log.accepts(rotate_all(3, &[1, 2], &["a", "b"])));
     assert!(!log.accepts(Command::Keys(KeyCommand::CompleteRecovery { compromise })));
     assert!(!log.accepts(Command::InstallKeyring { keyring: keyring(3) }));
+    for (generation, is_accepted) in [(2, false), (3, true)] {
+        let (account, mut key) = signing_key("a", "late");
+        key.private = Sealed(vec![1, 0, 0, 0, generation]);
+        assert_eq!(log.accepts(Command::Keys(KeyCommand::RotateSigningKeys(vec![(account, key)]))), is_accepted);
+    }
 
     let texts = AuditTexts::uncompressed(&["{}"]);
     assert!(log.accepts(Command::ChainAudit { node: 1, first: 1, lost: 0, texts }));

@@ -143,9 +143,7 @@ impl Cipher {
 
     /// The generation of the data key of an encrypted value; `None` if its header is invalid.
     pub fn generation_of(sealed: &Sealed) -> Option<u32> {
-        let mut reader = Reader::new(&sealed.0, "a sealed value");
-        reader.version(VERSION).ok()?;
-        reader.u32().ok()
+sealed.generation()
     }
 
     /// A keyed digest of a value, bound to its resource. It shows only whether the value has changed.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroize;
 
 pub use super::results::{
-    AdminStatus, BackupInfo, CertificateInfo, ClockOffset, ClusterCertificates, Consumer,
+    AdminStatus, BackupInfo, BackupStatus, CertificateInfo, ClockOffset, ClusterCertificates, Consumer,
     CreatedAccount, HistoryEvent, HistoryItem, HistoryPage, KeysStatus, MemberReport, MemberStatus,
     RecoveryStatus, ResealStatus, RotationStatus, StateHash,
 };
@@ -179,6 +179,8 @@ pub enum Request {
     },
     /// Creates a backup; its data follows the response line.
     Backup,
+    /// Creates a backup in the configured store.
+    StoreBackup,
 }
 
 /// A secret in a request. It is zeroed on drop, and not shown by `Debug`.
@@ -284,6 +286,15 @@ pub enum Response {
     },
     /// To [`Request::Backup`].
     Backup(Box<BackupInfo>),
+    /// To [`Request::StoreBackup`].
+    StoredBackup {
+        /// Its name in the store.
+        name: String,
+        /// What it contains.
+        backup: Box<BackupInfo>,
+        /// A problem that did not prevent the backup.
+        warning: Option<String>,
+    },
     /// To [`Request::TrustBundle`].
     TrustBundle {
         /// PEM.
@@ -340,6 +351,7 @@ impl Response {
             | Self::Imported { .. }
             | Self::Requested { .. }
             | Self::Backup(_)
+| Self::StoredBackup { .. }
             | Self::TrustBundle { .. }
             | Self::Done => Failure::new(Exit::Failed, "unexpected response from the node"),
         }

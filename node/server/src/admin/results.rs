@@ -101,6 +101,23 @@ pub struct MemberStatus {
     /// Its disk space, as the leader knows it.
     #[serde(default)]
     pub disk: Option<DiskSpace>,
+    /// Its scheduled backups, if it has a `[backup]` section.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupStatus>,
+}
+
+/// The state of one member's scheduled backups. It travels as JSON, so only add fields.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupStatus {
+    /// When the newest verified backup in its store was created, in RFC 3339 format.
+    pub newest_at: Option<String>,
+    /// Whether two intervals have passed without a backup.
+    pub is_overdue: bool,
+    /// Why the last attempt failed.
+    pub error: Option<String>,
+    /// A problem that does not prevent backups, such as a refused deletion.
+    pub warning: Option<String>,
 }
 
 /// What a member has reported about itself.

@@ -94,7 +94,7 @@ mod tests {
                 version: "1".to_owned(),
                 level: 1,
                 unhealthy_reason: obstacle,
-                disk: None,
+                ..PeerStatus::default()
             })
         };
         let start = Instant::now().checked_sub(STABILIZATION_TIME * 4).unwrap();

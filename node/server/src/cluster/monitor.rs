@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin::cluster_history::{ClusterHistory, Election, Sample};
 use crate::admin::health::Problem;
+use crate::admin::protocol::BackupStatus;
 
 /// A member that was not heard for this long is silent.
 const SILENT_AFTER_MS: u128 = 3000;
@@ -40,6 +41,9 @@ pub struct Observation {
     pub level: u32,
     /// Milliseconds since its last status or, before the first, since the leader began to ask.
     pub report_age_ms: Option<u64>,
+    /// Its scheduled backups, if it has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupStatus>,
     /// On the leader's own entry: the problems that no other member can know.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,

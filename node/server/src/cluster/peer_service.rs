@@ -5,6 +5,7 @@
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use conclave_api::App;
 use conclave_api_core::audit::Spool;
 use conclave_api_core::disk_space::DiskSpace;
@@ -25,6 +26,7 @@ use tokio::time::Instant;
 use super::join::JoinService;
 use super::monitor::Observations;
 use super::propose::propose_audit;
+use crate::admin::protocol::BackupStatus;
 use crate::audit::refusals::{Refusal, RefusalRecorder};
 use crate::cluster_ca::inventory::{
     CertificateReport, CertificateReports, REPORT_TTL, ReportSnapshot,
@@ -61,7 +63,7 @@ type Observe = Box<dyn Fn() -> Option<Observations> + Send + Sync>;
 const DISK_SPACE_TTL: Duration = Duration::from_secs(10);
 
 /// The status that a member reports to the leader.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerStatus {
     /// Version of its program.
     pub version: String,
@@ -73,6 +75,9 @@ pub struct PeerStatus {
     /// Its disk space; older versions do not send it.
     #[serde(default)]
     pub disk: Option<DiskSpace>,
+    /// Its scheduled backups, if it has any.
+    #[serde(default)]
+    pub backup: Option<BackupStatus>,
 }
 
 /// Handles calls of other nodes.
@@ -87,6 +92,7 @@ pub struct PeerService {
     certificate_reports: Arc<CertificateReports>,
     /// The disk space of all members as the leader last sent it, and when.
     disk_space: Mutex<Option<(ClusterDiskSpace, Instant)>>,
+    pub(crate) backup_status: Arc<ArcSwapOption<BackupStatus>>,
 }
 
 impl PeerService {
@@ -111,6 +117,7 @@ impl PeerService {
             observe: OnceLock::new(),
             certificate_reports: reports,
             disk_space: disks,
+            backup_status: Arc::default(),
         })
     }
 
@@ -224,6 +231,7 @@ impl PeerService {
             level,
             unhealthy_reason: app.unhealthy_reason().map(str::to_owned),
             disk: Some(app.storage_status().disk).filter(|disk| *disk != DiskSpace::default()),
+            backup: self.backup_status.load().as_deref().cloned(),
         })
     }
 

@@ -15,6 +15,7 @@ use conclave_raft::ConfigError as RaftError;
 
 use super::api::{ApiConfig, validate_api};
 use super::audit::{AuditConfig, validate_audit};
+use super::backup::{BackupConfig, validate_backup};
 use super::certificates::{CertificatesConfig, validate_certificates};
 use super::checker::Checker;
 use super::connect::{ConnectConfig, validate_connect};
@@ -78,6 +79,8 @@ pub struct Config {
     pub audit: AuditConfig,
     /// Retention of the change history.
     pub history: HistoryConfig,
+    /// Scheduled backups, if this node creates any.
+    pub backup: Option<BackupConfig>,
     /// Rules and limits for policies.
     pub policy: PolicyConfig,
     /// The service mesh.
@@ -287,6 +290,7 @@ fn validate(
     let raft = validate_raft(&raw.raft, checker);
     let audit = validate_audit(raw.audit, checker);
     let history = validate_history(&raw.history, checker);
+    let backup = validate_backup(&raw.backup, data, checker);
     let policy = validate_policy(&raw.policy, checker);
     let log = validate_log(raw.log, checker);
     let (peer, api) = (peer?, api?);
@@ -309,6 +313,7 @@ fn validate(
         },
         audit,
         history,
+        backup,
         policy,
         connect,
         certificates,

@@ -183,6 +183,7 @@ fn type_hint(key: &str, expected: &str) -> String {
     match expected {
         "a string" => "specify a string in quotes".to_owned(),
         "a boolean" => "specify true or false".to_owned(),
+        "f64" => "specify a number".to_owned(),
         "a sequence" => "specify a list: [ … , … ]".to_owned(),
         section if section.starts_with("struct ") => {
             format!("use a [{key}] section header, followed by its settings")

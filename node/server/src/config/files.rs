@@ -17,7 +17,7 @@ pub enum LoadPurpose {
     Check,
     /// For a running node, which no longer needs the secret that unsealed it.
     Reload,
-    /// For the start of a node. It does not need the files of audit outputs: these are tried again.
+    /// For the start of a node. It does not need the files of audit outputs or backups: these are tried again.
     Start,
 }
 

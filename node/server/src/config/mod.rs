@@ -4,6 +4,7 @@
 
 mod api;
 mod audit;
+mod backup;
 mod certificates;
 mod checked;
 mod checker;
@@ -21,6 +22,7 @@ mod values;
 
 pub use api::{ApiConfig, CloudsConfig, OutboundProxyConfig};
 pub use audit::{AuditConfig, AuditDurability, AuditOutput, SyslogConfig, SyslogFraming};
+pub use backup::{BackupConfig, S3Config, StoreConfig};
 pub use certificates::CertificatesConfig;
 pub use checked::{
     ClusterConfig, Config, HistoryConfig, LogConfig, LogFormat, NodeConfig, PeerConfig,

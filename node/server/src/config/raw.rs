@@ -19,6 +19,7 @@ pub(super) struct RawConfig {
     pub(super) reads: RawReads,
     pub(super) audit: RawAudit,
     pub(super) history: RawHistory,
+    pub(super) backup: RawBackup,
     pub(super) policy: RawPolicy,
     pub(super) connect: RawConnect,
     pub(super) vault: RawVault,
@@ -145,6 +146,20 @@ pub(super) struct RawOutput {
     pub(super) certificate_file: Option<String>,
     pub(super) key_file: Option<String>,
     pub(super) framing: Option<String>,
+}
+
+#[derive(Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct RawBackup {
+    pub(super) to: Option<String>,
+    pub(super) key_file: Option<String>,
+    pub(super) every_minutes: Option<f64>,
+    pub(super) keep: Option<usize>,
+    pub(super) keep_days: Option<u32>,
+    pub(super) endpoint: Option<String>,
+    pub(super) region: Option<String>,
+    pub(super) credentials_file: Option<String>,
+    pub(super) ca_file: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]

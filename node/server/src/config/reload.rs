@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::api::ApiConfig;
 use super::audit::{AuditConfig, AuditOutput, DURABILITY_NAMES, SyslogFraming};
+use super::backup::{BackupConfig, StoreConfig};
 use super::checked::{ClusterConfig, Config, FORMAT_NAMES, LogConfig, ReadsConfig};
 use super::values::name_of;
 
@@ -71,6 +72,7 @@ impl Config {
             reads: ReadsConfig { forward_writes: self.reads.forward_writes, ..new.reads.clone() },
             audit: AuditConfig { durability: self.audit.durability, ..new.audit.clone() },
             history: new.history.clone(),
+            backup: new.backup.clone(),
             policy: new.policy.clone(),
             connect: new.connect.clone(),
             certificates: new.certificates.clone(),
@@ -105,6 +107,7 @@ pub(super) fn keys(config: &Config) -> Vec<ConfigKey> {
         reads,
         audit,
         history,
+        backup,
         policy,
         connect,
         certificates,
@@ -113,7 +116,7 @@ pub(super) fn keys(config: &Config) -> Vec<ConfigKey> {
     } = config;
     let live = |name, value: String| ConfigKey { name, value, is_reloadable: true };
     let fixed = |name, value: String| ConfigKey { name, value, is_reloadable: false };
-    vec![
+    let mut keys = vec![
         fixed("node.name", text(&node.name)),
         fixed("node.data", text(node.data.display())),
         fixed("node.disk_reserve_mb", (node.disk_reserve >> 20).to_string()),
@@ -200,7 +203,31 @@ pub(super) fn keys(config: &Config) -> Vec<ConfigKey> {
         live("console.files", optional(console.files.as_ref().map(|path| path.display()))),
         fixed("log.format", text(name_of(&log.format, &FORMAT_NAMES))),
         live("log.level", text(&log.level)),
+    ];
+    keys.extend(backup_values(backup.as_ref()).map(|(name, value)| live(name, value)));
+    keys
+}
+
+fn backup_values(backup: Option<&BackupConfig>) -> [(&'static str, String); 9] {
+    let s3 = backup.and_then(|backup| match &backup.store {
+        StoreConfig::S3(s3) => Some(s3),
+        StoreConfig::Directory(_) => None,
+    });
+    [
+        ("backup.to", optional(backup.map(|backup| &backup.store))),
+        ("backup.key_file", optional(backup.map(|backup| backup.key_file.display()))),
+        ("backup.every_minutes", number(backup.map(|backup| backup.every.as_secs_f64() / 60.0))),
+        ("backup.keep", number(backup.map(|backup| backup.keep))),
+        ("backup.keep_days", number(backup.map(|backup| backup.keep_days))),
+        ("backup.endpoint", optional(s3.map(|s3| &s3.endpoint))),
+        ("backup.region", optional(s3.map(|s3| &s3.region))),
+        ("backup.credentials_file", optional(s3.map(|s3| s3.credentials_file.display()))),
+        ("backup.ca_file", optional(s3.and_then(|s3| Some(s3.ca_file.as_ref()?.display())))),
     ]
+}
+
+fn number(value: Option<impl std::fmt::Display>) -> String {
+    value.map_or_else(|| "none".to_owned(), |value| value.to_string())
 }
 
 fn text(value: impl std::fmt::Display) -> String {
@@ -226,7 +253,7 @@ fn seconds(duration: Option<Duration>) -> String {
 }
 
 fn days(retention: Option<Duration>) -> String {
-    retention.map_or_else(|| "none".to_owned(), |life| (life.as_secs() / 86_400).to_string())
+    number(retention.map(|life| life.as_secs() / 86_400))
 }
 
 fn health_roles_text(api: &ApiConfig) -> String {

@@ -9,11 +9,12 @@ use super::checked::{Config, default_tls};
 use super::reload::{keys, list};
 
 /// Sections and keys that describe one machine. All others are compared, including future ones.
-const LOCAL: [&str; 9] = [
+const LOCAL: [&str; 10] = [
     "node",
     "unseal",
     "peer",
     "log",
+    "backup",
     "api.listen",
     "api.url",
     "api.local_socket",

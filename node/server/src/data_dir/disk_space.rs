@@ -14,7 +14,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use conclave_api_core::disk_space::DiskSpace;
-use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use rustix::fs::{FallocateFlags, StatVfs, fallocate, statvfs};
 use serde::{Deserialize, Serialize};
 
 /// The reserve is at most this fraction (1/n) of the file system.
@@ -40,6 +40,11 @@ pub struct ClusterDiskSpace {
     #[serde(default)]
     #[serde(rename = "rooms")]
     pub members: BTreeMap<u64, DiskSpace>,
+}
+
+/// The configured reserve, limited by the size of the file system.
+pub(crate) fn effective_reserve(configured: u64, system: &StatVfs) -> u64 {
+    configured.min(system.f_blocks * system.f_frsize / RESERVE_DIVISOR)
 }
 
 /// Disk space that is reserved for this node.
@@ -69,7 +74,7 @@ impl DiskReserve {
     /// When the file system cannot be queried, or a file cannot be deleted.
     pub fn adjust(&mut self) -> io::Result<DiskSpace> {
         let system = statvfs(&self.data_dir)?;
-        let reserve = self.max_bytes.min(system.f_blocks * system.f_frsize / RESERVE_DIVISOR);
+        let reserve = effective_reserve(self.max_bytes, &system);
         let (piece, least) = (reserve / FILE_DIVISOR, reserve / MIN_FREE_DIVISOR);
         let mut files = self.reserve_files()?;
         let mut free = self.free_bytes()?;

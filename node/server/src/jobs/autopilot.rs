@@ -84,8 +84,7 @@ async fn poll_members(node: &RunningNode) {
             Ok(about) => Some(about),
             // The member is alive, but still starting.
             Err(CallError::Refused { reason, .. }) => {
-                let (version, level) = (String::new(), 0);
-                Some(PeerStatus { version, level, unhealthy_reason: Some(reason), disk: None })
+                Some(PeerStatus { unhealthy_reason: Some(reason), ..PeerStatus::default() })
             }
             Err(_) => None,
         };

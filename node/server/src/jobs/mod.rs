@@ -35,6 +35,7 @@ pub use disk_space::{cluster_disk_space, watch_disk_space};
 pub use exposure::count_exposed_secrets;
 pub use ldap_sync::ldap_sync;
 pub use membership::membership;
+pub(crate) use reseal::open_all_values;
 pub use reseal::reseal;
 pub use rotation::rotation;
 pub use sweep::sweep;

@@ -112,7 +112,7 @@ async fn ask<T: DeserializeOwned>(node: &RunningNode, member: u64, service: u8) 
 }
 
 fn from_response(response: Option<PeerStatus>) -> Observation {
-    let Some(PeerStatus { version, level, unhealthy_reason, disk }) = response else {
+    let Some(PeerStatus { version, level, unhealthy_reason, disk, backup }) = response else {
         return Observation::default();
     };
     Observation {
@@ -121,6 +121,7 @@ fn from_response(response: Option<PeerStatus>) -> Observation {
         level,
         unhealthy_reason,
         disk,
+        backup,
         ..Observation::default()
     }
 }

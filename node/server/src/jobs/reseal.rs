@@ -13,7 +13,7 @@ use conclave_domain::keys::KeyCommand;
 use conclave_domain::records::{ResealedValue, Sealed, SealedLocation};
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
-use conclave_storage::StateStore;
+use conclave_storage::{StateStore, StorageError};
 use conclave_storage::seal::Cipher;
 use tokio::time::sleep;
 
@@ -76,8 +76,8 @@ async fn run_pass(node: &RunningNode, cipher: &Arc<Cipher>) -> Result<(), Failur
         }
         let (state, cipher) = (node.core.state.clone(), Arc::clone(cipher));
         let from = after.take();
-        let page = tokio::task::spawn_blocking(move || read_page(&state, &cipher, from.as_ref()));
-        let page = page.await.context(Exit::Failed, "keys")??;
+        let page = tokio::task::spawn_blocking(move || read_page(&state, &cipher, from.as_ref(), is_old));
+        let page = page.await.context(Exit::Failed, "keys")?.context(Exit::Fault, "keys")?;
         for values in page.values.chunks(RESEAL_VALUES_MAX) {
             let command = Command::Reseal { values: values.to_vec() };
             propose(&node.core.raft, command).await?;
@@ -90,6 +90,15 @@ async fn run_pass(node: &RunningNode, cipher: &Arc<Cipher>) -> Result<(), Failur
         }
         sleep(PAUSE).await;
     }
+}
+
+/// Checks that every sealed value can be decrypted, by a pass whose results are discarded.
+pub(crate) fn open_all_values(state: &StateStore, cipher: &Cipher) -> Result<(), StorageError> {
+    let mut after = None;
+    while let Some(last) = read_page(state, cipher, after.as_ref(), |_, _| true)?.last {
+        after = Some(last);
+    }
+    Ok(())
 }
 
 /// A part of the sealed values.
@@ -106,7 +115,8 @@ fn read_page(
     state: &StateStore,
     cipher: &Cipher,
     after: Option<&ResourceId>,
-) -> Result<ResealPage, Failure> {
+is_wanted: fn(&Cipher, &Sealed) -> bool,
+) -> Result<ResealPage, StorageError> {
     state
         .read(|view| {
             let mut old = Vec::new();
@@ -130,14 +140,13 @@ fn read_page(
                     }
                 }
             }
-            old.retain(|(_, sealed)| is_old(cipher, sealed));
+            old.retain(|(_, sealed)| is_wanted(cipher, sealed));
             let mut values = Vec::with_capacity(old.len());
             for (at, sealed) in old {
                 values.extend(reseal_value(cipher, view.state, at, &sealed)?);
             }
-            Ok::<_, conclave_storage::StorageError>(ResealPage { values, looked_at, last })
+            Ok(ResealPage { values, looked_at, last })
         })
-        .context(Exit::Fault, "keys")
 }
 
 fn collect_other_sealed_values(state: &State, old: &mut Vec<(SealedLocation, Sealed)>) {

@@ -5,7 +5,7 @@ use conclave_common::exit::Failure;
 use conclave_domain::state::State;
 
 use crate::admin::health::Problem;
-use crate::admin::protocol::{AdminStatus, ClusterCertificates, MemberStatus};
+use crate::admin::protocol::{AdminStatus, BackupStatus, ClusterCertificates, MemberStatus};
 use crate::running_node::RunningNode;
 
 /// Well above the entries that are in flight on a busy cluster.
@@ -29,6 +29,11 @@ pub(super) fn problems(
     problems.extend(leadership(status));
     problems.extend(status.writes_refused.as_deref().map(writes_refused));
     problems.extend(status.members.iter().filter_map(|one| member(one, status.leader.is_some())));
+    // The last report of an unreachable member may be outdated.
+    let reachable = status.members.iter().filter(|one| one.reachable == Some(true));
+    problems.extend(
+        reachable.filter_map(|one| Some(backups(&one.name, one.backup.as_ref()?))).flatten(),
+    );
     problems.extend(certificates_and_clocks(inventory));
     problems.extend(node.core.state.read(|view| key_rotation(view.state)));
     problems
@@ -89,6 +94,32 @@ fn member(member: &MemberStatus, has_leader: bool) -> Option<Problem> {
     Some(Problem::warning(code, format!("Member {} is {condition}.", member.name), remedy))
 }
 
+fn backups(member: &str, status: &BackupStatus) -> Vec<Problem> {
+    let failing = status.error.as_ref().map(|error| {
+        Problem::warning(
+            "backup-failing",
+            format!("Scheduled backups are failing on member {member}: {error}."),
+            "Fix the cause, and then run `conclave backup create --store` on that member.",
+        )
+    });
+    let overdue = status.is_overdue.then(|| {
+        Problem::warning(
+            "backup-overdue",
+            format!("Member {member} has found no new backup for more than two backup intervals."),
+            "Run `conclave backup create --store` on that member, and check its log.",
+        )
+    });
+    let other = status.warning.as_ref().map(|warning| {
+        Problem::warning(
+            "backup-warning",
+            format!("Member {member} reports a problem with stored backups: {warning}."),
+            "Check that all members use the same backup key, that the store allows deletion, and \
+             that the member has enough disk space.",
+        )
+    });
+    [failing, overdue, other].into_iter().flatten().collect()
+}
+
 fn certificates_and_clocks(inventory: Result<ClusterCertificates, Failure>) -> Vec<Problem> {
     let warning = |message| {
         Problem::warning("certificate", message, "Run `conclave cluster cert list` for details.")
@@ -125,4 +156,21 @@ fn key_rotation(state: &State) -> Option<Problem> {
             "Run `conclave keys status` on the leader to see the remaining steps.",
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_backup_condition_has_its_own_code() {
+        let codes = |status| -> Vec<_> {
+            backups("n1", &status).into_iter().map(|problem| problem.code).collect()
+        };
+        let (healthy, denied) = (BackupStatus::default, || Some("access denied".to_owned()));
+        assert!(codes(healthy()).is_empty());
+        assert_eq!(codes(BackupStatus { error: denied(), ..healthy() }), ["backup-failing"]);
+        assert_eq!(codes(BackupStatus { is_overdue: true, ..healthy() }), ["backup-overdue"]);
+        assert_eq!(codes(BackupStatus { warning: denied(), ..healthy() }), ["backup-warning"]);
+    }
 }

@@ -10,7 +10,9 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::cluster_ca::CLUSTER_CERT;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::id::RoleId;
-use conclave_domain::outcome::Outcome;
+use conclave_domain::outcome::{Outcome, Rejection};
+use conclave_domain::rbac::admin_role;
+use conclave_domain::state::State;
 use conclave_domain::records::JoinToken;
 use conclave_domain::time::{Clock, Timestamp};
 use futures::future::BoxFuture;
@@ -56,6 +58,9 @@ pub async fn issue(
     request: SeedRequest,
 ) -> Result<Seed, ProposalFailure> {
     let SeedRequest { name, role, valid_for: life, group, names, cidr, groups } = request;
+    if let Actor::Role(caller) = &actor {
+        node.core.state.read(|view| ensure_not_exposed(view.state, caller)).map_err(ProposalFailure::Rejected)?;
+    }
     let (root_pem, issued) = initial_certificate(node, role, &name, group, &names).await?;
     let token = new_token()?;
     let life = i64::try_from(life.as_millis()).unwrap_or(i64::MAX);
@@ -89,6 +94,19 @@ pub async fn issue(
         certificate_pem: issued.certificate_pem,
         key_pem: issued.key_pem.to_string(),
     })
+}
+
+/// A seed leads to the new root key, so it must not be available for a stolen API key. The key of `admin` matters
+/// for every caller, because it can create another role.
+fn ensure_not_exposed(state: &State, caller: &RoleId) -> Result<(), Rejection> {
+    let Some(compromise) = state.compromise() else { return Ok(()) };
+    for role in [&admin_role(caller.account()), caller] {
+        if state.credential(role).is_some_and(|credential| credential.rotated_at <= compromise.at) {
+            let reason = format!("the API key of {role} was exposed; rotate it before you request a seed");
+            return Err(Rejection::Invalid(reason));
+        }
+    }
+    Ok(())
 }
 
 /// The certificate of a joining node until it has the state: the cluster certificate, or that of

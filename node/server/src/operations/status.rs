@@ -72,6 +72,7 @@ fn describe(
             .map(|member| (observations.get(&member.id), member))
             .map(|(observed, member)| protocol::MemberStatus {
                 disk: disks.get(&member.id).copied(),
+                backup: observed.and_then(|observed| observed.backup.clone()),
                 reachable: observed.map(Observation::is_reachable),
                 seen: observed.and_then(|observed| member_report(node, member.id, observed)),
                 protocol: protocols.get(&member.id).copied(),

@@ -37,6 +37,13 @@ pub const DISK_RESERVE: &str = "conclave_disk_reserve_bytes";
 /// 1 while the cluster takes no writes because disks are nearly full, else 0.
 pub const WRITES_REFUSED: &str = "conclave_writes_refused";
 
+/// Seconds since the newest verified backup or, if there is none, since the schedule started.
+pub const BACKUP_AGE: &str = "conclave_backup_age_seconds";
+/// Seconds between scheduled backups.
+pub const BACKUP_INTERVAL: &str = "conclave_backup_interval_seconds";
+/// 1 if this node's last attempt failed, else 0.
+pub const BACKUP_FAILING: &str = "conclave_backup_failing";
+
 /// Starts recording metrics; returns the handle that renders them as Prometheus text.
 ///
 /// # Errors
@@ -100,6 +107,9 @@ fn describe() {
         Unit::Count,
         "1 if the cluster rejects writes because disks are nearly full, 0 otherwise"
     );
+    describe_gauge!(BACKUP_AGE, Unit::Seconds, "Age of the newest verified backup in the store");
+    describe_gauge!(BACKUP_INTERVAL, Unit::Seconds, "Configured time between scheduled backups");
+    describe_gauge!(BACKUP_FAILING, Unit::Count, "1 if the last backup failed, 0 otherwise");
     conclave_pki::metrics::describe();
     describe_gauge!(AUDIT_OUTPUT_LAG, Unit::Count, "Audit records not yet delivered, by output");
 }

@@ -21,8 +21,9 @@ use conclave_raft::transport::Tls;
 use conclave_storage::seal::MasterKey;
 use conclave_storage::{LogStore, StateStore};
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
+use crate::admin::protocol::BackupStatus;
 use crate::cluster::member_monitor::MemberMonitor;
 use crate::cluster::monitor::ClusterMonitor;
 use crate::cluster::peer_service::PeerService;
@@ -88,6 +89,10 @@ pub struct RunningNode {
     pub reseal_progress: ResealProgress,
     /// The number of exposed secrets at the last scan.
     pub exposed_secrets: AtomicU32,
+    /// The state of its scheduled backups, which the peer service reports; `None` without `[backup]`.
+    pub backup_status: Arc<ArcSwapOption<BackupStatus>>,
+    /// Wakes the schedule after a manual backup, so that the status does not lag behind the store.
+    pub(crate) backup_attempted: Notify,
     /// Health of the other members while this node leads.
     pub member_monitor: MemberMonitor,
     /// The members and their last day, as the leader has told them.

@@ -95,6 +95,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     jobs.spawn(jobs::membership(node.clone()));
     jobs.spawn(jobs::autopilot(node.clone()));
     jobs.spawn(monitor_cluster(node.clone()));
+    jobs.spawn(crate::backup_store::run(node.clone()));
     jobs.spawn(jobs::sweep(node.clone()));
     jobs.spawn(jobs::rotation(node.clone()));
     jobs.spawn(jobs::ldap_sync(node.clone()));

@@ -1,7 +1,7 @@
 //! `conclave restore`: creates the first node of a new cluster from a backup. Everything is
 //! restored except the members: ids, node keys and seeds of the old cluster are not valid here.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::cluster_ca::CLUSTER_CERT;
@@ -54,7 +54,7 @@ pub fn ensure_not_set_up(config: &Config) -> Result<(), Failure> {
 }
 
 /// Restores a backup into the configured, empty data directory as the first node of a new cluster.
-/// `backup_key` is the master key that opens the backup; `secret` is the new node's own secret, if
+/// `secret` is the new node's own secret, if
 /// it was read already. `read` is called with the number of bytes read.
 ///
 /// # Errors
@@ -62,15 +62,13 @@ pub fn ensure_not_set_up(config: &Config) -> Result<(), Failure> {
 /// interrupted restore can be started again with the same command.
 pub async fn restore(
     config: &Config,
-    file: &Path,
-    backup_key: &MasterKey,
+backup: OpenBackup,
     secret: Option<Secret>,
     read: impl FnMut(&BackupInfo, usize),
 ) -> Result<Restored, Failure> {
     let data = &config.node.data;
     let folder = NodeDir::new(data);
     ensure_not_set_up(config)?;
-    let backup = backup::open(file, backup_key)?;
     let secret = become_node_user(config, secret)?;
     folder.begin_setup()?;
     let datadir = Datadir::open(data, FailPoints::new()).context(Exit::Fault, "data directory")?;
@@ -79,7 +77,7 @@ pub async fn restore(
     let described = backup.info.clone();
     // It reads and writes the whole state.
     let node_id = tokio::task::block_in_place(|| {
-        install_backup(config, &folder, &datadir, (&master, &sealing), file, backup, read)
+        install_backup(config, &folder, &datadir, (&master, &sealing), backup, read)
     })?;
     let name = config.node.name.clone();
     let node =
@@ -112,14 +110,13 @@ fn install_backup(
     folder: &NodeDir,
     datadir: &Datadir,
     sealed: (&MasterKey, &SealConfig),
-    file: &Path,
     backup: OpenBackup,
     mut read: impl FnMut(&BackupInfo, usize),
 ) -> Result<u64, Failure> {
-    let OpenBackup { info: description, mut reader } = backup;
+    let OpenBackup { path, info: description, mut reader } = backup;
     let state = StateStore::open(datadir).context(Exit::Fault, "storage")?;
     let installed = reader.install(&state, |bytes| read(&description, bytes));
-    installed.map_err(|error| backup::backup_failure(file, &error))?;
+    installed.map_err(|error| backup::backup_failure(&path, &error))?;
     state.read(|view| ensure_certificate_can_be_issued(config, view.state))?;
     let root_key = &reader.contents().root_key;
     let (node_key, pkcs8) = NodeKey::generate().context(Exit::Fault, "node key")?;

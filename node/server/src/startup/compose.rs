@@ -256,6 +256,7 @@ impl RunningNode {
         let rotations = Rotations::default();
         let loaded = ArcSwapOption::empty();
         let resealing = ResealProgress::default();
+        let backup_status = core.peer_service.backup_status.clone();
         Ok(Self {
             core,
             identity,
@@ -268,6 +269,8 @@ impl RunningNode {
             rotations,
             reseal_progress: resealing,
             exposed_secrets: 0.into(),
+            backup_status,
+            backup_attempted: tokio::sync::Notify::new(),
             member_monitor: MemberMonitor::default(),
             cluster_monitor,
             disk_reserve: Mutex::new(reserve),

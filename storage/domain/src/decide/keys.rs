@@ -7,7 +7,7 @@ use crate::id::{AccountName, RoleId};
 use crate::keys::{KeyCommand, KeyEvent, RootRotation};
 use crate::outcome::Rejection;
 use crate::rbac::admin_role;
-use crate::records::{Digest, NewApiKey, SigningKey};
+use crate::records::{Digest, NewApiKey, Sealed, SigningKey};
 use crate::state::State;
 use crate::time::LogIndex;
 
@@ -66,6 +66,7 @@ fn rotate_signing_keys(
     let mut new_ids = BTreeSet::new();
     let events = keys.iter().map(|(account, key)| {
         ensure_unchanged("accounts", state.account(account).is_some())?;
+        ensure_current_key(state, &key.private)?;
         // The key ID alone determines the account of a token.
         if state.account_by_key_id(&key.id).is_some() || !new_ids.insert(&key.id) {
             return Err(Rejection::Exists { what: "signing key".to_owned(), id: key.id.clone() });
@@ -73,6 +74,13 @@ fn rotate_signing_keys(
         Ok(Event::Keys(KeyEvent::SigningKeyRotated(account.clone(), key.clone())))
     });
     events.collect()
+}
+
+/// Rejects a secret that a node generated just before a rotation, because a former member could decrypt or derive it.
+pub(super) fn ensure_current_key(state: &State, secret: &Sealed) -> Result<(), Rejection> {
+    let generations = secret.generation().zip(state.keyring());
+    let is_outdated = generations.is_some_and(|(used, keyring)| used < keyring.generation);
+    ensure_unchanged("keys", !is_outdated || state.root_keys().is_none())
 }
 
 fn ensure_latest(state: &State, compromise: LogIndex) -> Result<(), Rejection> {

@@ -235,10 +235,6 @@ async fn rotate(
     let (current, next) = (open(resource, &due.current)?, derive(&cipher)?);
     let target = RotationTarget { current, next, abandoned, siblings };
     rotator.rotate(&target).await?;
-    // A former member could derive this value. The next attempt finds it among the abandoned ones.
-    if node.core.keys.current().map_err(RotationError::new)?.root.id() != keys.root.id() {
-        return Err(RotationError::new("the root key was replaced during the rotation"));
-    }
     let secret = Secret::new(target.next.as_bytes().to_vec());
     let value = cipher.seal(resource, &secret).map_err(RotationError::new)?;
     let fingerprint = cipher.fingerprint(resource, &secret);

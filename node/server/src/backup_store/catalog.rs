@@ -1,0 +1,124 @@
+//! Lists and opens the verified backups in a store.
+
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+
+use conclave_common::clock::format_time;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::time::Timestamp;
+use conclave_storage::seal::MasterKey;
+use serde::Serialize;
+
+use super::directory::DirectoryStore;
+use super::name::{BackupName, DATA, MANIFEST};
+use super::s3::S3Store;
+use super::store::Store;
+use crate::backup::{BackupInfo, OpenBackup};
+use crate::config::StoreConfig;
+
+const MANIFEST_BYTES_MAX: u64 = 64 << 10;
+
+/// A verified backup.
+#[derive(Debug, Serialize)]
+pub struct StoredBackup {
+    /// Its name in the store.
+    pub name: String,
+    /// What it contains; `None` if its description cannot be read.
+    pub backup: Option<BackupInfo>,
+}
+
+/// The backups in a store. All methods block.
+pub struct Catalog {
+    pub(super) store: Box<dyn Store>,
+    location: String,
+}
+
+impl Catalog {
+    /// Reads the credentials of the store, if it has any.
+    ///
+    /// # Errors
+    /// When they cannot be read.
+    pub fn open(config: &StoreConfig) -> Result<Self, Failure> {
+        let location = format!("backup store {config}");
+        let store: Box<dyn Store> = match config {
+            StoreConfig::Directory(path) => Box::new(DirectoryStore(path.clone())),
+            StoreConfig::S3(s3) => Box::new(S3Store::new(s3).context(Exit::Configuration, &location)?),
+        };
+        Ok(Self { store, location })
+    }
+
+    /// The verified backups of all clusters, oldest first.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn list(&self) -> Result<Vec<StoredBackup>, Failure> {
+        let describe = |name| StoredBackup { name: BackupName::object(name, DATA), backup: self.describe(name) };
+        let names = self.verified()?;
+        Ok(names.iter().map(describe).collect())
+    }
+
+    /// Opens the newest verified backup that was created in or before the second `before`.
+    ///
+    /// # Errors
+    /// When there is none, the cluster is ambiguous, or the key does not match.
+    pub fn open_newest(&self, cluster: Option<&str>, before: Timestamp, key: &MasterKey) -> Result<OpenBackup, Failure> {
+        let (mut names, location) = (self.verified()?, &self.location);
+        names.retain(|name| cluster.is_none_or(|cluster| name.cluster == cluster));
+        let clusters: BTreeSet<&str> = names.iter().map(|name| name.cluster.as_str()).collect();
+        if clusters.len() > 1 {
+            let clusters = Vec::from_iter(clusters).join(", ");
+            let text = format!("{location} has backups of several clusters; select one with --cluster: {clusters}");
+            return Err(Failure::new(Exit::Usage, text));
+        }
+        let newest = names.iter().rfind(|name| name.at.seconds() <= before.seconds()).ok_or_else(|| {
+            let (cluster, before) = (cluster.map(|id| format!(" of cluster {id}")).unwrap_or_default(), format_time(before));
+            let text = format!("{location} has no verified backup{cluster} from {before} or earlier; see `conclave backup list`");
+            Failure::new(Exit::NotFound, text)
+        })?;
+        self.open_backup(newest, key)
+    }
+
+    pub(super) fn open_backup(&self, name: &BackupName, key: &MasterKey) -> Result<OpenBackup, Failure> {
+        let object = name.object(DATA);
+        let input = self.store.get(&object).map_err(|error| self.failure("read", &error))?;
+        let backup = OpenBackup::new(object.clone().into(), input, key)?;
+        // The name is not authenticated, so an old backup could be passed off as a new one.
+        if (&backup.info.cluster_id, backup.reader.header().made_at) != (&name.cluster, name.at) {
+            return Err(Failure::new(Exit::Failed, format!("{object} contains a different backup than its name indicates")));
+        }
+        Ok(backup)
+    }
+
+    /// The backups that have both objects, oldest first.
+    fn verified(&self) -> Result<Vec<BackupName>, Failure> {
+        let objects = self.objects()?;
+        let names = objects.iter().filter_map(|object| BackupName::parse(object, MANIFEST));
+        let mut names: Vec<_> = names.filter(|name| objects.contains(&name.object(DATA))).collect();
+        names.sort();
+        Ok(names)
+    }
+
+    /// Backups from the future are ignored, so that a wrong clock can neither stop nor displace later ones.
+    pub(super) fn verified_of(&self, cluster: &str, now: Timestamp) -> Result<Vec<BackupName>, Failure> {
+        Ok(self.verified()?.into_iter().filter(|name| name.cluster == cluster && name.at <= now).collect())
+    }
+
+    pub(super) fn objects(&self) -> Result<BTreeSet<String>, Failure> {
+        self.store.list().map(BTreeSet::from_iter).map_err(|error| self.failure("list", &error))
+    }
+
+    pub(super) fn describe(&self, name: &BackupName) -> Option<BackupInfo> {
+        let manifest = self.store.get(&name.object(MANIFEST)).ok()?;
+        serde_json::from_reader(io::BufReader::new(manifest.take(MANIFEST_BYTES_MAX))).ok()
+    }
+
+    pub(super) fn mark_verified(&self, name: &BackupName, info: &BackupInfo) -> Result<(), Failure> {
+        let json = serde_json::to_vec_pretty(info).context(Exit::Failed, "backup description")?;
+        let stored = self.store.put(&name.object(MANIFEST), json.len() as u64, &mut json.as_slice());
+        stored.map_err(|error| self.failure("write to", &error))
+    }
+
+    pub(super) fn failure(&self, action: &str, error: &io::Error) -> Failure {
+        Failure::new(Exit::Unavailable, format!("cannot {action} {}: {error}", self.location))
+    }
+}

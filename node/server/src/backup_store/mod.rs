@@ -1,0 +1,21 @@
+//! Scheduled backups in a directory or an S3 bucket.
+//!
+//! The store is the schedule: any member that finds the newest backup too old creates one. There is no lock,
+//! because a duplicate does no harm.
+
+mod catalog;
+mod directory;
+mod key;
+mod name;
+mod retention;
+mod s3;
+mod schedule;
+mod store;
+mod upload;
+mod verify;
+
+pub use catalog::{Catalog, StoredBackup};
+pub use key::load_key;
+pub use schedule::run;
+pub use upload::back_up_now;
+pub use verify::verify_deeply;

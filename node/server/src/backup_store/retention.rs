@@ -1,0 +1,86 @@
+//! Deletes the backups that are no longer needed.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use conclave_common::exit::Failure;
+
+use super::catalog::Catalog;
+use super::name::{BackupName, DATA, MANIFEST, day_of, prefix};
+use crate::config::BackupConfig;
+
+const UNFINISHED_TTL: Duration = Duration::from_hours(24);
+
+/// Runs after `newest` has been verified. Only backups with the same key count or are deleted, so that a member
+/// with the wrong key cannot displace the backups that the operator can open.
+pub(super) fn prune(catalog: &Catalog, config: &BackupConfig, newest: &BackupName, key_id: &str) -> Result<(), Failure> {
+    let mut own = catalog.verified_of(&newest.cluster, newest.at)?;
+    own.retain(|name| catalog.describe(name).is_some_and(|info| info.master_key == key_id));
+    let (store, mut days, mut results) = (&catalog.store, BTreeSet::new(), Vec::new());
+    for (position, name) in own.iter().rev().enumerate() {
+        let age = day_of(newest.at) - day_of(name.at);
+        let is_daily = days.insert(age) && age < i64::from(config.keep_days);
+        if position >= config.keep && !is_daily && name != newest {
+            results.push(store.delete(&name.object(DATA)).and_then(|()| store.delete(&name.object(MANIFEST))));
+        }
+    }
+    let (objects, abandoned) = (catalog.objects()?, newest.at.before(UNFINISHED_TTL));
+    for (present, missing) in [(DATA, MANIFEST), (MANIFEST, DATA)] {
+        for name in objects.iter().filter_map(|object| BackupName::parse(object, present)) {
+            if name.cluster == newest.cluster && name.at < abandoned && !objects.contains(&name.object(missing)) {
+                results.push(store.delete(&name.object(present)));
+            }
+        }
+    }
+    results.push(store.discard_unfinished(&prefix(&newest.cluster), abandoned));
+    results.into_iter().try_for_each(|result| result.map_err(|error| catalog.failure("delete old backups from", &error)))
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_domain::time::Timestamp;
+    use serde_json::json;
+
+    use super::*;
+    use crate::config::StoreConfig;
+
+    #[test]
+    fn keeps_exactly_the_newest_the_daily_and_the_foreign_backups() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = StoreConfig::Directory(dir.path().to_owned());
+        let catalog = Catalog::open(&store).unwrap();
+        let config = BackupConfig { store, key_file: "unused".into(), every: Duration::ZERO, keep: 24, keep_days: 30 };
+        let write = |name: String, text: &str| {
+            std::fs::write(dir.path().join(&name), text).unwrap();
+            name
+        };
+        let add = |name: &BackupName, key: &str| {
+            let info = json!({
+                "cluster_id": name.cluster, "node": "n1", "node_id": 1, "index": 1, "made_at": "",
+                "state_bytes": 1, "files": 1, "master_key": key, "unseal": "key", "root_key": "",
+                "program": "", "bytes": 1,
+            });
+            [DATA, MANIFEST].map(|extension| write(name.object(extension), &info.to_string()))
+        };
+        // Five backups in two days: those with the remainders 2 and 4 are the last of their day.
+        let nth = |n: i64| BackupName { at: Timestamp((50_000 + n) * 34_560_000), index: 1, cluster: "ab".repeat(16) };
+        let mut expected = BTreeSet::new();
+        for n in 0..100 {
+            let objects = add(&nth(n), "key");
+            if n >= 76 || (n >= 25 && [2, 4].contains(&(n % 5))) {
+                expected.extend(objects);
+            }
+        }
+        expected.extend(add(&nth(200), "key"));
+        expected.extend(add(&nth(-1), "another key"));
+        expected.extend(add(&BackupName { cluster: "cd".repeat(16), ..nth(0) }, "key"));
+        let uploading = BackupName { index: 2, ..nth(98) }.object(DATA);
+        for name in ["notes.json".to_owned(), nth(0).object("-copy.backup"), uploading] {
+            expected.insert(write(name, ""));
+        }
+        write(nth(-2).object(DATA), "never verified");
+
+        prune(&catalog, &config, &nth(99), "key").unwrap();
+        assert_eq!(catalog.objects().unwrap(), expected);
+    }
+}

@@ -1,0 +1,141 @@
+//! Creates one backup in the store: uploads it, reads it back, and only then deletes older ones.
+
+use std::fs;
+use std::io::{self, Cursor, Read};
+use std::sync::{Mutex, PoisonError};
+
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_storage::backup::BackupWriter;
+use conclave_storage::seal::MasterKey;
+
+use super::catalog::Catalog;
+use super::directory::ensure_space;
+use super::key::load_key;
+use super::name::{BackupName, DATA, day_of};
+use super::retention::prune;
+use super::verify::verify_deeply;
+use crate::admin::protocol::Response;
+use crate::audit::events::{self, ClusterAuditEvent};
+use crate::backup::{self, BackupInfo};
+use crate::config::{BackupConfig, NodeConfig, StoreConfig};
+use crate::running_node::RunningNode;
+
+/// The subdirectory of the data directory in which a backup is unpacked, by one thread at a time.
+static SCRATCH: Mutex<&str> = Mutex::new("backup-check");
+
+/// A verified backup.
+pub(super) struct Uploaded {
+    pub(super) name: BackupName,
+    info: BackupInfo,
+    pub(super) warning: Option<String>,
+}
+
+/// Carries out `backup create --store`.
+///
+/// # Errors
+/// When no store is configured, or the backup fails.
+pub async fn back_up_now(node: &RunningNode) -> Result<Response, Failure> {
+    let config = node.config().backup.clone().ok_or_else(|| {
+        let text = "this node has no backup store; add a [backup] section, and run `conclave config reload`";
+        Failure::new(Exit::Configuration, text)
+    })?;
+    let result = back_up(node, &config).await;
+    node.backup_attempted.notify_one();
+    if let Err(failure) = &result {
+        record_failure(node, &config, failure).await;
+    }
+    let Uploaded { name, info, warning } = result?;
+    Ok(Response::StoredBackup { name: name.object(DATA), backup: Box::new(info), warning })
+}
+
+pub(super) async fn record_failure(node: &RunningNode, config: &BackupConfig, failure: &Failure) {
+    tracing::warn!(%failure, "backup.failed");
+    let event = ClusterAuditEvent {
+        operation: "backup",
+        subject: vec![("store", config.store.to_string())],
+        client_ip: String::new(),
+        message: format!("{} could not complete a backup", node.identity.name),
+        error: Some(failure.message.clone()),
+    };
+    events::record(&node.spool, event).await;
+}
+
+pub(super) async fn back_up(node: &RunningNode, config: &BackupConfig) -> Result<Uploaded, Failure> {
+    let key_file = config.key_file.clone();
+    let key = blocking(move || load_key(&key_file)).await?;
+    let (at, info, writer) = backup::begin(node, Some(&key)).await?;
+    let name = BackupName { at, index: info.index, cluster: info.cluster_id.clone() };
+    let (config, node) = (config.clone(), node.config().node.clone());
+    blocking(move || Upload { catalog: Catalog::open(&config.store)?, config, node, key, name, info }.run(writer)).await
+}
+
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, Failure> + Send + 'static) -> Result<T, Failure> {
+    tokio::task::spawn_blocking(work).await.context(Exit::Failed, "backup")?
+}
+
+struct Upload {
+    catalog: Catalog,
+    config: BackupConfig,
+    node: NodeConfig,
+    key: MasterKey,
+    name: BackupName,
+    info: BackupInfo,
+}
+
+impl Upload {
+    fn run(self, writer: BackupWriter) -> Result<Uploaded, Failure> {
+        let (catalog, name) = (&self.catalog, &self.name);
+        self.write(writer).map_err(|error| catalog.failure("write to", &error))?;
+        // If this deletion fails too, retention removes the object after a day.
+        let skipped = self.verify().inspect_err(|_| drop(catalog.store.delete(&name.object(DATA))))?;
+        catalog.mark_verified(name, &self.info)?;
+        let pruned = prune(catalog, &self.config, name, &self.key.id());
+        let warning = skipped.or(pruned.err().map(|failure| failure.message));
+        tracing::info!(%name, bytes = self.info.bytes, warning, "backup.verified");
+        Ok(Uploaded { name: self.name, info: self.info, warning })
+    }
+
+    fn write(&self, writer: BackupWriter) -> io::Result<()> {
+        if let StoreConfig::Directory(path) = &self.config.store {
+            ensure_space(path, self.info.bytes, &self.node.data, self.node.disk_reserve)?;
+        }
+        let mut content = Blocks { writer, current: Cursor::default() };
+        self.catalog.store.put(&self.name.object(DATA), self.info.bytes, &mut content)
+    }
+
+    /// Returns a warning if there was no space to unpack the backup, which is no reason to discard it.
+    fn verify(&self) -> Result<Option<String>, Failure> {
+        let (catalog, name, data) = (&self.catalog, &self.name, &self.node.data);
+        catalog.open_backup(name, &self.key)?.verify(|_, _| ())?;
+        let previous = catalog.verified_of(&name.cluster, name.at)?.pop();
+        if previous.is_some_and(|previous| day_of(previous.at) == day_of(name.at)) {
+            return Ok(None);
+        }
+        let reserved = SCRATCH.lock().unwrap_or_else(PoisonError::into_inner);
+        let scratch = data.join(*reserved);
+        // A crash may have left an earlier copy.
+        fs::remove_dir_all(&scratch).ok();
+        // The snapshot and the database that is created from it exist at the same time.
+        if let Err(error) = ensure_space(data, 2 * self.info.bytes, data, self.node.disk_reserve) {
+            return Ok(Some(format!("deep verification was skipped: {error}")));
+        }
+        fs::create_dir_all(&scratch).context(Exit::Fault, scratch.display())?;
+        verify_deeply(catalog.open_backup(name, &self.key)?, &scratch).map(|()| None)
+    }
+}
+
+/// Reads a backup as it is being encrypted.
+struct Blocks {
+    writer: BackupWriter,
+    current: Cursor<Vec<u8>>,
+}
+
+impl Read for Blocks {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.current.position() == self.current.get_ref().len() as u64 {
+            let next = self.writer.next_block().map_err(io::Error::other)?;
+            self.current = Cursor::new(next.unwrap_or_default());
+        }
+        self.current.read(buffer)
+    }
+}

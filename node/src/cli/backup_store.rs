@@ -1,0 +1,119 @@
+//! The commands that use a backup store: `backup key`, `backup list`, `backup create --store` and `restore --from`.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use conclave_client::output::{OutputFormat, print_note};
+use conclave_client::time_arg::past_time;
+use conclave_common::clock::SystemClock;
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_common::text::Text;
+use conclave_domain::time::{Clock, Timestamp};
+use conclave_server::admin::protocol::Response;
+use conclave_server::backup::{self, OpenBackup};
+use conclave_server::backup_store::{Catalog, StoredBackup, load_key};
+use conclave_server::config::{Config, StoreConfig};
+use conclave_server::data_dir::owner::become_directory_owner;
+use conclave_storage::seal::MasterKey;
+use serde_json::json;
+use tokio::task::block_in_place;
+
+use super::config_arg::ConfigArg;
+use super::stdout::is_stdout;
+
+/// Arguments of `backup key`.
+#[derive(Debug, Args)]
+pub struct KeyArgs {
+    /// Key file to create. The file must not already exist.
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
+}
+
+/// Arguments of `backup list`.
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    #[command(flatten)]
+    config: ConfigArg,
+    /// Directory or `s3://BUCKET/PREFIX` to list. Defaults to `backup.to`.
+    #[arg(long, value_name = "STORE")]
+    from: Option<String>,
+}
+
+/// The arguments of `restore` that select a backup in a store.
+#[derive(Debug, Args)]
+pub(super) struct SelectionArgs {
+    /// Restore the newest verified backup in this directory or `s3://BUCKET/PREFIX`. The key, endpoint and
+    /// credentials are taken from the `[backup]` section.
+    #[arg(long, value_name = "STORE", conflicts_with_all = ["file", "backup_config"])]
+    from: Option<String>,
+    /// Ignore backups that were created after this time, such as 2h, 2026-11-22 or 2026-11-22T10:00:00Z.
+    #[arg(long, value_name = "TIME", conflicts_with = "file", value_parser = past_time)]
+    before: Option<Timestamp>,
+    /// ID of the cluster to restore, if the store has backups of several clusters.
+    #[arg(long, value_name = "ID", conflicts_with = "file")]
+    cluster: Option<String>,
+}
+
+impl SelectionArgs {
+    pub(super) fn open(&self, config: &Config, key_file: Option<&Path>) -> Result<OpenBackup, Failure> {
+        let key_file = key_file.or(config.backup.as_ref().map(|backup| backup.key_file.as_path()));
+        let key = load_key(key_file.ok_or_else(|| {
+            Failure::new(Exit::Usage, "specify the backup key with --backup-key-file or backup.key_file")
+        })?)?;
+        let store = find_store(config, self.from.as_deref())?;
+        let before = self.before.unwrap_or_else(|| SystemClock.now());
+        block_in_place(|| Catalog::open(&store)?.open_newest(self.cluster.as_deref(), before, &key))
+    }
+}
+
+pub(super) fn create_key(KeyArgs { out }: &KeyArgs, output: OutputFormat) -> Result<(), Failure> {
+    if is_stdout(out) {
+        return Err(Failure::new(Exit::Usage, "the key cannot be printed; specify a file with --out"));
+    }
+    become_directory_owner(out)?;
+    let id = MasterKey::create(out).context(Exit::Configuration, "backup key")?.id();
+    output.show(&json!({ "file": out, "key_id": id }), || {
+        Text::line(format_args!("Wrote backup key {id} to {}.", out.display()))
+            .then("Copy it to every member that creates backups, and to a safe place outside the cluster.")
+            .then("The backups cannot be restored without it.")
+    })
+}
+
+pub(super) async fn create(data: &Path, output: OutputFormat) -> Result<(), Failure> {
+    let response = backup::request_stored(data).await?;
+    let Response::StoredBackup { name, backup, warning } = response else { return Err(response.into_failure()) };
+    if let Some(warning) = warning {
+        print_note(format_args!("conclave: {warning}"));
+    }
+    output.show(&json!({ "name": name, "backup": backup }), || format!("Stored and verified {name}"))
+}
+
+pub(super) fn list(args: &ListArgs, output: OutputFormat) -> Result<(), Failure> {
+    let store = match args.from.as_deref().map(|from| StoreConfig::from_argument(from, None)) {
+        Some(Ok(directory)) => directory,
+        _ => find_store(&args.config.load()?, args.from.as_deref())?,
+    };
+    let backups = block_in_place(|| Catalog::open(&store)?.list())?;
+    if backups.is_empty() {
+        print_note(format_args!("There are no verified backups in {store}."));
+    }
+    let header = ["CREATED", "CLUSTER", "INDEX", "BYTES", "NODE", "KEY"].map(str::to_owned).to_vec();
+    output.show(&backups, || Text::table(&[header].into_iter().chain(backups.iter().map(row)).collect::<Vec<_>>()))
+}
+
+fn row(stored: &StoredBackup) -> Vec<String> {
+    let Some(info) = stored.backup.clone() else {
+        return ["(unreadable)", &stored.name, "-", "-", "-", "-"].map(str::to_owned).to_vec();
+    };
+    vec![info.made_at, info.cluster_id, info.index.to_string(), info.bytes.to_string(), info.node, info.master_key]
+}
+
+fn find_store(config: &Config, from: Option<&str>) -> Result<StoreConfig, Failure> {
+    let configured = config.backup.as_ref().map(|backup| &backup.store);
+    match from {
+        Some(from) => StoreConfig::from_argument(from, configured).map_err(|reason| Failure::new(Exit::Usage, reason)),
+        None => configured.cloned().ok_or_else(|| {
+            Failure::new(Exit::Configuration, "no backup store is configured; set backup.to, or pass --from")
+        }),
+    }
+}
