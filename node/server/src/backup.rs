@@ -79,7 +79,10 @@ pub async fn send(node: &RunningNode, write: &mut OwnedWriteHalf) -> io::Result<
 }
 
 /// Takes a snapshot. A backup for the store is encrypted with `store_key`, any other with the master key.
-pub(crate) async fn begin(node: &RunningNode, store_key: Option<&MasterKey>) -> Result<(Timestamp, BackupInfo, BackupWriter), Failure> {
+pub(crate) async fn begin(
+    node: &RunningNode,
+    store_key: Option<&MasterKey>,
+) -> Result<(Timestamp, BackupInfo, BackupWriter), Failure> {
     // So that it has everything that was committed before the request. A node without contact to
     // the others still returns what it has, and says so.
     let level = node.core.raft.read_barrier().await.is_ok();
@@ -107,7 +110,10 @@ pub(crate) async fn begin(node: &RunningNode, store_key: Option<&MasterKey>) -> 
     let files = snapshot.manifest().files.len();
     // Read together, since the master key may be changing.
     let (master_key, sealing, writer) = node.with_master_key(|master| {
-        let (master, sealing) = match store_key { Some(key) => (key, SealConfig::by_key()), None => (master, node.dir.seal_config()?), };
+        let (master, sealing) = match store_key {
+            Some(key) => (key, SealConfig::by_key()),
+            None => (master, node.dir.seal_config()?),
+        };
         let text = serde_json::to_string(&sealing).context(Exit::Failed, "unseal.json")?;
         let origin = BackupOrigin {
             cluster,
@@ -136,8 +142,9 @@ pub(crate) async fn begin(node: &RunningNode, store_key: Option<&MasterKey>) -> 
         is_current: Some(level),
     };
     // A backup contains every secret, so nothing is sent before the audit record is written.
-    let action = if store_key.is_some() { "the node started to store" } else { "the operator created" };
-let message = format!("{action} a backup of the cluster as of index {index}");
+    let action =
+        if store_key.is_some() { "the node started to store" } else { "the operator created" };
+    let message = format!("{action} a backup of the cluster as of index {index}");
     let event = ClusterAuditEvent {
         operation: "backup",
         subject: vec![("index", index.to_string())],
@@ -254,8 +261,8 @@ fn timed_out(limit: Duration) -> Failure {
 
 /// An open backup.
 pub struct OpenBackup {
-/// Its file, or its name in a store.
-pub path: PathBuf,
+    /// Its file, or its name in a store.
+    pub path: PathBuf,
     /// What it contains.
     pub info: BackupInfo,
     /// Reads its state.
@@ -283,7 +290,10 @@ fn seal_config_in(header: &BackupHeader) -> Result<SealConfig, String> {
     SealConfig::parse(text).map_err(|error| error.to_string())
 }
 
-fn describe(header: &BackupHeader, reader: &BackupReader<BufReader<Box<dyn Read + Send>>>) -> BackupInfo {
+fn describe(
+    header: &BackupHeader,
+    reader: &BackupReader<BufReader<Box<dyn Read + Send>>>,
+) -> BackupInfo {
     let contents = reader.contents();
     BackupInfo {
         cluster_id: hex(&header.cluster),
@@ -314,7 +324,11 @@ pub fn open(path: &Path, master: &MasterKey) -> Result<OpenBackup, Failure> {
 
 impl OpenBackup {
     /// As [`open`], for a stream.
-    pub(crate) fn new(path: PathBuf, input: Box<dyn Read + Send>, key: &MasterKey) -> Result<Self, Failure> {
+    pub(crate) fn new(
+        path: PathBuf,
+        input: Box<dyn Read + Send>,
+        key: &MasterKey,
+    ) -> Result<Self, Failure> {
         let reader = BackupReader::open(BufReader::with_capacity(1 << 20, input), key);
         let reader = reader.map_err(|error| backup_failure(&path, &error))?;
         Ok(Self { path, info: describe(reader.header(), &reader), reader })
@@ -324,9 +338,15 @@ impl OpenBackup {
     ///
     /// # Errors
     /// As [`open`].
-    pub fn verify(mut self, mut on_progress: impl FnMut(&BackupInfo, usize)) -> Result<BackupInfo, Failure> {
+    pub fn verify(
+        mut self,
+        mut on_progress: impl FnMut(&BackupInfo, usize),
+    ) -> Result<BackupInfo, Failure> {
         let bytes = self.reader.verify(|bytes| on_progress(&self.info, bytes));
-        Ok(BackupInfo { bytes: bytes.map_err(|error| backup_failure(&self.path, &error))?, ..self.info })
+        Ok(BackupInfo {
+            bytes: bytes.map_err(|error| backup_failure(&self.path, &error))?,
+            ..self.info
+        })
     }
 }
 

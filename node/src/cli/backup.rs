@@ -49,10 +49,10 @@ Examples:
   conclave backup verify --config n1.toml conclave-2026-11-22.backup
   conclave backup verify --master-key-file n1-master.key conclave-2026-11-22.backup")]
     Verify(VerifyArgs),
-/// Generate the key that encrypts scheduled backups.
-Key(KeyArgs),
-/// List the verified backups in the backup store. No running node is required.
-List(ListArgs),
+    /// Generate the key that encrypts scheduled backups.
+    Key(KeyArgs),
+    /// List the verified backups in the backup store. No running node is required.
+    List(ListArgs),
 }
 
 /// Arguments of `backup create`.
@@ -62,10 +62,10 @@ pub struct CreateArgs {
     config: ConfigArg,
     /// Backup file to create, or - for standard output. The file must not already exist.
     #[arg(long, value_name = "FILE", required_unless_present = "store")]
-out: Option<PathBuf>,
-/// Create and verify a backup in the configured backup store, and apply its retention settings.
-#[arg(long, conflicts_with = "out")]
-store: bool,
+    out: Option<PathBuf>,
+    /// Create and verify a backup in the configured backup store, and apply its retention settings.
+    #[arg(long, conflicts_with = "out")]
+    store: bool,
 }
 
 /// Arguments of `backup verify`.
@@ -77,9 +77,9 @@ pub struct VerifyArgs {
     /// Defaults to the key source in the configuration file.
     #[arg(long, value_name = "FILE", visible_alias = "backup-key-file", conflicts_with = "config")]
     master_key_file: Option<PathBuf>,
-/// Also unpack the backup into the temporary directory (TMPDIR), and decrypt every value.
-#[arg(long)]
-deep: bool,
+    /// Also unpack the backup into the temporary directory (TMPDIR), and decrypt every value.
+    #[arg(long)]
+    deep: bool,
     /// The backup file.
     file: PathBuf,
 }
@@ -98,10 +98,10 @@ pub struct RestoreArgs {
     backup_config: Option<PathBuf>,
     #[command(flatten)]
     passphrase: PassphraseArg,
-#[command(flatten)]
-selection: SelectionArgs,
+    #[command(flatten)]
+    selection: SelectionArgs,
     /// The backup file.
-#[arg(required_unless_present = "from")]
+    #[arg(required_unless_present = "from")]
     file: Option<PathBuf>,
 }
 
@@ -113,11 +113,14 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
     let config = args.config.load()?;
     restore::ensure_not_set_up(&config)?;
     let (backup, secret) = if let Some(file) = &args.file {
-let (master, secret) = master_key_and_secret(&args, file, &config)?;
-(backup::open(file, &master)?, secret)
-} else {
-(args.selection.open(&config, args.backup_key_file.as_deref())?, args.passphrase.new_secret(&config)?)
-};
+        let (master, secret) = master_key_and_secret(&args, file, &config)?;
+        (backup::open(file, &master)?, secret)
+    } else {
+        (
+            args.selection.open(&config, args.backup_key_file.as_deref())?,
+            args.passphrase.new_secret(&config)?,
+        )
+    };
     let mut bytes = Progress::in_mebibytes("MiB restored");
     let read = |found: &BackupInfo, more: usize| bytes.advance_bytes(found.state_bytes, more);
     let restored = restore::restore(&config, backup, secret, read);
@@ -139,13 +142,16 @@ let (master, secret) = master_key_and_secret(&args, file, &config)?;
 
 /// The master key that decrypts the backup, and the unseal secret of the new node if it is known already.
 fn master_key_and_secret(
-    args: &RestoreArgs, file: &Path,
+    args: &RestoreArgs,
+    file: &Path,
     config: &Config,
 ) -> Result<(MasterKey, Option<Secret>), Failure> {
     let backup_config = args.backup_config.as_deref().map(Config::load).transpose()?;
     let sealing = backup::read_seal_config(file)?;
     if args.backup_key_file.is_none() && backup_config.is_none() {
-if let Some(key) = matching_store_key(config, file) { return Ok((key, args.passphrase.new_secret(config)?)); }
+        if let Some(key) = matching_store_key(config, file) {
+            return Ok((key, args.passphrase.new_secret(config)?));
+        }
         // The new node has the same unseal method as the old one, so ask for the secret only once.
         let known = args.passphrase.existing_passphrase(config)?;
         let typed = move || {
@@ -181,7 +187,7 @@ fn prompt_passphrase() -> Result<Secret, Failure> {
 
 async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> {
     let data = args.config.load()?.node.data;
-let Some(out) = &args.out  else { return backup_store::create(&data, output).await };
+    let Some(out) = &args.out else { return backup_store::create(&data, output).await };
     let mut bytes = Progress::in_mebibytes("MiB written");
     let advance = |begun: &BackupInfo, more| bytes.advance_bytes(begun.bytes, more);
     let created = if is_stdout(out) {
@@ -221,16 +227,19 @@ fn matching_store_key(config: &Config, file: &Path) -> Option<MasterKey> {
 
 fn verify(args: &VerifyArgs) -> Result<BackupInfo, Failure> {
     let unlock = |source: BackupKeySource<'_>| {
-        unlock_backup(&backup::read_seal_config(&args.file)?, source, prompt_passphrase).map(|(key, _)| key)
+        unlock_backup(&backup::read_seal_config(&args.file)?, source, prompt_passphrase)
+            .map(|(key, _)| key)
     };
     let key = if let Some(path) = &args.master_key_file {
         unlock(BackupKeySource::File(path, None))?
     } else {
         let config = args.config.load()?;
-        matching_store_key(&config, &args.file).map_or_else(|| unlock(BackupKeySource::Unseal(&config.unseal)), Ok)?
+        matching_store_key(&config, &args.file)
+            .map_or_else(|| unlock(BackupKeySource::Unseal(&config.unseal)), Ok)?
     };
     let mut bytes = Progress::in_mebibytes("MiB read");
-    let verified = backup::open(&args.file, &key)?.verify(|found, more| bytes.advance_bytes(found.state_bytes, more));
+    let verified = backup::open(&args.file, &key)?
+        .verify(|found, more| bytes.advance_bytes(found.state_bytes, more));
     bytes.finish();
     if args.deep && verified.is_ok() {
         verify_deeply(backup::open(&args.file, &key)?, &std::env::temp_dir())?;
@@ -258,8 +267,8 @@ fn info_text(info: &BackupInfo) -> Text {
 pub async fn backup(command: BackupCommand, output: OutputFormat) -> Result<(), Failure> {
     match command {
         BackupCommand::Create(args) => create(&args, output).await,
-BackupCommand::Key(args) => backup_store::create_key(&args, output),
-BackupCommand::List(args) => backup_store::list(&args, output),
+        BackupCommand::Key(args) => backup_store::create_key(&args, output),
+        BackupCommand::List(args) => backup_store::list(&args, output),
         BackupCommand::Verify(args) => {
             let verified = verify(&args);
             match verified {

@@ -55,10 +55,17 @@ pub(super) struct SelectionArgs {
 }
 
 impl SelectionArgs {
-    pub(super) fn open(&self, config: &Config, key_file: Option<&Path>) -> Result<OpenBackup, Failure> {
+    pub(super) fn open(
+        &self,
+        config: &Config,
+        key_file: Option<&Path>,
+    ) -> Result<OpenBackup, Failure> {
         let key_file = key_file.or(config.backup.as_ref().map(|backup| backup.key_file.as_path()));
         let key = load_key(key_file.ok_or_else(|| {
-            Failure::new(Exit::Usage, "specify the backup key with --backup-key-file or backup.key_file")
+            Failure::new(
+                Exit::Usage,
+                "specify the backup key with --backup-key-file or backup.key_file",
+            )
         })?)?;
         let store = find_store(config, self.from.as_deref())?;
         let before = self.before.unwrap_or_else(|| SystemClock.now());
@@ -68,7 +75,10 @@ impl SelectionArgs {
 
 pub(super) fn create_key(KeyArgs { out }: &KeyArgs, output: OutputFormat) -> Result<(), Failure> {
     if is_stdout(out) {
-        return Err(Failure::new(Exit::Usage, "the key cannot be printed; specify a file with --out"));
+        return Err(Failure::new(
+            Exit::Usage,
+            "the key cannot be printed; specify a file with --out",
+        ));
     }
     become_directory_owner(out)?;
     let id = MasterKey::create(out).context(Exit::Configuration, "backup key")?.id();
@@ -81,11 +91,14 @@ pub(super) fn create_key(KeyArgs { out }: &KeyArgs, output: OutputFormat) -> Res
 
 pub(super) async fn create(data: &Path, output: OutputFormat) -> Result<(), Failure> {
     let response = backup::request_stored(data).await?;
-    let Response::StoredBackup { name, backup, warning } = response else { return Err(response.into_failure()) };
+    let Response::StoredBackup { name, backup, warning } = response else {
+        return Err(response.into_failure());
+    };
     if let Some(warning) = warning {
         print_note(format_args!("conclave: {warning}"));
     }
-    output.show(&json!({ "name": name, "backup": backup }), || format!("Stored and verified {name}"))
+    output
+        .show(&json!({ "name": name, "backup": backup }), || format!("Stored and verified {name}"))
 }
 
 pub(super) fn list(args: &ListArgs, output: OutputFormat) -> Result<(), Failure> {
@@ -97,23 +110,37 @@ pub(super) fn list(args: &ListArgs, output: OutputFormat) -> Result<(), Failure>
     if backups.is_empty() {
         print_note(format_args!("There are no verified backups in {store}."));
     }
-    let header = ["CREATED", "CLUSTER", "INDEX", "BYTES", "NODE", "KEY"].map(str::to_owned).to_vec();
-    output.show(&backups, || Text::table(&[header].into_iter().chain(backups.iter().map(row)).collect::<Vec<_>>()))
+    let header =
+        ["CREATED", "CLUSTER", "INDEX", "BYTES", "NODE", "KEY"].map(str::to_owned).to_vec();
+    output.show(&backups, || {
+        Text::table(&[header].into_iter().chain(backups.iter().map(row)).collect::<Vec<_>>())
+    })
 }
 
 fn row(stored: &StoredBackup) -> Vec<String> {
     let Some(info) = stored.backup.clone() else {
         return ["(unreadable)", &stored.name, "-", "-", "-", "-"].map(str::to_owned).to_vec();
     };
-    vec![info.made_at, info.cluster_id, info.index.to_string(), info.bytes.to_string(), info.node, info.master_key]
+    vec![
+        info.made_at,
+        info.cluster_id,
+        info.index.to_string(),
+        info.bytes.to_string(),
+        info.node,
+        info.master_key,
+    ]
 }
 
 fn find_store(config: &Config, from: Option<&str>) -> Result<StoreConfig, Failure> {
     let configured = config.backup.as_ref().map(|backup| &backup.store);
     match from {
-        Some(from) => StoreConfig::from_argument(from, configured).map_err(|reason| Failure::new(Exit::Usage, reason)),
+        Some(from) => StoreConfig::from_argument(from, configured)
+            .map_err(|reason| Failure::new(Exit::Usage, reason)),
         None => configured.cloned().ok_or_else(|| {
-            Failure::new(Exit::Configuration, "no backup store is configured; set backup.to, or pass --from")
+            Failure::new(
+                Exit::Configuration,
+                "no backup store is configured; set backup.to, or pass --from",
+            )
         }),
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
+use conclave_storage::{CommittedEntry, EntryKind};
 use openraft::entry::RaftEntry;
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError,
@@ -16,7 +17,7 @@ use crate::codec::{WireReader, WireWriter, len_u32};
 use crate::node_info::NodeInfo;
 use crate::types::{
     EngineEntry, EngineLogId, EngineMembership, EngineStoredMembership, EngineVote, Opaque,
-    TypeConfig,
+    TypeConfig, to_log_index,
 };
 use crate::wire::{DecodeError, latest as wire};
 
@@ -300,4 +301,21 @@ pub(crate) fn damaged(what: &str, error: &DecodeError) -> io::Error {
 /// The term of a vote.
 pub(crate) fn term(vote: &EngineVote) -> u64 {
     vote.leader_id.term()
+}
+
+/// Converts an entry for the state store.
+pub(crate) fn to_storage_entry(entry: &EngineEntry) -> CommittedEntry {
+    let kind = match &entry.payload {
+        EntryPayload::Blank => EntryKind::Blank,
+        EntryPayload::Normal(command) => EntryKind::Command(command.0.clone()),
+        EntryPayload::Membership(membership) => {
+            let stored = EngineStoredMembership::new(Some(entry.log_id), membership.clone());
+            EntryKind::Membership(encode_stored_membership(&stored).into())
+        }
+    };
+    CommittedEntry {
+        index: to_log_index(entry.log_id.index),
+        log_id: encode_log_id(&entry.log_id).into(),
+        kind,
+    }
 }

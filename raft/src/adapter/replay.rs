@@ -3,8 +3,7 @@
 
 use conclave_storage::{LogStore, StateStore};
 
-use super::convert;
-use super::state_machine::to_storage_entry;
+use super::convert::{self, to_storage_entry};
 use crate::error::StorageError;
 use crate::types::{EngineLogId, to_log_index};
 use crate::wire::{DecodeError, latest as wire};

@@ -6,18 +6,15 @@ use std::sync::Arc;
 use conclave_storage::{CommittedEntry, EntryKind, StateStore};
 use futures::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
-use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use openraft::{OptionalSend, RaftSnapshotBuilder};
 
 use super::commit_sync::CommitSync;
-use super::convert::{self, damaged};
+use super::convert::{self, damaged, to_storage_entry};
 use super::fatal::{FatalErrorHook, report_fatal};
 use super::flusher::Flusher;
 use super::snapshot::{EngineSnapshot, SnapshotHandle, to_engine_snapshot};
 use crate::runtime::run_blocking;
-use crate::types::{
-    EngineEntry, EngineLogId, EngineSnapshotMeta, EngineStoredMembership, Opaque, TypeConfig,
-    to_log_index,
-};
+use crate::types::{EngineLogId, EngineSnapshotMeta, EngineStoredMembership, Opaque, TypeConfig};
 
 /// Maximum number of entries in one batch.
 const BATCH_ENTRIES_MAX: usize = 512;
@@ -84,23 +81,6 @@ fn entry_bytes(entry: &CommittedEntry) -> usize {
     match &entry.kind {
         EntryKind::Command(bytes) | EntryKind::Membership(bytes) => bytes.len(),
         EntryKind::Blank => 0,
-    }
-}
-
-/// Converts an entry for the state store.
-pub(crate) fn to_storage_entry(entry: &EngineEntry) -> CommittedEntry {
-    let kind = match &entry.payload {
-        EntryPayload::Blank => EntryKind::Blank,
-        EntryPayload::Normal(command) => EntryKind::Command(command.0.clone()),
-        EntryPayload::Membership(membership) => {
-            let stored = EngineStoredMembership::new(Some(entry.log_id), membership.clone());
-            EntryKind::Membership(convert::encode_stored_membership(&stored).into())
-        }
-    };
-    CommittedEntry {
-        index: to_log_index(entry.log_id.index),
-        log_id: convert::encode_log_id(&entry.log_id).into(),
-        kind,
     }
 }
 

@@ -118,7 +118,10 @@ fn commands_prepared_before_a_rotation_are_rejected() {
     for (generation, is_accepted) in [(2, false), (3, true)] {
         let (account, mut key) = signing_key("a", "late");
         key.private = Sealed(vec![1, 0, 0, 0, generation]);
-        assert_eq!(log.accepts(Command::Keys(KeyCommand::RotateSigningKeys(vec![(account, key)]))), is_accepted);
+        assert_eq!(
+            log.accepts(Command::Keys(KeyCommand::RotateSigningKeys(vec![(account, key)]))),
+            is_accepted
+        );
     }
 
     let texts = AuditTexts::uncompressed(&["{}"]);

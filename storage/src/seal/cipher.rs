@@ -143,7 +143,7 @@ impl Cipher {
 
     /// The generation of the data key of an encrypted value; `None` if its header is invalid.
     pub fn generation_of(sealed: &Sealed) -> Option<u32> {
-sealed.generation()
+        sealed.generation()
     }
 
     /// A keyed digest of a value, bound to its resource. It shows only whether the value has changed.

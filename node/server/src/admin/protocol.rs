@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroize;
 
 pub use super::results::{
-    AdminStatus, BackupInfo, BackupStatus, CertificateInfo, ClockOffset, ClusterCertificates, Consumer,
-    CreatedAccount, HistoryEvent, HistoryItem, HistoryPage, KeysStatus, MemberReport, MemberStatus,
-    RecoveryStatus, ResealStatus, RotationStatus, StateHash,
+    AdminStatus, BackupInfo, BackupStatus, CertificateInfo, ClockOffset, ClusterCertificates,
+    Consumer, CreatedAccount, HistoryEvent, HistoryItem, HistoryPage, KeysStatus, MemberReport,
+    MemberStatus, RecoveryStatus, ResealStatus, RotationStatus, StateHash,
 };
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
@@ -351,7 +351,7 @@ impl Response {
             | Self::Imported { .. }
             | Self::Requested { .. }
             | Self::Backup(_)
-| Self::StoredBackup { .. }
+            | Self::StoredBackup { .. }
             | Self::TrustBundle { .. }
             | Self::Done => Failure::new(Exit::Failed, "unexpected response from the node"),
         }

@@ -42,7 +42,9 @@ impl Catalog {
         let location = format!("backup store {config}");
         let store: Box<dyn Store> = match config {
             StoreConfig::Directory(path) => Box::new(DirectoryStore(path.clone())),
-            StoreConfig::S3(s3) => Box::new(S3Store::new(s3).context(Exit::Configuration, &location)?),
+            StoreConfig::S3(s3) => {
+                Box::new(S3Store::new(s3).context(Exit::Configuration, &location)?)
+            }
         };
         Ok(Self { store, location })
     }
@@ -52,7 +54,10 @@ impl Catalog {
     /// # Errors
     /// When the store cannot be read.
     pub fn list(&self) -> Result<Vec<StoredBackup>, Failure> {
-        let describe = |name| StoredBackup { name: BackupName::object(name, DATA), backup: self.describe(name) };
+        let describe = |name| StoredBackup {
+            name: BackupName::object(name, DATA),
+            backup: self.describe(name),
+        };
         let names = self.verified()?;
         Ok(names.iter().map(describe).collect())
     }
@@ -61,13 +66,20 @@ impl Catalog {
     ///
     /// # Errors
     /// When there is none, the cluster is ambiguous, or the key does not match.
-    pub fn open_newest(&self, cluster: Option<&str>, before: Timestamp, key: &MasterKey) -> Result<OpenBackup, Failure> {
+    pub fn open_newest(
+        &self,
+        cluster: Option<&str>,
+        before: Timestamp,
+        key: &MasterKey,
+    ) -> Result<OpenBackup, Failure> {
         let (mut names, location) = (self.verified()?, &self.location);
         names.retain(|name| cluster.is_none_or(|cluster| name.cluster == cluster));
         let clusters: BTreeSet<&str> = names.iter().map(|name| name.cluster.as_str()).collect();
         if clusters.len() > 1 {
             let clusters = Vec::from_iter(clusters).join(", ");
-            let text = format!("{location} has backups of several clusters; select one with --cluster: {clusters}");
+            let text = format!(
+                "{location} has backups of several clusters; select one with --cluster: {clusters}"
+            );
             return Err(Failure::new(Exit::Usage, text));
         }
         let newest = names.iter().rfind(|name| name.at.seconds() <= before.seconds()).ok_or_else(|| {
@@ -78,13 +90,20 @@ impl Catalog {
         self.open_backup(newest, key)
     }
 
-    pub(super) fn open_backup(&self, name: &BackupName, key: &MasterKey) -> Result<OpenBackup, Failure> {
+    pub(super) fn open_backup(
+        &self,
+        name: &BackupName,
+        key: &MasterKey,
+    ) -> Result<OpenBackup, Failure> {
         let object = name.object(DATA);
         let input = self.store.get(&object).map_err(|error| self.failure("read", &error))?;
         let backup = OpenBackup::new(object.clone().into(), input, key)?;
         // The name is not authenticated, so an old backup could be passed off as a new one.
         if (&backup.info.cluster_id, backup.reader.header().made_at) != (&name.cluster, name.at) {
-            return Err(Failure::new(Exit::Failed, format!("{object} contains a different backup than its name indicates")));
+            return Err(Failure::new(
+                Exit::Failed,
+                format!("{object} contains a different backup than its name indicates"),
+            ));
         }
         Ok(backup)
     }
@@ -99,8 +118,16 @@ impl Catalog {
     }
 
     /// Backups from the future are ignored, so that a wrong clock can neither stop nor displace later ones.
-    pub(super) fn verified_of(&self, cluster: &str, now: Timestamp) -> Result<Vec<BackupName>, Failure> {
-        Ok(self.verified()?.into_iter().filter(|name| name.cluster == cluster && name.at <= now).collect())
+    pub(super) fn verified_of(
+        &self,
+        cluster: &str,
+        now: Timestamp,
+    ) -> Result<Vec<BackupName>, Failure> {
+        Ok(self
+            .verified()?
+            .into_iter()
+            .filter(|name| name.cluster == cluster && name.at <= now)
+            .collect())
     }
 
     pub(super) fn objects(&self) -> Result<BTreeSet<String>, Failure> {
@@ -112,9 +139,14 @@ impl Catalog {
         serde_json::from_reader(io::BufReader::new(manifest.take(MANIFEST_BYTES_MAX))).ok()
     }
 
-    pub(super) fn mark_verified(&self, name: &BackupName, info: &BackupInfo) -> Result<(), Failure> {
+    pub(super) fn mark_verified(
+        &self,
+        name: &BackupName,
+        info: &BackupInfo,
+    ) -> Result<(), Failure> {
         let json = serde_json::to_vec_pretty(info).context(Exit::Failed, "backup description")?;
-        let stored = self.store.put(&name.object(MANIFEST), json.len() as u64, &mut json.as_slice());
+        let stored =
+            self.store.put(&name.object(MANIFEST), json.len() as u64, &mut json.as_slice());
         stored.map_err(|error| self.failure("write to", &error))
     }
 

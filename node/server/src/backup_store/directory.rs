@@ -17,11 +17,14 @@ pub(super) struct DirectoryStore(pub(super) PathBuf);
 
 impl Store for DirectoryStore {
     fn list(&self) -> io::Result<Vec<String>> {
-        fs::read_dir(&self.0)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+        fs::read_dir(&self.0)?
+            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+            .collect()
     }
 
     fn put(&self, name: &str, length: u64, content: &mut dyn Read) -> io::Result<()> {
-        let mut file = tempfile::Builder::new().prefix(name).suffix(PARTIAL).tempfile_in(&self.0)?;
+        let mut file =
+            tempfile::Builder::new().prefix(name).suffix(PARTIAL).tempfile_in(&self.0)?;
         if io::copy(content, &mut file)? != length {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -42,16 +45,23 @@ impl Store for DirectoryStore {
     }
 
     fn discard_unfinished(&self, prefix: &str, before: Timestamp) -> io::Result<()> {
-        let is_old = |name| self.0.join(name).metadata().is_ok_and(|file| file.mtime() < before.seconds());
+        let is_old =
+            |name| self.0.join(name).metadata().is_ok_and(|file| file.mtime() < before.seconds());
         let names = self.list()?;
-        let partial = names.iter().filter(|name| name.starts_with(prefix) && name.ends_with(PARTIAL));
+        let partial =
+            names.iter().filter(|name| name.starts_with(prefix) && name.ends_with(PARTIAL));
         partial.filter(|name| is_old(*name)).try_for_each(|name| self.delete(name))
     }
 }
 
 /// Fails unless `bytes` fit into `directory`. If it shares a file system with the data directory, the node's disk
 /// reserve must remain free as well, so that a backup never causes writes to be refused.
-pub(super) fn ensure_space(directory: &Path, bytes: u64, data: &Path, reserve: u64) -> io::Result<()> {
+pub(super) fn ensure_space(
+    directory: &Path,
+    bytes: u64,
+    data: &Path,
+    reserve: u64,
+) -> io::Result<()> {
     let system = rustix::fs::statvfs(directory)?;
     let is_shared = directory.metadata()?.dev() == data.metadata()?.dev();
     let reserve = if is_shared { effective_reserve(reserve, &system) } else { 0 };
@@ -59,7 +69,8 @@ pub(super) fn ensure_space(directory: &Path, bytes: u64, data: &Path, reserve: u
     if needed <= free {
         return Ok(());
     }
-    let text = format!("not enough disk space: {needed} bytes are required, but only {free} are free");
+    let text =
+        format!("not enough disk space: {needed} bytes are required, but only {free} are free");
     Err(io::Error::new(io::ErrorKind::StorageFull, text))
 }
 

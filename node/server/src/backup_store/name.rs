@@ -27,7 +27,9 @@ impl BackupName {
     /// Accepts only names exactly as they are written, so that no other file is ever deleted.
     pub(super) fn parse(object: &str, extension: &str) -> Option<Self> {
         let stem = object.strip_suffix(extension)?;
-        let [cluster, _timeline, time, index] = stem.split('-').collect::<Vec<_>>()[..] else { return None };
+        let [cluster, _timeline, time, index] = stem.split('-').collect::<Vec<_>>()[..] else {
+            return None;
+        };
         unhex::<16>(cluster)?;
         // The parser computes the fraction in floating point, so it is rounded.
         let nanos = OffsetDateTime::parse(time, &Iso8601::PARSING).ok()?.unix_timestamp_nanos();
@@ -43,9 +45,17 @@ impl BackupName {
 
 impl fmt::Display for BackupName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let at = OffsetDateTime::from_unix_timestamp(self.at.seconds()).unwrap_or(OffsetDateTime::UNIX_EPOCH);
+        let at = OffsetDateTime::from_unix_timestamp(self.at.seconds())
+            .unwrap_or(OffsetDateTime::UNIX_EPOCH);
         let (hour, minute, second) = at.to_hms();
-        write!(f, "{}{:04}{:02}{:02}", prefix(&self.cluster), at.year(), u8::from(at.month()), at.day())?;
+        write!(
+            f,
+            "{}{:04}{:02}{:02}",
+            prefix(&self.cluster),
+            at.year(),
+            u8::from(at.month()),
+            at.day()
+        )?;
         write!(f, "T{hour:02}{minute:02}{second:02}.{:03}Z-{}", self.at.0 % 1000, self.index)
     }
 }

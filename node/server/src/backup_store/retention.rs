@@ -13,7 +13,12 @@ const UNFINISHED_TTL: Duration = Duration::from_hours(24);
 
 /// Runs after `newest` has been verified. Only backups with the same key count or are deleted, so that a member
 /// with the wrong key cannot displace the backups that the operator can open.
-pub(super) fn prune(catalog: &Catalog, config: &BackupConfig, newest: &BackupName, key_id: &str) -> Result<(), Failure> {
+pub(super) fn prune(
+    catalog: &Catalog,
+    config: &BackupConfig,
+    newest: &BackupName,
+    key_id: &str,
+) -> Result<(), Failure> {
     let mut own = catalog.verified_of(&newest.cluster, newest.at)?;
     own.retain(|name| catalog.describe(name).is_some_and(|info| info.master_key == key_id));
     let (store, mut days, mut results) = (&catalog.store, BTreeSet::new(), Vec::new());
@@ -21,19 +26,28 @@ pub(super) fn prune(catalog: &Catalog, config: &BackupConfig, newest: &BackupNam
         let age = day_of(newest.at) - day_of(name.at);
         let is_daily = days.insert(age) && age < i64::from(config.keep_days);
         if position >= config.keep && !is_daily && name != newest {
-            results.push(store.delete(&name.object(DATA)).and_then(|()| store.delete(&name.object(MANIFEST))));
+            results.push(
+                store
+                    .delete(&name.object(DATA))
+                    .and_then(|()| store.delete(&name.object(MANIFEST))),
+            );
         }
     }
     let (objects, abandoned) = (catalog.objects()?, newest.at.before(UNFINISHED_TTL));
     for (present, missing) in [(DATA, MANIFEST), (MANIFEST, DATA)] {
         for name in objects.iter().filter_map(|object| BackupName::parse(object, present)) {
-            if name.cluster == newest.cluster && name.at < abandoned && !objects.contains(&name.object(missing)) {
+            if name.cluster == newest.cluster
+                && name.at < abandoned
+                && !objects.contains(&name.object(missing))
+            {
                 results.push(store.delete(&name.object(present)));
             }
         }
     }
     results.push(store.discard_unfinished(&prefix(&newest.cluster), abandoned));
-    results.into_iter().try_for_each(|result| result.map_err(|error| catalog.failure("delete old backups from", &error)))
+    results.into_iter().try_for_each(|result| {
+        result.map_err(|error| catalog.failure("delete old backups from", &error))
+    })
 }
 
 #[cfg(test)]
@@ -49,7 +63,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = StoreConfig::Directory(dir.path().to_owned());
         let catalog = Catalog::open(&store).unwrap();
-        let config = BackupConfig { store, key_file: "unused".into(), every: Duration::ZERO, keep: 24, keep_days: 30 };
+        let config = BackupConfig {
+            store,
+            key_file: "unused".into(),
+            every: Duration::ZERO,
+            keep: 24,
+            keep_days: 30,
+        };
         let write = |name: String, text: &str| {
             std::fs::write(dir.path().join(&name), text).unwrap();
             name
@@ -63,7 +83,11 @@ mod tests {
             [DATA, MANIFEST].map(|extension| write(name.object(extension), &info.to_string()))
         };
         // Five backups in two days: those with the remainders 2 and 4 are the last of their day.
-        let nth = |n: i64| BackupName { at: Timestamp((50_000 + n) * 34_560_000), index: 1, cluster: "ab".repeat(16) };
+        let nth = |n: i64| BackupName {
+            at: Timestamp((50_000 + n) * 34_560_000),
+            index: 1,
+            cluster: "ab".repeat(16),
+        };
         let mut expected = BTreeSet::new();
         for n in 0..100 {
             let objects = add(&nth(n), "key");

@@ -78,7 +78,9 @@ impl Schedule<'_> {
                 retry = Duration::ZERO;
                 self.until_due().min(PAUSE_MAX)
             };
-            self.progress.send_modify(|progress| progress.error = result.err().map(|failure| failure.message));
+            self.progress.send_modify(|progress| {
+                progress.error = result.err().map(|failure| failure.message)
+            });
             tokio::select! {
                 _ = timeout(pause, reloads.changed()) => {}
                 () = self.node.backup_attempted.notified() => {}
@@ -93,7 +95,11 @@ impl Schedule<'_> {
         sleep(self.turn()).await;
         if self.is_due().await? {
             let uploaded = back_up(self.node, self.config).await?;
-            self.progress.send_replace(Progress { newest: Some(uploaded.name.at), warning: uploaded.warning, ..Progress::default() });
+            self.progress.send_replace(Progress {
+                newest: Some(uploaded.name.at),
+                warning: uploaded.warning,
+                ..Progress::default()
+            });
         }
         Ok(())
     }
@@ -105,7 +111,9 @@ impl Schedule<'_> {
             let newest = catalog.verified_of(&cluster, SystemClock.now())?.pop();
             let used = newest.as_ref().and_then(|name| Some(catalog.describe(name)?.master_key));
             let warning = used.filter(|used| *used != key).map(|used| {
-                format!("the newest backup requires key {used}, but backup.key_file contains key {key}")
+                format!(
+                    "the newest backup requires key {used}, but backup.key_file contains key {key}"
+                )
             });
             Ok((newest.map(|name| name.at), warning))
         })
@@ -119,13 +127,17 @@ impl Schedule<'_> {
 
     fn until_due(&self) -> Duration {
         let newest = self.progress.borrow().newest;
-        newest.map_or(Duration::ZERO, |at| self.config.every.saturating_sub(SystemClock.now().since(at)))
+        newest.map_or(Duration::ZERO, |at| {
+            self.config.every.saturating_sub(SystemClock.now().since(at))
+        })
     }
 
     /// Followers go first and the leader goes last, because a backup takes disk and processor time.
     fn turn(&self) -> Duration {
         let mut status = self.node.core.raft.status();
-        status.members.sort_by_key(|member| (member.voter, status.leader == Some(member.id), member.id));
+        status
+            .members
+            .sort_by_key(|member| (member.voter, status.leader == Some(member.id), member.id));
         let ahead = status.members.iter().take_while(|member| member.id != status.node_id);
         ahead.map(|_| TURN.min(self.config.every / 10)).sum::<Duration>().min(self.config.every / 2)
     }

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use conclave_domain::time::Timestamp;
 
 /// A flat collection of named objects. All methods block.
-pub trait Store: Send + Sync {
+pub(super) trait Store: Send + Sync {
     /// The names of all objects.
     ///
     /// # Errors

@@ -60,16 +60,24 @@ pub(super) async fn record_failure(node: &RunningNode, config: &BackupConfig, fa
     events::record(&node.spool, event).await;
 }
 
-pub(super) async fn back_up(node: &RunningNode, config: &BackupConfig) -> Result<Uploaded, Failure> {
+pub(super) async fn back_up(
+    node: &RunningNode,
+    config: &BackupConfig,
+) -> Result<Uploaded, Failure> {
     let key_file = config.key_file.clone();
     let key = blocking(move || load_key(&key_file)).await?;
     let (at, info, writer) = backup::begin(node, Some(&key)).await?;
     let name = BackupName { at, index: info.index, cluster: info.cluster_id.clone() };
     let (config, node) = (config.clone(), node.config().node.clone());
-    blocking(move || Upload { catalog: Catalog::open(&config.store)?, config, node, key, name, info }.run(writer)).await
+    blocking(move || {
+        Upload { catalog: Catalog::open(&config.store)?, config, node, key, name, info }.run(writer)
+    })
+    .await
 }
 
-pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, Failure> + Send + 'static) -> Result<T, Failure> {
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Failure> {
     tokio::task::spawn_blocking(work).await.context(Exit::Failed, "backup")?
 }
 
@@ -87,7 +95,8 @@ impl Upload {
         let (catalog, name) = (&self.catalog, &self.name);
         self.write(writer).map_err(|error| catalog.failure("write to", &error))?;
         // If this deletion fails too, retention removes the object after a day.
-        let skipped = self.verify().inspect_err(|_| drop(catalog.store.delete(&name.object(DATA))))?;
+        let skipped =
+            self.verify().inspect_err(|_| drop(catalog.store.delete(&name.object(DATA))))?;
         catalog.mark_verified(name, &self.info)?;
         let pruned = prune(catalog, &self.config, name, &self.key.id());
         let warning = skipped.or(pruned.err().map(|failure| failure.message));

@@ -18,10 +18,12 @@ const HISTORY_PAGE: usize = 16;
 pub fn verify_deeply(mut backup: OpenBackup, parent: &Path) -> Result<(), Failure> {
     let what = format!("cannot unpack the backup in {}", parent.display());
     let scratch = tempfile::tempdir_in(parent).context(Exit::Configuration, &what)?;
-    let datadir = Datadir::open(&scratch.path().join("data"), FailPoints::new()).context(Exit::Fault, &what)?;
+    let datadir = Datadir::open(&scratch.path().join("data"), FailPoints::new())
+        .context(Exit::Fault, &what)?;
     let state = StateStore::open(&datadir).context(Exit::Fault, &what)?;
     backup.reader.install(&state, drop).map_err(|error| backup_failure(&backup.path, &error))?;
-    read_everything(&state, &backup.reader.contents().root_key).context(Exit::Failed, backup.path.display())
+    read_everything(&state, &backup.reader.contents().root_key)
+        .context(Exit::Failed, backup.path.display())
 }
 
 /// Reads the rows that are not loaded into memory.
@@ -33,6 +35,7 @@ fn read_everything(state: &StateStore, root: &RootKey) -> Result<(), StorageErro
         next = last.index + 1;
     }
     let keyring = state.read(|view| view.state.keyring().cloned());
-    let keyring = keyring.ok_or_else(|| StorageError::Key("the backup has no keyring".to_owned()))?;
+    let keyring =
+        keyring.ok_or_else(|| StorageError::Key("the backup has no keyring".to_owned()))?;
     open_all_values(state, &Cipher::new(root, &Keyring::unwrap(&keyring, root)?))
 }

@@ -13,8 +13,8 @@ use conclave_domain::keys::KeyCommand;
 use conclave_domain::records::{ResealedValue, Sealed, SealedLocation};
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
-use conclave_storage::{StateStore, StorageError};
 use conclave_storage::seal::Cipher;
+use conclave_storage::{StateStore, StorageError};
 use tokio::time::sleep;
 
 use crate::cluster::propose::propose;
@@ -76,7 +76,8 @@ async fn run_pass(node: &RunningNode, cipher: &Arc<Cipher>) -> Result<(), Failur
         }
         let (state, cipher) = (node.core.state.clone(), Arc::clone(cipher));
         let from = after.take();
-        let page = tokio::task::spawn_blocking(move || read_page(&state, &cipher, from.as_ref(), is_old));
+        let page =
+            tokio::task::spawn_blocking(move || read_page(&state, &cipher, from.as_ref(), is_old));
         let page = page.await.context(Exit::Failed, "keys")?.context(Exit::Fault, "keys")?;
         for values in page.values.chunks(RESEAL_VALUES_MAX) {
             let command = Command::Reseal { values: values.to_vec() };
@@ -115,38 +116,37 @@ fn read_page(
     state: &StateStore,
     cipher: &Cipher,
     after: Option<&ResourceId>,
-is_wanted: fn(&Cipher, &Sealed) -> bool,
+    is_wanted: fn(&Cipher, &Sealed) -> bool,
 ) -> Result<ResealPage, StorageError> {
-    state
-        .read(|view| {
-            let mut old = Vec::new();
-            if after.is_none() {
-                collect_other_sealed_values(view.state, &mut old);
+    state.read(|view| {
+        let mut old = Vec::new();
+        if after.is_none() {
+            collect_other_sealed_values(view.state, &mut old);
+        }
+        let (mut looked_at, mut last) = (0, None);
+        for (id, _) in view.state.resources_after(after).take(PAGE_RESOURCES) {
+            looked_at += 1;
+            last = Some(id.clone());
+            if let Some(credential) = view.state.credential(id) {
+                let at = SealedLocation::ApiKey(id.clone(), credential.api_key_digest);
+                old.push((at, credential.api_key.clone()));
             }
-            let (mut looked_at, mut last) = (0, None);
-            for (id, _) in view.state.resources_after(after).take(PAGE_RESOURCES) {
-                looked_at += 1;
-                last = Some(id.clone());
-                if let Some(credential) = view.state.credential(id) {
-                    let at = SealedLocation::ApiKey(id.clone(), credential.api_key_digest);
-                    old.push((at, credential.api_key.clone()));
-                }
-                let versions =
-                    view.state.secret(id).into_iter().flat_map(|found| found.versions.iter());
-                for (version, record) in versions {
-                    if let Some(sealed) = view.secret_value(id, *version)? {
-                        let at = SealedLocation::Secret(id.clone(), *version, record.fingerprint);
-                        old.push((at, sealed));
-                    }
+            let versions =
+                view.state.secret(id).into_iter().flat_map(|found| found.versions.iter());
+            for (version, record) in versions {
+                if let Some(sealed) = view.secret_value(id, *version)? {
+                    let at = SealedLocation::Secret(id.clone(), *version, record.fingerprint);
+                    old.push((at, sealed));
                 }
             }
-            old.retain(|(_, sealed)| is_wanted(cipher, sealed));
-            let mut values = Vec::with_capacity(old.len());
-            for (at, sealed) in old {
-                values.extend(reseal_value(cipher, view.state, at, &sealed)?);
-            }
-            Ok(ResealPage { values, looked_at, last })
-        })
+        }
+        old.retain(|(_, sealed)| is_wanted(cipher, sealed));
+        let mut values = Vec::with_capacity(old.len());
+        for (at, sealed) in old {
+            values.extend(reseal_value(cipher, view.state, at, &sealed)?);
+        }
+        Ok(ResealPage { values, looked_at, last })
+    })
 }
 
 fn collect_other_sealed_values(state: &State, old: &mut Vec<(SealedLocation, Sealed)>) {

@@ -28,11 +28,11 @@ use super::{exposure, history, keys, rewrap};
 use crate::admin::protocol::{self, Request, Response};
 use crate::admin::socket::{listen, reply};
 use crate::audit::events::{self, ClusterAuditEvent};
-use crate::{backup, backup_store};
 use crate::cluster::propose::propose;
 use crate::cluster_ca::plan;
 use crate::running_node::{RunningNode, peer_client};
 use crate::setup::bootstrap::create_account;
+use crate::{backup, backup_store};
 
 /// Handles requests until the node stops.
 ///
@@ -195,7 +195,7 @@ async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failur
         Request::RemoveCertificate { name, generation } => {
             remove_certificate(node, name, generation).await
         }
-Request::StoreBackup => backup_store::back_up_now(node).await,
+        Request::StoreBackup => backup_store::back_up_now(node).await,
         Request::Backup => {
             Err(Failure::new(Exit::Usage, "a backup cannot be sent as a single response"))
         }

@@ -12,8 +12,8 @@ use conclave_domain::command::{Actor, Command};
 use conclave_domain::id::RoleId;
 use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::rbac::admin_role;
-use conclave_domain::state::State;
 use conclave_domain::records::JoinToken;
+use conclave_domain::state::State;
 use conclave_domain::time::{Clock, Timestamp};
 use futures::future::BoxFuture;
 use ipnet::IpNet;
@@ -59,7 +59,10 @@ pub async fn issue(
 ) -> Result<Seed, ProposalFailure> {
     let SeedRequest { name, role, valid_for: life, group, names, cidr, groups } = request;
     if let Actor::Role(caller) = &actor {
-        node.core.state.read(|view| ensure_not_exposed(view.state, caller)).map_err(ProposalFailure::Rejected)?;
+        node.core
+            .state
+            .read(|view| ensure_not_exposed(view.state, caller))
+            .map_err(ProposalFailure::Rejected)?;
     }
     let (root_pem, issued) = initial_certificate(node, role, &name, group, &names).await?;
     let token = new_token()?;
@@ -102,7 +105,8 @@ fn ensure_not_exposed(state: &State, caller: &RoleId) -> Result<(), Rejection> {
     let Some(compromise) = state.compromise() else { return Ok(()) };
     for role in [&admin_role(caller.account()), caller] {
         if state.credential(role).is_some_and(|credential| credential.rotated_at <= compromise.at) {
-            let reason = format!("the API key of {role} was exposed; rotate it before you request a seed");
+            let reason =
+                format!("the API key of {role} was exposed; rotate it before you request a seed");
             return Err(Rejection::Invalid(reason));
         }
     }

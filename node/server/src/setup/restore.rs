@@ -62,7 +62,7 @@ pub fn ensure_not_set_up(config: &Config) -> Result<(), Failure> {
 /// interrupted restore can be started again with the same command.
 pub async fn restore(
     config: &Config,
-backup: OpenBackup,
+    backup: OpenBackup,
     secret: Option<Secret>,
     read: impl FnMut(&BackupInfo, usize),
 ) -> Result<Restored, Failure> {

@@ -462,7 +462,7 @@ impl DecisionContext<'_> {
         expires_at: Timestamp,
     ) -> Decision {
         self.require_node("rotate a secret")?;
-keys::ensure_current_key(self.state, value)?;
+        keys::ensure_current_key(self.state, value)?;
         if resource.kind() != ResourceKind::Variable {
             return Err(Rejection::Invalid(format!("{resource} is not a variable")));
         }

@@ -73,7 +73,9 @@ impl Bucket {
 
     /// Sends a request that must succeed.
     pub(super) fn send(&self, mut call: ServerCall) -> io::Result<Response<Bytes>> {
-        self.signer.sign(&mut call, SystemClock.now()).map_err(io::Error::other)?;
+        self.signer
+            .sign(&mut call, SystemClock.now())
+            .map_err(|error| io::Error::other(error.to_string()))?;
         let method = call.method.clone();
         let is_write = method == Method::PUT || method == Method::POST;
         if is_write {
