@@ -30,7 +30,7 @@ class Node:
         self.directory = SCRATCH / name
         self.directory.mkdir()
         self.config = self.directory / "conclave.toml"
-        self.api, self.metrics = free_ports(2)
+        [self.api] = free_ports(1)
         [self.peer] = free_ports(1, socket.SOCK_DGRAM)
         self.api_key = ""
         self.headers: dict[str, str] = {}
@@ -50,7 +50,6 @@ class Node:
             peer.listen = "127.0.0.1:{self.peer}"
             api.listen = "127.0.0.1:{self.api}"
             tls.names = ["localhost", "127.0.0.1"]
-            metrics.listen = "127.0.0.1:{self.metrics}"
         """
         if seconds:
             text += f"""
@@ -115,8 +114,8 @@ class Node:
         return (member.get("backup") or {}).get("error") or ""
 
     def is_failing(self) -> bool:
-        metrics = run("curl", "-sSf", "--noproxy", "*", f"http://127.0.0.1:{self.metrics}/metrics")
-        [value] = re.findall(r"^conclave_backup_failing\S* (\S+)", metrics, re.M)
+        metrics = self.request("metrics", None).decode()
+        [value] = re.findall(r"^conclave_backup_failing\S* (\S+)", metrics, re.MULTILINE)
         return float(value) == 1
 
     def memory(self, field: str) -> int:
@@ -159,7 +158,9 @@ def backups_continue_without_the_leader(relay: Relay) -> None:
             return len({created_at(entry).timestamp() // PERIOD_SECONDS for entry in first.backups()})
 
         until("two periods", lambda: periods() >= 2, 60)
-        leaders = until("a leader", lambda: [one for one in nodes if one.command("cluster", "status")["part"] == "leader"])
+        leaders = until(
+            "a leader", lambda: [one for one in nodes if one.command("cluster", "status")["part"] == "leader"]
+        )
         leaders[0].process.kill()
         expected = periods() + 3
         until("three more periods", lambda: periods() >= expected, 60)
@@ -215,7 +216,7 @@ def store_failures_are_reported_and_do_not_affect_requests(relay: Relay) -> None
             node.set_credentials(key_id, secret)
             relay.fault = fault
             node.schedule(3600)
-            shown += wait_for_error(node, expected) + refusal(1, CONCLAVE, "backup", "list", "--config", node.config)
+            shown += wait_for_error(node, expected) + refusal(8, CONCLAVE, "backup", "list", "--config", node.config)
             assert node.is_failing()
             node.secret(expected.encode())
             assert node.secret() == expected.encode()
@@ -254,7 +255,7 @@ def large_state_is_streamed_and_restored_by_time(relay: Relay) -> None:
         assert restored.secret() == b"first" and restored.secret(number=200) == last
 
 
-require("curl", "openssl")
+require("openssl")
 run(CONCLAVE, "backup", "key", "--out", BACKUP_KEY)
 with seaweedfs() as port:
     run_all(
