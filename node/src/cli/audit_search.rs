@@ -107,6 +107,11 @@ pub(super) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
         // Checked last, so that the operations of other versions can be found too.
         filter.operation.as_deref().map_or(Ok(()), check_operation)?;
         print_note("No matching audit records.");
+        if matches!(connection, Connection::Https(_)) {
+            print_note(
+                "Only your account was searched. To include cluster operations, use --config on a node.",
+            );
+        }
     }
     Ok(())
 }

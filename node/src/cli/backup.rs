@@ -124,7 +124,11 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
     let mut bytes = Progress::in_mebibytes("MiB restored");
     let read = |found: &BackupInfo, more: usize| bytes.advance_bytes(found.state_bytes, more);
     let restored = restore::restore(&config, backup, secret, read);
-    let restored = restored.await?;
+    let restored = restored.await.inspect_err(|failure| {
+        if args.file.is_none() && failure.exit == Exit::Failed {
+            print_note("If this backup is damaged, select an earlier one with --before.");
+        }
+    })?;
     bytes.finish();
     output.show(&restored, || {
         let (backup, root) = (&restored.backup, restored.root_certificate.display());

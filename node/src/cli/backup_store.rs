@@ -80,6 +80,13 @@ pub(super) fn create_key(KeyArgs { out }: &KeyArgs, output: OutputFormat) -> Res
             "the key cannot be printed; specify a file with --out",
         ));
     }
+    if out.exists() {
+        let text = format!(
+            "{} already exists; keep it for its backups, and specify a different file",
+            out.display()
+        );
+        return Err(Failure::new(Exit::Configuration, text));
+    }
     become_directory_owner(out)?;
     let id = MasterKey::create(out).context(Exit::Configuration, "backup key")?.id();
     output.show(&json!({ "file": out, "key_id": id }), || {

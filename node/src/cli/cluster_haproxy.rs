@@ -72,6 +72,10 @@ pub(super) async fn show(args: &HaproxyArgs, output: OutputFormat) -> Result<(),
         extra_roots: &extra_roots,
     };
     let text = balancer.configuration()?;
+    let setting = if args.followers { "api.trusted_proxies" } else { "api.proxy_protocol_from" };
+    print_note(format_args!(
+        "Make sure that {setting} on each node includes the load balancer's address."
+    ));
     output.show(&json!({ "configuration": text }), || Text::document(&text))
 }
 

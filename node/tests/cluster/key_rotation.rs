@@ -53,6 +53,10 @@ async fn members_refuse_cached_tokens_and_receive_keys_that_were_replaced_while_
     follower.restart().await;
     let finished = json(voter, "keys status --wait").await;
     assert_eq!(finished["recovery"]["old_certificates"], serde_json::json!([]));
+    for event in ["root-key-rotated", "token-key-rotated", "key-recovery-completed"] {
+        let history = voter.operator_cli(&["history", "--event", event]).await;
+        assert!(history.assert_success().contains(event));
+    }
     assert_eq!(json(follower, "keys status").await["root_key"], finished["root_key"]);
     admin.at(follower).wait_for_secret(SECRET, "after").await;
 }

@@ -45,7 +45,8 @@ fn leadership(status: &AdminStatus) -> Option<Problem> {
             "no-leader",
             "The cluster has no leader, or this node cannot reach it.",
             "Start and unseal a majority of the voters, and check the network. If the other members \
-             have a leader, check that they still list this node as a member.",
+             have a leader, check that they still list this node as a member. If the majority is \
+             permanently lost, see `conclave cluster recover --help`.",
         ));
     }
     status.members.iter().any(|member| member.reachable.is_none()).then(|| {

@@ -174,5 +174,12 @@ async fn read_source(args: &RemoteArgs, url: &str, own_account: &str) -> Result<
     }
     let api_key = input::read_secret_line(key_file, "API key for Conjur: ")?;
     let login = NetrcEntry { login: args.source_login.clone(), api_key };
-    conjur::read(&mut Session::open_at(api, login).await?).await
+    let mut session = Session::open_at(api, login).await.map_err(|failure| {
+        if failure.exit == Exit::Unauthenticated {
+            crate::output::with_hint(&failure, "Check --source-account and --source-login.")
+        } else {
+            failure
+        }
+    })?;
+    conjur::read(&mut session).await
 }
