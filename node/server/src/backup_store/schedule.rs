@@ -79,7 +79,7 @@ impl Schedule<'_> {
                 self.until_due().min(PAUSE_MAX)
             };
             self.progress.send_modify(|progress| {
-                progress.error = result.err().map(|failure| failure.message)
+                progress.error = result.err().map(|failure| failure.message);
             });
             tokio::select! {
                 _ = timeout(pause, reloads.changed()) => {}
