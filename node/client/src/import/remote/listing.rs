@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     /// Lists the numbers below 100. The first `deleted` of them disappear after the second page.
-    async fn list(limit_max: usize, deleted: usize) -> Result<BTreeMap<usize, ()>, Failure> {
+    async fn list(limit_max: usize, deleted: usize) -> Result<BTreeMap<usize, usize>, Failure> {
         let mut pages = 0;
         read_all(async |offset, limit| {
             if limit > limit_max {
@@ -49,7 +49,7 @@ mod tests {
             }
             pages += 1;
             let first = if pages > 2 { deleted } else { 0 };
-            Ok((first..100).skip(offset).take(limit).map(|key| (key, ())).collect())
+            Ok((first..100).skip(offset).take(limit).map(|key| (key, key)).collect())
         })
         .await
     }
