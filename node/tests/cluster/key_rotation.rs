@@ -1,5 +1,6 @@
 //! Tests of replacing the keys that members share. The drill `theft` also uses the old keys against the cluster.
 
+use conclave_common::exit::Exit;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
@@ -59,6 +60,44 @@ async fn members_refuse_cached_tokens_and_receive_keys_that_were_replaced_while_
     }
     assert_eq!(json(follower, "keys status").await["root_key"], finished["root_key"]);
     admin.at(follower).wait_for_secret(SECRET, "after").await;
+
+    assert_eq!(json(follower, "keys exposed --kind issuer").await["total"], 0);
+    voter.kill().await;
+    follower
+        .operator_cli(&["keys", "exposed", "--kind", "issuer"])
+        .await
+        .assert_exit_code(Exit::Unavailable as i32);
+    assert_eq!(json(follower, "keys exposed --kind admin --account dev").await["total"], 1);
+}
+
+#[tokio::test]
+async fn seed_service_refuses_until_the_keys_of_admin_and_the_caller_are_rotated() {
+    const POLICY: &str = "
+- !webservice conjur/seed-generation
+- !host old
+- !group joiners
+- !permit {role: !group joiners, privilege: execute, resource: !webservice conjur/seed-generation}
+- !grant {role: !group joiners, member: !host old}
+";
+    let cluster = DevCluster::start().await;
+    let node = cluster.leader().await;
+    node.restart_with_api_setting(r#"seed_accounts = ["dev"]"#).await;
+    let old = cluster.admin().await.load_policy(POLICY).await;
+    let request_seed = async |login: &str, key: &str| {
+        let request =
+            node.client().login(login, key).await.post("/configuration/dev/seed/follower");
+        request.form(&[("follower_hostname", "f9.example.com")]).send().await.status
+    };
+    assert_eq!(request_seed("host/old", &old["host/old"]).await, StatusCode::OK);
+
+    json(node, "keys rotate-all --yes").await;
+    let policy = "- !host new\n- !grant {role: !group joiners, member: !host new}";
+    let new = cluster.admin().await.load_policy(policy).await;
+    assert_eq!(request_seed("host/new", &new["host/new"]).await, StatusCode::UNPROCESSABLE_ENTITY);
+
+    json(node, "account reset-admin dev").await;
+    assert_eq!(request_seed("host/old", &old["host/old"]).await, StatusCode::UNPROCESSABLE_ENTITY);
+    assert_eq!(request_seed("host/new", &new["host/new"]).await, StatusCode::OK);
 }
 
 #[tokio::test]

@@ -1,15 +1,14 @@
 //! Reads the backup key.
 
-use std::os::unix::fs::MetadataExt;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_storage::seal::MasterKey;
-use zeroize::Zeroizing;
+
+use super::secret_file;
 
 const FILE_BYTES_MAX: u64 = 1024;
-/// The group may read the file, because Kubernetes mounts a Secret that way.
-const FORBIDDEN_MODE_BITS: u32 = 0o027;
 
 /// Reads the file `backup.key_file`.
 ///
@@ -17,17 +16,14 @@ const FORBIDDEN_MODE_BITS: u32 = 0o027;
 /// When it is missing, accessible to other users, or not a key.
 pub fn load_key(path: &Path) -> Result<MasterKey, Failure> {
     let what = format!("backup.key_file {}", path.display());
-    let invalid = |reason: &str| Failure::new(Exit::Configuration, format!("{what}: {reason}"));
-    let metadata = path.metadata().map_err(|error| {
-        invalid(&format!("{error}; copy the cluster's backup key there, or create the first one with `conclave backup key`"))
+    let text = secret_file::read(path, FILE_BYTES_MAX).map_err(|error| {
+        let remedy = if error.kind() == ErrorKind::NotFound {
+            "; copy the cluster's backup key there, or run `conclave backup key`"
+        } else {
+            ""
+        };
+        Failure::new(Exit::Configuration, format!("{what}: {error}{remedy}"))
     })?;
-    if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
-        return Err(invalid("not a key file; specify the file that `conclave backup key` created"));
-    }
-    if metadata.mode() & FORBIDDEN_MODE_BITS != 0 {
-        return Err(invalid("the file is accessible to other users; set its mode to 600"));
-    }
-    let text = Zeroizing::new(std::fs::read(path).context(Exit::Configuration, &what)?);
-    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
+    let text = text.trim_start_matches('\u{feff}').as_bytes();
     MasterKey::from_text(text, "the key").context(Exit::Configuration, &what)
 }

@@ -10,6 +10,7 @@ mod name;
 mod retention;
 mod s3;
 mod schedule;
+mod secret_file;
 mod store;
 mod upload;
 mod verify;

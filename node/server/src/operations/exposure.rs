@@ -8,7 +8,6 @@ use conclave_api_core::credentials::signing_keys::new_signing_key;
 use conclave_common::clock::{SystemClock, format_time};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::command::Command;
-use conclave_domain::id::AccountName;
 use conclave_domain::keys::KeyCommand;
 use conclave_domain::rbac::admin_role;
 use conclave_domain::state::State;
@@ -17,10 +16,9 @@ use futures::future::join_all;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
-use super::keys::{begin, commit};
+use super::keys::{begin, commit, event, find_account};
 use crate::admin::exposure::{Filter, Group, Kind, Name, Report, Selection};
 use crate::admin::protocol::{CreatedAccount, Response};
-use crate::audit::events::ClusterAuditEvent;
 use crate::cluster_ca::issuer::ClusterIssuer;
 use crate::jobs;
 use crate::keys::exposure::Item;
@@ -35,8 +33,7 @@ pub(super) async fn report(
     filter: &Filter,
     limit: usize,
 ) -> Result<Response, Failure> {
-    // A member that has no leader reports its own copy.
-    let _confirmed = timeout(BARRIER_DEADLINE, node.core.raft.read_barrier()).await;
+    let barrier = timeout(BARRIER_DEADLINE, node.core.raft.read_barrier()).await;
     if let Some(name) = &filter.account {
         find_account(node, name)?;
     }
@@ -52,6 +49,11 @@ pub(super) async fn report(
         }
     })?;
     let total = groups.values().map(|group| group.count).sum();
+    // An outdated list is still useful, but an empty one may only mean that this member has missed the rotation.
+    if total == 0 && !matches!(barrier, Ok(Ok(_))) {
+        let text = "this node cannot reach a leader to confirm that no secrets are exposed; try again, or use another member";
+        return Err(Failure::new(Exit::Unavailable, text));
+    }
     Ok(Response::Exposed(Report { since, total, kinds: groups.into_values().collect() }))
 }
 
@@ -163,17 +165,6 @@ fn latest_compromise(state: &State) -> Result<LogIndex, Failure> {
     state.compromise().map(|latest| latest.index).ok_or_else(|| Failure::new(Exit::NotFound, text))
 }
 
-fn find_account(node: &RunningNode, name: &str) -> Result<AccountName, Failure> {
-    let exists =
-        |account: &AccountName| node.core.state.read(|view| view.state.account(account).is_some());
-    AccountName::new(name).ok().filter(exists).ok_or_else(|| {
-        Failure::new(
-            Exit::NotFound,
-            format!("account {name} not found; see `conclave account list`"),
-        )
-    })
-}
-
 fn subject<'a>(
     kind: Kind,
     names: impl IntoIterator<Item = &'a Name>,
@@ -183,13 +174,4 @@ fn subject<'a>(
         None => id.clone(),
     });
     vec![("kind", kind.name().to_owned()), ("ids", ids.collect::<Vec<_>>().join(", "))]
-}
-
-fn event(
-    operation: &'static str,
-    action: &str,
-    subject: Vec<(&'static str, String)>,
-) -> ClusterAuditEvent {
-    let message = format!("the operator {action}");
-    ClusterAuditEvent { operation, subject, client_ip: String::new(), message, error: None }
 }

@@ -35,7 +35,7 @@ pub(super) async fn rotate_data_key(node: &RunningNode) -> Result<Response, Fail
     let keyring = keys.rotate_data_key()?;
     let generation = keyring.generation;
     let subject = vec![("generation", generation.to_string())];
-    let event = rotated("rotate-data-key", "the data key", subject);
+    let event = event("rotate-data-key", "rotated the data key", subject);
     commit(node, Command::InstallKeyring { keyring }, event).await?;
     tracing::info!(generation, "keys.rotate");
     status(node).await
@@ -44,7 +44,7 @@ pub(super) async fn rotate_data_key(node: &RunningNode) -> Result<Response, Fail
 pub(super) async fn rotate_root_key(node: &RunningNode) -> Result<Response, Failure> {
     let (state, keys) = begin(node).await?;
     let (root, next) = keys.rotate_root(&state)?;
-    let event = rotated("rotate-root-key", "the root key", describe(&next));
+    let event = event("rotate-root-key", "rotated the root key", describe(&next));
     commit(node, Command::Keys(KeyCommand::RotateRoot(root)), event).await?;
     status(node).await
 }
@@ -54,9 +54,10 @@ pub(super) async fn rotate_token_keys(
     account: Option<&str>,
 ) -> Result<Response, Failure> {
     let (state, keys) = begin(node).await?;
-    let signing_keys = new_signing_keys(&state, &keys, account)?;
+    let only = account.map(|name| find_account(node, name)).transpose()?;
+    let signing_keys = new_signing_keys(&state, &keys, only.as_ref())?;
     let subject = account.map(|name| ("account", name.to_owned())).into_iter().collect();
-    let event = rotated("rotate-token-keys", "the token-signing keys", subject);
+    let event = event("rotate-token-keys", "rotated the token-signing keys", subject);
     commit(node, Command::Keys(KeyCommand::RotateSigningKeys(signing_keys)), event).await?;
     status(node).await
 }
@@ -74,7 +75,7 @@ pub(super) async fn rotate_all(node: &RunningNode, approved: &[u64]) -> Result<R
     let (root, next) = keys.rotate_root(&state)?;
     let signing_keys = new_signing_keys(&state, &next, None)?;
     let exposed = block_in_place(|| exposure::marks(&state, &keys, SystemClock.now()))?;
-    let event = rotated("rotate-all-keys", "all keys", describe(&next));
+    let event = event("rotate-all-keys", "rotated all keys", describe(&next));
     commit(node, Command::Keys(KeyCommand::RotateAll { root, signing_keys, exposed }), event)
         .await?;
     status(node).await
@@ -155,35 +156,41 @@ pub(super) async fn commit(
 fn new_signing_keys(
     state: &State,
     keys: &KeySet,
-    only: Option<&str>,
+    only: Option<&AccountName>,
 ) -> Result<Vec<(AccountName, SigningKey)>, Failure> {
-    let accounts = state.accounts().map(|(name, _)| name.clone());
-    let accounts: Vec<_> =
-        accounts.filter(|name| only.is_none_or(|only| name.as_str() == only)).collect();
-    if let Some(name) = only.filter(|_| accounts.is_empty()) {
-        return Err(Failure::new(
-            Exit::NotFound,
-            format!("account {name} not found; see `conclave account list`"),
-        ));
-    }
+    let accounts = state
+        .accounts()
+        .map(|(name, _)| name.clone())
+        .filter(|name| only.is_none_or(|only| name == only));
     let cipher = keys.cipher();
     let generate = |account| {
         let key = new_signing_key(&cipher, &account)
             .context(Exit::Fault, "cannot generate a token-signing key")?;
         Ok((account, key))
     };
-    block_in_place(|| accounts.into_iter().map(generate).collect())
+    block_in_place(|| accounts.map(generate).collect())
 }
 
 fn describe(keys: &KeySet) -> Vec<(&'static str, String)> {
     vec![("root-key", keys.root.id()), ("audit-key", hex(&keys.audit_keys.current))]
 }
 
-fn rotated(
+pub(super) fn find_account(node: &RunningNode, name: &str) -> Result<AccountName, Failure> {
+    let exists =
+        |account: &AccountName| node.core.state.read(|view| view.state.account(account).is_some());
+    AccountName::new(name).ok().filter(exists).ok_or_else(|| {
+        Failure::new(
+            Exit::NotFound,
+            format!("account {name} not found; see `conclave account list`"),
+        )
+    })
+}
+
+pub(super) fn event(
     operation: &'static str,
-    what: &str,
+    action: &str,
     subject: Vec<(&'static str, String)>,
 ) -> ClusterAuditEvent {
-    let message = format!("the operator rotated {what}");
+    let message = format!("the operator {action}");
     ClusterAuditEvent { operation, subject, client_ip: String::new(), message, error: None }
 }

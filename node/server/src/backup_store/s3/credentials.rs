@@ -1,27 +1,17 @@
 //! Reads the `default` profile of an AWS shared credentials file.
 
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use conclave_outbound::sigv4::Credentials;
 use zeroize::Zeroizing;
 
+use crate::backup_store::secret_file;
+
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 pub(super) fn read(path: &Path) -> io::Result<Credentials> {
-    let metadata = std::fs::metadata(path)?;
-    if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
-        return Err(io::Error::other("expected a regular file of at most 1 MiB"));
-    }
-    // Kubernetes grants access to a mounted Secret through the group.
-    let mode = metadata.mode() & 0o777;
-    if mode & 0o027 != 0 {
-        return Err(io::Error::other(format!(
-            "the file is accessible to other users (mode {mode:03o}); set its mode to 600 or 640"
-        )));
-    }
-    parse(&Zeroizing::new(std::fs::read_to_string(path)?))
+    parse(&secret_file::read(path, FILE_BYTES_MAX)?)
 }
 
 /// Errors never quote the text. Settings before the first profile count as `default`.

@@ -83,9 +83,12 @@ impl Rotator for PasswordRotator {
             let login_target = LoginTarget::new(target).await?;
             let mut refusal = String::new();
             // An earlier attempt may have been interrupted after it changed the password.
-            for password in [&target.current, &target.next].into_iter().chain(&target.abandoned) {
+            let abandoned = target.abandoned.iter().map(|password| (password, false));
+            for (password, is_next) in
+                [(&target.current, false), (&target.next, true)].into_iter().chain(abandoned)
+            {
                 match login_target.log_in(password).await {
-                    Ok(_) if *password == target.next => return Ok(()),
+                    Ok(_) if is_next => return Ok(()),
                     Ok(login) => {
                         let change = PasswordChange {
                             target: login_target,
