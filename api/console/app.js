@@ -1,39 +1,54 @@
 // The frame of the console: log-in, navigation, search, session. Pages are loaded when opened.
 
 import { address, go, link } from './lib/address.js';
-import { Dialog } from './lib/dialog.js';
-import { health, healthRefusal, loadHealth, problems } from './lib/health.js';
-import { followChanges } from './lib/live.js';
-import { LogIn } from './lib/login.js';
+import { loadHealth, staleNotice, verdict } from './lib/health.js';
+import { Dialog, Icon } from './lib/layout.js';
+import { followChanges, followEvents } from './lib/live.js';
+import { EndsSoon, LogIn, LogOut } from './lib/login.js';
 import { Waiting } from './lib/parts.js';
-import { ROOT, endsSoon, logOut, session, stage, start, stay, trouble, watch } from './lib/session.js';
+import { ROOT, endsSoon, session, stage, start, trouble, watch } from './lib/session.js';
 import { h, html, render, signal, useEffect, useLayoutEffect, useRef, useState } from './lib/ui.js';
 
-/** @typedef {(props: PageProps) => import('preact').VNode} Page */
+/** @typedef {(props: PageProps) => import('./lib/ui.js').Children} Page */
 
 /**
- * `needs`: it stands under "Operations", for those who see that. `of`: it shows one item of that page.
- * @type {{name: string, title?: string, needs?: keyof Session['sees'], of?: string, load: () => Promise<Page>}[]}
+ * A page with an `icon` is in the menu, if the user sees what it `needs`. `of` is the menu entry that a page belongs to.
+ * @type {{name: string, title?: string, icon?: import('./lib/layout.js').IconName, needs?: keyof Session['sees'], of?: string,
+ *   load: () => Promise<Page>}[]}
  */
 const PAGES = [
-  { name: 'overview', title: 'Overview', load: async () => (await import('./pages/overview.js')).Overview },
-  { name: 'secrets', title: 'Secrets', load: async () => (await import('./pages/secrets.js')).Secrets },
+  { name: 'overview', title: 'Overview', icon: 'home', load: async () => (await import('./pages/overview.js')).Overview },
+  { name: 'secrets', title: 'Secrets', icon: 'key', load: async () => (await import('./pages/secrets.js')).Secrets },
   { name: 'secret', of: 'secrets', load: async () => (await import('./pages/secret.js')).Secret },
-  { name: 'identities', title: 'Identities', load: async () => (await import('./pages/identities.js')).Identities },
+  { name: 'identities', title: 'Identities', icon: 'users', needs: 'identities', load: async () => (await import('./pages/identities.js')).Identities },
   { name: 'identity', of: 'identities', load: async () => (await import('./pages/identities.js')).Identity },
-  { name: 'policies', title: 'Policy', load: async () => (await import('./pages/policy.js')).Policies },
+  { name: 'policies', title: 'Policy', icon: 'policy', needs: 'policies', load: async () => (await import('./pages/policy.js')).Policies },
   { name: 'policy', of: 'policies', load: async () => (await import('./pages/policy.js')).Policy },
-  { name: 'audit', title: 'Audit', load: async () => (await import('./pages/audit.js')).Audit },
-  { name: 'cluster', title: 'Cluster', needs: 'cluster', load: async () => (await import('./pages/cluster.js')).Cluster },
-  { name: 'certificates', title: 'Certificates', needs: 'certificates', load: async () => (await import('./pages/certificates.js')).Certificates },
-  { name: 'authenticators', title: 'Authentication methods', needs: 'authenticators', load: async () => (await import('./pages/authenticators.js')).Authenticators },
-  { name: 'ldap-sync', title: 'LDAP Sync', needs: 'ldap_sync', load: async () => (await import('./pages/ldap-sync.js')).Profiles },
+  { name: 'history', title: 'History', icon: 'clock', needs: 'policies', load: async () => (await import('./pages/history.js')).History },
+  { name: 'audit', title: 'Audit', icon: 'audit', needs: 'audit', load: async () => (await import('./pages/audit.js')).Audit },
+  { name: 'cluster', title: 'Cluster', icon: 'cluster', needs: 'cluster', load: async () => (await import('./pages/cluster.js')).Cluster },
+  { name: 'leases', title: 'Leases', icon: 'server', needs: 'leases', load: async () => (await import('./pages/leases.js')).Leases },
+  { name: 'certificates', title: 'Certificates', icon: 'certificate', needs: 'certificates', load: async () => (await import('./pages/certificates.js')).Certificates },
+  { name: 'authenticators', title: 'Authentication methods', icon: 'shield', needs: 'authenticators', load: async () => (await import('./pages/authenticators.js')).Authenticators },
+  { name: 'ldap-sync', title: 'LDAP Sync', icon: 'sync', needs: 'ldap_sync', load: async () => (await import('./pages/ldap-sync.js')).Profiles },
   { name: 'ldap-profile', of: 'ldap-sync', load: async () => (await import('./pages/ldap-sync.js')).Profile },
+  { name: 'ldap-setup', title: 'Set up LDAP', of: 'authenticators', load: async () => (await import('./forms/ldap-setup.js')).LdapSetup },
+  { name: 'certificate', title: 'Certificate', of: 'certificates', load: async () => (await import('./pages/certificate.js')).CertificatePage },
+  { name: 'new-certificate', title: 'Issue certificate', of: 'certificates', load: async () => (await import('./forms/new-certificate.js')).NewCertificate },
+  { name: 'new-application', title: 'Add application', of: 'identities', load: async () => (await import('./pages/new-application.js')).NewApplication },
+  { name: 'account', title: 'Account', load: async () => (await import('./pages/account.js')).Account },
+  { name: 'enable-monitoring', title: 'Enable monitoring', of: 'overview', load: async () => (await import('./forms/enable-monitoring.js')).EnableMonitoring },
+  { name: 'new-secret', title: 'Create secret', of: 'secrets', load: async () => (await import('./pages/new-secret.js')).NewSecret },
+  { name: 'import-secrets', title: 'Import .env file', of: 'secrets', load: async () => (await import('./pages/import-secrets.js')).ImportSecrets },
+  { name: 'deleted', title: 'Recently deleted', of: 'secrets', load: async () => (await import('./pages/history.js')).Deleted },
 ];
+
+const OPERATIONS = ['cluster', 'leases', 'certificates', 'authenticators', 'ldap-sync'];
 
 /** @type {Map<string, Page>} */
 const loaded = new Map();
 const areKeysShown = signal(false);
+const isMenuOpen = signal(false);
 
 /** After an upgrade new files may not fit those that are loaded: takes all anew, but not again and again. */
 async function reloadAfterUpgrade() {
@@ -65,8 +80,9 @@ function Current() {
     );
   }, [now.page]);
   useLayoutEffect(() => {
-    document.title = `${known?.of ? now.rest : (known?.title ?? 'Not found')} - Conclave`;
+    document.title = `${known ? (known.title ?? now.rest) : 'Not found'} - Conclave`;
     if (page) document.querySelector('main')?.querySelector('h1')?.focus({ preventScroll: true });
+    isMenuOpen.value = false;
     scrollTo(0, 0);
     void loadHealth();
   }, [now.page, now.rest, page]);
@@ -79,15 +95,6 @@ function Current() {
       <div class="trouble" role="alert"><p>${failure}</p><button type="button" onClick=${() => location.reload()}>Reload</button></div>`;
   }
   return page ? h(page, { address: now, key: `${now.page}/${now.rest}` }) : h(Waiting, { rows: 6 });
-}
-
-/** A link to the overview with a word on the node's health. */
-function HealthLink() {
-  const found = health.value && problems(health.value);
-  const isBad = healthRefusal.value || found?.some((problem) => problem.tone === 'bad');
-  const text = healthRefusal.value?.status === 0 ? 'Unreachable' : isBad ? 'Critical' : !found ? 'Checking' : found.length ? 'Warning' : 'Healthy';
-  const tone = isBad ? 'bad' : found?.length ? 'warn' : found ? 'good' : 'plain';
-  return html`<a class=${`tag ${tone}`} href=${link('overview')}>${text}</a>`;
 }
 
 /** The search over all secrets. On their page it follows what one types. */
@@ -115,6 +122,7 @@ function Search() {
     timer.current = window.setTimeout(find, 250, event);
   }
   return html`<form role="search" onSubmit=${find}>
+    ${h(Icon, { name: 'search' })}
     <input ref=${field} id="search" type="search" aria-label="Search all secrets" placeholder="Search all secrets ( / )" autocomplete="off" spellcheck=${false} onInput=${type} />
   </form>`;
 }
@@ -140,29 +148,37 @@ function Theme() {
   </select>`;
 }
 
-function LogOut() {
-  const [failure, setFailure] = useState('');
-  return html`<button type="button" onClick=${async () => setFailure(await logOut())}>Log out</button>
-    ${failure &&
-    h(
-      Dialog,
-      { label: 'Logout failed', close: () => setFailure('') },
-      html`<h2>You are still logged in</h2>
-        <p>${failure}</p>
-        <p>Your session will expire after a period of inactivity. If this is a shared computer, close the browser.</p>
-        <button type="button" onClick=${() => setFailure('')}>Close</button>`,
-    )}`;
-}
-
 function Navigation() {
   const here = PAGES.find((page) => page.name === address.value.page);
   /** @param {typeof PAGES[0]} page */
-  const item = ({ name, title }) => html`<li><a href=${link(name)} aria-current=${name === (here?.of ?? here?.name) ? 'page' : undefined}>${title}</a></li>`;
-  const operations = PAGES.filter((page) => page.needs && session.value?.sees[page.needs]);
-  return html`<nav aria-label="Pages">
-    <ul>${PAGES.filter((page) => page.title && !page.needs).map(item)}</ul>
-    ${operations.length > 0 && html`<h2 id="running">Operations</h2><ul aria-labelledby="running">${operations.map(item)}</ul>`}
-  </nav>`;
+  const item = ({ name, title, icon }) => html`<li>
+    <a href=${link(name)} aria-current=${name === (here?.of ?? here?.name) ? 'page' : undefined}>${icon && h(Icon, { name: icon })}${title}</a>
+  </li>`;
+  const offered = PAGES.filter(({ icon, needs }) => icon && (!needs || session.value?.sees[needs]));
+  const operations = offered.filter(({ name }) => OPERATIONS.includes(name));
+  return html`<nav id="menu" class=${isMenuOpen.value ? 'sidebar open' : 'sidebar'} aria-label="Pages"><div>
+    <ul>${offered.filter((page) => !operations.includes(page)).map(item)}</ul>
+    ${operations.length > 0 && html`<h2 id="operations">Operations</h2><ul aria-labelledby="operations">${operations.map(item)}</ul>`}
+    ${h(Theme, {})}
+  </div></nav>`;
+}
+
+function Header() {
+  const { tone, text } = verdict();
+  return html`<header class="top">
+    <button type="button" class="menu" aria-label="Menu" aria-controls="menu" aria-expanded=${isMenuOpen.value}
+      onClick=${() => (isMenuOpen.value = !isMenuOpen.value)}>${h(Icon, { name: isMenuOpen.value ? 'close' : 'menu' })}</button>
+    <a class="brand" href=${link('overview')}>Conclave</a>
+    ${h(Search, {})}
+    <a class=${`tag ${tone}`} href=${link('overview')}>${text}</a>
+    <a class="who" href=${link('account')} title="Your account">${h(Icon, { name: 'user' })}${session.value?.login}</a>
+    ${h(LogOut, {})}
+  </header>`;
+}
+
+function StaleBanner() {
+  const notice = staleNotice();
+  return notice ? html`<p class="callout warn" role="status">${h(Icon, { name: 'warning' })} ${notice}</p>` : null;
 }
 
 function Keys() {
@@ -177,16 +193,6 @@ function Keys() {
         <dt><kbd>Esc</kbd></dt><dd>Close a dialog</dd>
       </dl>
       <button type="button" onClick=${close}>Close</button>`,
-  );
-}
-
-function EndsSoon() {
-  const minutes = Math.max(1, Math.round(endsSoon.value / 60));
-  return h(
-    Dialog,
-    { label: 'Your session expires soon', close: stay },
-    html`<h2>Your session expires in ${minutes === 1 ? 'a minute' : `${minutes} minutes`}</h2>
-      <button type="button" class="main" onClick=${stay}>Stay logged in</button>`,
   );
 }
 
@@ -205,15 +211,10 @@ function App() {
       <main class="alone">${h(LogIn, { isCover: false })}</main>`;
   }
   return html`<a class="skip" href="#main" onClick=${skip}>Skip to content</a>
-    <header class="top">
-      <a class="brand" href=${link('overview')}>Conclave</a>
-      ${h(Search, {})} ${h(HealthLink, {})}
-      <span class="who" title=${session.value?.role}>${session.value?.login}</span>
-      ${h(Theme, {})} ${h(LogOut, {})}
-    </header>
+    ${h(Header, {})}
     <div class="frame">
       ${h(Navigation, {})}
-      <main id="main">${h(Current, {})}</main>
+      <main id="main">${h(StaleBanner, {})}${h(Current, {})}</main>
     </div>
     ${areKeysShown.value && h(Keys, {})} ${now === 'in' && endsSoon.value > 0 && h(EndsSoon, {})}
     ${now === 'ended' && h(Dialog, { label: 'Your session has expired', isCover: true }, h(LogIn, { isCover: true }))}`;
@@ -244,3 +245,4 @@ render(h(App, {}), root);
 watch();
 void start();
 void followChanges();
+void followEvents();

@@ -16,6 +16,7 @@ use conclave_api_core::request::client_address;
 use conclave_api_core::request::consistency::INDEX_HEADER;
 use conclave_api_core::request::context::{Progress, RequestContext};
 use conclave_api_core::request::id::request_id;
+use conclave_api_core::request::route_info::Access;
 use conclave_api_core::services::{AppError, Dependencies, Services};
 use conclave_api_core::settings::{Settings, SettingsError};
 use conclave_api_core::wire::query::Query;
@@ -25,7 +26,9 @@ use http::header::{CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, HOST, HeaderName, 
 use http::{Method, Request, Response, StatusCode, Version};
 use tokio::time::Instant;
 
+use crate::events::reader::Hub;
 use crate::pipeline::{self, Entry};
+use crate::protocols::protocol::Circumstances;
 use crate::router::{self, ROUTES, redact_path};
 
 /// Identifies a request in responses and audit records; sent by the client or generated here.
@@ -38,6 +41,7 @@ const LOGGED_PATH_BYTES_MAX: usize = 512;
 pub struct App {
     services: Arc<Services>,
     authenticators: Arc<Registry>,
+    events: Arc<Hub>,
 }
 
 /// The services are available on the application directly.
@@ -60,7 +64,7 @@ impl App {
     ///
     /// # Errors
     /// [`AppError`], when the settings are invalid or the system's random source fails.
-    pub fn new(parts: Dependencies) -> Result<Arc<Self>, AppError> {
+    pub fn new(parts: Dependencies, cluster_id: &str) -> Result<Arc<Self>, AppError> {
         let services = Services::new(
             parts,
             ROUTES.iter().map(|route| route.name).collect(),
@@ -69,7 +73,8 @@ impl App {
         let settings = services.settings();
         let logins = Registry::new(&settings.authenticators, &services.outbound, &settings.clouds);
         drop(settings);
-        Ok(Arc::new(Self { services, authenticators: Arc::new(logins) }))
+        let events = Arc::new(Hub::new(cluster_id.to_owned()));
+        Ok(Arc::new(Self { services, authenticators: Arc::new(logins), events }))
     }
 
     /// Applies new settings to requests that start from now on. Settings that are used only at
@@ -118,13 +123,20 @@ impl App {
         let peer_ip = peer.address.ip();
         let client_ip = client_address::resolve(peer_ip, &parts.headers, &settings.trusted_proxies);
         let query = Query::parse(uri.query().unwrap_or_default());
-        let found = router::resolve(&method, uri.path(), &query, &parts.headers, &settings);
+        let found = self.state.read(|view| {
+            let request =
+                Circumstances { headers: &parts.headers, settings: &settings, state: view.state };
+            router::resolve(&method, uri.path(), &query, request)
+        });
         let entry = Entry {
             route: found.route,
             auth: found.auth,
             protocol: found.entry,
             uri_bytes: uri.path().len() + uri.query().map_or(0, str::len),
         };
+        if found.route.access == Access::Watch {
+            parts.extensions.insert(Arc::clone(&self.events));
+        }
         let call = Box::new(RequestContext {
             services: self.services.clone(),
             route: found.route,

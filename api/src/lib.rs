@@ -14,9 +14,12 @@ mod acme;
 pub mod app;
 pub mod connect;
 mod console;
+mod dynamic;
+pub mod events;
 pub mod ldap_sync;
 pub mod openapi;
 pub mod parsers;
+pub mod past;
 mod pipeline;
 mod policy_load;
 mod protocols;
@@ -35,7 +38,6 @@ pub use conclave_api_core::http::service::{HttpService, Peer};
 pub use conclave_api_core::services::{AppError, Dependencies, Services};
 pub use conclave_api_core::settings::Settings;
 pub use conclave_outbound::client::server_call::ServerCall;
-pub use conclave_outbound::client::system_roots::{NoSystemRoots, system_roots};
 
 #[doc(hidden)]
 pub use conclave_api_core::pki as certificates;

@@ -87,14 +87,16 @@ impl Claims {
         from: IpAddr,
     ) -> Option<Self> {
         let tokens = TokenService::new(0, 0).ok()?;
-        let token = tokens.check(header, now, from, |_| Some((account, key.to_vec()))).ok()?;
+        let token = tokens.check_signature(header, now, |_| Some((account, key.to_vec()))).ok()?;
+        token.check_expiry_and_address(now, from).ok()?;
         Some(Self::of(VerifiedToken::clone(&token)))
     }
 
     /// The payload of a token with these claims.
     pub fn payload(&self) -> Vec<u8> {
         let audience = self.audience.as_ref().map(|(name, id)| (name.as_str(), id.as_str()));
-        let restrictions = TokenRestrictions { cidr: &self.cidr, groups: &self.groups, audience };
+        let restrictions =
+            TokenRestrictions { cidr: &self.cidr, groups: &self.groups, audience, parents: None };
         access_token::header_and_payload("", &self.role.to_login(), self.lifetime, &restrictions).1
     }
 }

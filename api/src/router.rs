@@ -3,20 +3,19 @@
 //! Patterns are matched against raw segments, which are decoded one by one after the match (see
 //! `wire::path`). In a pattern, `:account` is one segment that decodes to an account name, `:kind`
 //! one of the route's kinds, `:authn` the name of an authenticator, `:service`, `:login`, `:type`,
-//! `:name` and `:token` one segment each, `:issuer` one or more, and `*id` the rest of the path.
+//! `:name` (or `:index`) and `:token` one segment each, `:issuer` one or more, and `*id` the rest of the path.
 
 use std::sync::LazyLock;
 
 use conclave_api_core::error;
 use conclave_domain::id::ResourceKind;
-use http::{HeaderMap, Method};
+use http::Method;
 
 use crate::protocols;
-use crate::protocols::protocol::Protocol;
 pub use crate::protocols::protocol::Route;
+use crate::protocols::protocol::{Circumstances, Protocol};
 use conclave_api_core::request::context::PathParams;
 pub use conclave_api_core::request::route_info::{Access, Auth, Barrier, Feature, RouteInfo};
-use conclave_api_core::settings::Settings;
 use conclave_api_core::wire::path;
 use conclave_api_core::wire::query::Query;
 
@@ -77,46 +76,54 @@ pub(crate) fn resolve<'a>(
     method: &Method,
     path: &'a str,
     query: &Query,
-    headers: &HeaderMap,
-    settings: &Settings,
+    request: Circumstances<'_>,
 ) -> Resolved<'a> {
     let mut all = protocols::ALL.iter().map(|(protocol, _)| *protocol);
     let mount = all.clone().find_map(|protocol| Some((protocol, protocol.mounted_path(path)?)));
     let path = mount.map_or(path, |(_, rest)| rest);
-    let found = find(method, path, query).filter(|(index, _)| {
+    let serves = |route: &Route| route.protocol.serves(route, path, request);
+    let found = find(method, path, query, serves).filter(|(index, _)| {
         let route = ROUTES[*index];
-        route.feature.is_none_or(|feature| feature.is_enabled(settings))
+        route.feature.is_none_or(|feature| feature.is_enabled(request.settings))
             && mount.is_none_or(|(protocol, _)| protocol.mounts(route))
     });
     let (route, auth, index, params) = if let Some((index, params)) = found {
         let route = ROUTES[index];
         (route, route.protocol.auth_at(route, path), Some(index), params)
     } else {
-        let claimed = all.find_map(|protocol| protocol.fallback(path, headers));
+        let claimed = all.find_map(|protocol| protocol.fallback(path, request.headers));
         let (route, auth) = claimed.unwrap_or_else(|| protocols::default_fallback(path));
-        let params = PathParams { other_methods: methods_of(path), ..PathParams::default() };
+        let params =
+            PathParams { other_methods: methods_of(path, serves), ..PathParams::default() };
         (route, auth, None, params)
     };
     let (entry, auth) = mount.map_or((route.protocol, auth), |(entry, _)| (entry, Auth::Token));
     Resolved { route, index, path, params, auth, entry }
 }
 
-fn methods_of(path: &str) -> Vec<&'static str> {
+fn methods_of(path: &str, serves: impl Fn(&Route) -> bool) -> Vec<&'static str> {
     let raw = path::split(path);
     let rows = ROUTES.iter().copied().zip(PATTERNS.iter());
-    let matching = rows.filter(|(route, pattern)| match_path(pattern, route, &raw).is_some());
+    let matching =
+        rows.filter(|(route, pattern)| match_path(pattern, route, &raw).is_some() && serves(route));
     matching.map(|(route, _)| route.method.as_str()).collect()
 }
 
-fn find(method: &Method, path: &str, query: &Query) -> Option<(usize, PathParams)> {
+fn find(
+    method: &Method,
+    path: &str,
+    query: &Query,
+    serves: impl Fn(&Route) -> bool,
+) -> Option<(usize, PathParams)> {
     let method = if *method == Method::HEAD { &Method::GET } else { method };
     let raw = path::split(path);
     ROUTES.iter().zip(PATTERNS.iter()).enumerate().find_map(|(index, (route, pattern))| {
-        if route.method != *method && !route.protocol.is_method_alias(method, &route.method) {
+        if route.method != *method && !route.protocol.is_method_alias(method, route) {
             return None;
         }
         let params = match_path(pattern, route, &raw)?;
-        route.selector.is_none_or(|selector| query.has(selector)).then_some((index, params))
+        let is_selected = route.selector.is_none_or(|selector| query.has(selector));
+        (is_selected && serves(route)).then_some((index, params))
     })
 }
 
@@ -130,7 +137,7 @@ fn segments(pattern: &'static str) -> Vec<Segment> {
             ":service" => Segment::Service,
             ":login" => Segment::Login,
             ":type" => Segment::Type,
-            ":name" => Segment::Name,
+            ":name" | ":index" => Segment::Name,
             ":token" => Segment::Token,
             ":issuer" => Segment::Issuer,
             "*id" => Segment::Tail,
@@ -147,15 +154,18 @@ fn match_path(pattern: &[Segment], route: &Route, raw: &[&str]) -> Option<PathPa
     if more > 0 && greedy.is_none() {
         return None;
     }
+    let text_at = |at| &raw[if greedy.is_some_and(|greedy| at > greedy) { at + more } else { at }];
+    // Literals are compared first, because parameters cost allocations.
+    let differs =
+        |(at, one): (usize, &Segment)| matches!(one, Segment::Literal(text) if text != text_at(at));
+    if pattern.iter().enumerate().any(differs) {
+        return None;
+    }
     let mut params = PathParams::default();
     for (at, segment) in pattern.iter().enumerate() {
-        let from = if greedy.is_some_and(|greedy| at > greedy) { at + more } else { at };
-        let text = &raw[from];
+        let text = text_at(at);
         match segment {
             Segment::Literal(literal) => {
-                if literal != text {
-                    return None;
-                }
                 if at == 0 && literal.starts_with("authn-") {
                     params.authenticator = Some((*literal).to_owned());
                 }
@@ -190,7 +200,7 @@ fn match_path(pattern: &[Segment], route: &Route, raw: &[&str]) -> Option<PathPa
 
 /// The route of a request, for the OpenAPI document; `None` when there is none.
 pub(crate) fn find_route(method: &Method, path: &str, query: &str) -> Option<&'static Route> {
-    find(method, path, &Query::parse(query)).map(|(index, _)| ROUTES[index])
+    find(method, path, &Query::parse(query), |_| true).map(|(index, _)| ROUTES[index])
 }
 
 /// The name of a request's route; `None` when there is none.
@@ -200,10 +210,14 @@ pub fn route_name(method: &Method, path: &str, query: &str) -> Option<&'static s
 
 #[cfg(test)]
 mod tests {
+    use conclave_api_core::settings::Settings;
+    use conclave_domain::state::State;
+    use http::HeaderMap;
+
     use super::*;
 
     fn find(method: &Method, path: &str, query: &str) -> Option<(&'static str, PathParams)> {
-        let found = super::find(method, path, &Query::parse(query));
+        let found = super::find(method, path, &Query::parse(query), |_| true);
         found.map(|(index, params)| (ROUTES[index].name, params))
     }
 
@@ -229,7 +243,12 @@ mod tests {
     fn token_requirement_follows_from_the_raw_path() {
         let auth = |path, metrics| {
             let settings = Settings { metrics, ..Settings::default() };
-            resolve(&Method::GET, path, &Query::default(), &HeaderMap::new(), &settings).auth
+            let request = Circumstances {
+                headers: &HeaderMap::new(),
+                settings: &settings,
+                state: &State::new(),
+            };
+            resolve(&Method::GET, path, &Query::default(), request).auth
         };
         assert_eq!(auth("/authenticators", true), Auth::Open);
         assert_eq!(auth("/authenticators/", true), Auth::Token);

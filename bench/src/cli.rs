@@ -13,7 +13,7 @@ use crate::load::OPEN_LOOP_SHARE;
 use crate::report::{BenchReport, Provenance, RunSettings};
 use crate::scratch::ScratchDir;
 use crate::servers::{BenchConfig, PasswordHash, Peer, ServerSpec, Workload};
-use crate::{BenchError, layers, scale, stalls};
+use crate::{BenchError, delivery, events, layers, scale, stalls};
 
 /// An interleaved round has four measurements, and tokens are valid for eight minutes.
 const INTERLEAVED_SECONDS_MAX: u64 = 40;
@@ -59,6 +59,31 @@ enum Command {
     Scale(ScaleArgs),
     /// Measure how long costly reads and dry runs delay writes, in a cluster.
     Stalls(StallsArgs),
+    /// Measure event latency, the cost of idle streams and queries about past access, in a cluster.
+    Events(EventsArgs),
+    /// Compare KV reads and PostgreSQL credentials with OpenBao, and measure the cost of leases and of `conclave run`.
+    Delivery(DeliveryArgs),
+}
+
+#[derive(Debug, clap::Args)]
+struct DeliveryArgs {
+    /// Parts to run. Default: all.
+    #[arg(value_enum)]
+    parts: Vec<delivery::Part>,
+    /// Path of the `conclave` to measure. Default: the one built into this program.
+    #[arg(long, value_name = "PATH")]
+    server: Option<PathBuf>,
+    #[command(flatten)]
+    sizes: delivery::Sizes,
+}
+
+#[derive(Debug, clap::Args)]
+struct EventsArgs {
+    /// Path of the `conclave` to measure. Default: the one built into this program.
+    #[arg(long, value_name = "PATH")]
+    server: Option<PathBuf>,
+    #[command(flatten)]
+    sizes: events::Sizes,
 }
 
 #[derive(Debug, clap::Args)]
@@ -190,6 +215,7 @@ async fn wait_for_signal() -> Result<String, BenchError> {
 
 async fn run(arguments: &Arguments) -> Result<String, BenchError> {
     let scratch = ScratchDir::create(arguments.folder.as_deref())?;
+    let compare = |workload, contest| run_comparison(workload, contest, arguments.json, &scratch);
     match &arguments.command {
         Command::Calibrate => {
             let found = calibrate(scratch.path())?;
@@ -233,24 +259,25 @@ async fn run(arguments: &Arguments) -> Result<String, BenchError> {
             let report = stalls::run(args.scale.into(), server, &scratch, say).await?;
             if arguments.json { to_json(&report) } else { Ok(report.text()) }
         }
-        Command::Write(contest) => {
-            run_comparison(Workload::Write, contest, arguments.json, &scratch).await
+        Command::Events(args) => {
+            let (server, say) = (args.server.as_deref(), |line| eprintln!("{line}"));
+            let report = events::run(args.sizes, server, &scratch, say).await?;
+            if arguments.json { to_json(&report) } else { Ok(report.text()) }
         }
-        Command::Read(contest) => {
-            run_comparison(Workload::Read, contest, arguments.json, &scratch).await
+        Command::Delivery(args) => {
+            let server = args.server.as_deref();
+            let report = delivery::run(&args.parts, args.sizes, server, &scratch, |line| {
+                eprintln!("{line}");
+            })
+            .await?;
+            if arguments.json { to_json(&report) } else { Ok(report.text()) }
         }
-        Command::Authn(contest) => {
-            run_comparison(Workload::Authn, contest, arguments.json, &scratch).await
-        }
-        Command::Jwt(contest) => {
-            run_comparison(Workload::Jwt, contest, arguments.json, &scratch).await
-        }
-        Command::Ldap(contest) => {
-            run_comparison(Workload::Ldap, contest, arguments.json, &scratch).await
-        }
-        Command::Sign(contest) => {
-            run_comparison(Workload::Sign, contest, arguments.json, &scratch).await
-        }
+        Command::Write(contest) => compare(Workload::Write, contest).await,
+        Command::Read(contest) => compare(Workload::Read, contest).await,
+        Command::Authn(contest) => compare(Workload::Authn, contest).await,
+        Command::Jwt(contest) => compare(Workload::Jwt, contest).await,
+        Command::Ldap(contest) => compare(Workload::Ldap, contest).await,
+        Command::Sign(contest) => compare(Workload::Sign, contest).await,
     }
 }
 

@@ -18,6 +18,9 @@
 //! | [`layers`] | single layers without network |
 //! | [`scale`] | growth over three decades of secrets and roles |
 //! | [`stalls`] | how long costly reads and dry runs delay writes |
+//! | [`events`] | latency and cost of event streams, and of queries about the past |
+//! | [`delivery`] | KV reads, database credentials, the cost of leases, and `conclave run` |
+//! | [`figures`] | the reports of `events` and `delivery` |
 //! | `fixture` | the account and policies of `layers` and `scale` |
 //! | [`histogram`] | latencies in buckets of under one per cent |
 //! | [`tls`], [`scratch`] | certificates, temporary files |
@@ -32,7 +35,10 @@
 pub mod calibrate;
 pub mod cli;
 pub mod compare;
+pub mod delivery;
 pub mod error;
+pub mod events;
+pub mod figures;
 mod fixture;
 pub mod histogram;
 pub mod layers;

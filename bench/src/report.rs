@@ -162,6 +162,10 @@ pub struct RunSettings {
     pub is_interleaved: bool,
 }
 
+pub(crate) fn maximum(values: &[f64]) -> f64 {
+    values.iter().copied().fold(0.0, f64::max)
+}
+
 /// The median; of an even number the mean of the middle two. Zero of none.
 pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.into_iter().collect();

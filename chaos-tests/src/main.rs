@@ -34,13 +34,14 @@ struct Cli {
 enum Command {
     /// Inject faults into a cluster of real processes. Drills: leader-kill, leader-pause, leader-isolate,
     /// restart-all, power-cut, calm, revocation, canary, disk-faults, garbage, all-routes, certificates,
-    /// failover, hand-over, upgrade, converge, audit, jobs, theft.
+    /// failover, hand-over, upgrade, converge, audit, jobs, theft, leases, sites, passive-site, witness.
     Drill(DrillArgs),
     /// Inject faults into simulated clusters. The same seed gives the same run.
     Sim(SimArgs),
 }
 
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent command-line flags")]
 struct DrillArgs {
     /// Name of the drill.
     #[arg(value_parser = clap::builder::PossibleValuesParser::new(drill::DRILL_NAMES))]
@@ -61,6 +62,12 @@ struct DrillArgs {
     #[arg(long, value_delimiter = ',', value_parser =
         clap::builder::PossibleValuesParser::new(drill::failover::LEADER_FAULTS))]
     faults: Vec<String>,
+    /// Comma-separated scenarios of the drill sites. Default: switch, site-loss, partition and lease.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    scenarios: Vec<drill::site_scenario::Scenario>,
+    /// Use longer Raft timeouts, which suit a debug build or a busy machine. For sites and witness.
+    #[arg(long)]
+    slow_elections: bool,
     /// Login methods: `key` for API keys only, or `mixed` for API keys, JWTs, LDAP passwords and client
     /// certificates in turn, including some invalid ones. For leader-kill, leader-pause,
     /// leader-isolate, restart-all, power-cut, failover, hand-over and jobs.
@@ -94,6 +101,9 @@ struct DrillArgs {
 
 #[derive(Debug, Args)]
 struct SimArgs {
+    /// What the simulated clients do. With --bug, the bug determines the workload.
+    #[arg(long, value_enum, default_value = "secrets", conflicts_with = "bug")]
+    workload: sim::workload::Workload,
     /// Number of seeds.
     #[arg(long, default_value_t = 100)]
     seeds: u64,
@@ -139,6 +149,8 @@ fn drill_command(args: &DrillArgs) -> ExitCode {
         seconds: args.seconds.unwrap_or(if args.name == "all-routes" { 600 } else { 60 }),
         rate: args.rate,
         faults: args.faults.clone(),
+        scenarios: args.scenarios.clone(),
+        slow_elections: args.slow_elections,
         old_binary: args.old_binary.clone(),
         mixed_logins: args.logins == "mixed",
         busy: args.busy,
@@ -199,7 +211,7 @@ fn sim_command(args: &SimArgs) -> ExitCode {
         let filter = tracing_subscriber::EnvFilter::new(filter);
         tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
     }
-    let report = match sim::run(args.from, args.seeds, args.bug.as_deref()) {
+    let report = match sim::run(args.workload, args.from, args.seeds, args.bug.as_deref()) {
         Ok(report) => report,
         Err(error) => {
             eprintln!("conclave-chaos: {error}");

@@ -68,3 +68,13 @@ fn copy_of_a_follower_is_useless_after_all_keys_are_rotated() {
     }
     assert!(refused["value"].as_u64() > report["acknowledged"].as_u64(), "{report:#}");
 }
+
+#[test]
+fn database_users_match_leases_after_the_leader_and_the_database_are_killed() {
+    let report = drill("leases", &["--trials", "3", "--seed", "7"]);
+    for count in
+        ["both killed", "logins", "renewed", "revoked", "users that match the remaining leases"]
+    {
+        assert!(report["leases"][count].as_u64() > Some(0), "{count}: {report:#}");
+    }
+}

@@ -66,3 +66,18 @@ fn rolling_upgrade_fails_no_request_after_retries() {
     assert_eq!(report["upgraded"]["failed_after_retry"], 0, "{report:#}");
     assert_eq!(report["follower_read_failures"], 0, "{report:#}");
 }
+
+#[test]
+fn promotion_accounts_for_every_write_and_the_old_site_can_take_over_again() {
+    require_root();
+    let report = drill(
+        "sites",
+        &["--trials", "1", "--seed", "7", "--scenarios", "partition", "--slow-elections"],
+    );
+    assert_nothing_lost(&report);
+    let counts = &report["sites"]["counts"];
+    assert!(
+        counts["partition: acknowledged writes lost and listed"].as_u64() > Some(0),
+        "{report:#}"
+    );
+}

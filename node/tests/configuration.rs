@@ -238,13 +238,13 @@ fn wrong_values_are_refused_with_key_value_and_fix() {
         ("/etc/conclave/master.key", "/var/lib/conclave/m.key", "node.master_key_file", "outside"),
         ("# health_listen = \"\"", "health_listen = \"8444\"", "api.health_listen", "port"),
         (
-            "# health_ok_for = [\"leader\", \"standby\", \"follower\"]",
+            "# health_ok_for = [\"leader\", \"standby\", \"follower\", \"passive\"]",
             "health_ok_for = [\"boss\"]",
             "api.health_ok_for",
             "standby",
         ),
         (
-            "# health_ok_for = [\"leader\", \"standby\", \"follower\"]",
+            "# health_ok_for = [\"leader\", \"standby\", \"follower\", \"passive\"]",
             "health_ok_for = []",
             "api.health_ok_for",
             "at least one",

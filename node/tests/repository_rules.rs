@@ -48,7 +48,7 @@ fn directory_of(source: &str) -> &str {
 
 /// The crates of the product by their names after `conclave-`, each with those that it may use directly. It may also use
 /// what those may use. ARCHITECTURE.md has the same diagram.
-const LAYERS: [(&str, &[&str]); 14] = [
+const LAYERS: [(&str, &[&str]); 15] = [
     ("domain", &[]),
     ("api-types", &[]),
     ("policy", &["domain"]),
@@ -62,7 +62,8 @@ const LAYERS: [(&str, &[&str]); 14] = [
     ("authn", &["api-core"]),
     ("api", &["authn"]),
     ("pki", &["api-core", "common"]),
-    ("server", &["api", "pki"]),
+    ("databases", &["outbound", "common"]),
+    ("server", &["api", "pki", "databases"]),
 ];
 
 fn may_use(owner: &str, used: &str) -> bool {

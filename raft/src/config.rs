@@ -61,6 +61,8 @@ pub struct Config {
     pub snapshot_stall: Duration,
     /// How long this node may be without a leader before it asks all addresses of current and former voters.
     pub search_after: Duration,
+    /// How long the voters of a site must have been without a leader before it can be promoted.
+    pub promote_after: Duration,
     /// The members from the join response, used until the log contains a member list.
     pub known_members: Vec<KnownMember>,
 }
@@ -76,6 +78,31 @@ pub struct Tweaks {
     pub stale_reads: bool,
     /// Seeded bug: a node always reports that its state is up to date.
     pub always_level: bool,
+    /// A seeded bug in [`crate::sites`].
+    pub site_bug: Option<SiteBug>,
+}
+
+/// A deliberate mistake that the simulation of sites must detect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SiteBug {
+    /// A switch removes the old votes before it adds the new ones.
+    DemotionBeforePromotion,
+    /// The founder of a timeline is its only voter.
+    FounderIsOnlyVoter,
+    /// A voter agrees to a second proposal with the same number.
+    TwoAgreementsForOneNumber,
+    /// The index jumps by one gap, however many numbers were skipped.
+    OneGapForSeveralNumbers,
+    /// A node accepts the new snapshot without saving its lost entries.
+    SnapshotBeforeSaving,
+    /// A node does not save that its timeline was replaced.
+    FenceInMemory,
+    /// A node accepts the messages of any timeline.
+    TimelineNotChecked,
+    /// The founder does not wait for the old leader's lease to expire.
+    LeaseNotAwaited,
+    /// A new timeline has no followers.
+    FollowersNotKept,
 }
 
 /// Why a [`Config`] cannot be used.
@@ -147,6 +174,7 @@ impl Config {
             read_timeout: Duration::from_secs(2),
             snapshot_stall: Duration::from_secs(10),
             search_after: Duration::from_secs(10),
+            promote_after: Duration::from_secs(10),
             known_members: Vec::new(),
         }
     }

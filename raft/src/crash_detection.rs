@@ -73,6 +73,8 @@ pub(crate) async fn run(node: Weak<RaftNode>, raft: Engine) {
 impl RaftNode {
     /// `None` unless this node is a standby with a leader.
     fn followed(&self) -> Option<Followed> {
+        // An early election would ignore the check for a promotion after the start.
+        self.fence.current().filter(|_| self.may_serve())?;
         let metrics = self.raft()?.server_metrics();
         let metrics = metrics.borrow_watched();
         let is_standby = metrics.state == ServerState::Follower;

@@ -24,6 +24,12 @@ pub enum ProposeError {
     /// The leader's disk is full. Retry when it has free space.
     #[error("the leader's disk is full; the command was not applied")]
     DiskFull,
+    /// The other site may be accepting writes. Retry when it is reachable again.
+    #[error(
+        "writes are suspended because the other site may have been promoted; the command was not \
+         applied. Check `conclave site status`"
+    )]
+    WritesSuspended,
     /// The command is too long.
     #[error("the command has {found} bytes, the limit is {most}; it was not applied")]
     TooLarge {

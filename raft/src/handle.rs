@@ -50,7 +50,18 @@ impl RaftHandle {
     /// # Errors
     /// [`ProposeError`]; except for [`ProposeError::Unknown`] the command was not applied.
     pub async fn propose(&self, command: Vec<u8>) -> Result<CommittedCommand, ProposeError> {
-        self.0.propose(command.into(), HOPS_MAX).await
+        let timeline = self.0.fence.current();
+        let committed = self.0.propose(command.into(), HOPS_MAX).await?;
+        if self.is_passive() {
+            // Its reads take no barrier, and would miss the write.
+            let applied = self.wait_applied(committed.index, self.0.config.read_timeout).await;
+            // A timeout does not make the write fail, unless a site may have been promoted meanwhile.
+            let has_lease = self.0.state.sites().is_some_and(|sites| sites.lease().is_some());
+            if self.0.fence.current() != timeline || applied.is_err() && has_lease {
+                return Err(ProposeError::Unknown);
+            }
+        }
+        Ok(committed)
     }
 
     /// Waits until this node has applied everything that was committed before this call. Returns the applied
@@ -61,8 +72,11 @@ impl RaftHandle {
     pub async fn read_barrier(&self) -> Result<u64, ReadError> {
         let node = &self.0;
         node.raft().ok_or(ReadError::Closed)?;
+        let no_leader = || ReadError::NoLeader { leader: None };
+        let timeline = node.fence.current().ok_or_else(no_leader)?;
         let index = node.wait_read_index().await?;
-        self.wait_applied(index, node.config.read_timeout).await
+        let applied = self.wait_applied(index, node.config.read_timeout).await?;
+        node.fence.accepts(timeline).then_some(applied).ok_or_else(no_leader)
     }
 
     /// Waits until this node has applied `index`. Returns the applied index.
@@ -146,7 +160,11 @@ impl RaftHandle {
     /// Time since this node's state was known to be up to date; `None` if that is unknown, in which case the
     /// state may be older than what this node served before it started.
     pub fn staleness(&self) -> Option<Duration> {
-        if self.0.is_new_leader() { self.0.staleness.age() } else { self.0.staleness() }
+        if self.0.is_new_leader() && self.0.may_serve() {
+            self.0.staleness.age()
+        } else {
+            self.0.staleness()
+        }
     }
 
     /// Whether this node has found out that it was removed from the cluster.

@@ -23,7 +23,7 @@ impl RaftNode {
     /// with one since its start.
     pub(crate) fn is_isolated(&self) -> bool {
         let has_contact = self.staleness.contact_age().is_some() || self.recent_quorum().is_some();
-        !has_contact || self.removal.is_removed()
+        !has_contact || !self.may_serve() || self.removal.is_removed()
     }
 
     /// On the leader: how long ago it had a majority, if that was recently.

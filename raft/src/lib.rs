@@ -18,6 +18,7 @@
 //!   purge the log. `watchers`: small tasks that follow the engine.
 //! - `isolation`: whether this node has lost its leader, or has been removed; `removal` has the evidence.
 //! - [`resume`]: lets a follower serve after a restart without a leader.
+//! - [`sites`]: switches and promotes sites, with `site_state`. [`timeline`]: keeps a promoted site and the old one apart.
 //! - `crash_detection`: starts an election early when the leader's process has ended.
 //! - `slow_disk`: throttles entries while flushes are behind, and gives up leadership when a sync hangs.
 //! - `disk_state`: detects old copies of a disk. `reinitialize`: turns one node's disk into a new cluster.
@@ -57,14 +58,19 @@ pub mod resume;
 mod retention;
 mod round_trips;
 mod runtime;
+mod scrub;
 mod server;
 pub mod service;
 #[cfg(feature = "simulation")]
 pub mod sim;
+mod site_state;
+pub mod sites;
 mod slow_disk;
 mod staleness;
 mod start;
 pub mod status;
+mod step_down;
+pub mod timeline;
 pub mod transport;
 mod types;
 mod waiting;
@@ -81,10 +87,12 @@ pub use handle::RaftHandle;
 pub use members::{MemberList, Members};
 pub use node::{CommandCheck, Leadership};
 pub use node_info::{KnownMember, NodeInfo, NodeRole};
-pub use reinitialize::{INDEX_GAP, reinitialize};
+pub use reinitialize::{reinitialize, retired_by};
+pub use scrub::ScrubError;
 pub use service::{Service, ServiceError};
 pub use start::{NodeParts, StartError};
 pub use status::{MemberStatus, NodeState, NodeStatus};
+pub use timeline::INDEX_GAP;
 pub use transport::{
     AdmissionError, Identity, Lane, NodeKey, Peer, PeerIdentity, PeerKind, PeerServer, Pipe,
     Priority, Quic, QuicError, QuicSettings, RefusedOperation, RefusedPeer, Tls, TlsError,

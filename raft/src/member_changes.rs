@@ -1,6 +1,6 @@
 //! Changes of members and leadership. Only the leader can make them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -28,7 +28,7 @@ impl RaftHandle {
         if self.0.members.get(id).is_some() {
             return Err(ChangeError::AlreadyAMember(id));
         }
-        self.0.change(ChangeMembers::AddNodes(BTreeMap::from([(id, info)]))).await
+        self.0.change(ChangeMembers::AddNodes(BTreeMap::from([(id, info)])), false).await
     }
 
     /// Waits until a member has caught up with the current log, and makes it a voter.
@@ -43,11 +43,11 @@ impl RaftHandle {
         self.wait_caught_up(id, within).await?;
         let add = ChangeMembers::AddVoterIds([id].into());
         if member.info.role == NodeRole::Voter {
-            return self.0.change(add).await;
+            return self.0.change(add, false).await;
         }
         let info = NodeInfo { role: NodeRole::Voter, ..member.info };
         let set = ChangeMembers::SetNodes(BTreeMap::from([(id, info)]));
-        self.0.change(ChangeMembers::Batch(vec![set, add])).await
+        self.0.change(ChangeMembers::Batch(vec![set, add]), false).await
     }
 
     /// Waits until a member has all entries that the leader's log has now.
@@ -95,7 +95,7 @@ impl RaftHandle {
         let list = self.0.members.list();
         let member = list.members.get(&id).ok_or(ChangeError::NotAMember(id))?;
         if !member.voter {
-            return self.0.change(ChangeMembers::RemoveNodes([id].into())).await;
+            return self.0.change(ChangeMembers::RemoveNodes([id].into()), false).await;
         }
         if list.members.values().filter(|member| member.voter).count() < 2 {
             return Err(ChangeError::LastVoter(id));
@@ -103,7 +103,12 @@ impl RaftHandle {
         if id == self.0.config.node_id {
             return Err(ChangeError::NotLeader { leader: Some(self.transfer_leader(None).await?) });
         }
-        self.0.change(ChangeMembers::RemoveVoters([id].into())).await
+        self.0.change(ChangeMembers::RemoveVoters([id].into()), false).await
+    }
+
+    /// Sets the voters that this node chooses as its successor only if no other voter is reachable.
+    pub fn set_witnesses(&self, witnesses: BTreeSet<u64>) {
+        self.0.sites.observed().witnesses = witnesses;
     }
 
     /// Transfers leadership to the given member, or to the reachable standby with the most entries.
@@ -133,7 +138,7 @@ impl RaftHandle {
                 let is_there = member
                     .silent_for
                     .is_some_and(|time| time < to_real_time(node.config.election_min));
-                (is_there, member.matched)
+                (is_there, !node.is_witness(member.id), member.matched)
             }),
         };
         let Some(target) = target.map(|member| member.id) else {
@@ -143,19 +148,31 @@ impl RaftHandle {
             ));
         };
         self.wait_caught_up(target, TRANSFER_CATCH_UP_MAX).await?;
+        let before = node.saved_vote();
         raft.trigger().transfer_leader(target).await.map_err(|_| ChangeError::Closed)?;
         let wait = to_real_time(node.config.election_max * 5);
-        match self.wait_leader(wait, |leader| leader.is_some_and(|id| id != me)).await {
-            Ok(Some(leader)) => Ok(leader),
-            Ok(None) | Err(_) => Err(ChangeError::Unknown),
+        let successor = self.wait_leader(wait, |leader| leader.is_some_and(|id| id != me)).await;
+        // The engine never gives up a transfer: it would neither accept writes nor stand for election again.
+        if successor.is_err() && node.is_leader() && node.saved_vote() == before {
+            node.step_down().await.map_err(|_| ChangeError::Closed)?;
         }
+        successor.ok().flatten().ok_or(ChangeError::Unknown)
     }
 }
 
 impl RaftNode {
-    async fn change(&self, change: ChangeMembers<u64, NodeInfo>) -> Result<u64, ChangeError> {
+    pub(crate) fn is_witness(&self, id: u64) -> bool {
+        self.sites.observed().witnesses.contains(&id)
+    }
+
+    /// With `retain`, a voter that loses its vote stays a member.
+    pub(crate) async fn change(
+        &self,
+        change: ChangeMembers<u64, NodeInfo>,
+        retain: bool,
+    ) -> Result<u64, ChangeError> {
         let raft = self.raft().ok_or(ChangeError::Closed)?;
-        self.finish_member_change(raft.change_membership(change, false).await)
+        self.finish_member_change(raft.change_membership(change, retain).await)
     }
 
     fn finish_member_change(

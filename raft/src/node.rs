@@ -14,14 +14,16 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::adapter::{AppliedIndex, Engine, FatalErrorHook, Flusher, convert};
-use crate::config::{Config, Tweaks};
+use crate::config::{Config, SiteBug, Tweaks};
 use crate::error::CallError;
 use crate::members::{MemberList, Members};
 use crate::quorum::QuorumTracker;
 use crate::removal::Removal;
 use crate::resume::MarkFile;
 use crate::service::{Service, ServiceError};
+use crate::site_state::SiteState;
 use crate::staleness::Staleness;
+use crate::timeline::fence::Fence;
 use crate::transport::{Peer, PeerIdentity, Priority, RefusedPeer, Transport};
 use crate::types::{EngineVote, TypeConfig};
 use crate::waiting::{PendingProposal, PendingRead, WaitingList};
@@ -60,6 +62,11 @@ pub(crate) struct RaftNode {
     pub(crate) service: ArcSwapOption<RegisteredService>,
     /// Held while a snapshot is received.
     pub(crate) snapshot_import_lock: tokio::sync::Mutex<()>,
+    /// Held while the engine builds a snapshot.
+    pub(crate) snapshot_build_lock: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) fence: Arc<Fence>,
+    pub(crate) sites: SiteState,
+    pub(crate) started_at: Instant,
     /// Use [`RaftNode::raft`], which returns it until the node is closed.
     pub(crate) engine: Engine,
     pub(crate) transport: Arc<dyn Transport>,
@@ -187,7 +194,7 @@ impl RaftNode {
         request: &Request,
         within: Duration,
     ) -> Result<Response, CallError> {
-        let answer = self.transport.call(peer, priority, request.encode(), within).await?;
+        let answer = self.fence.call(peer, priority, request.encode(), within).await?;
         Response::decode(answer).map_err(|error| CallError::Malformed {
             peer: peer.to_string(),
             reason: error.to_string(),
@@ -213,6 +220,16 @@ impl RaftNode {
         if self.tweaks.always_level {
             return Some(Duration::ZERO);
         }
-        if self.is_leader() { self.quorum.age() } else { self.staleness.age() }
+        let age = if self.is_leader() { self.quorum.age() } else { self.staleness.age() };
+        age.filter(|_| self.may_serve())
+    }
+
+    /// Whether nothing suggests that this node's timeline has been replaced.
+    pub(crate) fn may_serve(&self) -> bool {
+        !self.fence.phase().is_fenced() && !self.sites.is_checking.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn has_bug(&self, bug: SiteBug) -> bool {
+        self.tweaks.site_bug == Some(bug)
     }
 }

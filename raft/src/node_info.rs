@@ -8,6 +8,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::codec::{DecodeError, WireReader, WireWriter};
 
+/// No member has this ID.
+pub(crate) const NOBODY: u64 = 0;
+
 /// The role a member is meant to have. A future voter replicates as a follower until it is promoted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NodeRole {

@@ -173,10 +173,12 @@ impl RaftNode {
             return Err(ProposeError::Overloaded { in_flight, most });
         };
         self.validate_command(&command).await?;
-        match self.leader() {
+        let timeline = self.fence.current().ok_or(ProposeError::NoLeader { leader: None })?;
+        let committed = match self.leader() {
             Some(id) if id != self.config.node_id => self.forward(id, command, hops).await,
             Some(_) | None => self.propose_locally(command, hops).await,
-        }
+        }?;
+        if self.fence.accepts(timeline) { Ok(committed) } else { Err(ProposeError::Unknown) }
     }
 
     /// Refuses a command that cannot be decoded: once in the log, it would affect every member.
@@ -198,13 +200,17 @@ impl RaftNode {
         if self.is_disk_full() {
             return Err(ProposeError::DiskFull);
         }
+        self.check_site_lease(&command)?;
         let mut outcome = self.propose_in_group(&command).await?;
         if matches!(outcome, ProposalOutcome::NotLeader(None)) && self.is_leader() {
             self.wait_majority_ack().await;
             outcome = self.propose_in_group(&command).await?;
         }
         match outcome {
-            ProposalOutcome::Committed(committed) => Ok(committed),
+            ProposalOutcome::Committed(committed) => self
+                .check_site_lease(&command)
+                .map(|()| committed)
+                .map_err(|_| ProposeError::Unknown),
             // During a leadership transfer the engine names the target, which is not the leader yet.
             ProposalOutcome::NotLeader(Some(id))
                 if id != self.config.node_id && self.leader() == Some(id) =>
@@ -280,6 +286,7 @@ impl RaftNode {
                 }
                 Refusal::TooLarge => ProposeError::TooLarge { found: 0, most: COMMAND_BYTES_MAX },
                 Refusal::Unknown => ProposeError::Unknown,
+                Refusal::WritesSuspended => ProposeError::WritesSuspended,
                 Refusal::Forbidden => ProposeError::Forbidden,
                 Refusal::NoLeader | Refusal::Stopped | Refusal::NoService | Refusal::Failed => {
                     ProposeError::NoLeader { leader: None }
@@ -307,6 +314,7 @@ impl RaftNode {
                     }
                     ProposeError::Forbidden => Refusal::Forbidden,
                     ProposeError::Unknown => Refusal::Unknown,
+                    ProposeError::WritesSuspended => Refusal::WritesSuspended,
                     ProposeError::Storage(_) | ProposeError::Closed => Refusal::Stopped,
                 };
                 Response::refused(refusal, &error.to_string())

@@ -18,11 +18,10 @@ use crate::adapter::convert;
 use crate::adapter::replay::{apply_through, damaged, engine_id, last_id};
 use crate::error::StorageError;
 use crate::node_info::NodeInfo;
-use crate::types::{EngineMembership, EngineStoredMembership};
+use crate::timeline::INDEX_GAP;
+use crate::timeline::record::Record;
+use crate::types::EngineMembership;
 use crate::wire::latest as wire;
-
-/// How far the log index jumps ahead.
-pub const INDEX_GAP: u64 = 1_000_000_000;
 
 /// Makes a node the only member of a new cluster, and returns its id: the given one, or else the
 /// new log index. The rest of the log is applied, whether a majority had it or not. Everything is
@@ -53,26 +52,33 @@ pub fn reinitialize(
     let new_index = mark.index.max(log.last().map_or(0, |(index, _)| index)) + INDEX_GAP;
     let id = id.unwrap_or(new_index);
 
-    let log_id = convert::engine_log_id(wire::LogId { term, index: new_index - 1 });
     let members = EngineMembership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, me)]))
         .map_err(|error| StorageError::InvalidOperation(error.to_string()))?;
-    let stored = EngineStoredMembership::new(Some(log_id), members);
+    let first = convert::founding_mark(wire::LogId { term, index: new_index - 1 }, members);
     let vote = convert::engine_vote(wire::Vote { term, node: id, committed: false });
-    let log_id = convert::encode_log_id(&log_id);
+    let log_id = first.log_id.clone();
     log.save_vote(&convert::encode_vote(&vote))?;
     for other in peers(&mark)?.into_iter().filter(|other| *other != id) {
         log.remove_peer(other)?;
     }
-    state.advance_applied_mark(AppliedMark {
-        index: new_index,
-        log_id: log_id.clone().into(),
-        membership: convert::encode_stored_membership(&stored).into(),
-    })?;
+    // The new cluster starts in its first timeline.
+    if log.read_timeline()?.is_some() {
+        Record::default().save(log)?;
+    }
+    state.advance_applied_mark(first)?;
     drop(state.build_snapshot()?);
     log.save_committed(&log_id)?;
     log.purge_upto(new_index, &log_id)?;
     log.sync()?;
     Ok(id)
+}
+
+/// The ID of the cluster that has replaced the cluster of a stopped node, if that node is retired.
+///
+/// # Errors
+/// Disk errors.
+pub fn retired_by(log: &LogStore) -> Result<Option<String>, StorageError> {
+    Ok(Record::load(log)?.retired_by)
 }
 
 /// The member ids in an applied mark.

@@ -9,7 +9,7 @@ use crate::node::RaftNode;
 use crate::node_info::NodeRole;
 
 /// How often the round trips are measured.
-const MEASURE_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const MEASURE_INTERVAL: Duration = Duration::from_millis(250);
 /// The shortest of this many measurements counts, to ignore short delays.
 const MEASUREMENTS: usize = 20;
 
@@ -36,7 +36,9 @@ pub(crate) async fn run(node: Weak<RaftNode>) {
     let mut distances = RoundTrips::default();
     while let Some(node) = node.upgrade() {
         let (me, list) = (node.config.node_id, node.members.list());
-        let is_voter = |id: &u64| list.members[id].info.role == NodeRole::Voter;
+        let is_voter = |id: &u64| {
+            list.members[id].info.role == NodeRole::Voter && (*id == me || !node.is_passive(*id))
+        };
         let (own, others): (Vec<u64>, Vec<u64>) =
             list.members.keys().copied().filter(is_voter).partition(|id| *id == me);
         if !own.is_empty()

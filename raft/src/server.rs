@@ -5,11 +5,13 @@
 //! | votes, transfers, appends, snapshots | yes, in its own name only | no | no |
 //! | proposals, read indexes, services | yes | yes | no |
 //! | member list | yes | yes | with a member's node key |
-//! | the join service | yes | yes | yes |
+//! | the join service, the notice of a recovery | yes | yes | yes |
 //!
 //! A member that knows none of the current voters asks for the member list like a joining node.
 //!
 //! A peer with a follower certificate never acts as a voter, whatever the list says.
+//!
+//! A member of another [timeline](crate::timeline) can only make the calls of [`crate::sites`].
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -26,7 +28,9 @@ use crate::disk_state;
 use crate::members::MemberList;
 use crate::node::RaftNode;
 use crate::runtime::run_blocking;
-use crate::service::SERVICE_CONFIRM_TERM;
+use crate::service::{SERVICE_CONFIRM_TERM, SERVICE_RETIRE, SERVICE_TIMELINE};
+use crate::timeline::TimelineId;
+use crate::timeline::fence::{first_frame, untag};
 use crate::transport::{
     AdmissionError, Lane, PeerIdentity, PeerKind, PeerServer, Pipe, RefusedOperation, RefusedPeer,
 };
@@ -38,6 +42,7 @@ use crate::wire::latest::{
 
 /// The reason given to peers that are not in the member list.
 const NOT_A_MEMBER: &str = "not a member of this cluster";
+const OTHER_TIMELINE: &str = "this node is in another timeline";
 
 /// Handles the requests of peers for a node.
 pub(crate) struct NodeServer(Weak<RaftNode>);
@@ -97,13 +102,17 @@ impl PeerServer for NodeServer {
         })
     }
 
-    fn pipe(&self, from: PeerIdentity, lane: Lane, pipe: Pipe) -> BoxFuture<'_, ()> {
-        let node = self.0.upgrade();
+    fn pipe(&self, from: PeerIdentity, lane: Lane, mut pipe: Pipe) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let Some(node) = node else { return };
+            let Some((timeline, first)) = first_frame(&mut pipe).await else { return };
+            let Some(node) = self.0.upgrade().filter(|node| node.fence.accepts(timeline)) else {
+                return;
+            };
             match lane {
-                Lane::Control | Lane::Append => node.handle_appends(from, pipe).await,
-                Lane::Snapshot => node.handle_snapshot(from, pipe).await,
+                Lane::Control | Lane::Append => {
+                    node.handle_appends(from, timeline, first, pipe).await;
+                }
+                Lane::Snapshot => node.handle_snapshot(from, timeline, first, pipe).await,
                 Lane::Join => {}
             }
         })
@@ -112,15 +121,34 @@ impl PeerServer for NodeServer {
 
 impl RaftNode {
     async fn handle_request(self: Arc<Self>, from: PeerIdentity, request: Bytes) -> Response {
-        let request = match Request::decode(request) {
-            Ok(request) => request,
+        let decoded = untag(request)
+            .and_then(|(timeline, request)| Ok((timeline, Request::decode(request)?)));
+        let (timeline, request) = match decoded {
+            Ok(decoded) => decoded,
             Err(error) => return Response::refused(Refusal::Failed, &error.to_string()),
         };
+        if let Request::Service { kind: SERVICE_RETIRE, body } = request {
+            return self.call_service(from, SERVICE_RETIRE, body).await;
+        }
         let is_open = matches!(request, Request::Service { kind: SERVICE_JOIN, .. })
             || (request == Request::Members && self.has_member_key(from));
         if !is_open && !self.is_member(from) {
             return self.forbid(from, RefusedOperation::Ask, NOT_A_MEMBER, true);
         }
+        if let Request::Service { kind: SERVICE_TIMELINE, body } = &request {
+            return self.handle_timeline_call(from, body).await;
+        }
+        // A joining node has no timeline yet, and must not get the members of one that may never be committed.
+        let is_accepted =
+            || if is_open { self.fence.is_established() } else { self.fence.accepts(timeline) };
+        if !is_accepted() {
+            return Response::refused(Refusal::NoLeader, OTHER_TIMELINE);
+        }
+        let response = self.respond(from, request).await;
+        if is_accepted() { response } else { Response::refused(Refusal::Unknown, OTHER_TIMELINE) }
+    }
+
+    async fn respond(&self, from: PeerIdentity, request: Request) -> Response {
         let Some(raft) = self.raft() else {
             return Response::refused(Refusal::Stopped, "the node is not running");
         };
@@ -281,15 +309,24 @@ impl RaftNode {
     }
 
     /// Handles the appends of a pipe in order, several at a time, until one is refused.
-    async fn handle_appends(self: Arc<Self>, from: PeerIdentity, pipe: Pipe) {
+    async fn handle_appends(
+        self: Arc<Self>,
+        from: PeerIdentity,
+        timeline: TimelineId,
+        first: Bytes,
+        pipe: Pipe,
+    ) {
         let Some(raft) = self.raft().cloned() else { return };
         let received = Arc::new(Mutex::new(VecDeque::new()));
         let notes = Arc::clone(&received);
         let node = Arc::clone(&self);
-        let input = stream::unfold(pipe.incoming, move |mut incoming| {
+        let input = stream::unfold((Some(first), pipe.incoming), move |(first, mut incoming)| {
             let (node, notes) = (Arc::clone(&node), Arc::clone(&notes));
             async move {
-                let frame = incoming.recv().await?.ok()?;
+                let frame = match first {
+                    Some(frame) => frame,
+                    None => incoming.recv().await?.ok()?,
+                };
                 let bytes = frame.len();
                 let append = match Append::decode(frame) {
                     Ok(append) => append,
@@ -313,11 +350,13 @@ impl RaftNode {
                 }
                 let appended = convert::engine_append(append).ok()?;
                 notes.lock().unwrap_or_else(PoisonError::into_inner).push_back(info);
-                Some((appended, incoming))
+                node.fence.accepts(timeline).then_some((appended, (None, incoming)))
             }
         });
         let mut replies = Box::pin(raft.stream_append(input.boxed()));
-        while let Some(reply) = replies.next().await {
+        while let Some(reply) = replies.next().await
+            && self.fence.accepts(timeline)
+        {
             let reply = match reply {
                 Ok(reply) => reply,
                 Err(error) => {
@@ -337,12 +376,21 @@ impl RaftNode {
         }
     }
 
-    async fn handle_snapshot(self: Arc<Self>, from: PeerIdentity, mut pipe: Pipe) {
+    async fn handle_snapshot(
+        self: Arc<Self>,
+        from: PeerIdentity,
+        timeline: TimelineId,
+        header: Bytes,
+        mut pipe: Pipe,
+    ) {
         let Some(raft) = self.raft() else { return };
         // Concurrent imports would overwrite each other's files.
         let _turn = self.snapshot_import_lock.lock().await;
         let may_send = |leader: &EngineVote| {
-            self.check_voter(from, &convert::vote(leader), RefusedOperation::Snapshot).is_ok()
+            self.fence.accepts(timeline)
+                && self
+                    .check_voter(from, &convert::vote(leader), RefusedOperation::Snapshot)
+                    .is_ok()
         };
         let stall = self.config.snapshot_stall;
         if self.is_disk_full() {
@@ -353,7 +401,7 @@ impl RaftNode {
             drop(pipe.outgoing.send(last.encode()).await);
             return;
         }
-        let last = match receive_snapshot(&self.state, &mut pipe, stall, may_send).await {
+        let last = match receive_snapshot(&self.state, header, &mut pipe, stall, may_send).await {
             Ok((vote, snapshot)) => {
                 let files = Arc::clone(&snapshot.snapshot.0);
                 match raft.install_full_snapshot(vote, snapshot).await {

@@ -4,9 +4,12 @@
 use futures::future::BoxFuture;
 
 use crate::transport::peer::{PeerIdentity, RefusedPeer};
+pub use crate::wire::SERVICE_RETIRE;
 
 /// The kind that this crate answers itself; see `confirmation`. Earlier versions refuse it.
 pub(crate) const SERVICE_CONFIRM_TERM: u8 = u8::MAX;
+/// The kind for [`crate::sites`]. It crosses between timelines.
+pub(crate) const SERVICE_TIMELINE: u8 = u8::MAX - 1;
 
 /// Why a service refused a call; the text is sent to the caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -16,7 +19,7 @@ pub struct ServiceError(pub String);
 /// Answers node-level calls.
 pub trait Service: Send + Sync + 'static {
     /// Handles one call. The identity `from` is verified; the service must check what it may do (a
-    /// joining node can only call [`crate::SERVICE_JOIN`]).
+    /// joining node can only call [`crate::SERVICE_JOIN`] and [`SERVICE_RETIRE`]).
     fn call(
         &self,
         from: PeerIdentity,

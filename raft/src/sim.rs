@@ -9,9 +9,10 @@ use bytes::Bytes;
 
 use crate::handle::RaftHandle;
 use crate::start::{NodeParts, StartError};
+use crate::timeline::fence::untag;
 use crate::wire::latest::{Append, AppendReply, Request, Response};
 
-pub use crate::config::Tweaks;
+pub use crate::config::{SiteBug, Tweaks};
 
 /// Seeds this thread for a simulation; `None` removes the seed.
 pub fn seed(seed: Option<u64>) {
@@ -40,11 +41,16 @@ pub enum CallKind {
 
 /// The kind of an encoded request.
 pub fn call_kind(request: &Bytes) -> CallKind {
-    match Request::decode(request.clone()) {
+    match untag(request.clone()).and_then(|(_, request)| Request::decode(request)) {
         Ok(Request::Vote(ballot)) => CallKind::Vote(ballot.vote.term),
         Ok(Request::Forward { .. }) => CallKind::Proposal,
         Ok(_) | Err(_) => CallKind::Other,
     }
+}
+
+/// The number of the timeline in which a request, or the first frame of a pipe, was sent.
+pub fn timeline_number(frame: &Bytes) -> u64 {
+    untag(frame.clone()).map_or(0, |(timeline, _)| timeline.number)
 }
 
 /// Whether a response grants a vote.

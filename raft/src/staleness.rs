@@ -106,6 +106,11 @@ impl Staleness {
         self.lock_state().contact_at.take_if(|at| at.elapsed() > limit);
     }
 
+    /// Forgets that the state was ever up to date, because its timeline has been replaced.
+    pub(crate) fn forget(&self) {
+        *self.lock_state() = StalenessState::default();
+    }
+
     /// Records that the process is running. Call it every [`TICK_INTERVAL`].
     pub(crate) fn tick(&self) {
         let mut inner = self.lock_state();

@@ -1,9 +1,9 @@
 //! Starts a member: opens its engine over log, state and transport, and starts its background tasks.
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use conclave_storage::{LogStore, StateStore};
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
@@ -13,7 +13,7 @@ use crate::adapter::{
     AppliedIndex, CommitSync, Engine, FatalErrorHook, Flusher, LogAdapter, Network, StateMachine,
     convert,
 };
-use crate::config::{Config, ConfigError, Tweaks};
+use crate::config::{Config, ConfigError, SiteBug, Tweaks};
 use crate::error::StorageError;
 use crate::handle::RaftHandle;
 use crate::members::{MemberList, Members};
@@ -22,11 +22,14 @@ use crate::quorum::QuorumTracker;
 use crate::removal::Removal;
 use crate::resume::MarkFile;
 use crate::server::NodeServer;
+use crate::site_state::SiteState;
 use crate::staleness::Staleness;
+use crate::timeline::fence::Fence;
+use crate::timeline::record::Record;
 use crate::transport::Transport;
 use crate::types::EngineLogId;
 use crate::{
-    crash_detection, discovery, disk_state, propose, read_barrier, retention, round_trips,
+    crash_detection, discovery, disk_state, propose, read_barrier, retention, round_trips, sites,
     slow_disk, watchers,
 };
 
@@ -91,7 +94,7 @@ impl RaftHandle {
                 Arc::clone(&on_fatal_error),
                 tweaks.fsync_delay.unwrap_or_default(),
             ),
-            None => Flusher::thread(Arc::clone(&log), Arc::clone(&on_fatal_error))
+            None => Flusher::thread(&log, Arc::clone(&on_fatal_error))
                 .map_err(|error| StartError::Engine(error.to_string()))?,
         };
         let tweaks = tweaks.unwrap_or_default();
@@ -104,7 +107,15 @@ impl RaftHandle {
             mark_file.is_some().then(|| CommitSync::new(Arc::clone(&log))),
             Arc::clone(&on_fatal_error),
         );
+        let snapshot_build_lock = Arc::clone(&machine.build_lock);
+        let fence = Arc::new(Fence {
+            record: ArcSwap::from_pointee(Record::load(&log)?),
+            state: state.clone(),
+            transport: Arc::clone(&transport),
+            is_disabled: tweaks.site_bug == Some(SiteBug::TimelineNotChecked),
+        });
         let network = Network {
+            fence: Arc::clone(&fence),
             node_id: config.node_id,
             transport: Arc::clone(&transport),
             quorum: Arc::clone(&quorum),
@@ -141,6 +152,10 @@ impl RaftHandle {
             last_append: Mutex::new(Instant::now()),
             service: ArcSwapOption::empty(),
             snapshot_import_lock: tokio::sync::Mutex::new(()),
+            snapshot_build_lock,
+            fence,
+            sites: SiteState::default(),
+            started_at: Instant::now(),
             engine: engine.clone(),
             transport: Arc::clone(&transport),
             flusher,
@@ -157,16 +172,22 @@ impl RaftHandle {
             tweaks,
         });
         node.update_members_from_log();
+        let has_sites = node.state.sites().is_some();
+        node.sites.is_checking.store(has_sites, Ordering::Release);
+        engine.runtime_config().elect(!has_sites && node.fence.current().is_some());
         engine.run();
         let weak = || Arc::downgrade(&node);
         node.spawn(watchers::watch_members(weak(), engine.clone()));
         node.spawn(watchers::watch_engine(weak(), engine.clone()));
+        node.spawn(watchers::finish_voter_changes(weak(), engine.clone()));
         node.spawn(watchers::watch_applied(weak()));
         node.spawn(watchers::watch_time(weak()));
         node.spawn(watchers::save_marks(weak()));
         node.spawn(slow_disk::watch_syncs(weak()));
         node.spawn(round_trips::run(weak()));
         node.spawn(crash_detection::run(weak(), engine.clone()));
+        node.spawn(sites::exchange_reports(weak()));
+        node.spawn(sites::finish_transitions(weak()));
         node.spawn(discovery::run(weak()));
         node.spawn(read_barrier::run(weak(), Arc::clone(&node.reads)));
         node.spawn(propose::run(weak(), Arc::clone(&node.proposals)));

@@ -22,6 +22,8 @@ pub enum NodeState {
     Candidate,
     /// Replicates without a vote.
     Follower,
+    /// A voter that has no vote because its site is passive.
+    Passive,
     /// Not in its member list: it has not joined yet, or was removed.
     Joining,
     /// Shut down, or its storage has failed.
@@ -36,9 +38,15 @@ impl NodeState {
             Self::Standby => "standby",
             Self::Candidate => "candidate",
             Self::Follower => "follower",
+            Self::Passive => "passive",
             Self::Joining => "joining",
             Self::Stopped => "stopped",
         }
+    }
+
+    /// Whether it serves reads from its own copy, without a barrier.
+    pub const fn reads_locally(self) -> bool {
+        matches!(self, Self::Follower | Self::Passive)
     }
 }
 
@@ -122,6 +130,8 @@ impl NodeStatus {
                     .copied()
                     .flatten()
                     .map(|heartbeat| to_real_time(openraft::Instant::elapsed(&*heartbeat)));
+                let report_age = node.sites.report_age(member.id).filter(|_| !member.voter);
+                let silent_for = silent_for.into_iter().chain(report_age).min();
                 MemberStatus {
                     id: member.id,
                     role: member.info.role,
@@ -143,8 +153,9 @@ impl NodeStatus {
             ServerState::Leader => NodeState::Leader,
             ServerState::Candidate => NodeState::Candidate,
             ServerState::Follower => NodeState::Standby,
-            ServerState::Learner if list.members.contains_key(&node_id) => NodeState::Follower,
-            ServerState::Learner => NodeState::Joining,
+            ServerState::Learner if !list.members.contains_key(&node_id) => NodeState::Joining,
+            ServerState::Learner if node.is_site_passive() => NodeState::Passive,
+            ServerState::Learner => NodeState::Follower,
         };
         Self {
             node_id,

@@ -3,16 +3,19 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 
 use crate::adapter::{Engine, convert};
 use crate::node::RaftNode;
+use crate::node_info::NOBODY;
 use crate::runtime::run_blocking;
 use crate::staleness;
 
 /// A restart can add this much to a follower's staleness.
 const MARK_INTERVAL: Duration = Duration::from_secs(1);
+const JOINT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Follows the member list in the log, and logs each new leader.
 pub(crate) async fn watch_members(node: Weak<RaftNode>, raft: Engine) {
@@ -24,7 +27,7 @@ pub(crate) async fn watch_members(node: Weak<RaftNode>, raft: Engine) {
             let now = metrics.borrow_and_update();
             (now.current_leader, convert::term(&now.vote))
         };
-        if let Some(leader) = leader
+        if let Some(leader) = leader.filter(|id| *id != NOBODY)
             && led_by != Some((leader, term))
         {
             led_by = Some((leader, term));
@@ -41,6 +44,23 @@ pub(crate) async fn watch_members(node: Weak<RaftNode>, raft: Engine) {
                 node.fail(&fault.to_string());
             }
         }
+    }
+}
+
+/// Completes a change of voters that was interrupted between its two entries. The engine would keep the joint
+/// configuration, which needs a majority of the old voters too.
+pub(crate) async fn finish_voter_changes(node: Weak<RaftNode>, raft: Engine) {
+    let mut seen = None;
+    while let Some(node) = node.upgrade() {
+        let stored = Arc::clone(&raft.server_metrics().borrow_watched().membership_config);
+        let joint = stored.log_id().filter(|_| stored.membership().get_joint_config().len() > 1);
+        if joint.is_some() && joint == seen && node.is_leader() {
+            // After a failure, the next check tries again.
+            drop(node.change(ChangeMembers::AddVoterIds([].into()), true).await);
+        }
+        seen = joint;
+        drop(node);
+        tokio::time::sleep(JOINT_CHECK_INTERVAL).await;
     }
 }
 

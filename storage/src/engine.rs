@@ -2,7 +2,7 @@
 //! and checkpoints. Implemented by [`crate::rocks`] and [`crate::sim_disk`].
 
 use std::ops::{ControlFlow, Range};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::StorageError;
@@ -49,6 +49,12 @@ pub trait EngineSnapshot: Send + Sync {
     /// # Errors
     /// [`StorageError::Database`] or [`StorageError::Corrupt`].
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError>;
+
+    /// Visits the rows with `from <= key < to` in order.
+    ///
+    /// # Errors
+    /// The error of the database or of the visitor.
+    fn scan(&self, from: &[u8], to: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), StorageError>;
 }
 
 /// A database in one directory.
@@ -86,6 +92,13 @@ pub trait Engine: Send + Sync + 'static {
     /// # Errors
     /// As [`Engine::write`].
     fn checkpoint(&self, folder: &Path) -> Result<(), StorageError>;
+
+    /// Rewrites the files that hold these keys, without the deleted rows that no snapshot can see. Returns the old
+    /// files, which remain until the scans that use them have ended.
+    ///
+    /// # Errors
+    /// As [`Engine::write`].
+    fn rewrite(&self, keys: Range<&[u8]>) -> Result<Vec<PathBuf>, StorageError>;
 
     /// Whether flushes or compactions are so far behind that [`Engine::write`] may soon block. Writers call it
     /// regularly, which also tells compactions when to run at full speed.

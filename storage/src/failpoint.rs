@@ -60,11 +60,19 @@ pub enum SeededBug {
     FsyncErrorIgnored,
     /// A failed write (disk full) is reported as successful.
     WriteErrorSwallowed,
+    /// An event stream reports progress beyond the entries that it has read.
+    ProgressAheadOfScan,
+    /// A delta lacks the permissions that were removed together with their resource.
+    DeltaWithoutCascade,
+    /// A value is moved to the trash before the batch that contains it is written.
+    MoveBeforeWrite,
+    /// A member reports that it has erased a value without having purged its log.
+    ScrubKeepsLog,
 }
 
 impl SeededBug {
     /// Every bug, in order.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 14] = [
         Self::SkipVoteSync,
         Self::SkipLogSync,
         Self::AckBeforeFlush,
@@ -75,6 +83,10 @@ impl SeededBug {
         Self::StateHashSkipsTable,
         Self::FsyncErrorIgnored,
         Self::WriteErrorSwallowed,
+        Self::ProgressAheadOfScan,
+        Self::DeltaWithoutCascade,
+        Self::MoveBeforeWrite,
+        Self::ScrubKeepsLog,
     ];
 
     /// Its name in a spec.
@@ -90,6 +102,10 @@ impl SeededBug {
             Self::StateHashSkipsTable => "state_hash_skips_table",
             Self::FsyncErrorIgnored => "fsync_error_ignored",
             Self::WriteErrorSwallowed => "write_error_swallowed",
+            Self::ProgressAheadOfScan => "progress_ahead_of_scan",
+            Self::DeltaWithoutCascade => "delta_without_cascade",
+            Self::MoveBeforeWrite => "move_before_write",
+            Self::ScrubKeepsLog => "scrub_keeps_log",
         }
     }
 }

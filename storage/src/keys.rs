@@ -7,6 +7,7 @@
 //! To change a row's encoding: add it to a module for the new version, write that version, keep reading
 //! the old ones, and add golden bytes. Never edit the encodings of an old version.
 
+pub(crate) mod journal;
 mod layout;
 mod parser;
 mod service_ca;

@@ -36,7 +36,9 @@ pub mod log;
 mod log_size;
 pub mod marker;
 pub mod rocks;
+pub mod scrub;
 pub mod seal;
+pub mod sites;
 pub mod snapshot;
 pub mod state;
 
@@ -51,4 +53,4 @@ pub use error::StorageError;
 pub use failpoint::{FailPoints, SeededBug};
 pub use log::{LogRecord, LogRecovery, LogStore};
 pub use snapshot::{Manifest, SnapshotFiles, SnapshotImport};
-pub use state::{CommittedEntry, EntryKind, HistoryEntry, StateStore, StateVersion, View};
+pub use state::{CommittedEntry, EntryKind, HistoryEntry, Journal, StateStore, StateVersion, View};

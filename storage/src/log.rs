@@ -24,8 +24,8 @@ use bytes::Bytes;
 
 pub use self::format::LogRecord;
 use self::format::{
-    COMMITTED, PEER, PURGE, PurgeMark, RECORD, RECORDS_END, RecordDigest, SavedVote, VOTE,
-    decode_committed, decode_record, digest_of, encode_committed, encode_record, index_of, key_of,
+    COMMITTED, PEER, PURGE, PurgeMark, RECORD, RECORDS_END, RecordDigest, SavedVote, TIMELINE,
+    VOTE, decode_opaque, decode_record, digest_of, encode_opaque, encode_record, index_of, key_of,
 };
 use self::peers::KnownPeers;
 use self::recovery::{RecoveredLog, open_engine, recover};
@@ -429,7 +429,7 @@ impl LogStore {
     /// [`StorageError::Database`].
     pub fn save_committed(&self, log_id: &[u8]) -> Result<(), StorageError> {
         let mut batch = Batch::new();
-        batch.put(COMMITTED, &encode_committed(log_id));
+        batch.put(COMMITTED, &encode_opaque(log_id));
         self.tail().put_synced_mark(&mut batch);
         self.write(&batch, Durability::Buffered)
     }
@@ -440,7 +440,26 @@ impl LogStore {
     /// [`StorageError::Corrupt`], [`StorageError::Database`].
     pub fn read_committed(&self) -> Result<Option<Bytes>, StorageError> {
         let bytes = self.0.engine.get(COMMITTED)?;
-        bytes.map(|bytes| decode_committed(&bytes)).transpose()
+        bytes.map(|bytes| decode_opaque(&bytes, "the committed mark")).transpose()
+    }
+
+    /// Saves which timeline this node belongs to; durable on return.
+    ///
+    /// # Errors
+    /// [`StorageError::Database`].
+    pub fn save_timeline(&self, record: &[u8]) -> Result<(), StorageError> {
+        let mut batch = Batch::new();
+        batch.put(TIMELINE, &encode_opaque(record));
+        self.write(&batch, Durability::Synced)
+    }
+
+    /// The record saved by [`LogStore::save_timeline`].
+    ///
+    /// # Errors
+    /// [`StorageError::Corrupt`], [`StorageError::Database`].
+    pub fn read_timeline(&self) -> Result<Option<Bytes>, StorageError> {
+        let bytes = self.0.engine.get(TIMELINE)?;
+        bytes.map(|bytes| decode_opaque(&bytes, "the timeline record")).transpose()
     }
 
     /// Checks the disk state that a peer reports, and saves it if it is valid (durable on return). See
@@ -512,6 +531,14 @@ impl LogStore {
     /// Batches, bytes and syncs since the log was opened.
     pub fn counters(&self) -> EngineCounters {
         self.0.engine.counters()
+    }
+
+    /// Removes the purged entries from the files; see [`Engine::rewrite`].
+    ///
+    /// # Errors
+    /// [`StorageError::Database`].
+    pub fn rewrite(&self) -> Result<Vec<std::path::PathBuf>, StorageError> {
+        self.0.engine.rewrite(&[RECORD][..]..RECORDS_END)
     }
 
     fn tail(&self) -> MutexGuard<'_, LogTail> {

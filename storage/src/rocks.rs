@@ -10,6 +10,7 @@
 //! Compactions give each table its own files. The history and the audit chain grow only at their end, so their
 //! files are then rarely rewritten.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
@@ -21,8 +22,8 @@ use rocksdb::properties::{
     ACTUAL_DELAYED_WRITE_RATE, NUM_IMMUTABLE_MEM_TABLE, PropName, num_files_at_level,
 };
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, Env, ErrorKind, Options,
-    ReadOptions, Snapshot, WriteBatch, WriteOptions,
+    BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions, DB, DBCompressionType,
+    DBRecoveryMode, Env, ErrorKind, Options, ReadOptions, Snapshot, WriteBatch, WriteOptions,
 };
 
 use crate::background::at_low_priority;
@@ -131,6 +132,34 @@ impl EngineSnapshot for RocksSnapshot {
         let value = self.borrow_dependent().get(key);
         value.map_err(|error| storage_error(&self.borrow_owner().folder, &error))
     }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
+        let mut options = ReadOptions::default();
+        options.set_snapshot(self.borrow_dependent());
+        self.borrow_owner().scan_with(options, from..to, visit)
+    }
+}
+
+impl RocksEngine {
+    fn scan_with(
+        &self,
+        mut options: ReadOptions,
+        keys: Range<&[u8]>,
+        visit: &mut RowVisitor<'_>,
+    ) -> Result<(), StorageError> {
+        options.set_iterate_upper_bound(keys.end);
+        // A scan must not push secret values out of the cache.
+        options.fill_cache(false);
+        let mut rows = self.db.raw_iterator_opt(options);
+        rows.seek(keys.start);
+        while let Some((key, value)) = rows.item() {
+            if visit(key, value)? == ControlFlow::Break(()) {
+                return Ok(());
+            }
+            rows.next();
+        }
+        rows.status().map_err(|error| storage_error(&self.folder, &error))
+    }
 }
 
 impl Engine for RocksEngine {
@@ -144,19 +173,8 @@ impl Engine for RocksEngine {
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
         let mut options = ReadOptions::default();
-        options.set_iterate_upper_bound(to);
-        // A scan must not push secret values out of the cache.
-        options.fill_cache(false);
         options.set_readahead_size(1 << 20);
-        let mut rows = self.db.raw_iterator_opt(options);
-        rows.seek(from);
-        while let Some((key, value)) = rows.item() {
-            if visit(key, value)? == ControlFlow::Break(()) {
-                return Ok(());
-            }
-            rows.next();
-        }
-        rows.status().map_err(|error| storage_error(&self.folder, &error))
+        self.scan_with(options, from..to, visit)
     }
 
     fn write(&self, batch: &Batch, durability: Durability) -> Result<(), StorageError> {
@@ -192,6 +210,37 @@ impl Engine for RocksEngine {
         Checkpoint::new(&self.db)
             .and_then(|checkpoint| checkpoint.create_checkpoint(folder))
             .map_err(|error| self.stop(&error))
+    }
+
+    fn rewrite(&self, keys: Range<&[u8]>) -> Result<Vec<PathBuf>, StorageError> {
+        self.check_running()?;
+        // The flush also removes the write-ahead log.
+        self.db.flush().map_err(|error| self.stop(&error))?;
+        let fault = |error: std::io::Error| StorageError::Database {
+            path: self.folder.clone(),
+            message: error.to_string(),
+        };
+        // The directory also has the files that were replaced earlier and are still being scanned.
+        let entries = std::fs::read_dir(&self.folder).map_err(fault)?;
+        let mut old = entries
+            .map(|entry| Ok(entry?.path()))
+            .collect::<Result<BTreeSet<_>, _>>()
+            .map_err(fault)?;
+        old.retain(|path| path.extension().is_some_and(|extension| extension == "sst"));
+
+        let mut options = CompactOptions::default();
+        options.set_exclusive_manual_compaction(false);
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
+        self.db.compact_range_opt(Some(keys.start), Some(keys.end), &options);
+        // A failed compaction reports no error, but its files stay in the result.
+        for file in self.db.live_files().map_err(|error| storage_error(&self.folder, &error))? {
+            if file.start_key.as_deref() >= Some(keys.end)
+                || file.end_key.as_deref() < Some(keys.start)
+            {
+                old.remove(&self.folder.join(file.name.trim_start_matches('/')));
+            }
+        }
+        Ok(old.into_iter().collect())
     }
 
     fn is_backlogged(&self) -> bool {
@@ -302,8 +351,6 @@ fn storage_error(folder: &Path, error: &rocksdb::Error) -> StorageError {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use rocksdb::WaitForCompactOptions;
 
     use super::*;

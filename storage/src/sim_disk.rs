@@ -324,6 +324,16 @@ impl EngineSnapshot for SimSnapshot {
         drop(self.engine.lock_live()?);
         Ok(self.rows.get(key).cloned())
     }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
+        drop(self.engine.lock_live()?);
+        for (key, value) in self.rows.range::<[u8], _>((Bound::Included(from), Bound::Unbounded)) {
+            if key.as_slice() >= to || visit(key, value)?.is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Engine for SimEngine {
@@ -390,6 +400,10 @@ impl Engine for SimEngine {
         disk.apply(Change::Create(path.clone()));
         disk.apply(Change::Write(path, 0, bytes));
         Ok(())
+    }
+
+    fn rewrite(&self, _keys: std::ops::Range<&[u8]>) -> Result<Vec<PathBuf>, StorageError> {
+        self.sync().map(|()| Vec::new())
     }
 
     fn is_backlogged(&self) -> bool {

@@ -14,15 +14,16 @@
 //! memory equals the rows of the active generation, except for secret values.
 
 mod apply;
-mod generation;
+pub(crate) mod generation;
 mod hash;
 mod history;
+mod journal;
 mod load;
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use arc_swap::ArcSwap;
 use conclave_domain::audit::AuditRecord;
@@ -30,9 +31,10 @@ use conclave_domain::codec::DecodeError;
 use conclave_domain::command::Envelope;
 use conclave_domain::effect::Row;
 use conclave_domain::id::ResourceId;
+use conclave_domain::journal::{Archive, reads_archive};
 use conclave_domain::pki::records::CertificateId;
 use conclave_domain::pki::rows::CaRow;
-use conclave_domain::records::{Sealed, Version};
+use conclave_domain::records::{Sealed, SecretVersion, Version};
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 
@@ -46,6 +48,7 @@ pub use self::hash::StateHash;
 use self::hash::hash_state;
 pub use self::history::HistoryEntry;
 use self::history::{decode_history, decode_history_head};
+pub use self::journal::{Journal, Visited};
 use self::load::{load_and_check, load_state};
 use crate::applied_mark::AppliedMark;
 use crate::datadir::Datadir;
@@ -75,20 +78,24 @@ impl View<'_> {
         resource: &ResourceId,
         version: Version,
     ) -> Result<Option<Sealed>, StorageError> {
-        let row = self.engine.get(&keys::secret_value_key(resource, version))?;
-        let value = row.map(|row| keys::decode_secret_value(&row, version)).transpose()?.flatten();
+        let value = self.journal().value(resource, version)?;
         let is_known = || {
             let secret = self.state.secret(resource);
-            secret.is_some_and(|secret| secret.versions.contains_key(&version))
+            secret
+                .and_then(|secret| secret.versions.get(&version))
+                .is_some_and(SecretVersion::has_value)
         };
         if value.is_none() && is_known() {
             return Err(StorageError::corrupt("a secret's version", "its value is missing"));
         }
         Ok(value)
     }
-}
 
-impl View<'_> {
+    /// The history, the deltas and the trash.
+    pub fn journal(&self) -> Journal<'_> {
+        Journal(self.engine)
+    }
+
     /// A certificate that a service CA issued, as DER; `None` if it is not in the inventory.
     ///
     /// # Errors
@@ -116,12 +123,32 @@ pub struct StateVersion {
     /// Declared before the generation, so that it is dropped before the database's files are removed.
     rows: Box<dyn EngineSnapshot>,
     generation: Arc<Generation>,
+    /// The last entry that destroyed a value. Versions share it, so that a scrub can tell when all older ones are gone.
+    epoch: Arc<u64>,
 }
 
 impl StateVersion {
-    fn new(state: State, mark: Option<AppliedMark>, generation: Arc<Generation>) -> Self {
+    fn new(
+        state: State,
+        mark: Option<AppliedMark>,
+        generation: Arc<Generation>,
+        previous: Option<&Self>,
+    ) -> Self {
         let rows = Arc::clone(generation.engine()).snapshot();
-        Self { state, mark, rows, generation }
+        let last_destroy = state.retention().map_or(0, |retention| retention.last_destroy.0);
+        let epoch = match previous {
+            Some(previous) if *previous.epoch == last_destroy => Arc::clone(&previous.epoch),
+            _ => Arc::new(last_destroy),
+        };
+        Self { state, mark, rows, generation, epoch }
+    }
+
+    pub(crate) fn generation_number(&self) -> u64 {
+        self.generation.number
+    }
+
+    pub(crate) fn last_destroy(&self) -> u64 {
+        *self.epoch
     }
 
     /// Reads this version.
@@ -146,6 +173,9 @@ struct Inner {
     newest_snapshot: Mutex<Option<Arc<SnapshotFiles>>>,
     /// Held while a snapshot is built.
     build_lock: Mutex<()>,
+    snapshots_built: AtomicU64,
+    /// See [`StateVersion::epoch`].
+    past_epochs: Mutex<Vec<Weak<u64>>>,
     stopped: AtomicBool,
     /// How many steps that may take long are in progress.
     long_steps: AtomicUsize,
@@ -202,10 +232,17 @@ impl StateStore {
         let store = Self(Arc::new(Inner {
             datadir: datadir.clone(),
             writer: Mutex::new(Writer { state: state.clone(), batch: Batch::new() }),
-            published: ArcSwap::from_pointee(StateVersion::new(state, mark, Arc::new(generation))),
+            published: ArcSwap::from_pointee(StateVersion::new(
+                state,
+                mark,
+                Arc::new(generation),
+                None,
+            )),
             applied: AtomicU64::new(applied),
             newest_snapshot: Mutex::new(snapshot),
             build_lock: Mutex::new(()),
+            snapshots_built: AtomicU64::new(0),
+            past_epochs: Mutex::default(),
             stopped: AtomicBool::new(false),
             long_steps: AtomicUsize::new(0),
         }));
@@ -227,14 +264,14 @@ impl StateStore {
     }
 
     /// Applies entries in order and returns the encoded reply of each command (empty for other
-    /// entries). They are written in one batch; readers see all of them or none.
+    /// entries). Readers never see a part of an entry.
     ///
     /// # Errors
     /// Any error stops the store and the node.
     pub fn apply(&self, entries: &[CommittedEntry]) -> Result<Vec<Vec<u8>>, StorageError> {
         self.fail_points().hit("state.apply.before")?;
         let _long = self.long_step();
-        self.apply_decoded(entries, entries.iter().map(decode_command).collect())
+        self.apply_decoded(entries, &entries.iter().map(decode_command).collect::<Vec<_>>())
     }
 
     /// As [`StateStore::apply`], but `None` if that could take long because of a command whose work is
@@ -248,35 +285,46 @@ impl StateStore {
             return None;
         }
         let allowed = self.fail_points().hit("state.apply.before");
-        Some(allowed.and_then(|()| self.apply_decoded(entries, commands)))
+        Some(allowed.and_then(|()| self.apply_decoded(entries, &commands)))
     }
 
     fn apply_decoded(
         &self,
         entries: &[CommittedEntry],
-        commands: Vec<Result<Option<Envelope>, DecodeError>>,
+        commands: &[Result<Option<Envelope>, DecodeError>],
     ) -> Result<Vec<Vec<u8>>, StorageError> {
         let mut writer = self.writer();
         self.check_running()?;
-        let applied = self.stop_on_error(self.apply_to(&mut writer, entries, commands))?;
+        let mut applied = Vec::with_capacity(entries.len());
+        while applied.len() < entries.len() {
+            let (entries, commands) = (&entries[applied.len()..], &commands[applied.len()..]);
+            applied.extend(self.stop_on_error(self.apply_to(&mut writer, entries, commands))?);
+        }
         drop(writer);
         self.fail_points().hit("state.apply.after")?;
         Ok(applied)
     }
 
+    /// Applies at least one entry. Stops before one that reads from disk what the earlier ones may have written.
     fn apply_to(
         &self,
         writer: &mut Writer,
         entries: &[CommittedEntry],
-        commands: Vec<Result<Option<Envelope>, DecodeError>>,
+        commands: &[Result<Option<Envelope>, DecodeError>],
     ) -> Result<Vec<Vec<u8>>, StorageError> {
         let (current, Writer { state, batch }) = (self.current(), writer);
-        let Some(last) = entries.last() else { return Ok(Vec::new()) };
+        let (journal, points) = (Journal(&*current.rows), self.fail_points());
         let mut expected = current.mark.as_ref().map(|mark| mark.index + 1);
         let mut membership = None;
         let mut replies = Vec::with_capacity(entries.len());
         batch.clear();
         for (entry, command) in entries.iter().zip(commands) {
+            if !replies.is_empty()
+                && matches!(command, Ok(Some(envelope)) if reads_archive(state, envelope))
+                && !points.has_bug(SeededBug::MoveBeforeWrite)
+            {
+                break;
+            }
             if expected.is_some_and(|expected| entry.index != expected) {
                 let (index, expected) = (entry.index, expected.unwrap_or_default());
                 let text = format!("cannot apply entry {index}: the next entry must be {expected}");
@@ -285,9 +333,11 @@ impl StateStore {
             expected = Some(entry.index + 1);
             replies.push(match &entry.kind {
                 EntryKind::Command(_) => match command {
-                    Ok(Some(envelope)) => apply_command(state, batch, entry.index, &envelope)?,
+                    Ok(Some(envelope)) => {
+                        apply_command(state, batch, journal, points, entry.index, envelope)?
+                    }
                     Ok(None) => Vec::new(),
-                    Err(error) => reject_unreadable_command(state, entry.index, &error)?,
+                    Err(error) => reject_unreadable_command(state, entry.index, error)?,
                 },
                 EntryKind::Membership(bytes) => {
                     membership = Some(bytes.clone());
@@ -299,6 +349,7 @@ impl StateStore {
         let membership = membership
             .or_else(|| current.mark.as_ref().map(|mark| mark.membership.clone()))
             .unwrap_or_default();
+        let last = &entries[replies.len() - 1];
         let mark = AppliedMark { index: last.index, log_id: last.log_id.clone(), membership };
         let engine = current.generation.engine();
         if self.fail_points().has_bug(SeededBug::AppliedIndexInSeparateWrite) {
@@ -320,7 +371,16 @@ impl StateStore {
 
     fn publish(&self, state: State, mark: AppliedMark, generation: Arc<Generation>) {
         let index = mark.index;
-        self.0.published.store(Arc::new(StateVersion::new(state, Some(mark), generation)));
+        let previous = self.current();
+        let next = StateVersion::new(state, Some(mark), generation, Some(&previous));
+        if next.epoch != previous.epoch {
+            self.0
+                .past_epochs
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .push(Arc::downgrade(&previous.epoch));
+        }
+        self.0.published.store(Arc::new(next));
         // Stored last: a reader that sees the index must also see its version.
         self.0.applied.store(index, Ordering::Release);
     }
@@ -362,6 +422,7 @@ impl StateStore {
         let sealed = Arc::new(snapshot::finish_build(datadir, mark, &hashed)?);
         hashed.clone_from(&sealed.manifest().files);
         self.set_newest_snapshot(&sealed);
+        self.0.snapshots_built.fetch_add(1, Ordering::Release);
         Ok(sealed)
     }
 
@@ -595,7 +656,26 @@ impl StateStore {
         self.engine().counters()
     }
 
-    fn engine(&self) -> Arc<dyn Engine> {
+    /// Whether a view from before the destruction at this index is still in use.
+    pub(crate) fn has_readers_before(&self, index: u64) -> bool {
+        let mut epochs = self.0.past_epochs.lock().unwrap_or_else(PoisonError::into_inner);
+        epochs.retain(|epoch| epoch.strong_count() > 0);
+        epochs.iter().filter_map(Weak::upgrade).any(|epoch| *epoch < index)
+    }
+
+    pub(crate) fn wait_for_snapshot_build(&self) {
+        drop(self.0.build_lock.lock());
+    }
+
+    pub(crate) fn snapshots_built(&self) -> u64 {
+        self.0.snapshots_built.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn datadir(&self) -> &Datadir {
+        &self.0.datadir
+    }
+
+    pub(crate) fn engine(&self) -> Arc<dyn Engine> {
         Arc::clone(self.current().generation.engine())
     }
 

@@ -33,6 +33,8 @@ pub use attempt::{Attempt, Denied, StatusError, UNKNOWN_ROLE};
 pub use authenticator::Authenticator;
 pub use basic_auth::basic_credentials;
 pub use dry_run::LoginDryRun;
+pub use iam::sigv4::sts_host;
 pub use jwt_verification::TOKEN_BYTES_MAX;
+pub use ldap::test_ldap_password;
 pub use registry::Registry;
 pub use verifier::{Verifier, explain_directory_error};

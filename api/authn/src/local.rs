@@ -7,7 +7,6 @@ use conclave_api_core::audit::AuditEvent;
 use conclave_api_core::credentials::access_token::TokenRestrictions;
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
-use conclave_api_core::ports::RaftRole;
 use conclave_api_core::services::Services;
 use conclave_domain::digest::hex;
 use conclave_domain::id::{AccountName, RoleId};
@@ -120,12 +119,12 @@ async fn create_local_token(
             "exp must be within {LIFE_MAX} seconds from now"
         )));
     }
-    if services.proposer.is_removed() {
-        return Err(LocalTokenError::Unavailable(conclave_api_core::health::REMOVED.to_owned()));
+    if let Some(outage) = services.proposer.outage() {
+        return Err(LocalTokenError::Unavailable(outage.reason().to_owned()));
     }
     // A node without contact to the leader may not know the active signing key.
     let age = services.proposer.staleness();
-    if services.proposer.role() == RaftRole::Follower
+    if services.proposer.role().reads_locally()
         && age.is_none_or(|age| age > services.settings().staleness_max)
     {
         return Err(LocalTokenError::Unavailable(
@@ -138,7 +137,7 @@ async fn create_local_token(
         .ok_or_else(|| LocalTokenError::InvalidRequest(format!("account {account} not found")))?;
     let cipher = services.cipher()?;
     let (life, bounds) =
-        ((now, expires_at), TokenRestrictions { cidr: &cidr, groups: &[], audience: None });
+        ((now, expires_at), TokenRestrictions { cidr: &cidr, ..TokenRestrictions::default() });
     let token = services.tokens.mint_restricted(&cipher, role, &key, life, &bounds).await?;
     Ok(token.envelope)
 }

@@ -98,7 +98,7 @@ impl Verifier {
         }
         let Credential::Token { header, .. } = credential else { return None };
         let version = call.version();
-        check_signature(call, version.view().state, header).ok().map(|token| token.role.clone())
+        check_token(call, version.view().state, header).ok().map(|token| token.role.clone())
     }
 
     fn identify_session(
@@ -213,15 +213,21 @@ fn caller_of(state: &State, role: &RoleId) -> Result<Arc<VerifiedToken>, Denied>
     caller.ok_or_else(|| Denied::new(format!("CONJ00007E '{role}' not found")))
 }
 
-fn check_signature(
+/// Checks signature, expiry and address. The returned token expires when its extension does.
+fn check_token(
     call: &RequestContext,
     state: &State,
     header: &[u8],
 ) -> Result<Arc<VerifiedToken>, TokenError> {
-    call.services.tokens.check(header, call.now, call.client_ip, |key_id| {
+    let mut token = call.services.tokens.check_signature(header, call.now, |key_id| {
         let (name, account) = state.account_by_key_id(key_id)?;
         Some((name.clone(), account.signing_key.public.clone()))
-    })
+    })?;
+    if let Some(expires_at) = token.extended_until(state) {
+        Arc::make_mut(&mut token).expires_at = expires_at;
+    }
+    token.check_expiry_and_address(call.now, call.client_ip)?;
+    Ok(token)
 }
 
 fn identify_token(
@@ -231,7 +237,7 @@ fn identify_token(
     accepts_audience: bool,
     account: Option<&AccountName>,
 ) -> Result<Identity, Denied> {
-    let token = check_signature(call, state, header).map_err(|error| {
+    let token = check_token(call, state, header).map_err(|error| {
         // A joining node does not have all accounts yet, so it cannot tell that a token is invalid.
         if error == TokenError::Invalid && call.services.proposer.role() == RaftRole::Joining {
             ApiError::unavailable("this node is still joining; use another node")

@@ -1,6 +1,6 @@
 // Requests to the public API, with the rights of the session.
 
-import { HEADERS, REFRESH, ROOT, ended, used } from './session.js';
+import { HEADERS, REFRESH, ROOT, ended, loginCount, used } from './session.js';
 import { signal, useEffect, useRef, useState } from './ui.js';
 
 /** An answer other than yes, or none at all (status 0). */
@@ -25,22 +25,26 @@ export class Refusal extends Error {
  * @typedef {object} Options
  * @property {string} [method]
  * @property {Record<string, string | number | undefined>} [query] empty values are left out
- * @property {string | URLSearchParams} [body]
+ * @property {string | URLSearchParams | Blob | BufferSource} [body]
+ * @property {unknown} [json] sent as the body, in JSON format
+ * @property {Record<string, string>} [headers]
  * @property {string} [accept]
  * @property {AbortSignal} [signal]
  * @property {number[]} [also] further statuses that are answers
  * @property {boolean} [isReadOnly] the request changes nothing, although its method is not GET
  */
 
-/** @typedef {'audit' | 'certificates' | 'cluster' | 'policy'} Topic */
+/** @typedef {'audit' | 'certificates' | 'cluster' | 'leases' | 'policy' | 'values'} Topic */
 
 /** How often each topic has changed since the page was loaded. @type {Record<Topic, {value: number}>} */
-export const changes = { audit: signal(0), certificates: signal(0), cluster: signal(0), policy: signal(0) };
+export const changes = { audit: signal(0), certificates: signal(0), cluster: signal(0), leases: signal(0), policy: signal(0), values: signal(0) };
 
 /** Signals of requests that nobody has asked for. @type {WeakSet<AbortSignal>} */
 const refreshes = new WeakSet();
 /** Log index of the last change from this page, so that any node shows its result. */
 let writtenIndex = '';
+/** The headers with the proof of reauthentication, until it expires. @type {Record<string, string> | undefined} */
+let proof;
 
 /** Controls requests that do not prolong the session. */
 export function refreshController() {
@@ -53,24 +57,29 @@ export function refreshController() {
 export const part = encodeURIComponent;
 
 /**
- * Sends a request. A read waits while the page is covered; a write is not sent again by itself.
+ * Sends a request. A read waits while the page is covered; a write is sent again only if it was refused for lack of a valid proof.
  * @param {string} path @param {Options} [options]
  */
 export async function send(path, options = {}) {
-  const { method = 'GET', query = {}, body, accept, signal, also = [], isReadOnly } = options;
+  const { method = 'GET', query = {}, json, accept, signal, also = [], isReadOnly } = options;
+  const body = json === undefined ? options.body : JSON.stringify(json);
   const pairs = Object.entries(query).flatMap(([name, value]) => (value !== undefined && value !== '' ? [[name, String(value)]] : []));
   const url = `${ROOT}api${path}${pairs.length ? `?${new URLSearchParams(pairs)}` : ''}`;
   const isRefresh = signal !== undefined && refreshes.has(signal);
   const isChange = method !== 'GET' && !query.dryRun && !isReadOnly;
   /** @type {Record<string, string>} */
-  const headers = { ...(isRefresh ? REFRESH : HEADERS) };
+  const headers = { ...(isRefresh ? REFRESH : HEADERS), ...options.headers };
   if (writtenIndex) headers['X-Conclave-Index'] = writtenIndex;
   if (accept) headers.Accept = accept;
-  if (typeof body === 'string') headers['Content-Type'] = 'application/octet-stream';
+  if (body !== undefined && !(body instanceof URLSearchParams)) {
+    headers['Content-Type'] ??= json === undefined ? 'application/octet-stream' : 'application/json';
+  }
   for (;;) {
+    const login = loginCount;
+    const sentProof = isChange && proof;
     let answer;
     try {
-      answer = await fetch(url, { method, headers, body, signal, cache: 'no-store' });
+      answer = await fetch(url, { method, headers: { ...headers, ...sentProof }, body, signal, cache: 'no-store' });
       // An answer that breaks off is no answer.
       await answer.clone().arrayBuffer();
     } catch (error) {
@@ -78,7 +87,7 @@ export async function send(path, options = {}) {
       throw Object.assign(new Refusal(0, 'unreachable', 'The server cannot be reached.', ''), { isUnknown: isChange });
     }
     if (answer.status === 401) {
-      const back = ended();
+      const back = login === loginCount && ended();
       if (method !== 'GET') throw new Refusal(401, 'ended', 'Your session expired, so nothing was changed. Try again.', '');
       await back;
       continue;
@@ -86,8 +95,18 @@ export async function send(path, options = {}) {
     if (!isRefresh) used();
     if (isChange && answer.ok) writtenIndex = answer.headers.get('x-conclave-index') ?? '';
     if (answer.ok || also.includes(answer.status)) return answer;
-    throw Object.assign(await refusal(answer), { isUnknown: isChange && answer.status >= 500 && answer.status !== 507 });
+    const error = Object.assign(await refusal(answer), { isUnknown: isChange && answer.status >= 500 && answer.status !== 507 });
+    if (error.code !== 'reauthentication_required') throw error;
+    // An outdated proof is refused even where none is needed, so try without it before asking.
+    if (sentProof) proof = undefined;
+    else await reauthenticate();
   }
+}
+
+async function reauthenticate() {
+  const { headers, expiresIn } = await (await import('../forms/reauthentication.js')).askForProof();
+  proof = headers;
+  setTimeout(() => proof === headers && (proof = undefined), expiresIn * 1000);
 }
 
 /** @param {Response} answer */

@@ -21,11 +21,11 @@ export function Chart({ title, history: { samples, elections }, figure }) {
   });
   const clock = (/** @type {number} */ time) => local(new Date(time).toISOString()).slice(11, 16);
   return html`<figure class="chart">
-    <figcaption><span>${title}</span><span class="soft">max ${most.toLocaleString('en')}</span></figcaption>
+    <figcaption><strong>${title}</strong><span class="soft">max ${most.toLocaleString('en')}</span></figcaption>
     <svg viewBox=${`0 0 ${WIDTH} ${HEIGHT}`} preserveAspectRatio="none" role="img" aria-label=${`${title}: see the table below for the values`}>
       ${elections.map((one) => html`<path class="election" d=${`M${x(Date.parse(one.at))} 0V${HEIGHT}`}><title>${one.leader} elected at ${local(one.at)}</title></path>`)}
       <path d=${steps.join('')} />
     </svg>
-    <div class="soft"><span>${clock(start)}</span><span>${clock(end)}</span></div>
+    <div class="hint"><span>${clock(start)}</span><span>${clock(end)}</span></div>
   </figure>`;
 }

@@ -1,64 +1,114 @@
-// The health of the node that serves this page and of its cluster, for the bar at the top, the overview and forms that write.
+// The health verdict. The server determines it, so every page agrees with `conclave cluster status`.
 
-import { asRefusal, get, refreshController } from './api.js';
+import { link } from './address.js';
+import { Refusal, asRefusal, get, refreshController } from './api.js';
+import { Icon } from './layout.js';
 import { session } from './session.js';
-import { signal } from './ui.js';
+import { h, html, signal } from './ui.js';
 
-/** @type {import('@preact/signals').Signal<Health | null>} */
-export const health = signal(/** @type {Health | null} */ (null));
-export const healthRefusal = signal(/** @type {import('./api.js').Refusal | null} */ (null));
-/** Empty for those who may not see the cluster. */
-const members = signal(/** @type {Member[]} */ ([]));
-let loadedAt = 0;
+/** @typedef {{tone: 'good' | 'warn' | 'bad' | 'plain', text: string}} Verdict */
 
-/** Loads it, unless it is recent. @param {boolean} [isForced] */
+/** @type {Record<ClusterStatus['health']['status'], Verdict>} */
+const VERDICTS = {
+  healthy: { tone: 'good', text: 'Healthy' },
+  warning: { tone: 'warn', text: 'Warning' },
+  critical: { tone: 'bad', text: 'Critical' },
+};
+/** Pages that show the details of a problem, by its code. @type {Record<string, string>} */
+const DETAILS = { certificate: link('certificates'), 'issuance-failing': link('certificates', '', { state: 'Failed' }) };
+const [MAX_AGE_MS, SETTLING_MS, TIMEOUT_MS] = [20_000, 30_000, 10_000];
+
+/** `cluster` is missing if the user may not view the cluster. */
+const report = signal(/** @type {{node?: NodeHealth, cluster?: ClusterStatus, receivedAt?: Date, error?: Refusal}} */ ({}));
+let requestedAt = 0;
+let changedAt = 0;
+
+/** A frozen server keeps its connections open, so only a timeout reveals it. @param {number} [waitMs] how long the server may wait */
+export function timedController(waitMs = 0) {
+  const controller = refreshController();
+  setTimeout(() => controller.abort(new Refusal(0, 'unreachable', 'The server is not responding.', '')), waitMs + TIMEOUT_MS);
+  return controller;
+}
+
+/** @param {ClusterStatus} [cluster] */
+const problemCodes = (cluster) => cluster?.health.problems.map((problem) => problem.code).join() ?? '';
+
+/** Whether the verdict is likely to change again soon, as during a failover. */
+export const isSettling = () => Boolean(report.value.error) || Date.now() - changedAt < SETTLING_MS;
+
+/** Loads the verdict, unless it is recent. @param {boolean} [isForced] */
 export async function loadHealth(isForced = false) {
-  if (!isForced && Date.now() - loadedAt < 20_000) return;
-  loadedAt = Date.now();
+  const startedAt = Date.now();
+  if (!isForced && startedAt - requestedAt < MAX_AGE_MS) return;
+  requestedAt = startedAt;
+  const { signal } = timedController();
+  const known = report.value.cluster;
+  // Every request for the status is audited, so it is repeated only after a change.
+  const status = () => (isForced || !known ? get('/cluster/status', { signal }) : known);
   try {
-    const { signal } = refreshController();
-    // Each look at the members is recorded, so it waits for a change.
-    const isDue = session.value?.sees.cluster && (isForced || !members.value.length);
-    const cluster = isDue ? get('/cluster', { signal }).then((found) => found.members, () => []) : members.value;
-    [health.value, members.value] = await Promise.all([get('/health', { also: [502], signal }), cluster]);
-    healthRefusal.value = null;
+    const [node, cluster] = await Promise.all([get('/health', { also: [502], signal }), session.value?.sees.cluster ? status() : undefined]);
+    if (requestedAt !== startedAt) return;
+    if (problemCodes(cluster) !== problemCodes(known)) changedAt = startedAt;
+    report.value = { node, cluster, receivedAt: new Date() };
   } catch (error) {
-    healthRefusal.value = asRefusal(error);
+    if (requestedAt === startedAt) report.value = { ...report.value, error: asRefusal(signal.reason ?? error) };
   }
 }
 
-/** What is wrong, in words. @param {Health} of @returns {{tone: 'warn' | 'bad', text: string}[]} */
-export function problems(of) {
-  /** @type {{tone: 'warn' | 'bad', text: string}[]} */
-  const found = [];
-  const { cluster, raft, services, disk, writes } = of;
-  if (of.sealed) found.push({ tone: 'bad', text: 'This node is sealed. It cannot serve requests until it is unsealed.' });
-  if (cluster.message && !of.sealed) found.push({ tone: 'bad', text: `This node is not ready: ${cluster.message}.` });
-  if (raft && !raft.leader_known) {
-    const where = of.role === 'follower' ? 'from this node' : 'from followers';
-    found.push({ tone: 'bad', text: `No leader is available, so writes will fail. Secrets can still be read ${where} for a limited time.` });
-  }
-  for (const member of members.value.filter(memberProblem)) found.push({ tone: 'warn', text: `Member ${member.name}: ${memberProblem(member)}.` });
-  if (raft?.silent_members && !members.value.length) found.push({ tone: 'warn', text: `Unreachable members: ${raft.silent_members}.` });
-  if (services.audit && services.audit !== 'ok') found.push({ tone: 'bad', text: `Audit trail: ${services.audit}.` });
-  if (disk && !disk.ok) found.push({ tone: 'bad', text: `Disk status on this node: ${disk.status}.` });
-  if (writes && !writes.ok) found.push({ tone: 'bad', text: `Writes are unavailable: ${writes.message}.` });
-  if (of.degraded) found.push({ tone: 'warn', text: 'This follower has lost contact with the leader. Logins and secrets still work for a limited time, but the data may be stale.' });
-  return found;
+/** @returns {Verdict} */
+export function verdict() {
+  const { node, cluster, error } = report.value;
+  if (error) return { tone: 'bad', text: error.status === 0 ? 'Unreachable' : 'Unavailable' };
+  if (cluster) return VERDICTS[cluster.health.status];
+  if (!node) return { tone: 'plain', text: 'Checking' };
+  // These labels describe only this node, and must not be mistaken for a verdict on the cluster.
+  return node.ready && !node.degraded && node.writes?.ok ? { tone: 'good', text: 'Online' } : { tone: 'warn', text: 'Degraded' };
 }
 
-/** Why this node takes no changes, or nothing. An outage is no such reason: it may be over when one tries. */
+/** The cluster's problems, or undefined if they are not currently known. */
+export const currentProblems = () => (report.value.error ? undefined : report.value.cluster?.health.problems);
+
+/** Why the data on the page may be out of date, or an empty string. */
+export function staleNotice() {
+  const { node, cluster, receivedAt, error } = report.value;
+  if (error) {
+    const since = receivedAt ? ` The last successful check was at ${receivedAt.toTimeString().slice(0, 8)}.` : '';
+    return `This page may be out of date because the server's health check failed.${since} The console retries automatically.`;
+  }
+  const isCutOff = node?.degraded || cluster?.leader === null;
+  return isCutOff ? 'This node has no contact with a leader. This page may be out of date, and changes cannot be saved.' : '';
+}
+
+/** Why this node accepts no changes, or an empty string. An outage does not count, because it may end at any moment. */
 export function writesRefused() {
   const now = session.value;
   if (!now || now.takes_writes) return '';
   return `This follower is read-only. ${now.leader_url ? `The leader is at ${now.leader_url}/ui/.` : 'No leader is available.'}`;
 }
 
-/** A clock that differs by more makes tokens and certificates fail. */
-const CLOCK_OFF_MS = 30_000;
+/** The verdict with its problems. @param {{describe: (cluster: ClusterStatus) => import('./ui.js').Children}} props */
+export function HealthSummary({ describe }) {
+  const { cluster, error } = report.value;
+  const { tone, text } = verdict();
+  if (!session.value?.sees.cluster && (tone === 'good' || tone === 'plain')) return null;
+  const degraded = tone === 'warn' && 'Some requests may fail. If this continues, contact your administrator.';
+  const problems = currentProblems() ?? [];
+  return html`<div class=${`health callout ${tone}`} role="group" aria-label="Health" aria-live="polite">
+    <p>
+      <strong class=${tone}>${h(Icon, { name: tone === 'good' ? 'shield' : tone === 'plain' ? 'clock' : 'warning' })} ${text}</strong>
+      ${' '}${error?.message ?? (cluster ? describe(cluster) : degraded)}
+    </p>
+    ${problems.length > 0 && html`<ul>${problems.map((problem) => h(Problem, problem))}</ul>`}
+  </div>`;
+}
 
-/** What is wrong with a member, or nothing. @param {Member} member */
-export function memberProblem({ contact, unhealthy_reason: reason, disk, clock_ahead_ms: ahead }) {
-  if (contact === 'silent') return 'unreachable';
-  return reason ?? (disk?.is_low ? 'disk nearly full' : Math.abs(ahead ?? 0) > CLOCK_OFF_MS ? 'clock out of sync' : '');
+/** @param {string} text */
+const withCode = (text) => text.split('`').map((piece, index) => (index % 2 ? html`<code>${piece}</code>` : piece));
+
+/** @param {HealthProblem} props */
+function Problem({ code, message, remedy }) {
+  return html`<li>
+    <strong>${withCode(message)}</strong> ${DETAILS[code] && html`<a href=${DETAILS[code]}>View details</a>`}
+    <div class="soft">${withCode(remedy)}</div>
+  </li>`;
 }

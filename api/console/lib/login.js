@@ -1,7 +1,8 @@
-// The log-in form: as a page, and over a page whose session has ended.
+// The login form, the logout button and the warning before a session expires.
 
-import { account, goTo, logIn, session, trouble, ways } from './session.js';
-import { html, useLayoutEffect, useRef, useState } from './ui.js';
+import { Dialog } from './layout.js';
+import { account, endsSoon, goTo, logIn, logOut, session, stay, trouble, ways } from './session.js';
+import { h, html, useLayoutEffect, useRef, useState } from './ui.js';
 
 /** @param {{isCover?: boolean}} props */
 export function LogIn({ isCover = false }) {
@@ -57,4 +58,28 @@ export function LogIn({ isCover = false }) {
     ${byProvider.map((way) => html`<button type="button" onClick=${() => goTo(way.service)}>${way.name}</button>`)}
     ${!ways.value.length && html`<p>No login methods are available for the console. Use the command line instead: <code>conclave login</code></p>`}
   </div>`;
+}
+
+export function LogOut() {
+  const [failure, setFailure] = useState('');
+  return html`<button type="button" onClick=${async () => setFailure(await logOut())}>Log out</button>
+    ${failure &&
+    h(
+      Dialog,
+      { label: 'Logout failed', close: () => setFailure('') },
+      html`<h2>You are still logged in</h2>
+        <p>${failure}</p>
+        <p>Your session will expire after a period of inactivity. If this is a shared computer, close the browser.</p>
+        <button type="button" onClick=${() => setFailure('')}>Close</button>`,
+    )}`;
+}
+
+export function EndsSoon() {
+  const minutes = Math.max(1, Math.round(endsSoon.value / 60));
+  return h(
+    Dialog,
+    { label: 'Your session expires soon', close: stay },
+    html`<h2>Your session expires in ${minutes === 1 ? 'a minute' : `${minutes} minutes`}</h2>
+      <button type="button" class="main" onClick=${stay}>Stay logged in</button>`,
+  );
 }

@@ -2,8 +2,11 @@
 
 import { go, link } from './address.js';
 import { writesRefused } from './health.js';
-import { account } from './session.js';
+import { CopyButton, Icon } from './layout.js';
+import { account, session } from './session.js';
 import { h, html, useLayoutEffect, useRef, useState } from './ui.js';
+
+export { Card, CodeBlock, CopyButton, EmptyState, Icon, PageHeader, table } from './layout.js';
 
 /** @typedef {import('./ui.js').Children} Children */
 
@@ -38,7 +41,10 @@ export function Trouble({ error, again, needs }) {
 export function shown({ from, rows, needs, show }) {
   const { data, error, again, isBusy } = from;
   if (data === undefined) return error ? h(Trouble, { error, again, needs }) : h(Waiting, { rows });
-  return html`<div aria-busy=${isBusy ? 'true' : 'false'}>${error && h(Trouble, { error, again })}${show(data)}</div>`;
+  return html`<div class=${error ? 'stale' : undefined} aria-busy=${isBusy ? 'true' : 'false'}>
+    ${error && html`${h(Trouble, { error, again })}<p class="warn">The data below could not be refreshed and may be out of date.</p>`}
+    ${show(data)}
+  </div>`;
 }
 
 /** What came of an action. @param {{of: import('./api.js').Action, needs?: Children}} props */
@@ -57,25 +63,6 @@ export function ChangeButton({ action, text, onClick, isMain }) {
     ${refused && html` <span class="soft">${refused}</span>`}`;
 }
 
-/**
- * A table that scrolls by itself. The first cell of a row is its header.
- * @template T
- * @param {string} label @param {string[]} columns @param {T[]} items @param {(item: T) => Children[]} cells
- * @param {(item: T) => unknown} [key]
- */
-export function table(label, columns, items, cells, key) {
-  return html`<div class="wide" tabindex="0" role="region" aria-label=${label}>
-    <table>
-      <thead><tr>${columns.map((name) => html`<th scope="col">${name}</th>`)}</tr></thead>
-      <tbody>
-        ${items.map((item) => html`<tr key=${key?.(item)}>
-          ${cells(item).map((cell, at) => (at ? html`<td>${cell}</td>` : html`<th scope="row">${cell}</th>`))}
-        </tr>`)}
-      </tbody>
-    </table>
-  </div>`;
-}
-
 /** Rows of a list on one page. */
 export const PAGE = 100;
 
@@ -83,8 +70,8 @@ export const PAGE = 100;
 export function Pages({ offset, hasMore, to }) {
   if (!offset && !hasMore) return null;
   return html`<p class="pages">
-    ${offset > 0 && html`<a href=${to(Math.max(0, offset - PAGE))}>Previous</a>`}
-    ${hasMore && html`<a href=${to(offset + PAGE)}>Next</a>`}
+    ${offset > 0 && html`<a class="button" href=${to(Math.max(0, offset - PAGE))}>Previous</a>`}
+    ${hasMore && html`<a class="button" href=${to(offset + PAGE)}>Next</a>`}
   </p>`;
 }
 
@@ -96,6 +83,10 @@ export const soft = (text) => html`<span class="soft">${text}</span>`;
 
 /** @param {Resource} resource @param {string} name */
 export const annotation = (resource, name) => resource.annotations.find((one) => one.name === name)?.value;
+
+/** Whether an issuer generates the values of a secret. @param {Resource} secret */
+export const isDynamic = (secret) =>
+  session.value?.sees.leases && !secret.secrets?.length && split(secret.id)[1].startsWith('data/dynamic/') && annotation(secret, 'dynamic/issuer');
 
 /** @param {{of: Resource, children?: Children}} props */
 export function About({ of, children }) {
@@ -159,7 +150,10 @@ export function IdLink({ id }) {
 
 /** What does the same on the command line. @param {{text: string}} props */
 export function Command({ text }) {
-  return html`<p class="command"><span class="soft">CLI command</span> <code>${text}</code></p>`;
+  return html`<p class="command">
+    <span class="soft" title="CLI command">${h(Icon, { name: 'terminal' })}<span class="unseen">CLI command</span></span>
+    <code>${text}</code>${h(CopyButton, { text, label: 'command' })}
+  </p>`;
 }
 
 /** A word for the shell. @param {string} word */

@@ -8,6 +8,8 @@ import { h, html } from './ui.js';
 /** What a role needs to read the trail. */
 export const NEEDS = html`To view the audit log, you need the <code>read</code> privilege on the webservice <code>conjur/audit</code>.`;
 
+export const GAPS = 'Results may be incomplete because some audit records have expired or were lost.';
+
 /**
  * Searches the trail, the newest records first.
  * @param {string} about a full id, or nothing
@@ -27,6 +29,7 @@ export const field = (record, element, name) => record.sdata[`${element}@43868`]
 const ACTIONS = {
   'api-key: rotate': 'Rotate API key',
   'audit: list': 'Search audit log',
+  'audit: watch': 'Watch for changes',
   'authn: authenticate': 'Authenticate',
   'authn: login': 'Log in',
   'authn: logout': 'Log out',
@@ -44,23 +47,36 @@ const ACTIONS = {
   'members: list': 'List members',
   'memberships: list': 'List memberships',
   'password: change': 'Change password',
+  'policy: read': 'View policy',
+  'policy: validate': 'Preview policy',
   'resource: access': 'View access list',
   'resource: get': 'View resource',
   'role: get': 'View role',
   'update: update': 'Update secret',
 };
 
+/** @type {Record<string, string>} */
+const POLICY_VERBS = { 'policy: add': 'Add', 'policy: change': 'Change', 'policy: remove': 'Remove' };
+/** The first of these in the subject of a policy event is what was changed. */
+const POLICY_OBJECTS = ['annotation', 'privilege', 'member', 'owner', 'role', 'resource'];
+
 /** @param {AuditRecord} record */
 function action(record) {
   const name = [record.msgid, field(record, 'action', 'operation')].filter(Boolean).join(': ');
-  return ACTIONS[name] ?? name;
+  const object = POLICY_VERBS[name] && POLICY_OBJECTS.find((key) => field(record, 'subject', key));
+  return object ? `${POLICY_VERBS[name]} ${object}` : (ACTIONS[name] ?? name);
 }
+
+/** @param {AuditRecord} record */
+export const subjectId = (record) => field(record, 'subject', 'resource') || field(record, 'subject', 'role') || field(record, 'policy', 'id');
 
 /** @param {AuditRecord} record */
 function subject(record) {
   const about = record.sdata['subject@43868'] ?? {};
-  const id = about.resource ?? about.role ?? field(record, 'policy', 'id');
-  return id ? h(IdLink, { id }) : soft(Object.entries(about).map((pair) => pair.join(': ')).join(', '));
+  const id = subjectId(record);
+  const grantee = about.privilege && about.resource ? about.role : about.member;
+  if (id && grantee) return html`${h(IdLink, { id })}<div class="soft">${about.privilege ?? 'member'}: ${h(IdLink, { id: grantee })}</div>`;
+  return id ? h(IdLink, { id }) : html`<span class="soft list">${Object.entries(about).map((pair) => pair.join(': ')).join(', ')}</span>`;
 }
 
 /** @param {AuditRecord} record */

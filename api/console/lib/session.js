@@ -27,6 +27,12 @@ let endsAt = Infinity;
 let lastUse = 0;
 /** Whether somebody knows of the end, which no use puts off any more. */
 let isTold = false;
+/** Pending while the session is being replaced on purpose. @type {Promise<void> | undefined} */
+let replacement;
+/** Tells a late response to an earlier session from one to the current session. */
+export let loginCount = 0;
+/** Passes the response of an OpenID provider to the tab that asked the user to authenticate again. */
+export const PROVIDER_CHANNEL = 'conclave.provider';
 
 /** Where the console is, also below a path of a proxy. */
 export const ROOT = new URL('../../', import.meta.url).href;
@@ -37,7 +43,7 @@ export const HEADERS = { 'X-Conclave-Console': '1' };
 export const REFRESH = { 'X-Conclave-Console': 'refresh' };
 
 /** @param {string} method @param {unknown} [body] @param {Record<string, string>} [own] */
-async function ask(method, body, own = HEADERS) {
+export async function ask(method, body, own = HEADERS) {
   const headers = body ? { ...own, 'Content-Type': 'application/json' } : own;
   const answer = await fetch(`${ROOT}session`, { method, headers, body: body ? JSON.stringify(body) : undefined });
   const json = await answer.json().catch(() => ({}));
@@ -53,6 +59,7 @@ function begin(found) {
     location.reload();
     return;
   }
+  loginCount += 1;
   session.value = found;
   account.value = found.account;
   ways.value = found.ways;
@@ -86,6 +93,11 @@ export async function start() {
   try {
     const { status, json, reason } = await ask('GET');
     if (status !== 200) throw new Error(reason);
+    if (json.role && arrived) {
+      const channel = new BroadcastChannel(PROVIDER_CHANNEL);
+      channel.addEventListener('message', ({ data }) => data === arrived.state && close());
+      channel.postMessage(arrived);
+    }
     if (json.role) return begin(json);
     account.value = json.account;
     ways.value = json.ways;
@@ -110,13 +122,21 @@ export async function logIn(proof) {
   try {
     const { status, json, reason } = await ask('POST', proof);
     if (status === 200) return begin(json);
-    if (status === 400 || status === 401) trouble.value = 'code' in proof ? 'Login failed. Ask an administrator to check the audit log.' : 'Incorrect username or password.';
+    const hint = 'service' in proof ? ' This login method accepts only directory accounts, not local passwords or API keys.' : '';
+    if (status === 400 || status === 401) trouble.value = 'code' in proof ? 'Login failed. Ask an administrator to check the audit log.' : `Incorrect username or password.${hint}`;
     else if (status === 403) trouble.value = 'You need the authenticate privilege to use this login method.';
     else if (status === 429) trouble.value = 'Too many login attempts. Try again in a minute.';
     else trouble.value = `Login unavailable: ${reason}`;
   } catch {
     trouble.value = 'The server cannot be reached.';
   }
+}
+
+/** Runs a password change, which ends the session, and logs in again. @param {() => Promise<unknown>} change @param {string} password */
+export async function replaceSession(change, password) {
+  const done = change().then(() => logIn({ login: session.value?.login ?? '', password }));
+  replacement = done.catch(() => {});
+  await done.finally(() => (replacement = undefined));
 }
 
 /** Leaves for an OpenID provider, which comes back to this page. @param {string} service */
@@ -147,6 +167,7 @@ export async function logOut() {
     if (status !== 200) return reason;
     if (!json.is_recorded) sessionStorage.setItem('conclave.unrecorded', json.reason);
     stage.value = 'starting';
+    history.replaceState(null, '', location.pathname);
     location.reload();
     return '';
   } catch {
@@ -156,6 +177,7 @@ export async function logOut() {
 
 /** Covers the page; resolves when somebody has logged in again. */
 export function ended() {
+  if (replacement) return replacement;
   if (stage.value === 'in') {
     endsSoon.value = 0;
     trouble.value = '';
@@ -172,8 +194,9 @@ export function used() {
 
 /** Asks the server how long the session still is, and what it sees now. */
 export async function look() {
+  const login = loginCount;
   const { status, json } = await ask('GET', undefined, REFRESH);
-  if (status !== 200) return;
+  if (status !== 200 || login !== loginCount) return;
   ways.value = json.ways;
   if (!json.role) return void ended();
   if (json.role !== session.value?.role) return begin(json);

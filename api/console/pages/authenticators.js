@@ -2,23 +2,30 @@
 
 import { Refusal, get, part, send, useAction, useLoaded } from '../lib/api.js';
 import { Confirm, Dialog } from '../lib/dialog.js';
-import { ChangeButton, Command, IdLink, Result, Tag, annotation, quoted, shown, soft, split, table } from '../lib/parts.js';
+import { SetupLink, useCanSetUp } from '../lib/ldap.js';
+import { ChangeButton, Command, EmptyState, IdLink, PageHeader, Result, Tag, annotation, quoted, shown, soft, split, table } from '../lib/parts.js';
 import { account, look, ways } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
 
-/** @typedef {{name: string, description?: string, isEnabled: boolean, hasStatus: boolean}} Service */
+/** @typedef {{name: string, description?: string, isEnabled: boolean, hasStatus: boolean, canUpdate: boolean}} Service */
 
 /** Not by `/authenticators/ACCOUNT`, whose documents have passwords. @param {AbortSignal} signal @returns {Promise<Service[]>} */
 async function services(signal) {
   /** @type {[Resource[], {enabled: string[]}]} */
   const [webservices, { enabled }] = await Promise.all([
-    get(`/resources/${part(account.value)}/webservice`, { query: { under: 'conjur', words: 'authn' }, signal }),
+    get(`/resources/${part(account.value)}/webservice`, { query: { under: 'conjur', words: 'authn', details: 'true' }, signal }),
     get('/authenticators', { signal }),
   ]);
   const byName = new Map(webservices.map((one) => [split(one.id)[1].slice('conjur/'.length), one]));
   return [...byName]
     .filter(([name]) => /^authn-[^/]+(\/(?!status$)[^/]+)?$/.test(name))
-    .map(([name, one]) => ({ name, description: annotation(one, 'description'), isEnabled: enabled.includes(name), hasStatus: byName.has(`${name}/status`) }));
+    .map(([name, one]) => ({
+      name,
+      description: annotation(one, 'description'),
+      isEnabled: enabled.includes(name),
+      hasStatus: byName.has(`${name}/status`),
+      canUpdate: one.privileges?.includes('update') ?? false,
+    }));
 }
 
 /** @param {string} name */
@@ -39,23 +46,26 @@ export function Authenticators() {
   /** @param {Service} service */
   const cells = (service) => [
     html`${service.name}<div class="soft">${service.description}</div>`,
-    h(Tag, { tone: service.isEnabled ? 'good' : 'plain' }, service.isEnabled ? 'enabled' : 'disabled'),
+    h(Tag, { tone: service.isEnabled ? 'good' : 'plain' }, service.isEnabled ? 'Enabled' : 'Disabled'),
     service.isEnabled && (service.hasStatus ? h(Status, service) : soft(html`Requires the <code>read</code> privilege on the webservice <code>conjur/${service.name}/status</code>`)),
-    h(Test, service),
-    h(Switch, { ...service, done: found.again }),
+    html`<div class="row-actions">
+      ${(service.canUpdate || service.hasStatus) && h(Test, service)} ${service.canUpdate && h(Switch, { ...service, done: found.again })}
+    </div>`,
   ];
-  const here = ways.value.map((way) => (way.type === 'password' ? 'password or API key' : `authn-${way.type}/${way.service}`));
-  return html`<h1 tabindex="-1">Authentication methods</h1>
-    <p>API key authentication is always enabled for applications. Console login methods: ${here.join(', ')}.</p>
-    <section>
-      ${shown({
-        from: found,
-        show: (all) =>
-          all.length
-            ? table('Services', ['Service', 'State', 'Status', 'Test', 'Action'], all, cells, (one) => one.name)
-            : html`<p role="status">No authenticators found. To add one, declare a webservice such as <code>conjur/authn-ldap/corp</code> in a policy. You need the <code>read</code> privilege to view it.</p>`,
-      })}
-    </section>
+  const canSetUp = useCanSetUp().data;
+  const methods = ways.value.map((way) => (way.type === 'password' ? 'password or API key' : `authn-${way.type}/${way.service}`));
+  const description = `API key authentication is always enabled for applications. Console login methods: ${methods.join(', ')}.`;
+  const empty = h(
+    EmptyState,
+    { icon: 'shield', title: 'No authenticators found', action: canSetUp && h(SetupLink, {}) },
+    canSetUp
+      ? 'Connect a directory so that users can log in with their existing passwords. Other methods, such as OIDC and JWT, are declared in policy.'
+      : 'You need the read privilege on an authenticator to view it.',
+  );
+  /** @type {(string | import('../lib/layout.js').Column<Service>)[]} */
+  const columns = [{ name: 'Service', sort: (one) => one.name }, { name: 'State', sort: (one) => Number(one.isEnabled) }, 'Status', 'Actions'];
+  return html`${h(PageHeader, { title: 'Authentication methods', description }, canSetUp && h(SetupLink, {}))}
+    <section>${shown({ from: found, show: (all) => (all.length ? table('Services', columns, all, cells, (one) => one.name) : empty) })}</section>
     ${h(Command, { text: 'conclave authenticator list' })}`;
 }
 

@@ -1,58 +1,89 @@
 // Certificates from root to leaf: those of services, and the cluster's own.
 
+import { NewCa } from '../forms/new-ca.js';
 import { link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
-import { CertificateTable, Life, State } from '../lib/certificates.js';
-import { Command, Filters, Tag, quoted, shown, soft } from '../lib/parts.js';
-import { account, session } from '../lib/session.js';
+import { useAuthorities } from '../lib/authorities.js';
+import { CertificateTable, Life, State, isRoot } from '../lib/certificates.js';
+import { download } from '../lib/form.js';
+import { Card, Command, EmptyState, Filters, Icon, PageHeader, Tag, counted, quoted, shown, soft } from '../lib/parts.js';
+import { ROOT, account, session } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
 
 const STATES = ['Ready', 'Expiring', 'Failed', 'Issuing', 'Superseded', 'Expired', 'Revoked'];
 const IN_USE = 'Ready,Expiring,Failed,Issuing';
+const EXPIRY_DAYS = [1, 7, 30, 90];
 
 /** @param {PageProps} props */
 export function Certificates({ address }) {
-  const [state, name, issuer, after] = ['state', 'name', 'issuer', 'after'].map((key) => address.query.get(key) ?? '');
-  const found = useIssued({ state: state || IN_USE, name, issuer, after });
-  /** @type {import('../lib/api.js').Loaded<{cas: Authority[]}>} */
-  const authorities = useLoaded('', (signal) => get(`/ca/${part(account.value)}`, { signal }), ['certificates', 'policy']);
-  return html`<h1 tabindex="-1">Certificates</h1>
-    <section>
-      <h2>Certificate authorities</h2>
-      ${shown({
-        from: authorities,
-        show: ({ cas }) =>
-          cas.length
-            ? h(Authorities, { generations: cas.flatMap((ca) => ca.generations.map((one) => ({ ...one, ca }))), depth: 0 })
-            : html`<p>No certificate authorities found. To create one, declare the webservice <code>conjur/NAME/ca</code> in a policy.</p>`,
-      })}
-    </section>
-    ${session.value?.sees.cluster && h(OfCluster, {})}
-    <section>
-      <h2>Issued certificates</h2>
-      ${h(
-        Filters,
-        { address, again: found.again },
-        html`<label>Name contains <input name="name" /></label>
-          <label>Issuer <input name="issuer" /></label>
-          <label>State <select name="state"><option value="">In use</option>${STATES.map((one) => html`<option>${one}</option>`)}</select></label>`,
-      )}
-      ${shown({
-        from: found,
-        rows: 10,
-        show: ({ certificates, next }) => html`
-          ${certificates.length
-            ? h(CertificateTable, { label: 'Certificates', certificates })
-            : address.query.size
-              ? html`<p role="status">No matching certificates.</p>`
-              : html`<p role="status">No certificates found. To view a certificate, you need the <code>read</code> privilege on its CA or profile.</p>`}
-          <p class="pages">
-            ${after && html`<a href=${link('certificates', '', { state, name, issuer })}>First page</a>`}
-            ${next && html`<a href=${link('certificates', '', { state, name, issuer, after: next })}>Next</a>`}
-          </p>`,
-      })}
-      ${h(Command, { text: `conclave cert issued${name ? ` --name ${quoted(name)}` : ''}` })}
-    </section>`;
+  const issue = session.value?.sees.creates &&
+    html`<a class="button main" href=${link('new-certificate')}>${h(Icon, { name: 'plus' })}Issue certificate</a>`;
+  return html`${h(PageHeader, { title: 'Certificates', description: 'TLS certificates for your services, and the CAs that issue them.' }, issue)}
+    ${h(Issued, { address })} ${h(AuthoritiesCard, {})} ${session.value?.sees.cluster && h(OfCluster, {})}`;
+}
+
+/** @param {PageProps} props */
+function Issued({ address }) {
+  const [state, name, issuer, days, after] = ['state', 'name', 'issuer', 'days', 'after'].map((key) => address.query.get(key) ?? '');
+  const found = useIssued({ state: state || IN_USE, name, issuer, ends_before: days && `P${days}D`, after });
+  const flags = Object.entries({ name, issuer, state, 'expires-within': days && `${days}d` })
+    .map(([flag, value]) => value && ` --${flag} ${quoted(value)}`);
+  /** @param {CertificatePage} page */
+  function show({ certificates, next }) {
+    if (!certificates.length) {
+      const advice = 'Issue a certificate, or ask for the read privilege on a CA or profile to view its certificates.';
+      return html`<div role="status">${address.query.size
+        ? h(EmptyState, { icon: 'search', title: 'No matching certificates.' }, 'Change or clear the filters.')
+        : h(EmptyState, { icon: 'certificate', title: 'No certificates found.' }, advice)}</div>`;
+    }
+    return html`${h(CertificateTable, { label: 'Certificates', certificates })}
+      ${(after || next) && html`<p class="pages">
+        ${after && html`<a href=${link('certificates', '', { state, name, issuer, days })}>First page</a>`}
+        ${next && html`<a href=${link('certificates', '', { state, name, issuer, days, after: next })}>Next</a>`}
+        ${soft('Pages are ordered by expiry. Sorting applies only to this page.')}
+      </p>`}`;
+  }
+  const filters = html`<label>Name contains <input name="name" /></label>
+    <label>Issuer <input name="issuer" /></label>
+    <label>State <select name="state"><option value="">In use</option>${STATES.map((one) => html`<option>${one}</option>`)}</select></label>
+    <label>Expires <select name="days">
+      <option value="">Any time</option>${EXPIRY_DAYS.map((one) => html`<option value=${one}>Within ${counted(one, 'day')}</option>`)}
+    </select></label>`;
+  return h(
+    Card,
+    { title: 'Issued certificates' },
+    h(Filters, { address, again: found.again }, filters),
+    shown({ from: found, rows: 5, show }),
+    h(Command, { text: `conclave cert issued${flags.join('')}` }),
+  );
+}
+
+function AuthoritiesCard() {
+  const found = useAuthorities();
+  const [isCreating, setCreating] = useState(false);
+  const actions = found.data?.createsInRoot && html`<button onClick=${() => setCreating(true)}>Create CA</button>`;
+  /** @param {{cas: Authority[]}} data */
+  function show({ cas }) {
+    if (!cas.length) return h(EmptyState, { icon: 'shield', title: 'No certificate authorities found.' }, 'A CA is required to issue certificates.');
+    const pending = cas.filter((ca) => !ca.generations.length);
+    return html`${pending.map((ca) => html`<p class="callout warn">The CA ${ca.name} has no certificate yet${ca.failure ? `: ${ca.failure}` : '.'}</p>`)}
+      ${h(Authorities, { generations: cas.flatMap((ca) => ca.generations.map((one) => ({ ...one, ca }))), depth: 0 })}`;
+  }
+  const dialog = isCreating && h(NewCa, { close: () => setCreating(false) });
+  return h(Card, { title: 'Certificate authorities', actions }, shown({ from: found, show }), dialog);
+}
+
+/** @param {Authority} ca */
+function CaDownloads({ name, roots = [] }) {
+  const path = `${ROOT}../ca/${part(account.value)}/${part(name)}`;
+  const icon = h(Icon, { name: 'download' });
+  const saveRoots = () => download(`${name}-ca.crt`, roots.join(''));
+  return html`<p class="buttons">
+    ${roots.length > 0 &&
+    html`<button class="small" aria-label="Download root certificate of ${name}" onClick=${saveRoots}>${icon}Root certificate</button>`}
+    <a class="button small" aria-label="Download chain of ${name}" href="${path}/chain" download="${name}-chain.pem">${icon}Chain</a>
+    <a class="button small" aria-label="Download CRL of ${name}" href="${path}/crl" download="${name}.crl">${icon}CRL</a>
+  </p>`;
 }
 
 /** @param {Record<string, string>} query @returns {import('../lib/api.js').Loaded<CertificatePage>} */
@@ -80,7 +111,8 @@ function Authorities({ generations, depth }) {
           <div>${h(Life, { of: certificate })}</div>
           <div>${own?.ca.failure ? h(State, { state: 'Failed', reason: own.ca.failure }) : own && h(Tag, { tone: own.status === 'active' ? 'good' : 'plain' }, own.status)}</div>
         </div>
-        ${own && !/(^|:)root$/.test(own.ca.name) && h(Leaves, { issuer: own.ca.name, generations: signers.map((one) => one.generation) })}
+        ${own && !isRoot(own.ca.name) && signers.some((one) => one.status === 'active') && h(CaDownloads, own.ca)}
+        ${own && !isRoot(own.ca.name) && h(Leaves, { issuer: own.ca.name, generations: signers.map((one) => one.generation) })}
         ${h(Authorities, { generations: group, depth: depth + 1 })}
       </li>`;
     })}

@@ -2,11 +2,13 @@
 
 import { get, useLoaded } from '../lib/api.js';
 import { Chart } from '../lib/chart.js';
-import { memberProblem } from '../lib/health.js';
-import { Command, Tag, Time, shown, soft, table, useFirst } from '../lib/parts.js';
+import { HealthSummary, currentProblems } from '../lib/health.js';
+import { Card, Command, PageHeader, Tag, Time, shown, soft, table, useFirst } from '../lib/parts.js';
+import { Topology, memberState } from '../lib/topology.js';
 import { h, html } from '../lib/ui.js';
 
-const NEEDS = html`To view the cluster, you need the <code>read</code> privilege on the webservice <code>conjur/cluster</code>. If there are several accounts, yours must also be listed in <code>api.cluster_accounts</code>.`;
+const NEEDS = html`To view the cluster, you need the <code>read</code> privilege on the webservice <code>conjur/cluster</code>. If there are
+  several accounts, yours must also be listed in <code>api.cluster_accounts</code>.`;
 
 /** @type {Record<string, (sample: Sample) => number>} */
 const FIGURES = {
@@ -16,6 +18,17 @@ const FIGURES = {
   'Server errors per minute': (sample) => sample.errors,
 };
 
+/** @type {import('../lib/layout.js').Column<Member>[]} */
+const COLUMNS = [
+  { name: 'Name', sort: (member) => member.name },
+  { name: 'Role', sort: (member) => member.role },
+  { name: 'State', sort: (member) => memberState(member).text },
+  { name: 'Replication lag', sort: (member) => member.lag_entries ?? -1 },
+  { name: 'Clock offset' },
+  { name: 'Free disk space', sort: (member) => member.disk?.free_bytes ?? -1 },
+  { name: 'Version' },
+];
+
 export function Cluster() {
   const found = useLoaded('', async (signal) => {
     /** @type {ClusterMembers} */
@@ -24,33 +37,44 @@ export function Cluster() {
     const history = await get('/cluster/history', { signal });
     return { cluster, history };
   }, ['cluster']);
-  return html`<h1 tabindex="-1">Cluster</h1>
-    ${shown({ from: found, rows: 8, needs: NEEDS, show: ({ cluster, history }) => html`${h(Members, cluster)}${h(History, { history })}` })}`;
+  const description = 'Members, replication and leader elections.';
+  /** @param {{cluster: ClusterMembers, history: ClusterHistory}} data */
+  const show = ({ cluster, history }) => html`${h(Leadership, { cluster, history })}${h(Members, cluster)}${h(History, { history })}`;
+  return html`${h(PageHeader, { title: 'Cluster', description })}
+    ${h(HealthSummary, { describe: ({ health }) => (health.problems.length ? '' : 'No problems detected.') })}
+    ${shown({ from: found, rows: 8, needs: NEEDS, show })}`;
+}
+
+/** @param {{cluster: ClusterMembers, history: ClusterHistory}} props */
+function Leadership({ cluster, history }) {
+  const { leader, term } = cluster;
+  const election = history.elections.find((one) => one.term === term);
+  const elected = election && html`, elected ${h(Time, { at: election.at, isRelative: true })}`;
+  const status = leader
+    ? html`${currentProblems() ? 'Leader' : 'Last known leader'}: ${leader} (term ${term})${elected}`
+    : 'The cluster has no reachable leader. Followers continue to serve logins and reads for a limited time.';
+  return h(Card, { title: 'Topology', actions: html`<span class="soft" role="status">${status}</span>` }, h(Topology, cluster));
 }
 
 /** @param {ClusterMembers} props */
-function Members({ node, leader, term, members }) {
+function Members({ node, members }) {
   /** @param {Member} member */
   const cells = (member) => {
     const { contact, last_heard: at, disk, clock_ahead_ms: ahead } = member;
-    const problem = memberProblem(member);
+    const { tone, text } = memberState(member);
+    const lastContact = at ? html`last contact ${h(Time, { at })}` : 'no contact since this node started';
     return [
-      html`<strong>${member.name}</strong>${member.name === node && soft(' (this node)')}<div class="soft">${member.api_url}</div>`,
-      member.role,
-      html`${contact === 'unknown' ? h(Tag, { tone: 'plain' }, 'unknown') : h(Tag, { tone: problem ? 'bad' : 'good' }, problem || 'healthy')}
-        ${contact !== 'heard' && html`<div class="soft">${at ? html`last contact ${h(Time, { at })}` : 'no contact since this node started'}</div>`}`,
+      html`<strong>${member.name}</strong>${member.name === node && soft(' (this node)')}<div class="hint">${member.api_url}</div>`,
+      html`${member.role}${member.site && html`<div class="hint">Site ${member.site}</div>`}`,
+      html`${h(Tag, { tone }, text)}${contact !== 'heard' && html`<div class="hint">${lastContact}</div>`}`,
       member.lag_entries?.toLocaleString('en'),
       ahead !== null && `${ahead > 0 ? '+' : ''}${ahead} ms`,
       disk && `${(disk.free_bytes / 2 ** 30).toFixed(1)} GiB`,
       member.version,
     ];
   };
-  return html`<section>
-    <h2>Members</h2>
-    <p role="status">${leader ? `Leader: ${leader} (term ${term})` : 'The cluster has no reachable leader. Writes are unavailable. Followers continue to serve logins and reads for a limited time.'}</p>
-    ${table('Members', ['Name', 'Role', 'State', 'Replication lag', 'Clock offset', 'Free disk space', 'Version'], members, cells)}
-    ${h(Command, { text: 'conclave cluster members' })}
-  </section>`;
+  const list = table('Members', COLUMNS, members, cells, (member) => member.name);
+  return h(Card, { title: 'Members' }, list, h(Command, { text: 'conclave cluster status' }));
 }
 
 /** @param {{history: ClusterHistory}} props */

@@ -1,12 +1,25 @@
 // Users, hosts, groups and layers: a list of each kind, and what one of them holds and may do.
 
-import { link } from '../lib/address.js';
+import { RotateApiKey } from '../forms/api-key.js';
+import { DeleteButton } from '../forms/delete.js';
+import { Members } from '../forms/members.js';
+import { NewRole } from '../forms/new-role.js';
+import { go, link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
-import { About, Command, Filters, IdLink, PAGE, Pages, Tag, Time, annotation, quoted, shown, split, table, useFirst } from '../lib/parts.js';
+import {
+  About, Card, Command, EmptyState, Filters, Icon, IdLink, PAGE, PageHeader, Pages, Tag, Time, annotation, quoted, shown, split, table, useFirst,
+} from '../lib/parts.js';
 import { account, session } from '../lib/session.js';
-import { h, html } from '../lib/ui.js';
+import { Snippets } from '../lib/snippets.js';
+import { h, html, useEffect, useState } from '../lib/ui.js';
 
-const KINDS = { user: 'Users', host: 'Hosts', group: 'Groups', layer: 'Layers' };
+/** @type {Record<string, {title: string, icon: import('../lib/layout.js').IconName, about: string}>} */
+const KINDS = {
+  user: { title: 'Users', icon: 'user', about: 'A user represents a person.' },
+  host: { title: 'Hosts', icon: 'application', about: 'A host represents an application or machine.' },
+  group: { title: 'Groups', icon: 'users', about: 'A group gives the same privileges to all of its members.' },
+  layer: { title: 'Layers', icon: 'server', about: 'A layer is a group of hosts.' },
+};
 
 /** @param {PageProps} props */
 export function Identities({ address }) {
@@ -16,11 +29,17 @@ export function Identities({ address }) {
   const path = `/resources/${part(account.value)}/${kind}`;
   /** @type {import('../lib/api.js').Loaded<Resource[]>} */
   const found = useLoaded(String(address.query), (signal) => get(path, { query: { words, offset, limit: PAGE }, signal }), ['policy']);
-  /** @param {Resource} one */
-  const cells = (one) => [h(IdLink, { id: one.id }), annotation(one, 'description'), restriction(one), h(IdLink, { id: one.owner })];
-  return html`<h1 tabindex="-1">Identities</h1>
+  const [isCreating, setCreating] = useState(false);
+  const { icon, about } = KINDS[kind];
+  const canCreate = session.value?.sees.creates;
+  const create = kind === 'host'
+    ? html`<a class="button main" href=${link('new-application')}>${h(Icon, { name: 'plus' })}Add application</a>`
+    : html`<button type="button" class="main" onClick=${() => setCreating(true)}>${h(Icon, { name: 'plus' })}Create ${kind}</button>`;
+  const advice = canCreate ? `Select "${kind === 'host' ? 'Add application' : `Create ${kind}`}" to add one.` : `You need the read privilege to view a ${kind}.`;
+  return html`${h(PageHeader, { title: 'Identities', description: about }, canCreate && create)}
+    ${isCreating && h(NewRole, { kind, close: () => setCreating(false) })}
     <p class="tabs">
-      ${Object.entries(KINDS).map(([one, text]) => html`<a href=${link('identities', one, { words })} aria-current=${one === kind ? 'true' : undefined}>${text}</a>`)}
+      ${Object.entries(KINDS).map(([one, { title }]) => html`<a href=${link('identities', one, { words })} aria-current=${one === kind ? 'true' : undefined}>${title}</a>`)}
     </p>
     ${h(Filters, { address, again: found.again }, html`<label>Search <input name="words" /></label>`)}
     <section>
@@ -28,12 +47,27 @@ export function Identities({ address }) {
         from: found,
         rows: 10,
         show: (rows) => html`${rows.length
-            ? table('Identities', ['Name', 'Description', 'Login restriction', 'Owner'], rows, cells, (one) => one.id)
-            : html`<p role="status">No ${words && 'matching '}${kind}s found. You need the <code>read</code> privilege to view a ${kind}.</p>`}
+            ? identityTable(rows, !offset && rows.length < PAGE)
+            : h(EmptyState, { icon, title: `No ${words && 'matching '}${kind}s found.` }, words ? 'Try a different search.' : advice)}
           ${h(Pages, { offset, hasMore: rows.length === PAGE, to: (to) => link('identities', kind, { words, offset: to }) })}`,
       })}
     </section>
     ${h(Command, { text: `conclave list -k ${kind}${words && ` --words ${quoted(words)}`}` })}`;
+}
+
+/** @param {Resource[]} rows @param {boolean} isComplete one page of a longer list is not sortable */
+function identityTable(rows, isComplete) {
+  /** @param {string} name @param {'id' | 'owner' | 'created_at'} field */
+  const column = (name, field) => (isComplete ? { name, sort: (/** @type {Resource} */ row) => row[field] } : name);
+  /** @param {Resource} row */
+  const cells = (row) => [
+    html`<a href=${link('identity', split(row.id).join('/'))}>${split(row.id)[1]}</a><div class="hint">${restriction(row)}</div>`,
+    annotation(row, 'description'),
+    h(IdLink, { id: row.owner }),
+    h(Time, { at: row.created_at, isRelative: true }),
+  ];
+  const columns = [column('Name', 'id'), 'Description', column('Owner', 'owner'), column('Created', 'created_at')];
+  return table('Identities', columns, rows, cells, (row) => row.id);
 }
 
 /** From where it may log in; a role is disabled by allowing no address. @param {Resource} identity */
@@ -55,27 +89,36 @@ export function Identity({ address }) {
     (signal) => Promise.all([get(`/resources/${path}`, { query: { details: 'true' }, signal }), get(`/roles/${path}`, { query: { all: 'true' }, signal })]),
     ['policy'],
   );
+  const [isRotating, setRotating] = useState(false);
+  const id = `${account.value}:${kind}:${name}`;
+  const isSelf = id === session.value?.role;
+  const hasKey = kind === 'user' || kind === 'host';
+  const canRotate = hasKey && !isSelf && found.data?.[0].privileges?.includes('update');
+  // Most users have no privileges on their own record.
+  const isOwnHidden = isSelf && found.error?.isForRights;
+  useEffect(() => {
+    if (isOwnHidden) go(link('account'), true);
+  }, [isOwnHidden]);
+  if (isOwnHidden) return html`<p>Loading</p>`;
+
   /** @param {[Resource, string[]]} data */
   function show([identity, held]) {
-    const { id, privileges = [], restricted_to: ranges } = identity;
-    const logsIn = ranges && html`<dt>Login restriction</dt><dd>${restriction(identity) ?? 'None'}</dd>`;
-    const key = ranges && privileges.includes('update') && id !== session.value?.role && html`<dt>API key created</dt><dd>${h(KeyAge, { id })}</dd>`;
+    const login = hasKey && html`<dt>Login restriction</dt><dd>${restriction(identity) ?? 'None'}</dd>`;
+    const key = canRotate && html`<dt>API key created</dt><dd>${h(KeyAge, { id, key: String(isRotating) })}</dd>`;
+    const command = h(Command, { text: `conclave role memberships ${quoted(`${kind}:${name}`)}` });
     return html`<div class="cards">
-      <section>
-        <h2>Details</h2>
-        ${h(About, { of: identity }, logsIn, key)}
-        ${session.value?.sees.audit && html`<p class="command"><a href=${link('audit', '', { about: id })}>View in audit log</a></p>`}
-      </section>
-      <section>
-        <h2>Memberships</h2>
-        ${h(Roles, { ids: held.filter((role) => role !== id) })} ${h(Command, { text: `conclave role memberships ${quoted(`${kind}:${name}`)}` })}
-      </section>
-      ${!ranges && html`<section class="all"><h2>Members</h2>${h(Members, { path })}</section>`}
-      <section class="all"><h2>Accessible secrets</h2>${h(Secrets, { address, id, held })}</section>
+      ${!hasKey && h(Members, { group: identity, path })}
+      ${h(Card, { title: 'Details' }, h(About, { of: identity }, login, key))}
+      ${h(Card, { title: 'Memberships' }, h(Roles, { ids: held.filter((role) => role !== id) }), command)}
+      ${h(Secrets, { address, id, held })}
     </div>`;
   }
-  return html`<p class="path"><a href=${link('identities', kind)}>Identities</a> / ${kind}</p>
-    <h1 tabindex="-1">${name}</h1>
+  const crumbs = [['Identities', link('identities')], [KINDS[kind]?.title ?? kind, link('identities', kind)]];
+  const actions = html`${session.value?.sees.audit && html`<a class="button" href=${link('audit', '', { about: id })}>View in audit log</a>`}
+    ${canRotate && html`<button type="button" onClick=${() => setRotating(true)}>${h(Icon, { name: 'sync' })}Rotate API key</button>`}
+    ${!isSelf && address.rest !== 'user/admin' && h(DeleteButton, { resource: found.data?.[0] })}`;
+  return html`${h(PageHeader, { title: name, crumbs }, actions)}
+    ${isRotating && h(RotateApiKey, { id, close: () => setRotating(false) })}
     ${shown({ from: found, rows: 8, needs: html`The ${kind} <code>${name}</code> does not exist, or you do not have the <code>read</code> privilege on it.`, show })}`;
 }
 
@@ -88,14 +131,7 @@ function KeyAge({ id }) {
 /** @param {{ids: string[]}} props */
 function Roles({ ids }) {
   const { some, more } = useFirst(ids, 'roles');
-  return ids.length ? html`<ul class="list">${some.map((id) => html`<li key=${id}>${h(IdLink, { id })}</li>`)}</ul>${more}` : html`<p>None.</p>`;
-}
-
-/** @param {{path: string}} props */
-function Members({ path }) {
-  /** @type {import('../lib/api.js').Loaded<{member: string, ownership: boolean}[]>} */
-  const found = useLoaded(path, (signal) => get(`/roles/${path}`, { query: { members: 'true' }, signal }), ['policy']);
-  return shown({ from: found, show: (rows) => h(Roles, { ids: rows.filter((row) => !row.ownership).map((row) => row.member) }) });
+  return ids.length ? html`<ul class="list">${some.map((id) => html`<li key=${id}>${h(IdLink, { id })}</li>`)}</ul>${more}` : html`<p class="soft">No memberships.</p>`;
 }
 
 /** @param {PageProps & {id: string, held: string[]}} props */
@@ -111,10 +147,15 @@ function Secrets({ address, id, held }) {
     const privileges = new Set(secret.permissions.filter((one) => roles.has(one.role)).map((one) => one.privilege));
     return [html`<a href=${link('secret', name)}>${name}</a>`, roles.has(secret.owner) ? 'All (owner)' : [...privileges].join(', ')];
   };
-  return shown({
+  const empty = h(EmptyState, { icon: 'key', title: 'No secrets.' }, 'Grant access on the page of a secret, or add this role to a group.');
+  const list = shown({
     from: found,
     needs: 'You must be an owner or a member of this role to list its accessible secrets.',
-    show: (rows) => html`${rows.length ? table('Secrets', ['Name', 'Privileges'], rows, cells) : html`<p>No secrets.</p>`}
+    show: (rows) => html`${rows.length ? table('Secrets', ['Name', 'Privileges'], rows, cells) : empty}
       ${h(Pages, { offset, hasMore: rows.length === PAGE, to: (to) => link('identity', address.rest, { offset: to }) })}`,
   });
+  const [kind, host] = split(id);
+  const secret = found.data?.[0] && split(found.data[0].id)[1];
+  return html`${h(Card, { title: 'Accessible secrets', isWide: true }, list)}
+    ${kind === 'host' && h(Card, { title: 'Connect', isWide: true }, h(Snippets, { host, secret }))}`;
 }

@@ -3,47 +3,45 @@
 import { link } from '../lib/address.js';
 import { get, part, useAction, useLoaded } from '../lib/api.js';
 import { Confirm } from '../lib/dialog.js';
-import { ChangeButton, Command, Filters, IdLink, PAGE, Result, Tag, Time, annotation, counted, quoted, shown, soft, split, table, useFirst } from '../lib/parts.js';
+import { SCHEDULES, SetupLink, isIncomplete, useCanSetUp } from '../lib/ldap.js';
+import {
+  ChangeButton, CodeBlock, Command, EmptyState, Filters, IdLink, PAGE, PageHeader, Result, Tag, Time,
+  annotation, counted, quoted, shown, split, table, useFirst,
+} from '../lib/parts.js';
 import { account } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
 
 const BRANCH = 'conjur/ldap-sync';
-const FIRST_PROFILE = `- !policy
-  id: conjur/ldap-sync/corp
-  body:
-  - !webservice
-    annotations:
-      ldap-sync/uri: ldap://dc1.example.com
-      ldap-sync/base_dn: dc=example,dc=com
-      ldap-sync/bind_dn: cn=conclave,dc=example,dc=com
-  - !variable bind-password
-  - !variable runs
-- !policy
-  id: ldap-sync/corp
-  owner: !policy conjur/ldap-sync/corp`;
 /** @type {Record<SyncRun['outcome'], 'good' | 'warn' | 'bad' | 'plain'>} */
 const TONES = { applied: 'good', unchanged: 'plain', stopped: 'warn', failed: 'bad' };
 
 export function Profiles() {
   /** @type {import('../lib/api.js').Loaded<Resource[]>} */
   const found = useLoaded('', (signal) => get(`/resources/${part(account.value)}/webservice`, { query: { under: BRANCH }, signal }), ['policy']);
+  const canSetUp = useCanSetUp().data;
   /** @param {Resource} profile */
   const cells = (profile) => {
     const name = split(profile.id)[1].slice(BRANCH.length + 1);
     const setting = (/** @type {string} */ key) => annotation(profile, `ldap-sync/${key}`);
-    return [html`<a href=${link('ldap-profile', name)}>${name}</a>`, setting('uri') ?? setting('host'), setting('base_dn'), setting('schedule') ?? soft('none')];
+    const schedule = setting('schedule') ?? '';
+    return [
+      html`<a href=${link('ldap-profile', name)}>${name}</a>`,
+      setting('uri') ?? setting('host'),
+      setting('base_dn'),
+      isIncomplete(profile)
+        ? html`${h(Tag, { tone: 'warn' }, 'Setup incomplete')} ${canSetUp && html`<a href=${link('ldap-setup', name)}>Resume setup</a>`}`
+        : (SCHEDULES.get(schedule) ?? schedule),
+    ];
   };
-  return html`<h1 tabindex="-1">LDAP Sync</h1>
-    <section>
-      ${shown({
-        from: found,
-        show: (profiles) =>
-          profiles.length
-            ? table('Profiles', ['Profile', 'Directory', 'Base DN', 'Schedule'], profiles, cells)
-            : html`<p role="status">No sync profiles found. You need the <code>read</code> privilege to view a profile. To create one, adapt this example and load it into <a href=${link('policy', 'root')}>the root policy</a>:</p>
-                <pre>${FIRST_PROFILE}</pre>`,
-      })}
-    </section>`;
+  const empty = h(
+    EmptyState,
+    { icon: 'sync', title: 'No sync profiles found', action: canSetUp && h(SetupLink, {}) },
+    canSetUp ? 'Connect Active Directory, OpenLDAP or FreeIPA to import users and groups.' : 'You need the read privilege on a profile to view it.',
+  );
+  const columns = [{ name: 'Profile', sort: (/** @type {Resource} */ profile) => profile.id }, 'Directory', 'Base DN', 'Schedule'];
+  const description = 'Keep users, groups and memberships in sync with your directory.';
+  return html`${h(PageHeader, { title: 'LDAP Sync', description }, canSetUp && h(SetupLink, {}))}
+    <section>${shown({ from: found, show: (profiles) => (profiles.length ? table('Profiles', columns, profiles, cells) : empty) })}</section>`;
 }
 
 /** @param {PageProps} props */
@@ -52,8 +50,8 @@ export function Profile({ address }) {
   const path = `/resources/${part(account.value)}/webservice/${part(`${BRANCH}/${name}`)}`;
   /** @type {import('../lib/api.js').Loaded<Resource>} */
   const found = useLoaded(name, (signal) => get(path, { query: { details: 'true' }, signal }), ['policy']);
-  return html`<p class="path"><a href=${link('ldap-sync')}>LDAP Sync</a></p>
-    <h1 tabindex="-1">${name}</h1>
+  const description = found.data && annotation(found.data, 'ldap-sync/uri');
+  return html`${h(PageHeader, { title: name, description, crumbs: [['LDAP Sync', link('ldap-sync')]] })}
     ${shown({
       from: found,
       rows: 8,
@@ -90,7 +88,7 @@ function Details({ address, profile }) {
         <pre>${trial.map(([key, value]) => `ldap-sync/${key}: ${JSON.stringify(value)}`).join('\n')}</pre>`;
     }
     if (!profile.privileges?.includes('update')) return html`<p>You need the <code>update</code> privilege to run this sync.</p>`;
-    const warning = guard ? 'This sync exceeds the removal limit of the profile.' : deleted.length > 0 && `${counted(deleted.length, 'resource')} will be permanently deleted.`;
+    const warning = guard ? 'This sync exceeds the removal limit of the profile.' : deleted.length > 0 && `${counted(deleted.length, 'resource')} will be deleted.`;
     const onClick = () => (warning ? setAsking(true) : run(false));
     return html`<p class="buttons">${h(ChangeButton, { action, text: guard ? 'Sync anyway' : 'Sync now', isMain: !guard, onClick })}</p>
       ${isAsking && h(Confirm, { title: `Sync ${name}?`, name, text: 'Sync', confirm: () => run(Boolean(guard)), close: () => setAsking(false) }, warning)}`;
@@ -143,5 +141,5 @@ function Preview({ people, groups, guard, created, updated, removed, skipped, ch
   return html`<p role="status">The directory has ${counted(people, 'user')} and ${counted(groups, 'group')}.${!changes && ' No changes are pending.'}</p>
     ${guard && html`<p class="trouble"><strong>This sync exceeds the removal limit:</strong> ${guard}</p>`}
     ${all.length > 0 && table('Preview', ['Resource', 'Change'], some, (row) => row)} ${more}
-    ${changes && html`<details><summary>View as policy</summary><pre class="text" tabindex="0" role="region" aria-label="Changes as policy">${changes}</pre></details>`}`;
+    ${changes && html`<details><summary>View as policy</summary>${h(CodeBlock, { text: changes, label: 'Changes as policy' })}</details>`}`;
 }

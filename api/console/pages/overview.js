@@ -1,94 +1,154 @@
-// Whether all is well: problems and what ends soon first, then what was refused and what changed.
+// The first page: health, common tasks and recent activity. It requests only what the user may view.
 
 import { link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
 import { CertificateTable } from '../lib/certificates.js';
-import { health, healthRefusal, loadHealth, problems } from '../lib/health.js';
-import { IdLink, Tag, Time, counted, relative, shown, table } from '../lib/parts.js';
-import { NEEDS, Records, actor, field, findRecords } from '../lib/records.js';
+import { HealthSummary, writesRefused } from '../lib/health.js';
+import { Card, EmptyState, Icon, IdLink, PageHeader, Time, annotation, counted, shown, soft, split, table } from '../lib/parts.js';
+import { actor, field, findRecords } from '../lib/records.js';
 import { account, session } from '../lib/session.js';
 import { h, html } from '../lib/ui.js';
 
-const ROWS = 5;
+const [ROWS, SECRET_ROWS] = [5, 10];
 /** Syslog severities of audit records. */
 const [FAILED, POLICY_CHANGED] = [4, 5];
+const TOTALS = /** @type {const} */ ([
+  { kind: 'variable', title: 'Secrets', icon: 'key', href: link('secrets') },
+  { kind: 'host', title: 'Hosts', icon: 'application', href: link('identities', 'host') },
+  { kind: 'user', title: 'Users', icon: 'user', href: link('identities', 'user') },
+  { kind: 'group', title: 'Groups', icon: 'users', href: link('identities', 'group') },
+]);
 
 export function Overview() {
-  /** @type {import('../lib/api.js').Loaded<CertificatePage>} */
-  const ending = useLoaded('', (signal) => {
-    const query = { ends_before: 'P30D', state: 'Ready,Expiring,Failed', details: 'true', limit: ROWS };
-    return get(`/certificates/${part(account.value)}`, { query, signal });
-  }, ['certificates']);
-  const refused = useLoaded('', (signal) => findRecords('', { severity: FAILED, limit: ROWS }, signal), ['audit']);
-  const changed = useLoaded('', (signal) => findRecords('', { severity: POLICY_CHANGED, msgid: 'policy', limit: 200 }, signal), ['audit']);
-  return html`<h1 tabindex="-1">Overview</h1>
-    ${h(Now, {})}
-    <section>
-      <h2>Certificates expiring within 30 days</h2>
-      ${shown({
-        from: ending,
-        show: ({ certificates, next }) =>
-          certificates.length
-            ? html`${h(CertificateTable, { label: 'Certificates', certificates })}${next && html`<p><a href=${link('certificates')}>View all certificates</a></p>`}`
-            : html`<p>No expiring certificates found.</p>`,
-      })}
-    </section>
-    <section>
-      <h2>Recent failures</h2>
-      ${shown({ from: refused, needs: NEEDS, show: ({ records }) => (records.length ? h(Records, { records }) : html`<p>No recent failures.</p>`) })}
-    </section>
-    <section>
-      <h2>Policy changes</h2>
-      ${shown({ from: changed, needs: NEEDS, show: ({ records }) => (records.length ? loads(records) : html`<p>No recent policy changes.</p>`) })}
-    </section>`;
+  const sees = session.value?.sees;
+  const readOnly = writesRefused();
+  return html`${h(PageHeader, { title: 'Overview', description: `Account: ${account.value}` }, sees && !readOnly && h(QuickActions, sees))}
+    ${h(HealthSummary, { describe: describeCluster })}
+    ${sees?.creates && readOnly && html`<p class="callout">${readOnly}</p>`}
+    ${session.value?.login === 'admin' && !sees?.audit && !sees?.cluster && h(MonitoringHint, {})}
+    ${sees?.root_policy && sees.creates ? h(Totals, {}) : h(OwnSecrets, {})}
+    ${sees?.certificates && h(ExpiringCertificates, {})}
+    ${sees?.audit && html`<div class="cards">${h(RecentFailures, {})}${h(PolicyChanges, {})}</div>`}`;
 }
 
-/** Each thing that a request changed is a record. @param {AuditRecord[]} records */
-function loads(records) {
-  const requests = [...Map.groupBy(records, (record) => record.procid || record.timestamp).values()];
-  return table('Policy changes', ['Time', 'Actor', 'Change'], requests.slice(0, ROWS), ([record]) => {
+/** @param {Session['sees']} props */
+function QuickActions({ creates, certificates }) {
+  /** @param {string} page @param {import('../lib/layout.js').IconName} name @param {string} text */
+  const action = (page, name, text, style = '') => html`<a class=${`button ${style}`} href=${link(page)}>${h(Icon, { name })}${text}</a>`;
+  if (!creates) return null;
+  return html`${action('new-secret', 'plus', 'Create secret', 'main')}
+    ${action('import-secrets', 'upload', 'Import .env file')}
+    ${action('new-application', 'application', 'Add application')}
+    ${certificates && action('new-certificate', 'certificate', 'Issue certificate')}`;
+}
+
+function MonitoringHint() {
+  return html`<p class="callout">
+    The Audit and Cluster pages are not enabled for this account. <a href=${link('enable-monitoring')}>Enable monitoring</a>
+  </p>`;
+}
+
+/** @param {ClusterStatus} cluster */
+function describeCluster({ leader, members, active_site: site }) {
+  const voters = members.filter((member) => member.votes || member.site).length;
+  const name = members.find((member) => member.id === leader)?.name ?? 'none';
+  return html`<span>${counted(voters, 'voter')} · ${counted(members.length - voters, 'follower')} · Leader: ${name}${site && ` · Active site: ${site}`}</span>
+    <a href=${link('cluster')}>View cluster</a>`;
+}
+
+/** @param {string} kind @param {import('../lib/api.js').Options} options */
+const getResources = (kind, options) => get(`/resources/${part(account.value)}/${kind}`, options);
+
+function Totals() {
+  const totals = useLoaded('', async (signal) => {
+    /** @type {number[]} */
+    const counts = [];
+    // One at a time, because the server limits concurrent scans.
+    for (const { kind } of TOTALS) counts.push((await getResources(kind, { query: { count: 'true' }, signal })).count);
+    return counts;
+  }, ['policy']);
+  /** @param {number[]} counts */
+  const tiles = (counts) => html`<ul class="totals" aria-label="Totals">
+    ${TOTALS.map(({ title, icon, href }, index) => html`<li>
+      <a href=${href}>${h(Icon, { name: icon })} ${title} <strong>${counts[index].toLocaleString('en')}</strong></a>
+    </li>`)}
+  </ul>`;
+  return shown({ from: totals, show: (counts) => (counts[0] ? tiles(counts) : h(FirstSteps, {})) });
+}
+
+function FirstSteps() {
+  /** @param {string} page @param {string} title @param {string} text */
+  const step = (page, title, text) => html`<li><a href=${link(page)}>${title}</a><p class="soft">${text}</p></li>`;
+  return h(Card, { title: 'Get started' }, html`<ol class="first-steps">
+    ${step('new-secret', 'Store your first secret', 'Enter a value, generate one, or upload a file.')}
+    ${step('new-application', 'Connect an application', 'Create an identity and an API key, and select the secrets that it can read.')}
+    ${step('ldap-setup', 'Connect your directory', 'Let your team log in with Active Directory, OpenLDAP or FreeIPA.')}
+  </ol>`);
+}
+
+function OwnSecrets() {
+  /** @type {import('../lib/api.js').Loaded<Resource[]>} */
+  const secrets = useLoaded('', (signal) => getResources('variable', { query: { limit: SECRET_ROWS + 1 }, signal }), ['policy']);
+  /** @param {Resource} secret */
+  const cells = (secret) => {
+    const name = split(secret.id)[1];
+    const version = secret.secrets?.at(-1)?.version ?? soft('no value');
+    return [html`<a href=${link('secret', name)}>${name}</a>`, annotation(secret, 'description'), version];
+  };
+  const advice = session.value?.sees.creates
+    ? 'Create a secret or import a .env file to get started.'
+    : `Secrets that you can access appear here. To request access, send your username (${session.value?.login}) to the secret's owner.`;
+  /** @param {Resource[]} found */
+  const show = (found) =>
+    found.length
+      ? table('Your secrets', ['Name', 'Description', 'Version'], found.slice(0, SECRET_ROWS), cells, (secret) => secret.id)
+      : h(EmptyState, { icon: 'key', title: 'No secrets yet' }, advice);
+  const actions = secrets.data?.[SECRET_ROWS] && html`<a href=${link('secrets')}>View all secrets</a>`;
+  return h(Card, { title: 'Your secrets', actions }, shown({ from: secrets, show }));
+}
+
+/** @param {string} text */
+const nothingToReport = (text) => html`<p class="soft">${h(Icon, { name: 'check' })} ${text}</p>`;
+
+function ExpiringCertificates() {
+  const query = { ends_before: 'P30D', state: 'Ready,Expiring,Failed', details: 'true', limit: ROWS };
+  const expiring = useLoaded('', (signal) => get(`/certificates/${part(account.value)}`, { query, signal }), ['certificates']);
+  /** @param {CertificatePage} page */
+  const show = ({ certificates, next }) =>
+    certificates.length
+      ? html`${h(CertificateTable, { label: 'Certificates', certificates })}
+          ${next && html`<p class="hint">Only the certificates that expire first are shown.</p>`}`
+      : nothingToReport('No expiring certificates found.');
+  const actions = html`<a href=${link('certificates')}>View all certificates</a>`;
+  return h(Card, { title: 'Certificates expiring within 30 days', actions }, shown({ from: expiring, rows: 1, show }));
+}
+
+/** @param {AuditRecord[]} records @param {(record: AuditRecord) => import('../lib/ui.js').Children} describe */
+const feed = (records, describe) => html`<ul class="feed">
+  ${records.slice(0, ROWS).map((record) => html`<li>
+    ${describe(record)}<div class="hint">${actor(record)} · ${h(Time, { at: record.timestamp, isRelative: true })}</div>
+  </li>`)}
+</ul>`;
+
+function RecentFailures() {
+  const failures = useLoaded('', (signal) => findRecords('', { severity: FAILED, limit: ROWS }, signal), ['audit']);
+  /** @param {AuditPage} page */
+  const show = ({ records }) => (records.length ? feed(records, (record) => record.message) : nothingToReport('No recent failures.'));
+  const actions = html`<a href=${link('audit')}>View audit log</a>`;
+  return h(Card, { title: 'Recent failures', actions }, shown({ from: failures, show }));
+}
+
+function PolicyChanges() {
+  const changes = useLoaded('', (signal) => findRecords('', { severity: POLICY_CHANGED, msgid: 'policy', limit: 200 }, signal), ['audit']);
+  /** @param {AuditRecord} record */
+  const describe = (record) => {
     const id = field(record, 'policy', 'id');
-    return [h(Time, { at: record.timestamp }), actor(record), id ? html`${h(IdLink, { id })}, version ${field(record, 'policy', 'version')}` : record.message];
-  });
-}
-
-/** @param {AbortSignal} signal @returns {Promise<string[]>} */
-async function certificateProblems(signal) {
-  if (!session.value?.sees.cluster) return [];
-  /** @type {{certificates: ClusterCertificate[]}} */
-  const { certificates } = await get('/cluster/certificates', { signal });
-  const urgent = certificates.filter((one) => ['Failed', 'Expiring', 'Expired'].includes(one.state));
-  return urgent.map((one) => `Cluster certificate ${one.name} (${one.state}) ${Date.parse(one.not_after) < Date.now() ? 'expired' : 'expires'} ${relative(one.not_after)}. ${one.reason ?? ''}`);
-}
-
-/** @param {AbortSignal} signal @returns {Promise<string[]>} */
-async function failedRenewals(signal) {
-  /** @type {CertificatePage} */
-  const { certificates, next } = await get(`/certificates/${part(account.value)}`, { query: { state: 'Failed', limit: 100 }, signal });
-  return certificates.length ? [`${next ? 'More than ' : ''}${counted(certificates.length, 'certificate')} cannot be issued.`] : [];
-}
-
-function Now() {
-  const checks = [useLoaded('', certificateProblems, ['cluster']), useLoaded('', failedRenewals, ['certificates'])];
-  if (healthRefusal.value) {
-    const again = () => {
-      for (const check of checks) check.again();
-      void loadHealth(true);
-    };
-    return html`<div class="trouble" role="alert">
-      <p><strong>Request failed:</strong> ${healthRefusal.value.message}</p>
-      <button type="button" onClick=${again}>Try again</button>
-    </div>`;
-  }
-  const now = health.value;
-  if (!now) return null;
-  const warnings = checks.flatMap((check) => check.data ?? []);
-  const found = [...problems(now), ...warnings.map((text) => ({ tone: /** @type {const} */ ('warn'), text }))];
-  const unanswered = checks.find((check) => check.error || !check.data);
-  const size = now.raft && `${counted(now.raft.voters, 'voter')}, ${counted(now.raft.learners, 'follower')}.`;
-  return html`<ul class="problems" aria-live="polite">
-      ${found.map(({ tone, text }) => html`<li>${h(Tag, { tone }, tone === 'bad' ? 'Critical' : 'Warning')} ${text}</li>`)}
-      ${!found.length && !unanswered && html`<li>${h(Tag, { tone: 'good' }, 'Healthy')} ${size} This node is ${now.role === 'leader' ? 'the' : 'a'} ${now.role}.</li>`}
-    </ul>
-    ${unanswered && shown({ from: unanswered, rows: 1, show: () => null })}`;
+    return id ? html`${h(IdLink, { id })}, version ${field(record, 'policy', 'version')}` : record.message;
+  };
+  /** A request has one record for each change. @param {AuditPage} page */
+  const show = ({ records }) => {
+    const requests = [...Map.groupBy(records, (record) => record.procid || record.timestamp).values()];
+    return records.length ? feed(requests.map(([first]) => first), describe) : nothingToReport('No recent policy changes.');
+  };
+  return h(Card, { title: 'Policy changes' }, shown({ from: changes, show }));
 }

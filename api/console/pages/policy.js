@@ -1,10 +1,12 @@
-// Policies: a list, and for one of them its editor, its versions with their differences, and what holds now.
+// Policies: a list, and for one of them its editor, its versions with their differences, and its effective policy.
 
+import { DeleteButton } from '../forms/delete.js';
+import { NewPolicy } from '../forms/new-policy.js';
 import { link } from '../lib/address.js';
 import { get, part, send, useAction, useLoaded } from '../lib/api.js';
 import { Diff } from '../lib/diff.js';
 import { Editor } from '../lib/editor.js';
-import { Command, IdLink, PAGE, Pages, Result, Time, quoted, shown, table } from '../lib/parts.js';
+import { Card, CodeBlock, Command, EmptyState, Icon, IdLink, PAGE, PageHeader, Pages, Result, Time, annotation, quoted, shown, table } from '../lib/parts.js';
 import { account, session } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
 
@@ -16,24 +18,37 @@ export function Policies({ address }) {
   const query = { offset, limit: PAGE };
   /** @type {import('../lib/api.js').Loaded<Branches>} */
   const found = useLoaded(String(offset), (signal) => get(`/branches/${part(account.value)}`, { accept: V2, query, signal }), ['policy']);
-  /** @param {Branches['branches'][0]} policy */
-  const cells = ({ branch, name, owner, annotations }) => {
-    const id = `${branch}/${name}`.replace(/^\/+/, '');
-    return [html`<a href=${link('policy', id)}>${id}</a>`, annotations.description, `${owner.kind} ${owner.id}`];
-  };
+  const [isCreating, setCreating] = useState(false);
+  const sees = session.value?.sees;
+  const policies = (found.data?.branches ?? []).map(({ branch, name, owner, annotations }) => ({
+    name: `${branch}/${name}`.replace(/^\/+/, ''),
+    description: annotations.description,
+    owner: `${account.value}:${owner.kind}:${owner.id.replace(/^\//, '')}`,
+  }));
+  const prefix = sees?.root_policy || !policies.length ? '' : `${policies[0].name}/`;
   // The route lists only what is below the root.
-  const root = session.value?.sees.root_policy && !offset ? [[html`<a href=${link('policy', 'root')}>root</a>`, 'Top-level policy', 'user admin']] : [];
-  return html`<h1 tabindex="-1">Policy</h1>
-    <section>
-      ${shown({
-        from: found,
-        rows: 10,
-        show: ({ branches, count }) => html`${branches.length || root.length
-            ? table('Policies', ['Name', 'Description', 'Owner'], [...root, ...branches.map(cells)], (row) => row)
-            : html`<p role="status">No policies found. You need the <code>read</code> privilege to view a policy.</p>`}
-          ${h(Pages, { offset, hasMore: offset + PAGE < count, to: (to) => link('policies', '', { offset: to }) })}`,
-      })}
-    </section>
+  if (sees?.root_policy && !offset) policies.unshift({ name: 'root', description: 'Top-level policy', owner: `${account.value}:user:admin` });
+
+  /** @param {Branches} page */
+  function show({ count }) {
+    if (!policies.length) {
+      return h(EmptyState, { icon: 'policy', title: 'No policies found.' }, html`You need the <code>read</code> privilege to view a policy.`);
+    }
+    /** @param {string} name @param {(policy: typeof policies[0]) => string} sort */
+    const column = (name, sort) => (count > PAGE ? name : { name, sort });
+    const columns = [column('Name', (policy) => policy.name), 'Description', column('Owner', (policy) => policy.owner)];
+    /** @param {typeof policies[0]} policy */
+    const cells = ({ name, description, owner }) => [html`<a href=${link('policy', name)}>${name}</a>`, description, h(IdLink, { id: owner })];
+    return html`${table('Policies', columns, policies, cells)}
+      ${h(Pages, { offset, hasMore: offset + PAGE < count, to: (to) => link('policies', '', { offset: to }) })}`;
+  }
+  return html`${h(
+      PageHeader,
+      { title: 'Policy', description: 'A policy groups the secrets, identities and permissions of a team or an application.' },
+      sees?.creates && html`<button type="button" class="main" onClick=${() => setCreating(true)}>${h(Icon, { name: 'plus' })}Create policy</button>`,
+    )}
+    ${isCreating && h(NewPolicy, { prefix, close: () => setCreating(false) })}
+    <section>${shown({ from: found, rows: 10, show })}</section>
     ${h(Command, { text: 'conclave policy list' })}`;
 }
 
@@ -44,21 +59,22 @@ export function Policy({ address }) {
   /** @type {import('../lib/api.js').Loaded<Resource>} */
   const found = useLoaded(name, (signal) => get(`/resources/${path}`, { query: { details: 'true' }, signal }), ['policy']);
   /** @param {Resource} resource */
-  const show = ({ policy_versions: versions = [], privileges = [], policy }) => html`<section>
-      <h2>Edit policy</h2>
-      ${privileges.includes('create') || privileges.includes('update')
-        ? h(Editor, { name, versions, privileges, reload: found.again })
-        : html`<p>You need the <code>create</code> or <code>update</code> privilege to edit this policy.</p>`}
-    </section>
-    <section>
-      <h2>Versions</h2>
-      ${versions.length
+  const show = ({ policy_versions: versions = [], privileges = [], policy }) => [
+    privileges.includes('create') || privileges.includes('update')
+      ? h(Card, { title: 'Edit policy' }, h(Editor, { name, versions, privileges, reload: found.again }))
+      : html`<p class="callout">You need the <code>create</code> or <code>update</code> privilege to edit this policy.</p>`,
+    h(
+      Card,
+      { title: 'Versions' },
+      versions.length
         ? h(Versions, { address, versions })
-        : html`<p>This policy has no versions.${policy && html` It is declared in ${h(IdLink, { id: policy })}.`}</p>`}
-    </section>
-    <section><h2>Effective policy</h2>${h(Effective, { key: versions.at(-1)?.version, name, path })}</section>`;
-  return html`<p class="path"><a href=${link('policies')}>Policy</a></p>
-    <h1 tabindex="-1">${name}</h1>
+        : html`<p>This policy has no versions.${policy && html` It is declared in ${h(IdLink, { id: policy })}.`}</p>`,
+    ),
+    privileges.includes('update') && h(Card, { title: 'Effective policy' }, h(Effective, { key: versions.at(-1)?.version, name, path })),
+  ];
+  const crumbs = [['Policy', link('policies')]];
+  const actions = name !== 'root' && h(DeleteButton, { resource: found.data });
+  return html`${h(PageHeader, { title: name, crumbs, description: found.data && annotation(found.data, 'description') }, actions)}
     ${shown({ from: found, rows: 12, needs: html`The policy <code>${name}</code> does not exist, or you do not have the <code>read</code> privilege on it.`, show })}`;
 }
 
@@ -79,7 +95,7 @@ function Versions({ address: { rest, query }, versions }) {
       ${h(Diff, { label: 'Differences', before: earlier.policy_text, after: chosen.policy_text })}`}
     <details open=${!earlier}>
       <summary>Full text of version ${chosen.version}</summary>
-      <pre class="text" tabindex="0" role="region" aria-label="Version contents">${chosen.policy_text}</pre>
+      ${h(CodeBlock, { text: chosen.policy_text, label: 'version contents' })}
     </details>`;
 }
 
@@ -88,7 +104,8 @@ function Effective({ name, path }) {
   const [text, setText] = useState('');
   const action = useAction();
   const load = () => action.run(async () => setText(await (await send(`/policies/${path}`)).text()));
-  return html`<p><button type="button" onClick=${load}>Show effective policy</button></p>
-    ${text && html`<pre class="text" tabindex="0" role="region" aria-label="Effective policy">${text}</pre>`}
+  return html`<p class="soft">The combined result of all loads${name !== 'root' && ', as a document for the parent policy'}.</p>
+    <p><button type="button" onClick=${load}>Show effective policy</button></p>
+    ${text && h(CodeBlock, { text, label: 'effective policy' })}
     ${h(Result, { of: action, needs: 'Only an owner can view the effective policy.' })} ${h(Command, { text: `conclave policy show -b ${quoted(name)}` })}`;
 }

@@ -2,25 +2,24 @@
 
 import { link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
-import { Command, PAGE, Pages, Time, annotation, counted, quoted, shown, soft, split, table, useFirst } from '../lib/parts.js';
-import { account } from '../lib/session.js';
-import { h, html } from '../lib/ui.js';
-
-const FIRST_POLICY = `- !policy
-  id: app
-  body:
-    - !variable db/password`;
+import {
+  Command, EmptyState, Icon, PAGE, PageHeader, Pages, Time, annotation, counted, isDynamic, quoted, shown, soft, split, table, useFirst,
+} from '../lib/parts.js';
+import { account, session } from '../lib/session.js';
+import { h, html, useLayoutEffect } from '../lib/ui.js';
 
 /** @param {PageProps} props */
 export function Secrets({ address: { query } }) {
   const search = query.get('search') ?? '';
   const under = query.get('under') ?? '';
   const offset = Number(query.get('offset')) || 0;
+  const sort = query.get('sort') ?? '';
   const path = `/resources/${part(account.value)}/variable`;
   const filter = { words: search, under };
+  const page = { ...filter, limit: PAGE, offset, sort, details: 'true' };
   // Counting goes through all secrets, so the first rows do not wait for it.
   /** @type {import('../lib/api.js').Loaded<Resource[]>} */
-  const rows = useLoaded(String(query), (signal) => get(path, { query: { ...filter, limit: PAGE, offset }, signal }), ['policy']);
+  const rows = useLoaded(String(query), (signal) => get(path, { query: page, signal }), ['policy', 'values']);
   /** @type {import('../lib/api.js').Loaded<Counts & {under: string}>} */
   const counts = useLoaded(
     JSON.stringify(filter),
@@ -29,18 +28,40 @@ export function Secrets({ address: { query } }) {
   );
   const count = counts.data?.count;
 
-  /** @param {Resource[]} found */
-  const list = (found) => html`<p role="status">
-      ${count === undefined ? 'Counting…' : `${offset > 0 || found.length === PAGE ? `${offset + 1}–${offset + found.length} of ` : ''}${counted(count, 'secret')}`}
-    </p>
-    ${h(Pages, { offset, hasMore: offset + PAGE < (count ?? 0), to: (to) => link('secrets', '', { search, under, offset: to }) })}
-    ${table('Secrets', ['Name', 'Description', 'Version', 'Created'], found, cells, (one) => one.id)}`;
+  /** @param {string} name @param {string} first the order after the first click @param {string} second */
+  function sortable(name, first, second) {
+    const current = sort || 'id';
+    /** @type {'ascending' | 'descending'} */
+    const direction = current.startsWith('-') ? 'descending' : 'ascending';
+    const href = link('secrets', '', { search, under, sort: current === first ? second : first });
+    return { name, href, direction: [first, second].includes(current) ? direction : undefined };
+  }
+  const columns = [sortable('Name', 'id', '-id'), 'Description', 'Version', sortable('Updated', '-updated', 'updated')];
+  const pages = () => h(Pages, { offset, hasMore: offset + PAGE < (count ?? 0), to: (to) => link('secrets', '', { search, under, sort, offset: to }) });
+  useLayoutEffect(() => void scrollTo(0, 0), [offset]);
 
-  return html`<h1 tabindex="-1">Secrets</h1>
-    ${search && html`<p>Results for “${search}”. <a href=${link('secrets', '', { under })}>Show all</a></p>`}
+  /** @param {Resource[]} found */
+  function list(found) {
+    if (!found.length) return h(NoSecrets, { isFiltered: Boolean(search || under || offset) });
+    const range = offset > 0 || found.length === PAGE ? `${offset + 1}–${offset + found.length} of ` : '';
+    return html`<div class="card-header">
+        <span class="soft" role="status">${count === undefined ? 'Counting…' : range + counted(count, 'secret')}</span>${pages()}
+      </div>
+      ${table('Secrets', columns, found, cells, (one) => one.id)} ${pages()}`;
+  }
+
+  const description = search
+    ? html`Results for “${search}”. <a href=${link('secrets', '', { under })}>Show all</a>`
+    : 'Passwords, tokens and keys that you can access.';
+  const actions =
+    session.value?.sees.creates &&
+    html`<a class="button" href=${link('deleted')}>Recently deleted</a>
+      <a class="button" href=${link('import-secrets', '', { under })}>${h(Icon, { name: 'upload' })}Import .env file</a>
+      <a class="button main" href=${link('new-secret', '', { under })}>${h(Icon, { name: 'plus' })}Create secret</a>`;
+  return html`${h(PageHeader, { title: 'Secrets', description }, actions)}
     <div class="with-tree">
-      <nav aria-label="Branches">${shown({ from: counts, show: (data) => h(Tree, { ...data, search }) })}</nav>
-      <section>${shown({ from: rows, rows: 10, show: (found) => (found.length ? list(found) : h(Nothing, { isFiltered: query.size > 0 })) })}</section>
+      <nav aria-label="Branches">${shown({ from: counts, show: (data) => h(Tree, { ...data, search, sort }) })}</nav>
+      <section>${shown({ from: rows, rows: 10, show: list })}</section>
     </div>
     ${h(Command, { text: `conclave list -k variable${search && ` --words ${quoted(search)}`}${under && ` --under ${quoted(under)}`}` })}`;
 }
@@ -48,26 +69,28 @@ export function Secrets({ address: { query } }) {
 /** @param {Resource} secret */
 function cells(secret) {
   const name = split(secret.id)[1];
+  const current = secret.secrets?.at(-1);
   return [
     html`<a href=${link('secret', name)}>${name}</a>`,
     annotation(secret, 'description'),
-    secret.secrets?.at(-1)?.version ?? soft('no value'),
-    h(Time, { at: secret.created_at, isRelative: true }),
+    current?.version ?? soft(isDynamic(secret) ? 'Dynamic' : 'No value'),
+    h(Time, { at: current?.created_at ?? secret.created_at, isRelative: true }),
   ];
 }
 
-/** The branches above the chosen one, and those directly below. @param {Counts & {under: string, search: string}} props */
-function Tree({ branches, branch_count: total, under, search }) {
+/** The branches above the chosen one, and those directly below. @param {Counts & {under: string, search: string, sort: string}} props */
+function Tree({ branches, branch_count: total, under, search, sort }) {
   const { some, more } = useFirst(branches, 'branches', 30);
   const path = under ? under.split('/') : [];
-  const to = (/** @type {string[]} */ names) => link('secrets', '', { under: names.join('/'), search });
+  const to = (/** @type {string[]} */ names) => link('secrets', '', { under: names.join('/'), search, sort });
+  const folder = () => h(Icon, { name: 'folder' });
   /** @param {number} depth @returns {import('preact').VNode} */
   const level = (depth) => html`<li>
-    <a href=${to(path.slice(0, depth))} aria-current=${depth === path.length ? 'true' : undefined}>${path[depth - 1] ?? 'All'}</a>
+    <a href=${to(path.slice(0, depth))} aria-current=${depth === path.length ? 'true' : undefined}>${folder()}${path[depth - 1] ?? 'All'}</a>
     <ul>
       ${depth < path.length
         ? level(depth + 1)
-        : some.map(({ name, count }) => html`<li key=${name}><a href=${to([...path, name])}>${name}</a> ${soft(count.toLocaleString('en'))}</li>`)}
+        : some.map(({ name, count }) => html`<li key=${name}><a href=${to([...path, name])}>${folder()}${name}</a> ${soft(count.toLocaleString('en'))}</li>`)}
     </ul>
   </li>`;
   return html`<ul class="tree">${level(0)}</ul>
@@ -75,10 +98,13 @@ function Tree({ branches, branch_count: total, under, search }) {
 }
 
 /** @param {{isFiltered: boolean}} props */
-function Nothing({ isFiltered }) {
-  if (isFiltered) return html`<p role="status">No matching secrets.</p>`;
-  return html`<p role="status">No secrets found.</p>
-    <p>You need the <code>read</code> privilege to view a secret. To create your first secret, save this policy as <code>app.yml</code>:</p>
-    <pre>${FIRST_POLICY}</pre>
-    <p>Then load it: <code>conclave policy load -b root -f app.yml</code></p>`;
+function NoSecrets({ isFiltered }) {
+  const clear = html`<a class="button" href=${link('secrets')}>Clear filters</a>`;
+  const create = session.value?.sees.creates && html`<a class="button" href=${link('new-secret')}>Create your first secret</a>`;
+  const advice = create ? 'Store a value, and then grant access to it.' : 'Ask the owner of a secret to grant you access.';
+  return html`<div role="status">
+    ${isFiltered
+      ? h(EmptyState, { icon: 'search', title: 'No matching secrets.', action: clear }, 'Search matches word prefixes in names and annotations.')
+      : h(EmptyState, { icon: 'key', title: 'No secrets found.', action: create }, advice)}
+  </div>`;
 }

@@ -16,7 +16,7 @@ interface Session {
   /** Seconds until it ends without further use. */
   ends_in: number;
   ways: Way[];
-  sees: Record<'audit' | 'cluster' | 'certificates' | 'authenticators' | 'ldap_sync' | 'root_policy', boolean>;
+  sees: Record<'audit' | 'cluster' | 'certificates' | 'authenticators' | 'ldap_sync' | 'leases' | 'root_policy' | 'identities' | 'policies' | 'creates', boolean>;
   takes_writes: boolean;
   leader_url: string | null;
 }
@@ -38,6 +38,7 @@ interface Resource {
 }
 
 interface SecretVersion {
+  destroyed?: boolean;
   version: number;
   expires_at: string | null;
   created_at?: string;
@@ -150,27 +151,17 @@ interface LoginTest {
   steps: { check: string; fits: boolean; found?: unknown; why?: string }[];
 }
 
-/** `GET /health` */
-interface Health {
-  ok: boolean;
-  sealed: boolean;
-  degraded: boolean;
-  role: string;
-  cluster: { ok: boolean; message: string | null };
-  services: { audit?: string };
-  raft?: { leader_known: boolean; voters: number; learners: number; silent_members: number };
-  disk?: { ok: boolean; status: string; free_bytes: number };
-  writes?: { ok: boolean; message: string | null };
-}
-
 /** `GET /ca/{account}` */
 interface Authority {
+  /** During an upgrade, an older node omits the profiles and roots. */
+  profiles?: CertificateProfile[];
+  roots?: string[];
   name: string;
   failure: string | null;
   generations: {
     generation: number;
     status: 'published' | 'active' | 'retired';
-    chain: { subject: string; fingerprint: string; not_before: string; not_after: string }[];
+    chain: ChainCertificate[];
   }[];
 }
 
@@ -195,12 +186,14 @@ interface ClusterMembers {
   node: string;
   leader: string | null;
   term: number;
+  active_site?: string;
   members: Member[];
 }
 
 interface Member {
   name: string;
-  role: 'leader' | 'standby' | 'follower';
+  role: 'leader' | 'standby' | 'passive' | 'follower';
+  site?: string;
   api_url: string;
   contact: 'heard' | 'silent' | 'unknown';
   last_heard: string | null;

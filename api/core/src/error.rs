@@ -33,6 +33,8 @@ pub enum ApiError {
     Text(StatusCode, &'static str),
     /// A status with a plain text that is made for the request.
     Plain(StatusCode, String),
+    /// A console session has no valid proof of reauthentication. Not 401, because the session remains valid.
+    ReauthenticationRequired,
     /// The record does not exist, or the caller may not see it.
     RecordMissing {
         /// Kind as text; can be unknown, where requests name any kind.
@@ -72,6 +74,12 @@ pub enum ApiError {
         /// Its name.
         id: String,
     },
+    /// A database or STS refused to issue credentials.
+    IssuerRefused(String),
+    /// An issuer cannot be changed in this way while it has leases.
+    IssuerInUse(String),
+    /// A variable has as many leases as it allows.
+    LeaseLimit(String),
     /// An authenticator cannot be used.
     AuthenticatorStatus {
         /// The status.
@@ -106,6 +114,20 @@ pub enum ApiError {
         message: String,
         /// Line and column as the parser counts them, if the text itself is malformed.
         position: Option<(usize, usize)>,
+    },
+    /// The requested part of the past is no longer retained.
+    Gone {
+        /// What is missing, and what is still available.
+        message: String,
+        /// An object with further fields of the response, such as `reason` and `oldest`.
+        fields: Value,
+    },
+    /// Later changes prevent an undo.
+    UndoConflict {
+        /// Which change cannot be undone.
+        message: String,
+        /// The rows, and what to do about each.
+        conflicts: Vec<conclave_api_types::undo::UndoConflict>,
     },
     /// A dry run of an invalid policy.
     DryRunFailed {
@@ -240,6 +262,8 @@ impl ApiError {
             | Self::Acme { status, .. }
             | Self::AuthenticatorStatus { status, .. } => *status,
             Self::Credential { response, .. } => response.status(),
+            Self::Gone { .. } => StatusCode::GONE,
+            Self::ReauthenticationRequired => StatusCode::FORBIDDEN,
             Self::BadRequest(_) => StatusCode::BAD_REQUEST,
             Self::RecordMissing { .. }
             | Self::IssuerMissing { .. }
@@ -250,19 +274,22 @@ impl ApiError {
             Self::InvalidArgument(_)
             | Self::ParameterMissing { .. }
             | Self::Unprocessable(_)
+            | Self::IssuerRefused(_)
             | Self::InvalidField { .. }
             | Self::InvalidPolicy { .. }
             | Self::DryRunFailed { .. } => StatusCode::UNPROCESSABLE_ENTITY,
-            Self::PolicyConflict { .. } | Self::Conflict { .. } | Self::ConfirmationRequired(_) => {
-                StatusCode::CONFLICT
-            }
+            Self::PolicyConflict { .. }
+            | Self::Conflict { .. }
+            | Self::UndoConflict { .. }
+            | Self::IssuerInUse(_)
+            | Self::ConfirmationRequired(_) => StatusCode::CONFLICT,
             Self::Directory { is_slow: true, .. } => StatusCode::GATEWAY_TIMEOUT,
             Self::Directory { is_slow: false, .. } => StatusCode::BAD_GATEWAY,
             Self::MethodNotAllowed(_) | Self::ReadOnly { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::NotUtf8 => StatusCode::NOT_ACCEPTABLE,
             Self::BodyTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Self::UriTooLong { .. } => StatusCode::URI_TOO_LONG,
-            Self::TooManyFailures { .. } => StatusCode::TOO_MANY_REQUESTS,
+            Self::TooManyFailures { .. } | Self::LeaseLimit(_) => StatusCode::TOO_MANY_REQUESTS,
             Self::Unavailable { .. } => StatusCode::SERVICE_UNAVAILABLE,
             Self::DiskFull(_) => StatusCode::INSUFFICIENT_STORAGE,
             Self::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
@@ -279,7 +306,13 @@ impl ApiError {
             | Self::DiskFull(text)
             | Self::InvalidArgument(text)
             | Self::Unprocessable(text)
+            | Self::IssuerRefused(text)
+            | Self::IssuerInUse(text)
+            | Self::LeaseLimit(text)
             | Self::MethodNotAllowed(text) => text.into(),
+            Self::ReauthenticationRequired => {
+                "this action requires recent authentication; authenticate again and retry".into()
+            }
             Self::IssuerMissing { .. } => ISSUER_MISSING.into(),
             Self::AuthenticatorStatus { error, .. } => error.into(),
             Self::Text(_, text) | Self::Unauthorized(text) => (*text).into(),
@@ -295,6 +328,8 @@ impl ApiError {
             Self::InvalidField { field, message } => format!("{field} {message}").into(),
             Self::InvalidPolicy { message, .. }
             | Self::DryRunFailed { message, .. }
+            | Self::Gone { message, .. }
+            | Self::UndoConflict { message, .. }
             | Self::Directory { message, .. }
             | Self::ConfirmationRequired(message) => message.into(),
             Self::PolicyConflict { .. } => POLICY_CONFLICT.into(),
@@ -331,6 +366,7 @@ impl ApiError {
             | Self::Unavailable { .. }
             | Self::Internal(_) => return None,
             Self::BadRequest(_) => plain("bad_request"),
+            Self::ReauthenticationRequired => plain("reauthentication_required"),
             Self::IssuerMissing { id } => json!({"error": {
                 "code": "not_found",
                 "message": ISSUER_MISSING,
@@ -358,7 +394,9 @@ impl ApiError {
                 "message": self.reason(),
                 "target": "accounts",
             }}),
-            Self::Unprocessable(_) => plain("unprocessable_entity"),
+            Self::Unprocessable(_) | Self::IssuerRefused(_) => plain("unprocessable_entity"),
+            Self::IssuerInUse(_) => plain("conflict"),
+            Self::LeaseLimit(_) => plain("too_many_leases"),
             Self::InvalidField { field, message } => json!({"error": {
                 "code": "validation_failed",
                 "message": self.reason(),
@@ -380,6 +418,14 @@ impl ApiError {
                 },
             }}),
             Self::DryRunFailed { document, .. } => document.clone(),
+            Self::Gone { message, fields } => {
+                let mut document = fields.clone();
+                document["error"] = json!({"code": "gone", "message": message});
+                document
+            }
+            Self::UndoConflict { message, conflicts } => {
+                json!({"error": {"code": "conflict", "message": message}, "conflicts": conflicts})
+            }
             Self::PolicyConflict { .. } => plain("policy_conflict"),
             Self::Conflict { what, id } => json!({"error": {
                 "code": "conflict",
@@ -406,7 +452,7 @@ impl ApiError {
         } else if let Self::TooManyFailures { retry_after } = self {
             Some(retry_after.as_secs().max(1))
         } else {
-            matches!(self, Self::Unavailable { .. }).then_some(1)
+            matches!(self, Self::Unavailable { .. } | Self::LeaseLimit(_)).then_some(1)
         }
     }
 
@@ -481,6 +527,13 @@ impl From<Rejection> for ApiError {
             Rejection::Unauthenticated | Rejection::NoCredentials { .. } => Self::UNAUTHENTICATED,
             Rejection::Stale { .. } => Self::PolicyConflict { retry_after: 1 },
             Rejection::Exists { what, id } => Self::Conflict { what, id },
+            Rejection::VersionMismatch | Rejection::LeaseNotFound => {
+                Self::Plain(StatusCode::BAD_REQUEST, rejection.to_string())
+            }
+            Rejection::LeaseLimit { .. } => Self::LeaseLimit(rejection.to_string()),
+            Rejection::IssuerInUse { .. } => Self::IssuerInUse(rejection.to_string()),
+            Rejection::UndoConflict => Self::Plain(StatusCode::CONFLICT, rejection.to_string()),
+            Rejection::UndoExpired => Self::Plain(StatusCode::GONE, rejection.to_string()),
             Rejection::Invalid(text) => Self::Unprocessable(text),
         }
     }
@@ -493,7 +546,9 @@ impl From<ProposeError> for ApiError {
             ProposeError::Unreadable(_) => Self::Unprocessable(error.to_string()),
             ProposeError::DiskFull => Self::DiskFull(error.to_string()),
             ProposeError::NoLeader
+            | ProposeError::NotAVoter
             | ProposeError::Overloaded
+            | ProposeError::WritesSuspended
             | ProposeError::OutcomeUnknown
             | ProposeError::Stopped => Self::unavailable(error.to_string()),
         }

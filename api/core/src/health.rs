@@ -1,7 +1,8 @@
 //! The health of this node.
 //!
 //! *Alive* means that the process responds. *Ready* means that it can serve: unsealed, not failed,
-//! not removed or stuck, and either a voter that is not isolated or a follower that is recent enough.
+//! not removed, fenced or stuck, and either a voter that is not isolated or a follower or passive voter that is
+//! recent enough.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::disk_space::StorageStatus;
-use crate::ports::{ClusterStatus, NodeHealth, RaftRole};
+use crate::outage::Outage;
+use crate::ports::{ClusterStatus, NodeHealth, ProposeError, RaftRole};
 use crate::services::Services;
 
 /// A leader without a majority stays ready for this long; by then the others elect a new one. They
@@ -19,8 +21,6 @@ const WITHOUT_QUORUM_MAX: Duration = Duration::from_secs(1);
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The reason of a node that is shutting down or out of service.
 pub const DRAINING: &str = "draining";
-/// Why a removed node refuses requests.
-pub const REMOVED: &str = "this node has been removed from the cluster";
 
 /// The state of each component of the node.
 #[expect(clippy::struct_excessive_bools, reason = "each is a finding of its own")]
@@ -31,7 +31,7 @@ pub struct HealthReport {
     audit: Result<(), String>,
     audit_waiting: u64,
     draining: bool,
-    is_removed: bool,
+    outage: Option<Outage>,
     stuck: Option<&'static str>,
     has_leader: bool,
     /// Whether there is a leader with a majority, or was one a moment ago.
@@ -51,14 +51,14 @@ impl HealthReport {
         let spool = services.spool.status();
         let settings = services.settings();
         let age = status.staleness;
-        let follows = status.role == RaftRole::Follower;
+        let follows = status.role.reads_locally();
         let older_than = |limit: Duration| follows && age.is_none_or(|age| age > limit);
         let has_lost_quorum =
             status.role == RaftRole::Leader && age.is_some_and(|age| age > WITHOUT_QUORUM_MAX);
         let has_recent_leader = !status.is_isolated && !has_lost_quorum;
         Self {
             has_recent_leader,
-            is_removed: services.proposer.is_removed(),
+            outage: services.proposer.outage(),
             stuck: services.stuck_reason(),
             sealed: services.ciphers.cipher().is_none(),
             audit: spool.failure.map_or(Ok(()), Err),
@@ -81,8 +81,8 @@ impl HealthReport {
     /// Why the node is unhealthy; `None` when it is healthy. A node that is only waiting to become
     /// a voter is healthy: the leader checks this before it makes it a voter.
     fn unhealthy_reason(&self) -> Option<&'static str> {
-        if self.is_removed {
-            Some(REMOVED)
+        if let Some(outage) = self.outage {
+            Some(outage.reason())
         } else if self.stuck.is_some() {
             self.stuck
         } else if self.audit.is_err() {
@@ -93,7 +93,7 @@ impl HealthReport {
             Some(DRAINING)
         } else if self.status.role == RaftRole::Stopped {
             Some(RaftRole::Stopped.as_str())
-        } else if self.status.role != RaftRole::Follower && !self.has_recent_leader {
+        } else if !self.status.role.reads_locally() && !self.has_recent_leader {
             Some("no leader")
         } else if self.is_too_stale {
             Some("out of touch for too long")
@@ -126,6 +126,11 @@ impl HealthReport {
         let age_ms =
             self.status.staleness.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
         let running = if self.not_ready_reason().is_none() { "running" } else { "starting" };
+        let writes_refused = if self.status.are_writes_suspended {
+            Some(ProposeError::WritesSuspended.to_string())
+        } else {
+            self.storage.writes_refused.clone()
+        };
         json!({
             "ok": ok,
             "alive": true,
@@ -143,7 +148,7 @@ impl HealthReport {
                 "connect": {"main": word(!self.is_too_stale, "out of touch")},
             },
             "cluster": {
-                "ok": !self.is_removed && (self.has_recent_leader || self.status.role == RaftRole::Follower),
+                "ok": self.outage.is_none() && (self.has_recent_leader || self.status.role.reads_locally()),
                 "status": running,
                 "message": obstacle,
             },
@@ -167,8 +172,8 @@ impl HealthReport {
                 "reserve_bytes": self.storage.disk.reserve_bytes,
             },
             "writes": {
-                "ok": self.storage.writes_refused.is_none(),
-                "message": self.storage.writes_refused,
+                "ok": writes_refused.is_none(),
+                "message": writes_refused,
             },
         })
     }

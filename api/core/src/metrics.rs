@@ -50,6 +50,12 @@ const DURATION: Metric = Metric {
     unit: Unit::Seconds,
     help: "Time from receiving the request headers to sending the response, by route.",
 };
+const EVENT_STREAMS: Metric = Metric {
+    name: "conclave_event_streams",
+    kind: MetricKind::Gauge,
+    unit: Unit::Count,
+    help: "Number of open event streams, including long polls.",
+};
 const AUDIT_WRITTEN: Metric = Metric {
     name: "conclave_audit_spool_written_records",
     kind: MetricKind::Gauge,
@@ -104,6 +110,7 @@ const LDAP_SYNC_RUNS: Metric = Metric {
 pub const ALL: &[Metric] = &[
     REQUESTS,
     DURATION,
+    EVENT_STREAMS,
     AUDIT_WRITTEN,
     AUDIT_SYNCED,
     AUDIT_SHIPPED,
@@ -132,6 +139,7 @@ pub struct ApiMetrics {
     routes: Vec<RouteMetrics>,
     requests: AtomicU64,
     errors: AtomicU64,
+    event_streams: Gauge,
     written: Gauge,
     synced: Gauge,
     shipped: Gauge,
@@ -183,6 +191,7 @@ impl ApiMetrics {
             routes: names.map(RouteMetrics::new).collect(),
             requests: AtomicU64::new(0),
             errors: AtomicU64::new(0),
+            event_streams: metrics::gauge!(EVENT_STREAMS.name),
             written: metrics::gauge!(AUDIT_WRITTEN.name),
             synced: metrics::gauge!(AUDIT_SYNCED.name),
             shipped: metrics::gauge!(AUDIT_SHIPPED.name),
@@ -206,6 +215,11 @@ impl ApiMetrics {
                 self.errors.fetch_add(1, Ordering::Relaxed);
             }
         }
+    }
+
+    /// Records how many event streams are open.
+    pub fn set_event_streams(&self, count: usize) {
+        self.event_streams.set(u32::try_from(count).unwrap_or(u32::MAX));
     }
 
     pub(crate) fn take_counts(&self) -> RequestCounts {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+pub use conclave_api_types::destroy::ScrubStatus;
 use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::outcome::Rejection;
 pub use conclave_domain::time::Clock;
@@ -20,6 +21,8 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zeroize::Zeroizing;
+
+use crate::outage::Outage;
 
 /// A member that the leader has not heard from for this long counts as silent.
 const SILENT_AFTER: Duration = Duration::from_secs(3);
@@ -41,12 +44,22 @@ pub enum ProposeError {
     /// No leader is known. The command was not applied; retrying is safe.
     #[error("the cluster has no leader")]
     NoLeader,
+    /// The leader does not accept writes from followers. A new voter counts as one until it is promoted.
+    #[error(
+        "the leader does not accept writes from this node; use a voter, or set reads.forward_writes on all voters"
+    )]
+    NotAVoter,
     /// The queue of proposals is full. The command was not applied.
     #[error("too many writes are pending; try again later")]
     Overloaded,
     /// The leader's disk is full. The command was not applied.
     #[error("the leader's disk is full")]
     DiskFull,
+    /// The site lease has expired, or timelines conflict. The command was not applied.
+    #[error(
+        "writes are suspended because the other site may have been promoted; check `conclave site status`"
+    )]
+    WritesSuspended,
     /// The command may or may not be applied, now or later.
     #[error("the outcome of the write is unknown")]
     OutcomeUnknown,
@@ -91,6 +104,8 @@ pub struct ClusterStatus {
     /// Whether it has had no leader with a majority for longer than an election takes, or has not caught up with
     /// one since its start.
     pub is_isolated: bool,
+    /// Whether this node leads, and refuses writes with [`ProposeError::WritesSuspended`].
+    pub are_writes_suspended: bool,
     /// URL of the leader's API, if known.
     pub leader_url: Option<String>,
     /// Index of the last entry in this node's log.
@@ -141,8 +156,8 @@ pub trait Proposer: Send + Sync + 'static {
     /// Time since this node last was up to date with the leader. Cheap: called for every request.
     fn staleness(&self) -> Option<Duration>;
 
-    /// Whether this node has been removed from the cluster. Cheap: called for every request.
-    fn is_removed(&self) -> bool;
+    /// Why this node is out of service, if it is. Cheap: called for every request.
+    fn outage(&self) -> Option<Outage>;
 
     /// Everything that `/health` and `/info` report.
     fn status(&self) -> ClusterStatus;
@@ -222,6 +237,9 @@ pub trait ClusterReporter: Send + Sync + 'static {
 
     /// The cluster's own certificates.
     fn certificates(&self) -> BoxFuture<'_, Result<Value, ReportError>>;
+
+    /// Asks all members to remove the values that were destroyed up to an entry from their files.
+    fn scrub(&self, index: u64) -> BoxFuture<'_, Result<ScrubStatus, ReportError>>;
 
     /// A number that changes when the leader, the members or their health do, and with each new sample.
     fn revision(&self) -> u64;
@@ -380,6 +398,7 @@ impl Proposer for RaftProposer {
         match members.members.get(&self.node_id) {
             Some(me) if me.voter && self.handle.leader().is_some() => RaftRole::Standby,
             Some(me) if me.voter => RaftRole::Candidate,
+            Some(_) if self.handle.is_passive() => RaftRole::Passive,
             Some(me) => non_voter_role(me.info.role),
             None => RaftRole::Joining,
         }
@@ -389,8 +408,8 @@ impl Proposer for RaftProposer {
         self.handle.staleness()
     }
 
-    fn is_removed(&self) -> bool {
-        self.handle.is_removed()
+    fn outage(&self) -> Option<Outage> {
+        Outage::of(&self.handle)
     }
 
     fn status(&self) -> ClusterStatus {
@@ -410,6 +429,7 @@ impl Proposer for RaftProposer {
             leader_url: leader.map(|info| info.api_url.clone()),
             leader: status.reachable_leader(),
             is_isolated: status.is_isolated,
+            are_writes_suspended: self.handle.are_writes_suspended(),
             last_log: status.last_log.unwrap_or(0),
             committed: status.committed.unwrap_or(0),
             applied: status.applied.unwrap_or(0),
@@ -449,9 +469,11 @@ impl From<conclave_raft::ProposeError> for ProposeError {
     fn from(error: conclave_raft::ProposeError) -> Self {
         use conclave_raft::ProposeError as Raft;
         match error {
-            Raft::NoLeader { .. } | Raft::Forbidden => Self::NoLeader,
+            Raft::NoLeader { .. } => Self::NoLeader,
+            Raft::Forbidden => Self::NotAVoter,
             Raft::Overloaded { .. } => Self::Overloaded,
             Raft::DiskFull => Self::DiskFull,
+            Raft::WritesSuspended => Self::WritesSuspended,
             Raft::TooLarge { .. } => Self::TooLarge,
             Raft::Unreadable(why) => Self::Unreadable(why),
             Raft::Unknown => Self::OutcomeUnknown,

@@ -21,6 +21,7 @@ use crate::credentials::token_service::TokenService;
 use crate::disk_space::StorageStatus;
 use crate::error::ApiError;
 use crate::http::limits::FailureLimiter;
+use crate::leases::LeasePort;
 use crate::metrics::{ApiMetrics, RequestCounts};
 use crate::pki::fetches::FetchLog;
 use crate::pki::inventory::count_behind;
@@ -102,6 +103,7 @@ pub struct Services {
     seed_issuer: OnceLock<Arc<dyn SeedIssuer>>,
     certificate_issuer: OnceLock<Arc<dyn CertificateIssuer>>,
     cluster_reporter: OnceLock<Arc<dyn ClusterReporter>>,
+    lease_port: OnceLock<Arc<dyn LeasePort>>,
     /// What directories last said about people in the web console.
     pub directory_checks: DirectoryChecks,
     /// Who has fetched declared certificates.
@@ -146,6 +148,7 @@ impl Services {
             seed_issuer: OnceLock::new(),
             certificate_issuer: OnceLock::new(),
             cluster_reporter: OnceLock::new(),
+            lease_port: OnceLock::new(),
             directory_checks: DirectoryChecks::default(),
             fetches: FetchLog::default(),
             ca_changes: watch::Sender::default(),
@@ -214,6 +217,16 @@ impl Services {
         self.draining.load(Ordering::Relaxed)
     }
 
+    /// The refusal of a node that must not use its state.
+    pub fn check_in_service(&self) -> Result<(), ApiError> {
+        self.proposer.outage().map_or(Ok(()), |outage| Err(ApiError::unavailable(outage.reason())))
+    }
+
+    /// Whether requests that wait for a change must stop waiting.
+    pub fn ends_waits(&self) -> bool {
+        self.is_draining() || self.proposer.outage().is_some()
+    }
+
     /// Sets the issuer of seeds. Only the first call has an effect.
     pub fn set_seed_issuer(&self, seeds: Arc<dyn SeedIssuer>) {
         if self.seed_issuer.set(seeds).is_err() {
@@ -232,6 +245,18 @@ impl Services {
     pub fn cluster_reporter(&self) -> Result<Arc<dyn ClusterReporter>, ApiError> {
         let reporter = self.cluster_reporter.get().cloned();
         reporter.ok_or(ApiError::unavailable("this node is still starting"))
+    }
+
+    /// Connects the routes with the lease job. Only the first call has an effect.
+    pub fn set_lease_port(&self, port: Arc<dyn LeasePort>) {
+        if self.lease_port.set(port).is_err() {
+            tracing::error!("a lease port is already set; ignoring the new one");
+        }
+    }
+
+    /// The way to the lease job, or an error while the node is starting.
+    pub fn lease_port(&self) -> Result<Arc<dyn LeasePort>, ApiError> {
+        self.lease_port.get().cloned().ok_or(ApiError::unavailable("this node is still starting"))
     }
 
     /// The requests since the last call, without health checks.
@@ -269,12 +294,12 @@ impl Services {
         issuer.ok_or(ApiError::unavailable("this node is still starting"))
     }
 
-    /// Wakes requests that wait for a change of the mesh's CA, if its index is another one.
+    /// Wakes requests that wait for a change of the mesh's CA, if its index is another one or they must stop waiting.
     pub fn publish_ca_index(&self, index: u64) {
         self.ca_changes.send_if_modified(|known| {
             let has_changed = *known != index;
             *known = index;
-            has_changed
+            has_changed || self.ends_waits()
         });
     }
 

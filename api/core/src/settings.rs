@@ -123,6 +123,8 @@ pub struct Settings {
     pub connect: Option<ConnectSettings>,
     /// The account of requests to Vault's API that name no namespace.
     pub vault_account: Option<AccountName>,
+    /// Lifetime of the tokens of Vault's API, and of each extension.
+    pub vault_token_seconds: u32,
     /// The web console.
     pub console: ConsoleSettings,
     /// The DNS server that ACME's proofs are looked up with; by default those of the system.
@@ -259,6 +261,7 @@ impl Kubernetes {
 
 /// The cluster roles on which `/health` can be 200.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "one for each role")]
 pub struct HealthyRoles {
     /// On the leader.
     pub leader: bool,
@@ -266,11 +269,13 @@ pub struct HealthyRoles {
     pub standby: bool,
     /// On followers.
     pub follower: bool,
+    /// On the voters of the passive site.
+    pub passive: bool,
 }
 
 impl HealthyRoles {
     /// All roles.
-    pub const ALL: Self = Self { leader: true, standby: true, follower: true };
+    pub const ALL: Self = Self { leader: true, standby: true, follower: true, passive: true };
 
     /// Whether nodes of this role are included.
     pub const fn contains(self, part: RaftRole) -> bool {
@@ -278,6 +283,7 @@ impl HealthyRoles {
             RaftRole::Leader => self.leader,
             RaftRole::Standby | RaftRole::Candidate => self.standby,
             RaftRole::Follower => self.follower,
+            RaftRole::Passive => self.passive,
             // Such a node is never ready, which is reported first.
             RaftRole::Joining | RaftRole::Stopped => true,
         }
@@ -357,7 +363,7 @@ impl Default for Settings {
             ldap: LdapDefaults::default(),
             kubernetes: Kubernetes::default(),
             host_factories_enabled: true,
-            dynamic_secrets_enabled: false,
+            dynamic_secrets_enabled: true,
             seed_accounts: Vec::new(),
             cluster_accounts: Vec::new(),
             metrics: true,
@@ -370,6 +376,7 @@ impl Default for Settings {
             user_passwords: UserPasswords::default(),
             connect: None,
             vault_account: None,
+            vault_token_seconds: 3600,
             console: ConsoleSettings::default(),
             dns_server: None,
         }

@@ -25,28 +25,67 @@ const BASE: &str = "%BASE%";
 pub(super) const FILES: &[(&str, &[u8])] = embed![
     "app.css",
     "app.js",
+    "forms/api-key.js",
+    "forms/change-certificate.js",
+    "forms/delete.js",
+    "forms/enable-monitoring.js",
+    "forms/ldap-config.js",
+    "forms/ldap-setup.js",
+    "forms/ldap-steps.js",
+    "forms/members.js",
+    "forms/new-ca.js",
+    "forms/new-certificate.js",
+    "forms/new-policy.js",
+    "forms/new-role.js",
+    "forms/reauthentication.js",
+    "forms/secret-access.js",
+    "forms/secret-dialogs.js",
+    "forms/secret-fields.js",
+    "forms/secret-value.js",
+    "forms/undo.js",
     "icon.svg",
-    "lib/access.js",
     "lib/address.js",
     "lib/api.js",
+    "lib/authorities.js",
     "lib/certificates.js",
     "lib/chart.js",
+    "lib/code-area.js",
+    "lib/csv.js",
     "lib/dialog.js",
     "lib/diff.js",
+    "lib/dotenv.js",
+    "lib/dry-run.js",
     "lib/editor.js",
+    "lib/form.js",
     "lib/health.js",
+    "lib/identity.js",
+    "lib/layout.js",
+    "lib/ldap.js",
+    "lib/leases.js",
     "lib/live.js",
     "lib/login.js",
     "lib/parts.js",
+    "lib/policy-change.js",
+    "lib/readers.js",
     "lib/records.js",
+    "lib/secrets.js",
     "lib/session.js",
+    "lib/snippets.js",
+    "lib/topology.js",
     "lib/ui.js",
+    "pages/account.js",
     "pages/audit.js",
     "pages/authenticators.js",
+    "pages/certificate.js",
     "pages/certificates.js",
     "pages/cluster.js",
+    "pages/history.js",
     "pages/identities.js",
+    "pages/import-secrets.js",
     "pages/ldap-sync.js",
+    "pages/leases.js",
+    "pages/new-application.js",
+    "pages/new-secret.js",
     "pages/overview.js",
     "pages/policy.js",
     "pages/secret.js",
@@ -73,15 +112,21 @@ pub(crate) fn index(directory: &str) -> String {
     INDEX.replace(BASE, &format!("{directory}/{}", digest()))
 }
 
-/// A file with its media type.
-pub(crate) fn find(name: &str) -> Option<(&'static [u8], HeaderValue)> {
-    let (_, content) = FILES.iter().find(|(known, _)| *known == name)?;
-    let media_type = match name.rsplit_once('.')?.1 {
+/// The content of an embedded file.
+pub(crate) fn find(name: &str) -> Option<&'static [u8]> {
+    FILES.iter().find(|(known, _)| *known == name).map(|(_, content)| *content)
+}
+
+/// The media type of a file; `None` if the name cannot be that of a file in the console's directory.
+pub(crate) fn media_type(name: &str) -> Option<HeaderValue> {
+    let (path, extension) = name.split_once('.')?;
+    let media_type = match extension {
         "css" => "text/css; charset=utf-8",
+        "js" => "text/javascript; charset=utf-8",
         "svg" => "image/svg+xml",
-        _ => "text/javascript; charset=utf-8",
+        _ => return None,
     };
-    Some((content, HeaderValue::from_static(media_type)))
+    (!path.starts_with('/')).then(|| HeaderValue::from_static(media_type))
 }
 
 #[cfg(test)]
@@ -100,6 +145,14 @@ mod tests {
             } else if ["js", "css", "svg"].iter().any(|end| name.ends_with(&format!(".{end}"))) {
                 found.insert(name);
             }
+        }
+    }
+
+    #[test]
+    fn names_outside_the_directory_have_no_media_type() {
+        assert!(FILES.iter().all(|(name, _)| media_type(name).is_some()));
+        for name in ["../x.js", "lib/../../x.js", "/etc/x.js", "package.json", "lib"] {
+            assert_eq!(media_type(name), None, "{name}");
         }
     }
 

@@ -14,6 +14,7 @@
 
 mod changes;
 mod directory_snapshot;
+mod dry_run;
 mod error;
 mod profile;
 mod runs;
@@ -23,11 +24,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api_types::ldap_sync::{LdapSyncDraft, SyncOutcome, SyncRun};
+use conclave_api_types::ldap_sync::{
+    LdapSyncDraft, LdapTestRequest, LdapTestResult, SyncOutcome, SyncRun,
+};
 use conclave_domain::budget::Budget;
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
 use conclave_domain::event::Event;
-use conclave_domain::id::{AccountName, ResourceId};
+use conclave_domain::id::{AccountName, ResourceId, RoleId};
 use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::rbac;
 use conclave_domain::records::RequestId;
@@ -42,6 +45,7 @@ use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::metrics::SYNC_RUNS;
 use conclave_api_core::ports::RaftRole;
+use conclave_api_core::request::consistency::LEADERLESS_TIME_MAX;
 use conclave_api_core::services::Services;
 use conclave_api_core::wire::time::milliseconds;
 use conclave_api_types::ldap_sync::SkippedEntry;
@@ -206,6 +210,29 @@ pub(crate) async fn preview(
     plan_sync(services, &profile, &snapshot).await
 }
 
+/// Tests a profile that is not in policy.
+///
+/// # Errors
+/// [`LdapSyncError`].
+pub(crate) async fn test_unsaved(
+    services: &Services,
+    webservice: &ResourceId,
+    owner: RoleId,
+    request: &LdapTestRequest,
+) -> Result<LdapTestResult, LdapSyncError> {
+    let profile = SyncProfile::from_request(services, webservice, owner, request)?;
+    if !request.search && request.login.is_none() {
+        dry_run::check_servers(services, profile).await?;
+        return Ok(LdapTestResult::default());
+    }
+    let snapshot = fetch_snapshot(services, &profile).await?;
+    let user = match &request.login {
+        Some(login) => Some(dry_run::check_login(services, profile, &snapshot, login).await?),
+        None => None,
+    };
+    Ok(dry_run::summarize(snapshot, user))
+}
+
 /// Reads the directory.
 async fn fetch_snapshot(
     services: &Services,
@@ -342,12 +369,7 @@ async fn apply_changes(
     let deadline = order.deadline.max(Instant::now() + LOAD_TIME_MIN);
     let cipher = services.cipher()?;
     for _ in 0..ATTEMPTS_MAX {
-        let barrier = tokio::time::timeout_at(deadline, services.proposer.read_barrier()).await;
-        barrier
-            .map_err(|_elapsed| {
-                ApiError::unavailable("cannot confirm the current state with a leader")
-            })?
-            .map_err(ApiError::from)?;
+        services.barrier(deadline.min(Instant::now() + LEADERLESS_TIME_MAX), deadline).await?;
         let draft = plan_sync(services, profile, snapshot).await?;
         let proposal = &draft.sync_changes;
         (run.people, run.groups) = (proposal.people, proposal.groups);

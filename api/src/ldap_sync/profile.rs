@@ -8,6 +8,7 @@ use std::time::Duration;
 use conclave_api_core::ports::{Cipher, View};
 use conclave_api_core::request::secret_value::open_setting;
 use conclave_api_core::services::Services;
+use conclave_api_types::ldap_sync::LdapTestRequest;
 use conclave_domain::duration;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::state::State;
@@ -157,6 +158,30 @@ impl SyncProfile {
             ))
         });
         let (owner, annotations, password, authorities) = read?;
+        let plain_allowed = services.settings().ldap.plain_allowed;
+        let parts = ProfileBuilder { webservice, name, owner, annotations: &annotations };
+        parts.build(password, authorities.as_deref().cloned(), plain_allowed)
+    }
+
+    /// Builds a profile from a request alone, treating its values as [`Self::read`] would.
+    pub(super) fn from_request(
+        services: &Services,
+        webservice: &ResourceId,
+        owner: RoleId,
+        request: &LdapTestRequest,
+    ) -> Result<Self, LdapSyncError> {
+        let name = webservice.identifier().rsplit('/').next().unwrap_or_default().to_owned();
+        let settings =
+            request.settings.iter().map(|(name, value)| (name.clone(), value.trim().to_owned()));
+        let annotations: HashMap<_, _> = settings.filter(|(_, value)| !value.is_empty()).collect();
+        let variable = |text: &str| {
+            conclave_domain::text::setting(text.as_bytes()).filter(|text| !text.trim().is_empty())
+        };
+        let password = request.bind_password.as_ref().and_then(|text| variable(text.0.as_str()));
+        if password.is_none() && annotations.contains_key("bind_dn") {
+            return Err(invalid_profile("a bind DN requires a bind password"));
+        }
+        let authorities = request.tls_ca_cert.as_deref().and_then(variable);
         let plain_allowed = services.settings().ldap.plain_allowed;
         let parts = ProfileBuilder { webservice, name, owner, annotations: &annotations };
         parts.build(password, authorities.as_deref().cloned(), plain_allowed)

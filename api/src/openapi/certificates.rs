@@ -8,38 +8,39 @@ use conclave_api_types::vault::VaultErrors;
 use super::operation::{BodyType, Operation, ParameterType, json, operation};
 use crate::routes::vault::system::HEALTH_CODES;
 
+const STANDBY_OK: &str = "If true, any node that can serve reads is reported as ready";
+
 /// The routes, in the order of the table.
 pub(super) fn operations() -> Vec<Operation> {
     [vault(), cas(), acme(), inventory()].concat()
 }
 
-fn vault() -> Vec<Operation> {
-    use BodyType::{Bytes, Empty, Json};
+fn plain(name: &'static str, about: &'static str) -> Operation {
+    const NAMESPACE: &str = "The account name. Defaults to `vault.account`, or to the only account";
+    operation(name, about)
+        .header("X-Vault-Namespace", NAMESPACE)
+        .responds(400, json::<VaultErrors>(), "The request is invalid")
+        .responds(404, json::<VaultErrors>(), "Not found")
+        .responds(
+            500,
+            json::<VaultErrors>(),
+            "The policy configuration is invalid; see the error message",
+        )
+        .responds(503, json::<VaultErrors>(), "The service is temporarily unavailable")
+}
+
+/// A route of Vault's API that requires a token.
+pub(super) fn with_token(name: &'static str, about: &'static str) -> Operation {
     const TOKEN: &str =
         "A token returned by a login, or `key.` followed by `LOGIN:API-KEY` in URL-safe base64";
-    const NAMESPACE: &str = "The account name. Defaults to `vault.account`, or to the only account";
-    let plain = |name, about| {
-        operation(name, about)
-            .header("X-Vault-Namespace", NAMESPACE)
-            .responds(400, json::<VaultErrors>(), "The request is invalid")
-            .responds(404, json::<VaultErrors>(), "Not found")
-            .responds(
-                500,
-                json::<VaultErrors>(),
-                "The policy configuration is invalid; see the error message",
-            )
-            .responds(503, json::<VaultErrors>(), "The service is temporarily unavailable")
-    };
-    let with_token = |name, about| {
-        plain(name, about)
-            .header("X-Vault-Token", TOKEN)
-            .responds(
-                403,
-                json::<VaultErrors>(),
-                "The token is invalid or has insufficient privileges",
-            )
-            .responds(429, json::<VaultErrors>(), "Too many failed attempts")
-    };
+    plain(name, about)
+        .header("X-Vault-Token", TOKEN)
+        .responds(403, json::<VaultErrors>(), "The token is invalid or has insufficient privileges")
+        .responds(429, json::<VaultErrors>(), "Too many failed attempts")
+}
+
+fn vault() -> Vec<Operation> {
+    use BodyType::{Bytes, Empty, Json};
     let answers = |row: Operation| {
         row.responds(200, Json("VaultAnswer"), "Success; the `data` field contains the result")
     };
@@ -79,6 +80,8 @@ fn vault() -> Vec<Operation> {
                 ParameterType::Number,
                 "The status code to return if the node is sealed",
             )
+            .query("standbyok", ParameterType::Flag, STANDBY_OK)
+            .query("perfstandbyok", ParameterType::Flag, STANDBY_OK)
             .responds(200, Json("VaultStatus"), "The node is ready")
             .responds(503, Json("VaultStatus"), "The node is not ready"),
         operation("vault.leader", "Get the high availability status, as used by `vault status`")
@@ -87,7 +90,13 @@ fn vault() -> Vec<Operation> {
         status("vault.seal_status", "Get the seal status"),
         answers(with_token("vault.mount", "Get the secrets engine mounted at a path")),
         answers(with_token("vault.token", "Look up the caller's token")),
-        answers(with_token("vault.renew_token", "Get the remaining TTL of the caller's token")),
+        answers(with_token("vault.renew_token", "Renew the caller's token while it has a lease")),
+        answers(with_token("vault.create_token", "Create a child of the caller's token"))
+            .accepts(Json("Parameters"), "Fields: `ttl`, `explicit_max_ttl`"),
+        answers(plain("vault.login_password", "Log in to the Vault API with a password"))
+            .accepts(Json("Parameters"), "Fields: `password`")
+            .responds(403, json::<VaultErrors>(), "The namespace does not exist")
+            .responds(429, json::<VaultErrors>(), "Too many failed attempts"),
         with_token("vault.revoke_token", "Revoke the caller's token")
             .responds(204, Empty, "Success"),
         answers(plain(
@@ -176,11 +185,10 @@ fn acme() -> Vec<Operation> {
         )
     };
     let public = |name, about| {
-        operation(name, about).responds(404, Any, "Not found").responds(
-            400,
-            Any,
-            "A problem document",
-        )
+        operation(name, about)
+            .responds(404, Any, "Not found")
+            .responds(400, Any, "A problem document")
+            .responds(503, Any, "The service is temporarily unavailable")
     };
     vec![
         operation("bindings.create", "Create an ACME external account binding for a host")
@@ -250,6 +258,7 @@ fn inventory() -> Vec<Operation> {
             .query("state", Words, "Filter by state, such as `Expiring` or `Failed`")
             .query("name", Words, "Return only certificates with a name that contains this text")
             .query("host", Words, "Filter by host")
+            .query("policy", Words, "Return only the current certificate of this policy")
             .query(
                 "ends_before",
                 Words,

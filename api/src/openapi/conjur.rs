@@ -7,14 +7,17 @@ use conclave_api_types::audit::{AuditPage, AuditRecord};
 use conclave_api_types::authn::{
     Account, Authenticators, HostFactoryToken, KeyAge, Provider, Status, WhoAmI,
 };
+use conclave_api_types::destroy::{Destroyed, ScrubStatus};
 use conclave_api_types::issuers::{Issuer, Issuers, MaxTtl};
-use conclave_api_types::ldap_sync::{LdapSyncDraft, SyncRun};
+use conclave_api_types::ldap_sync::{LdapSyncDraft, LdapTestRequest, LdapTestResult, SyncRun};
 use conclave_api_types::policies::PolicyLoaded;
+use conclave_api_types::policy_edits::{GeneratedLoad, PolicyEdits};
 use conclave_api_types::resources::{BranchCounts, Count, Edge};
 use conclave_api_types::status::{Leadership, Liveness, Readiness, Version};
 use conclave_api_types::v2::{Error2, Member};
 use conclave_authn::LoginDryRun;
 
+use super::leases::issuing;
 use super::operation::{
     BodyType, Operation, ParameterType, json, operation, status_description, v2_json,
 };
@@ -106,6 +109,8 @@ pub(super) fn operations() -> Vec<Operation> {
             .query("search", Words, "Search for words in the ID, kind and annotations")
             .query("words", Words, "Search for word prefixes in the ID and annotations")
             .query("under", Words, "Return only resources under the branch with this ID")
+            .query("sort", Words, "Sort by `id` (default) or `updated`; prefix `-` to reverse")
+            .query("details", Words, "If true, include version times and the caller's privileges")
             .query(
                 "branches",
                 Words,
@@ -160,6 +165,10 @@ pub(super) fn operations() -> Vec<Operation> {
             .query("until", Words, "Return only records before this time")
             .query("words", Words, "Search for text in the message and client address")
             .query("except", Words, "A comma-separated list of event types to exclude")
+            .query("hide_page_views", Words, "If true, exclude page views in the web console")
+            .query("user", Words, "The role that sent the request")
+            .query("subject", Words, "The resource or role that the request was about")
+            .query("result", Words, "The result: success or failure")
             .query("paged", Words, "If true, return an object that includes pagination information")
             .responds(
                 200,
@@ -193,6 +202,8 @@ pub(super) fn operations() -> Vec<Operation> {
         // What the server is and how it is.
         operation("root.show", "Get the server version as HTML or JSON")
             .header("Accept", "JSON is returned if it is the preferred media type")
+            .header("Sec-Fetch-Dest", "Browsers send `document` when they open a page")
+            .responds(302, Empty, "Redirects a browser to the web console, if it is enabled")
             .responds(200, Html, "The status page")
             .responds(200, json::<Version>(), "The version"),
         operation("root.options", "Check that the server is reachable").responds(
@@ -265,7 +276,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Delete an account and all its data (requires `update` on `!:webservice:accounts`)",
         )
         .responds(204, Empty, "Deleted")
-        .errors([403, 404]),
+        .errors([403, 404, 409]),
         // The audit trail.
         audit("audit.list", "List audit records, newest first"),
         audit("audit.resources", "List the audit records for a resource"),
@@ -363,7 +374,7 @@ pub(super) fn operations() -> Vec<Operation> {
         try_token("authn.try", "Test a login with an authenticator"),
         try_token("authn.try_service", "Test a login with an authenticator service"),
         // Secrets.
-        operation("secrets.batch", "Get multiple secret values")
+        issuing("secrets.batch", "Get multiple secret values")
             .required_query(
                 "variable_ids",
                 Words,
@@ -372,8 +383,11 @@ pub(super) fn operations() -> Vec<Operation> {
             )
             .header("Accept-Encoding", BASE64)
             .responds(200, json::<BTreeMap<String, String>>(), "The secret values, keyed by ID")
-            .errors([403, 404, 406, 422]),
-        operation("secrets.get", "Get a secret value")
+            .header("If-None-Match", "The `ETag` of an earlier response with static secrets only")
+            .query("wait", Number, "The number of seconds to wait for a new `ETag`, at most 25")
+            .responds(304, Empty, "None of the secrets has a new version")
+            .errors([403, 404, 405, 406, 422, 429, 502, 504]),
+        issuing("secrets.get", "Get a secret value, or generate a dynamic secret")
             .query("version", Number, "The version number. Defaults to the latest version")
             .responds(
                 200,
@@ -394,11 +408,42 @@ pub(super) fn operations() -> Vec<Operation> {
             .accepts(Bytes, "The secret value, which is stored unmodified")
             .responds(201, Empty, "The value was stored")
             .errors([403, 404, 405, 422]),
+        operation("secrets.destroy", "Permanently remove the values of a secret")
+            .query("version", Number, "The version to destroy. Defaults to all versions")
+            .query(
+                "deleted",
+                ParameterType::Text,
+                "If true, destroy the values in the trash instead",
+            )
+            .responds(200, json::<Destroyed>(), "The values can no longer be retrieved")
+            .responds(404, BodyType::Text, "The variable has no such value")
+            .errors([403, 404, 422]),
+        operation("secrets.scrub", "Remove destroyed values from the files of all members now")
+            .query(
+                "index",
+                Number,
+                "The `index` of an earlier response. Defaults to the last destruction",
+            )
+            .responds(
+                200,
+                json::<ScrubStatus>(),
+                "The progress. Repeat the request until all members are done",
+            )
+            .errors([403, 404, 422]),
         // Policies.
         load("policies.append", "Append to a policy"),
         load("policies.update", "Update a policy"),
         load("policies.replace", "Replace a policy, deleting records that are no longer declared"),
+        operation("policies.generate", "Generate the policy for a change without loading it")
+            .accepts(json::<PolicyEdits>(), "The changes, up to 256 KiB")
+            .responds(200, json::<Vec<GeneratedLoad>>(), "One document for each affected policy")
+            .errors([404, 422]),
         operation("policies.show", "Get the effective policy (requires ownership)")
+            .query(
+                "editable",
+                Words,
+                "If true, return the body of the policy, which can be loaded into the same branch",
+            )
             .query("depth", Number, "The maximum depth of nested policies, up to 64")
             .query(
                 "limit",
@@ -527,6 +572,10 @@ pub(super) fn operations() -> Vec<Operation> {
             )
             .responds(200, json::<SyncRun>(), "The result of the run")
             .errors([403, 404, 405, 409, 422, 502, 504]),
+        operation("ldap_sync.test", "Test an LDAP configuration without saving it")
+            .accepts(json::<LdapTestRequest>(), "The settings and credentials to test")
+            .responds(200, json::<LdapTestResult>(), "The test succeeded")
+            .errors([403, 404, 422, 502, 504]),
         operation("ldap_sync.runs", "List the recent runs of an LDAP Sync profile")
             .responds(200, json::<Vec<SyncRun>>(), "The runs, newest first")
             .errors([403, 404, 422]),

@@ -4,10 +4,41 @@ use conclave_api_types::access::Access;
 use conclave_api_types::audit::ChainPage;
 use conclave_api_types::certificates::Authorities;
 use conclave_api_types::console::{
-    Changes, ConsoleLogOut, ConsoleLoginMethods, ConsoleRedirect, ConsoleSession,
+    Changes, ConsoleLogOut, ConsoleLoginMethods, ConsoleReauthentication, ConsoleRedirect,
+    ConsoleSession,
 };
+use conclave_api_types::journal::Diff;
 
 use super::operation::{BodyType, Operation, ParameterType, json, operation};
+use crate::events::wire::EventMessage;
+
+fn events() -> Operation {
+    use ParameterType::{Number, Text, Texts};
+    const MESSAGES: &str = "Server-sent events, or a list of messages for a long poll";
+    operation("events.watch", "Watch the changes in the caller's account")
+        .query("after", Text, "The cursor or log index after which to start. Defaults to now")
+        .query("until", Number, "The log index after which the stream closes")
+        .query("resource", Texts, "Selects the events of these resources")
+        .query("prefix", Text, "Selects the events of the resources at or below this path")
+        .query("event", Texts, "Restricts the selection to these event types")
+        .header("Last-Event-ID", "A cursor that overrides `after`")
+        .responds(200, BodyType::Events, MESSAGES)
+        .responds(200, json::<Vec<EventMessage<'_>>>(), MESSAGES)
+        .responds(429, BodyType::Text, "Too many requests are waiting for changes")
+        .errors([410, 422])
+}
+
+fn diff() -> Operation {
+    use ParameterType::{Number, Text};
+    operation("diff.show", "Compare an account at two points in time")
+        .required_query("from", Text, "The earlier time (ISO 8601) or log index")
+        .query("to", Text, "The later time or log index. Defaults to the current state")
+        .query("prefix", Text, "Compares only the resources at or below this path")
+        .query("limit", Number, "The maximum length of each list, from 1 to 10000. Defaults to 100")
+        .query("offset", Number, "The number of items to skip in each list")
+        .responds(200, json::<Diff>(), "The net policy changes and the variables with new versions")
+        .errors([403, 410, 422])
+}
 
 /// A search of the audit trail or the change history.
 fn search(name: &'static str, about: &'static str) -> Operation {
@@ -42,6 +73,9 @@ pub(super) fn operations() -> Vec<Operation> {
             .query("result", Words, "The result: success or failure")
             .query("subject", Words, "The resource or role that the request was about")
             .query("request", Words, "The request ID")
+            .query("msgid", Words, "The event type, such as authn")
+            .query("words", Words, "Search for text in the message and client address")
+            .query("hide_page_views", Words, "If true, exclude page views in the web console")
             .responds(200, json::<ChainPage>(), "One page of records, oldest first"),
         search("audit.history", "List the account's change history")
             .query("from", Number, "The first log index, or next from the previous page")
@@ -63,6 +97,11 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .query("privilege", Words, "The privilege. Defaults to `execute`")
         .query(
+            "at",
+            Words,
+            "A past time (ISO 8601) or log index. Requires `read` on `conjur/audit`",
+        )
+        .query(
             "limit",
             Number,
             "The maximum number of roles to return, from 1 to 1000. Defaults to 100",
@@ -73,7 +112,9 @@ pub(super) fn operations() -> Vec<Operation> {
             json::<Access>(),
             "The roles, sorted by ID, each with its shortest chain of grants",
         )
-        .errors([403, 404, 422]),
+        .errors([403, 404, 410, 422]),
+        diff(),
+        events(),
         operation("changes.show", "Wait for audit, certificate, cluster or policy changes")
             .query(
                 "after",
@@ -96,6 +137,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "console.session",
             "Get the current console session or the available login methods",
         )
+        .query("details", ParameterType::Flag, "Include the user's groups and the cluster's CA")
         .responds(200, json::<ConsoleSession>(), "The session")
         .responds(
             200,
@@ -107,8 +149,10 @@ pub(super) fn operations() -> Vec<Operation> {
             .accepts(
                 Json("Parameters"),
                 "Either `login` and `password`, `start` (to begin an OIDC login), or `code` and \
-             `state` (to complete it)",
+             `state` (to complete it). Set `reauthenticate` to true to authenticate again within \
+             the current session",
             )
+            .responds(200, json::<ConsoleReauthentication>(), "The proof of reauthentication")
             .responds(200, json::<ConsoleSession>(), "The session")
             .responds(200, json::<ConsoleRedirect>(), "The URL of the provider")
             .responds(400, Empty, "The request body is invalid")

@@ -10,7 +10,10 @@ mod certificates;
 mod conjur;
 mod connect;
 mod console;
+mod kv;
+mod leases;
 mod operation;
+mod undo;
 mod untyped;
 
 use std::collections::BTreeMap;
@@ -28,8 +31,16 @@ use operation::{BodyType, Operation, status_description, v2_json};
 
 /// All routes, in the order of the table.
 fn operations() -> Vec<Operation> {
-    [conjur::operations(), connect::operations(), certificates::operations(), console::operations()]
-        .concat()
+    [
+        conjur::operations(),
+        connect::operations(),
+        certificates::operations(),
+        kv::operations(),
+        leases::operations(),
+        undo::operations(),
+        console::operations(),
+    ]
+    .concat()
 }
 
 /// Derives schemas. A field with a default is optional in a request, but always present in a response.

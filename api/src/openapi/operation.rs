@@ -70,13 +70,12 @@ impl BodyType {
             Self::Json(name) | Self::Form(name) | Self::V2(name) => reference(name),
             Self::List(name) => json!({"type": "array", "items": reference(name)}),
             Self::Any => json!({}),
-            Self::Empty
-            | Self::Text
-            | Self::Events
-            | Self::Html
-            | Self::Jwt
-            | Self::Yaml
-            | Self::Bytes => {
+            // The schema of a stream describes each of its events.
+            Self::Events => {
+                let text = json!({"type": "string"});
+                json!({"type": "object", "properties": {"event": text, "id": text, "data": text}})
+            }
+            Self::Empty | Self::Text | Self::Html | Self::Jwt | Self::Yaml | Self::Bytes => {
                 json!({"type": "string"})
             }
         }
@@ -226,6 +225,7 @@ pub(super) fn status_description(status: u16) -> &'static str {
         406 => "The value cannot be represented in the requested format",
         408 => "The server timed out waiting for the request body",
         409 => "The resource already exists or was modified concurrently",
+        410 => "The requested history is no longer retained",
         413 => "The request body is too large",
         414 => "The path and query are too long",
         422 => "A parameter or the request body failed validation",
@@ -235,7 +235,8 @@ pub(super) fn status_description(status: u16) -> &'static str {
          Kubernetes failed"
         }
         503 => {
-            "The node is sealed, is overloaded or has no leader; see the X-Conclave-Reason header"
+            "The node is sealed, fenced or overloaded, the cluster has no leader, or writes are \
+         suspended; see the X-Conclave-Reason header"
         }
         504 => "A request to an upstream service such as LDAP timed out",
         507 => {

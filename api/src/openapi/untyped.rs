@@ -34,6 +34,7 @@ pub(super) fn schemas() -> Value {
                 "created": items,
                 "updated": {"type": "object", "properties": {"before": items, "after": items}},
                 "deleted": items,
+                "parent_branch": text,
                 "errors": {"type": "array", "items": object},
             },
         },

@@ -9,6 +9,7 @@ use conclave_authn::{Denied, Registry, Verifier};
 use http::StatusCode;
 
 use super::entry::Entry;
+use crate::dynamic::variable::is_lease_request;
 
 /// The credential of a request. It may be missing only if the route allows that.
 pub(super) async fn find_credential(
@@ -79,6 +80,9 @@ async fn pass_barrier(
     }
     match (entry.route.access, entry.route.barrier) {
         (_, Barrier::Local) => {}
+        _ if is_lease_request(call) && call.services.check_takes_writes().is_ok() => {
+            call.lease_barrier().await?;
+        }
         // The log decides about a write again, with the caller's role and permissions of that moment.
         // It does not see the credential, so a barrier is needed if that can be revoked, or if this node may
         // have missed the replacement of the token-signing key.

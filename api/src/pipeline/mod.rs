@@ -9,6 +9,7 @@
 mod audit;
 mod caller;
 mod entry;
+mod stream;
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -20,17 +21,20 @@ use http::{Response, StatusCode};
 use tokio::time::Instant;
 
 pub(crate) use self::entry::Entry;
+use self::stream::Stream;
 use conclave_api_core::audit::SpoolError;
 use conclave_api_core::error::ApiError;
-use conclave_api_core::health::REMOVED;
 use conclave_api_core::http::limits::{URI_BYTES_MAX, discard_body};
 use conclave_api_core::request::budget::off_runtime;
 use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::route_info::{Access, Auth};
 use conclave_api_core::request::run_to_end::{Cancellation, RunToEnd};
 use conclave_authn::Registry;
 
+use crate::dynamic::delivery;
+use crate::events::feed::Feed;
 use crate::protocols::protocol::{Handler, Route};
 
 /// Handles a request. Also returns the newest log index that the response depends on.
@@ -43,12 +47,21 @@ pub(crate) async fn run(
         return (entry.route.protocol.error_response(&call, error), 0);
     }
     if matches!(entry.route.access, Access::Read | Access::Scan | Access::Watch) {
-        return respond(&mut call, entry, logins).await;
+        let mut credential = None;
+        let (mut response, index) = respond(&mut call, entry, &mut credential, logins).await;
+        // A handler asks for an event stream by leaving a feed in the request.
+        if let Some((feed, credential)) = call.extensions.remove::<Feed>().zip(credential)
+            && response.status().is_success()
+        {
+            Stream { call, credential, logins: Arc::clone(logins), feed }.start(&mut response);
+        }
+        return (response, index);
     }
     // A change is finished and recorded even if the client disconnects.
     let cancellation = call.progress.cancellation.insert(Cancellation::default()).clone();
     let logins = Arc::clone(logins);
-    RunToEnd::new(cancellation, async move { respond(&mut call, entry, &logins).await }).await
+    RunToEnd::new(cancellation, async move { respond(&mut call, entry, &mut None, &logins).await })
+        .await
 }
 
 /// Refuses what this node has no room for. These refusals are not audited, since that needs room too.
@@ -73,10 +86,11 @@ fn needs_credential(entry: Entry) -> bool {
 async fn respond(
     call: &mut RequestContext,
     entry: Entry,
+    credential: &mut Option<Credential>,
     logins: &Registry,
 ) -> (Response<Body>, u64) {
     // A handler that panics has perhaps changed something, so this is recorded too.
-    let outcome = AssertUnwindSafe(serve(call, entry, logins))
+    let outcome = AssertUnwindSafe(serve(call, entry, credential, logins))
         .catch_unwind()
         .await
         .unwrap_or_else(|_panic| Err(ApiError::Internal("the request handler panicked".into())));
@@ -91,10 +105,13 @@ async fn respond(
     let outcome = match call.services.spool.append(&records).await {
         Ok(()) => outcome,
         // Without an audit record the client must not learn the outcome.
-        Err(error) => Err(ApiError::unavailable(error.to_string())),
+        Err(error) => check_in_service(call).and(Err(ApiError::unavailable(error.to_string()))),
     };
     let mut response = match outcome {
-        Ok(response) => call.with_warnings(response).into_response(),
+        Ok(response) => {
+            delivery::confirm(call);
+            call.with_warnings(response).into_response()
+        }
         Err(error) => {
             if let ApiError::Internal(text) = &error {
                 tracing::error!(error = %text, request_id = %call.request_id, "http.fault");
@@ -109,16 +126,19 @@ async fn respond(
 async fn serve(
     call: &mut RequestContext,
     entry: Entry,
+    credential: &mut Option<Credential>,
     logins: &Registry,
 ) -> Result<ApiResponse, ApiError> {
     check_request(call)?;
-    let credential =
-        if needs_credential(entry) { caller::find_credential(call, entry).await? } else { None };
+    if needs_credential(entry) {
+        *credential = caller::find_credential(call, entry).await?;
+    }
     caller::establish(call, entry, credential.as_ref(), logins).await?;
     let mut response = handle(call, entry.route, logins).await?;
     if call.end_waiting() {
         // What was true before the wait no longer counts, so the first response is discarded.
         call.audit_events.clear();
+        check_in_service(call)?;
         call.now = call.services.clock.now();
         call.deadline = Instant::now() + call.services.settings().request_time_max;
         if credential.is_some() {
@@ -130,6 +150,7 @@ async fn serve(
         // Its change is made, so it must not fail now.
         return Ok(response);
     }
+    check_in_service(call)?;
     call.services.capacity.hold_response(response.body).map(|body| ApiResponse { body, ..response })
 }
 
@@ -139,11 +160,13 @@ fn check_request(call: &RequestContext) -> Result<(), ApiError> {
     if is_sent_twice(AUTHORIZATION) || is_sent_twice(HOST) {
         return Err(ApiError::Empty(StatusCode::BAD_REQUEST));
     }
-    // Its data no longer changes, so it would keep honoring credentials that are revoked.
-    if call.services.proposer.is_removed() && !call.route.is_status() {
-        return Err(ApiError::unavailable(REMOVED));
-    }
+    check_in_service(call)?;
     call.query.check_size().map_err(ApiError::BadRequest)
+}
+
+/// An outage can begin at any time, so this is checked again after a wait and before data is returned.
+fn check_in_service(call: &RequestContext) -> Result<(), ApiError> {
+    if call.route.is_status() { Ok(()) } else { call.services.check_in_service() }
 }
 
 /// Runs the handler within the limits of its route.

@@ -13,11 +13,7 @@ pub(crate) fn events_for_changes(
     policy: &ResourceId,
     changes: &[Event],
 ) -> Vec<AuditEvent> {
-    let mut events = Vec::with_capacity(changes.len() + changes.len() / 2);
-    for change in changes {
-        events.extend(event_for_change(user, change));
-        events.extend(ownership_event(user, change));
-    }
+    let mut events = events_for_rows(user, changes);
     if events.is_empty() {
         let subject = vec![(Cow::Borrowed("policy"), policy.to_string())];
         events.push(policy_event(
@@ -30,7 +26,16 @@ pub(crate) fn events_for_changes(
     events
 }
 
-fn policy_event(
+pub(crate) fn events_for_rows(user: &str, changes: &[Event]) -> Vec<AuditEvent> {
+    let mut events = Vec::with_capacity(changes.len() + changes.len() / 2);
+    for change in changes {
+        events.extend(event_for_change(user, change));
+        events.extend(ownership_event(user, change));
+    }
+    events
+}
+
+pub(crate) fn policy_event(
     operation: &'static str,
     user: &str,
     subject: Vec<(Cow<'static, str>, String)>,
@@ -182,6 +187,10 @@ fn event_for_change(user: &str, change: &Event) -> Option<AuditEvent> {
         | Event::ClusterRefounded { .. }
         | Event::LevelRaised { .. }
         | Event::Keys(_)
+        | Event::Journal(_)
+        | Event::Kv(_)
+        | Event::Lease(_)
+        | Event::Sites(_)
         | Event::ServiceCa(_) => return None,
     })
 }

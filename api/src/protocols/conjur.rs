@@ -164,13 +164,17 @@ pub(super) static ROUTES: &[Route] = &[
         => @logins routes::authn::status::try_token),
     route!(POST "/:authn/:service/:account/status", Optional Read, "authn" "validate-status",
         "authn.try_service" => @logins routes::authn::status::try_token),
-    route!(GET "/secrets", Token Read, "fetch" "fetch", "secrets.batch" => routes::secrets::batch::show),
+    route!(GET "/secrets", Token Watch, "fetch" "fetch", "secrets.batch" => routes::secrets::batch::show),
     route!(GET "/secrets/:account/:kind/*id" [&[ResourceKind::Variable]], Token Read, "fetch" "fetch",
         "secrets.get" => routes::secrets::get::show),
     route!(POST "/secrets/:account/:kind/*id" ?"expirations" [&[ResourceKind::Variable, ResourceKind::PublicKey]],
         Token Write, "update" "update", "secrets.expire" => routes::secrets::expire::create),
     route!(POST "/secrets/:account/:kind/*id" [&[ResourceKind::Variable, ResourceKind::PublicKey]], Token Write,
         "update" "update", "secrets.set" => routes::secrets::set::create),
+    route!(DELETE "/secrets/:account/:kind/*id" [&[ResourceKind::Variable]], Token Write, "update" "destroy",
+        "secrets.destroy" => routes::secrets::destroy::delete),
+    route!(POST "/scrub/:account/:kind/*id" [&[ResourceKind::Variable]], Token Read, "cluster" "scrub",
+        "secrets.scrub" => routes::secrets::destroy::scrub),
     route!(GET "/policies/:account/:kind/*id" [&[ResourceKind::Policy]], Token Scan, "policy" "read",
         "policies.show" => routes::policies::show::show),
     route!(POST "/policies/:account/:kind/*id" [&[ResourceKind::Policy]], Token Write, "policy" "create",
@@ -179,6 +183,12 @@ pub(super) static ROUTES: &[Route] = &[
         "policies.update" => routes::policies::load::update),
     route!(PUT "/policies/:account/:kind/*id" [&[ResourceKind::Policy]], Token Write, "policy" "replace",
         "policies.replace" => routes::policies::load::replace),
+    route!(GET "/undo/:account", Token Scan, "policy" "list", "undo.list" => routes::undo::list::list),
+    route!(GET "/undo/:account/:index", Token Scan, "policy" "read", "undo.show" => routes::undo::list::show),
+    route!(POST "/undo/:account/:index", Token Write, "policy" "undo", "undo.create" => routes::undo::revert::create),
+    route!(GET "/trash/:account", Token Scan, "policy" "list", "undo.trash" => routes::undo::trash::list),
+    route!(POST "/policy-edits/:account", Token Read, "policy" "generate",
+        "policies.generate" => routes::policies::generate::create),
     route!(POST "/host_factory_tokens", Token Write, "host-factory" "create-tokens",
         "host_factories.create_tokens" => routes::host_factories::create_tokens::create, HostFactories),
     route!(DELETE "/host_factory_tokens/:token", Token Write, "host-factory" "revoke-token",
@@ -191,6 +201,8 @@ pub(super) static ROUTES: &[Route] = &[
         => routes::ldap_sync::show),
     route!(POST "/ldap-sync/:account/:name", Token Write, "ldap-sync" "run", "ldap_sync.apply"
         => routes::ldap_sync::apply),
+    route!(POST "/ldap-sync/:account/:name/test", Token ExternalEffect, "ldap-sync" "test",
+        "ldap_sync.test" => routes::ldap_sync::test),
     route!(GET "/ldap-sync/:account/:name/runs", Token Read, "ldap-sync" "list", "ldap_sync.runs"
         => routes::ldap_sync::runs),
     route!(GET "/issuers/:account", Token Read, "issuer" "list", "issuers.list"
@@ -203,6 +215,18 @@ pub(super) static ROUTES: &[Route] = &[
         => routes::issuers::update::update, DynamicSecrets),
     route!(DELETE "/issuers/:account/:name", Token Write, "issuer" "remove", "issuers.delete"
         => routes::issuers::delete::delete, DynamicSecrets),
+    route!(GET "/leases/:account", Token Scan, "lease" "list", "leases.list"
+        => routes::leases::list),
+    route!(GET "/leases/:account/*id", Token Read, "lease" "show", "leases.show"
+        => routes::leases::show),
+    route!(POST "/leases/:account/*id", Token Write, "lease" "renew", "leases.renew"
+        => routes::leases::renew),
+    route!(DELETE "/leases/:account/*id", Token Write, "lease" "revoke", "leases.revoke"
+        => routes::leases::revoke),
+    route!(GET "/lease-issuers/:account", Token Read, "lease" "list", "leases.list_issuers"
+        => routes::leases::list_issuers),
+    route!(POST "/lease-issuers/:account/:name/sweep", Token Write, "lease" "sweep", "leases.sweep"
+        => routes::leases::sweep),
     route!(POST "/ca/:account/:issuer/sign", Token Write, "certificate" "sign", "ca.sign"
         => routes::ca::sign::create),
     route!(POST "/ca/:account/:issuer/rotate", Token Write, "certificate" "rotate", "ca.rotate"
@@ -237,6 +261,8 @@ pub(super) static ROUTES: &[Route] = &[
         => routes::ca::authorities::list),
     route!(GET "/access/:account/:kind/*id" [RESOURCES], Token Scan, "resource" "access", "access.show"
         => routes::access::show),
+    route!(GET "/diff/:account", Token Scan, "policy" "diff", "diff.show" => routes::diff::show),
+    route!(GET "/events", Token Watch, "audit" "watch", "events.watch" => routes::events::watch),
     route!(GET "/changes", Token Watch Local, "audit" "watch", "changes.show" => routes::changes::show),
     route!(GET "/cluster", Token Read Local, "cluster" "show", "cluster.members" => routes::cluster::members),
     route!(GET "/cluster/status", Token Read Local, "cluster" "show", "cluster.status"

@@ -1,6 +1,7 @@
 //! The web console: its files, its sessions, and below `/ui/api` the routes that a session may use.
 
 use axum::body::Body;
+use conclave_api_core::console::reauthentication;
 use conclave_api_core::console::session::{Session, is_from_page};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
@@ -16,25 +17,33 @@ use crate::routes;
 
 pub(super) const PROTOCOL: &dyn Protocol = &Console;
 
-/// The routes that a session may use, by the beginning of their names. None hands out a key or a token.
-const MOUNTED: [&str; 19] = [
+/// The routes that a session may use, by the beginning of their names. None returns a token. Those that return
+/// an API key or set a password must check [`RequestContext::needs_reauthentication`].
+const MOUNTED: &[&str] = &[
     "access.",
     "audit.",
     "authenticators.list",
     "authn.administer",
     "authn.key_age",
+    "authn.password",
+    "authn.rotate",
     "authn.status",
     "authn.try",
     "ca.list",
     "certificates.",
     "changes.",
     "cluster.",
+    "diff.",
+    "events.",
     "health.",
+    "issuers.list",
     "ldap_sync.",
+    "leases.",
     "policies.",
     "resources.",
     "roles.",
     "secrets.",
+    "undo.",
     "v2.branches.list",
     "whoami.",
 ];
@@ -95,6 +104,9 @@ fn take_session(call: &mut RequestContext) -> Result<Credential, ApiError> {
         let reason = "the session cookie is missing, invalid or expired";
         ApiError::credential(ApiError::UNAUTHENTICATED, reason)
     })?;
+    let has_proof = reauthentication::verify(&cipher, &session, &call.headers, call.now)
+        .inspect_err(|_| call.progress.claimed_role = session.role.parse().ok())?;
+    call.progress.reauthenticated_with = has_proof.then(|| session.way.clone());
     if let Some(cookie) = session.renewed(&cipher, &call.headers, call.now) {
         call.extensions.insert(RenewedCookie(cookie));
     }

@@ -9,12 +9,23 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::route_info::{Auth, RouteInfo};
+use conclave_api_core::settings::Settings;
 use conclave_authn::Registry;
+use conclave_domain::state::State;
 use futures::future::BoxFuture;
 use http::{HeaderMap, Method, Response};
 
 /// The credential of a request, if it has one. It is not verified yet.
 pub(crate) type Found = Result<Option<Credential>, ApiError>;
+
+/// What the choice of a route may depend on, besides method, path and query.
+#[derive(Clone, Copy)]
+pub(crate) struct Circumstances<'a> {
+    pub(crate) headers: &'a HeaderMap,
+    pub(crate) settings: &'a Settings,
+    /// This node's newest state. No barrier has confirmed it.
+    pub(crate) state: &'a State,
+}
 
 /// Translates between the clients of one API and the pipeline. It decides nothing about the caller.
 pub(crate) trait Protocol: Sync {
@@ -31,8 +42,13 @@ pub(crate) trait Protocol: Sync {
     fn add_headers(&self, _call: &RequestContext, _response: &mut Response<Body>) {}
 
     /// Whether a route also serves another method than its own.
-    fn is_method_alias(&self, _sent: &Method, _of_route: &Method) -> bool {
+    fn is_method_alias(&self, _sent: &Method, _route: &RouteInfo) -> bool {
         false
+    }
+
+    /// Whether a route serves a path that matches its pattern. If not, later routes are tried.
+    fn serves(&self, _route: &RouteInfo, _path: &str, _request: Circumstances<'_>) -> bool {
+        true
     }
 
     /// The credential that a route needs at this spelling of its path.

@@ -1,5 +1,5 @@
 //! `GET /access/{account}/{kind}/{id}?privilege=P`: the roles that have a privilege, each with the chain of
-//! grants that gives it.
+//! grants that gives it. With `at`, those that had it then.
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize;
@@ -13,6 +13,8 @@ use conclave_domain::id::RoleId;
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
 
+use super::past::{describe, for_auditor, moment};
+
 const LIMIT: u32 = 100;
 const LIMIT_MAX: u32 = 1000;
 /// Most steps of a chain that are shown.
@@ -21,24 +23,41 @@ const CHAIN_MAX: usize = 128;
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (resource, user) = (call.id()?, call.user());
     let privilege = call.query.non_blank("privilege").unwrap_or("execute").to_owned();
+    let (at, now) = (moment(call, "at")?, call.now);
+    let when = at.map(|at| format!(" as of {}", describe(at))).unwrap_or_default();
     call.add_audit_event(
         "resource",
         "access",
         vec![("resource".into(), resource.to_string()), ("privilege".into(), privilege.clone())],
-        format!("{user} listed the roles and grants that allow {privilege} on {resource}"),
-        format!("{user} failed to list the roles and grants that allow {privilege} on {resource}"),
+        format!("{user} listed the roles and grants that allow {privilege} on {resource}{when}"),
+        format!(
+            "{user} failed to list the roles and grants that allow {privilege} on {resource}{when}"
+        ),
     );
     let limit = call.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT) as usize;
     let offset = call.number("offset", 0..=u32::MAX)?.unwrap_or(0) as usize;
     let body = call.with_budget(|view, caller, budget| {
         let (state, viewer) = (view.state, caller.as_subject());
-        authorize::require_visible(state, viewer, &resource)?;
-        let access = Access::of(state, &privilege, &resource);
+        let (access, index) = if let Some(at) = at {
+            let past = for_auditor(view, viewer, resource.account(), budget)?;
+            let index = past.resolve(at, now)?;
+            (past.access(index, &privilege, &resource)?, Some(index))
+        } else {
+            authorize::require_visible(state, viewer, &resource)?;
+            (Access::of(state, &privilege, &resource), None)
+        };
+        let is_audited =
+            |grant: &Grant| at.is_some() && grant.target.account() == resource.account();
+        let is_shown = |grant: &Grant| is_audited(grant) || is_visible(state, viewer, grant);
         let mut body = format!("{{\"count\":{},\"privilege\":", access.roles().len()).into_bytes();
         json::write(&mut body, &privilege);
+        if let Some(index) = index {
+            body.extend_from_slice(b",\"index\":");
+            json::write(&mut body, &index.0);
+        }
         body.extend_from_slice(b",\"roles\":");
         let page = access.roles().skip(offset).take(limit);
-        write_array(&mut body, page.map(|role| document(state, viewer, &access, role)), budget)?;
+        write_array(&mut body, page.map(|role| document(&access, role, is_shown)), budget)?;
         body.push(b'}');
         Ok(body)
     })?;
@@ -47,14 +66,14 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 
 /// A chain ends before a membership that `/roles` would not show to the viewer either, unless it is one of
 /// the viewer's own.
-fn document(state: &State, viewer: Subject<'_>, access: &Access, role: &RoleId) -> RoleAccess {
-    let is_shown = |grant: &&Grant| {
-        rbac::holds(state, viewer, &grant.role)
-            || [&grant.role, &grant.target]
-                .into_iter()
-                .any(|id| rbac::is_visible(state, viewer, id))
-    };
-    let chain = access.chain(role).take(CHAIN_MAX).take_while(is_shown).map(|grant| GrantStep {
+fn is_visible(state: &State, viewer: Subject<'_>, grant: &Grant) -> bool {
+    rbac::holds(state, viewer, &grant.role)
+        || [&grant.role, &grant.target].into_iter().any(|id| rbac::is_visible(state, viewer, id))
+}
+
+fn document(access: &Access, role: &RoleId, is_shown: impl Fn(&Grant) -> bool) -> RoleAccess {
+    let shown = access.chain(role).take(CHAIN_MAX).take_while(|grant| is_shown(grant));
+    let chain = shown.map(|grant| GrantStep {
         grant: grant.kind.as_str().to_owned(),
         of: grant.target.to_string(),
         policy: grant.policy.as_ref().map(ToString::to_string),

@@ -21,7 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// More new audit records than this count as a change unread.
 const RECORDS_READ_MAX: u16 = 256;
 
-/// A number for each topic. Those of audit trail and cluster are 0 unless the caller may read them.
+/// A number for each topic. It is 0 unless the caller can view something in that topic.
 #[derive(Debug, Clone, Copy)]
 struct Cursor {
     audit: u64,
@@ -57,11 +57,13 @@ impl Cursor {
                 rbac::is_allowed(state, subject, "read", &rbac::audit_resource(account));
             let reads_cluster =
                 require_cluster_read(state, subject, &settings.cluster_accounts).is_ok();
+            let sees_account = rbac::sees_anything(state, subject);
+            let policy = state.account(account).map_or(0, |account| account.revision.0);
             Ok(Self {
                 audit: if reads_audit { state.audit_head().last } else { 0 },
-                certificates: certificates_revision(state, account),
+                certificates: if sees_account { certificates_revision(state, account) } else { 0 },
                 cluster: if reads_cluster { cluster } else { 0 },
-                policy: state.account(account).map_or(0, |account| account.revision.0),
+                policy: if sees_account { policy } else { 0 },
             })
         })
     }
@@ -93,7 +95,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             changed.iter().filter(|(_, is)| *is).map(|(topic, _)| *topic).collect();
         if !topics.is_empty()
             || Instant::now() >= deadline
-            || call.services.is_draining()
+            || call.services.ends_waits()
             || !call.may_wait()
         {
             return Ok(respond(now, &topics));

@@ -1,5 +1,5 @@
 //! `/ldap-sync…`: previews (`execute`), runs (`update`) and lists the runs (`read`) of an LDAP Sync
-//! profile; each is a privilege on the profile's webservice.
+//! profile; each is a privilege on the profile's webservice. Also tests unsaved profiles.
 
 use std::fmt::Write as _;
 
@@ -9,6 +9,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::json as wire;
 use conclave_api_core::wire::time::milliseconds;
+use conclave_api_types::ldap_sync::LdapTestRequest;
 use conclave_domain::id::ResourceId;
 use conclave_domain::rbac;
 use conclave_outbound::ldap::client::{compact_filter, is_valid_filter};
@@ -19,6 +20,8 @@ use serde_json::json;
 use crate::ldap_sync::{self, SyncRequest, TrialFilters};
 
 const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
+const TEST_BYTES_MAX: usize = 64 * 1024;
+const AUDITED_CHARS_MAX: usize = 2048;
 
 fn webservice_in_path(call: &RequestContext) -> Result<ResourceId, ApiError> {
     let name = call.params.name.as_deref().unwrap_or_default();
@@ -100,6 +103,44 @@ pub(crate) async fn apply(call: &mut RequestContext) -> Result<ApiResponse, ApiE
     call.audit_events.extend(deeds);
     result.map_err(|failure| failure.into_refusal(&webservice))?;
     Ok(ApiResponse::json(&run))
+}
+
+/// `POST /ldap-sync/{account}/{profile}/test`, for callers who could declare the profile.
+pub(crate) async fn test(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let webservice = webservice_in_path(call)?;
+    let (user, subject) = (call.user(), vec![("resource".into(), webservice.to_string())]);
+    let did = format!("{user} tested an unsaved configuration for {webservice}");
+    let tried = format!("{user} tried to test an unsaved configuration for {webservice}");
+    call.add_audit_event("ldap-sync", "test", subject, did, tried);
+    let owner = call.with_view(|view, caller| {
+        let root = rbac::root_policy(webservice.account());
+        let is_allowed = rbac::is_allowed(view.state, caller.as_subject(), "create", &root);
+        if is_allowed { Ok(caller.role.clone()) } else { Err(ApiError::FORBIDDEN) }
+    })?;
+    let body = call.take_body(TEST_BYTES_MAX).await?;
+    // The parser's own message could quote a password.
+    let request: LdapTestRequest = call.parse_json(&body).map_err(|error| {
+        ApiError::Unprocessable(format!(
+            "the request body is invalid at line {}, column {}; send a JSON object that matches \
+             the LdapTestRequest schema",
+            error.line(),
+            error.column()
+        ))
+    })?;
+    if let Some(event) = call.audit_events.first_mut() {
+        // A URL with credentials is refused, and must not be recorded.
+        let servers = ["uri", "host"].into_iter().filter_map(|name| {
+            let value = request.settings.get(name).filter(|value| !value.contains('@'))?;
+            Some((name, value))
+        });
+        let login = request.login.as_ref().map(|login| ("login", &login.username));
+        for (name, value) in servers.chain(login) {
+            event.subject.push((name.into(), value.chars().take(AUDITED_CHARS_MAX).collect()));
+        }
+    }
+    let services = call.services.clone();
+    let result = ldap_sync::test_unsaved(&services, &webservice, owner, &request).await;
+    Ok(ApiResponse::json(&result.map_err(|failure| failure.into_refusal(&webservice))?))
 }
 
 /// `GET /ldap-sync/{account}/{profile}/runs`.

@@ -7,7 +7,7 @@ use conclave_api::router::{Access, Auth, ROUTES, Route};
 use conclave_api_core::audit::filter::HistoryFilter;
 use conclave_api_core::audit::syslog_line;
 use conclave_api_core::credentials::api_keys::seal_api_key;
-use conclave_api_core::ports::{ClusterReporter, ReportError};
+use conclave_api_core::ports::{ClusterReporter, ReportError, ScrubStatus};
 use conclave_domain::audit::{AuditRecord, RECORD_BYTES_MAX};
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level;
@@ -32,7 +32,13 @@ const OPEN_TO_ANY_TOKEN: &[&str] = &[
     "certificates.list",
     "ca.list",
     "changes.show",
+    "events.watch",
+    "policies.generate",
 ];
+
+/// As [`OPEN_TO_ANY_TOKEN`], for the tokens of the account in the path.
+const OPEN_TO_OWN_ACCOUNT: &[&str] =
+    &["undo.list", "undo.trash", "leases.list", "leases.list_issuers"];
 
 /// Whether a route is for the clients of a CA, which these tests do not have, or for browsers.
 fn is_for_others(route: &Route) -> bool {
@@ -52,6 +58,9 @@ const EXPECTED_ERRORS: &[(&str, u16)] = &[
     ("ldap_sync.policy", 406),
     ("ldap_sync.show", 422),
     ("ldap_sync.apply", 422),
+    ("ldap_sync.test", 422),
+    // It refuses the body that these tests send.
+    ("secrets.destroy", 422),
     ("ca.sign", 404),
     ("ca.rotate", 404),
     ("ca.request", 404),
@@ -62,6 +71,15 @@ const EXPECTED_ERRORS: &[(&str, u16)] = &[
     ("certificates.show", 404),
     ("certificates.revoke", 404),
     ("certificates.renew", 404),
+    // There is no database issuer.
+    ("leases.show", 404),
+    ("leases.renew", 404),
+    ("leases.revoke", 403),
+    ("leases.sweep", 404),
+    // The entry in the table is older than the journal.
+    ("undo.show", 410),
+    ("undo.create", 410),
+    ("diff.show", 410),
 ];
 
 const POLICY: &str = "- !variable x\n- !group g\n- !user bob\n- !user eve\n- !layer l\n- !policy conjur/authn-jwt\n- !policy conjur/issuers\n- !host-factory {id: hf, layers: !layer l}\n- !webservice conjur/audit\n- !webservice conjur/cluster\n- !webservice conjur/seed-generation\n- !policy\n  id: conjur/ldap-sync/corp\n  body:\n  - !webservice\n  - !variable runs\n";
@@ -105,6 +123,10 @@ impl ClusterReporter for EmptyCluster {
 
     fn certificates(&self) -> BoxFuture<'_, Result<Value, ReportError>> {
         Box::pin(async { Ok(json!({"certificates": []})) })
+    }
+
+    fn scrub(&self, _index: u64) -> BoxFuture<'_, Result<ScrubStatus, ReportError>> {
+        Box::pin(async { Ok(ScrubStatus::default()) })
     }
 
     fn revision(&self) -> u64 {
@@ -188,8 +210,9 @@ async fn every_route_refuses_and_records_roles_without_privileges() {
             let reply = server.send(&route.method, path_of(route.name), &headers, body).await;
             let records = server.audit_records().split_off(before);
             assert_eq!(records.len(), 1, "{who} {route:?}: {records:?}");
-            let allowed =
-                OPEN_TO_ANY_TOKEN.contains(&route.name) || OPEN_TO_ANYBODY.contains(&route.name);
+            let allowed = OPEN_TO_ANY_TOKEN.contains(&route.name)
+                || OPEN_TO_ANYBODY.contains(&route.name)
+                || (OPEN_TO_OWN_ACCOUNT.contains(&route.name) && who == "demo/eve");
             assert_eq!(reply.status.is_success(), allowed, "{who} {route:?}: {}", reply.text());
             assert!(reply.status.as_u16() < 500, "{who} {route:?}");
             assert!(!reply.text().contains("canary"), "{who} {route:?}");

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use conclave_api_core::wire::time::parse_iso8601;
+use conclave_domain::audit::{AuditCheckpoint, gap_text};
+use conclave_domain::records::Digest;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -123,6 +126,21 @@ async fn audit_search_needs_read_on_the_audit_webservice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn search_for_an_id_of_another_account_is_not_shown_to_that_account() {
+    let server = TestServer::with_settings(|_| {});
+    for account in ["demo", "other"] {
+        server.load_policy(account, POLICY).await;
+    }
+    server.send_as("demo/alice", &Method::GET, "/audit?about=other:variable:x", "").await;
+    server.append_audit_records(&[server.last_record().to_string()]);
+
+    let own = server.send_as("demo/alice", &Method::GET, "/audit", "").await.json();
+    assert_eq!(own[0]["sdata"]["subject@43868"]["query"], "?about=other:variable:x");
+    let other = server.send_as("other/alice", &Method::GET, "/audit?paged=true", "").await.json();
+    assert_eq!(other["records"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn audit_search_is_bounded_and_reports_where_it_stopped() {
     let mut records = vec![audit_record("demo:user:alice", "demo:variable:x", 1)];
     records.extend((2..=20_500).map(|at| audit_record("demo:user:bob", "demo:variable:x", at)));
@@ -136,6 +154,19 @@ async fn audit_search_is_bounded_and_reports_where_it_stopped() {
     assert_eq!((record_numbers(&reply), reply.header("x-conclave-audit-from")), (vec![], "501"));
     let reply = ask("/audit?auth@43868/user=demo:user:alice&before=501").await;
     assert_eq!((record_numbers(&reply), reply.header("x-conclave-audit-from")), (vec![1], "1"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn audit_search_reports_gaps_only_in_its_time_range() {
+    let at = parse_iso8601("2026-11-23").unwrap();
+    let checkpoint =
+        AuditCheckpoint { number: 1, hash: Digest([0; 32]), at, key: [0; 32], signature: [0; 64] };
+    let server = server_with_records(&[gap_text(7, 1, 2), checkpoint.to_text()]).await;
+    for (since, has_gaps) in [("2026-11-23", json!(true)), ("2026-11-24", Value::Null)] {
+        let path = format!("/audit?paged=true&since={since}");
+        let page = server.send_as("demo/alice", &Method::GET, &path, "").await.json();
+        assert_eq!((&page["has_gaps"], &page["next"]), (&has_gaps, &Value::Null), "{since}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -165,7 +196,6 @@ async fn changes_name_the_topics_that_the_caller_may_read() {
         ("demo/alice", own.clone(), json!(["audit"])),
         ("demo/alice", own.replace("fetch", "audit"), json!([])),
         ("demo/alice", foreign, json!([])),
-        ("demo/bob", own, json!([])),
     ] {
         let server = TestServer::new();
         server.load_policy("demo", POLICY).await;
@@ -184,4 +214,11 @@ async fn changes_name_the_topics_that_the_caller_may_read() {
             tokio::join!(after(&second, 25), server.load_policy("demo", "- !variable y"));
         assert_eq!(third["topics"], json!(["policy"]));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changes_reveal_nothing_to_a_caller_without_privileges() {
+    let server = server_with_records(&[audit_record("demo:user:bob", "demo:variable:x", 1)]).await;
+    let reply = server.send_as("demo/bob", &Method::GET, "/changes?wait=0&after=0.0.0.0", "").await;
+    assert_eq!(reply.json(), json!({"cursor": "0.0.0.0", "topics": []}));
 }

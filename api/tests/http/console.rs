@@ -15,12 +15,39 @@ use crate::oidc::{LoginState, OidcCodeFixture, parse_query};
 
 const MINUTE: Duration = Duration::from_mins(1);
 
+/// The login request in a provider cookie and the URL of the provider.
+pub(crate) fn provider_login(kept: &str, url: &str) -> LoginState {
+    let value = kept.split_once('=').unwrap().1.split('.').next().unwrap();
+    let value: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(value).unwrap()).unwrap();
+    let text = |name: &str| value[name].as_str().unwrap().to_owned();
+    LoginState {
+        nonce: text("nonce"),
+        verifier: text("code_verifier"),
+        state: text("state"),
+        challenge: parse_query(url.split_once('?').unwrap().1)["code_challenge"].clone(),
+    }
+}
+
 async fn server_with_alice() -> (TestServer, Value) {
     let server = TestServer::new();
     server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
     server.load_policy("demo", "- !user alice\n- !variable x\n").await;
     let key = server.api_key("demo/alice");
     (server, json!({ "login": "alice", "password": key }))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn root_redirects_only_browsers_and_only_to_an_enabled_console() {
+    let browser = [("accept", "text/html"), ("sec-fetch-dest", "document")];
+    for (is_enabled, headers, expected) in [
+        (true, &browser[..], (StatusCode::FOUND, "ui/")),
+        (true, &browser[..1], (StatusCode::OK, "")),
+        (false, &browser[..], (StatusCode::OK, "")),
+    ] {
+        let server = TestServer::with_settings(|settings| settings.console.enabled = is_enabled);
+        let reply = server.send(&Method::GET, "/", headers, "").await;
+        assert_eq!((reply.status, reply.header("location")), expected);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -80,23 +107,15 @@ async fn browser_that_comes_back_from_its_provider_is_logged_in() {
     let url = sent.json()["url"].as_str().unwrap().to_owned();
     assert!(url.starts_with(&fixture.issuer.url), "{url}");
     let kept = cookie(&sent);
-    let value = kept.split_once('=').unwrap().1.split('.').next().unwrap();
-    let value: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(value).unwrap()).unwrap();
-    let text = |name: &str| value[name].as_str().unwrap().to_owned();
-    let login = LoginState {
-        nonce: text("nonce"),
-        verifier: text("code_verifier"),
-        state: text("state"),
-        challenge: parse_query(url.split_once('?').unwrap().1)["code_challenge"].clone(),
-    };
+    let login = provider_login(&kept, &url);
     fixture.log_in_at_provider("good-code", &login, &json!({}));
     let headers = [&PAGE[..], &[("cookie", kept.as_str())]].concat();
     let back = |state: &str| json!({ "code": "good-code", "state": state });
-    for (headers, body) in [(&headers[..], back("another")), (&PAGE[..], back(&text("state")))] {
+    for (headers, body) in [(&headers[..], back("another")), (&PAGE[..], back(&login.state))] {
         let reply = send(server, &Method::POST, "/ui/session", headers, &body).await;
         assert_eq!(reply.status, StatusCode::UNAUTHORIZED);
     }
-    let body = back(&text("state"));
+    let body = back(&login.state);
     let reply = send(server, &Method::POST, "/ui/session", &headers, &body).await;
     assert_eq!((reply.status, &reply.json()["login"]), (StatusCode::OK, &json!("alice")));
     let reply = ask(server, &cookie(&reply), "/ui/api/whoami").await;
@@ -116,13 +135,12 @@ async fn session_by_password_ends_once_a_directory_is_the_only_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn session_gets_no_api_key_and_no_token_from_any_route() {
+async fn routes_that_return_tokens_or_existing_api_keys_are_not_mounted() {
     let (server, _alice) = server_with_alice().await;
     let admin = json!({ "login": "admin", "password": server.api_key("demo/admin") });
     let cookie = cookie(&log_in(&server, &admin).await);
     let headers = [&PAGE[..], &[("cookie", cookie.as_str())]].concat();
     for (method, path) in [
-        (Method::PUT, "/authn/demo/api_key?role=user:alice"),
         (Method::GET, "/authn/demo/login"),
         (Method::GET, "/authenticators/demo"),
         (Method::POST, "/host_factory_tokens"),

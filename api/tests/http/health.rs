@@ -34,7 +34,8 @@ async fn remote_health_answers_for_cluster_members_only() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn health_check_succeeds_for_the_configured_node_roles_only() {
-    let leader_only = HealthyRoles { leader: true, standby: false, follower: false };
+    let leader_only =
+        HealthyRoles { leader: true, standby: false, follower: false, passive: false };
     let server = TestServer::with_settings(|settings| settings.health_ok_for = leader_only);
     let ask = async |path: &str| {
         let request = Request::get(path).body(Body::empty()).unwrap();

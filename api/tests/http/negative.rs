@@ -7,6 +7,7 @@ use http::Method;
 
 use crate::harness::request_text::{authorization, expand_placeholders};
 use crate::harness::{Reply, TestServer, basic_header};
+use crate::mocks::sts::MockSts;
 
 /// A secret value that must never appear in a refusal.
 const CANARY: &str = "canary-4711";
@@ -61,11 +62,11 @@ const ISSUERS_POLICY: &str = "
   - !permit {role: !user /creator, privileges: [create], resource: !policy}
 ";
 
-async fn start_server() -> TestServer {
+async fn start_server(sts: &MockSts) -> TestServer {
     let server = TestServer::with_settings(|settings| {
         settings.failures_max = u32::MAX;
         settings.request_time_max = std::time::Duration::from_mins(1);
-        settings.dynamic_secrets_enabled = true;
+        settings.clouds.sts_uri = Some(sts.url.clone());
     });
     server.load_policy("demo", POLICY).await;
     let issuer = format!(
@@ -171,7 +172,8 @@ fn parse_case<'a>(server: &TestServer, line: usize, text: &'a str) -> RefusedCas
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn listed_requests_are_refused_and_recorded_and_change_nothing() {
-    let server = start_server().await;
+    let sts = MockSts::start().await;
+    let server = start_server(&sts).await;
     let mut known_credentials = HashMap::new();
     let mut problems = Vec::new();
     let mut count = 0;
@@ -256,7 +258,8 @@ fn comparable(reply: &Reply) -> ComparableReply {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unknown_role_and_wrong_key_get_the_same_response() {
-    let server = start_server().await;
+    let sts = MockSts::start().await;
+    let server = start_server(&sts).await;
     let attempts = async |uris: &[&str], body: &'static str| {
         let mut replies = Vec::new();
         for uri in uris {
@@ -312,7 +315,8 @@ async fn unknown_user_and_wrong_password_cost_one_hash_each() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn policy_dry_run_redacts_what_the_caller_may_not_see() {
-    let server = start_server().await;
+    let sts = MockSts::start().await;
+    let server = start_server(&sts).await;
     let body = "- !group fresh\n- !grant {role: !group fresh, member: !group /team}\n\
                 - !permit {role: !group /team, privilege: read, resource: !variable pw}\n";
     let uri = "/policies/demo/policy/app?dryRun=true";

@@ -9,6 +9,7 @@ use std::path::Path;
 use http::Method;
 
 use crate::harness::TestServer;
+use crate::mocks::sts::MockSts;
 
 /// The columns. `via` is a member of `owner`; `deep` has read and execute through two groups;
 /// `stranger` is the admin of another account.
@@ -326,10 +327,11 @@ fn resource_actions(kind: &str, id: &str) -> Vec<(&'static str, Method, String, 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn permission_matrix_equals_the_reviewed_table() {
+    let sts = MockSts::start().await;
     let server = TestServer::with_settings(|settings| {
         settings.failures_max = u32::MAX;
         settings.request_time_max = std::time::Duration::from_mins(1);
-        settings.dynamic_secrets_enabled = true;
+        settings.clouds.sts_uri = Some(sts.url.clone());
     });
     server.load_policy("demo", &policy_text()).await;
     server

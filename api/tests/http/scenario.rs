@@ -34,6 +34,7 @@ use serde_json::Value;
 
 use crate::harness::request_text::{authorization, expand_placeholders};
 use crate::harness::{Reply, TestServer};
+use crate::mocks::sts::MockSts;
 
 const SCENARIOS: &[&str] = &[
     "errors",
@@ -52,6 +53,7 @@ const SCENARIOS: &[&str] = &[
     "v2",
     "issuers",
     "access",
+    "policy_edits",
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -167,8 +169,9 @@ fn parse_steps(text: &str) -> Vec<ScenarioStep> {
 }
 
 async fn run_scenario(name: &str, text: &str, problems: &mut Vec<String>) {
+    let sts = MockSts::start().await;
     let server = TestServer::with_settings(|settings| {
-        settings.dynamic_secrets_enabled = true;
+        settings.clouds.sts_uri = Some(sts.url.clone());
         // Scenarios do not test how fast this machine is.
         settings.request_time_max = Duration::from_mins(1);
     });

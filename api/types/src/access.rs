@@ -10,6 +10,9 @@ pub struct Access {
     pub count: usize,
     /// The privilege.
     pub privilege: String,
+    /// The log index of the state. It is present only if the request specifies `at`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index: Option<u64>,
     /// The roles, sorted by ID.
     pub roles: Vec<RoleAccess>,
 }

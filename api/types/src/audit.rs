@@ -34,6 +34,9 @@ pub struct ChainRecord {
 /// A page of audit records.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditPage {
+    /// Whether records in the searched range may have been lost or deleted. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_gaps: bool,
     /// The value of `before` that continues the search, or null if it is complete.
     pub next: Option<u64>,
     /// The records, newest first.

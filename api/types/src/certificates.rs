@@ -35,9 +35,28 @@ pub struct Authority {
     pub keys_deleted_at: Option<String>,
     /// The name.
     pub name: String,
+    /// The valid profiles that are visible to the caller.
+    #[serde(default)]
+    pub profiles: Vec<CertificateProfile>,
+    /// The PEM-encoded root certificates that clients must trust. There can be several during a rotation.
+    #[serde(default)]
+    pub roots: Vec<String>,
     /// Warnings about the CA's policy.
     #[serde(default)]
     pub warnings: Vec<String>,
+}
+
+/// A profile of a CA.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct CertificateProfile {
+    /// The allowed DNS names, IP ranges and SPIFFE IDs. A leading dot matches all subdomains.
+    pub allowed_names: Vec<String>,
+    /// The maximum TTL that both the profile and the CA allow, in seconds.
+    pub max_ttl: u64,
+    /// The name.
+    pub name: String,
+    /// The default TTL, in seconds.
+    pub ttl: u64,
 }
 
 /// A key generation of a CA.
@@ -60,6 +79,9 @@ pub struct ChainCertificate {
     pub not_after: String,
     /// The start of the validity period.
     pub not_before: String,
+    /// The PEM-encoded certificate.
+    #[serde(default)]
+    pub pem: String,
     /// The certificate subject.
     pub subject: String,
 }
@@ -86,9 +108,18 @@ pub struct CertificateEntry {
     /// The number of consumers that still use the previous certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub behind_count: Option<usize>,
+    /// Whether the caller can reissue the certificate. Omitted from list responses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub can_renew: Option<bool>,
+    /// Whether the caller can revoke the certificate. Omitted from list responses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub can_revoke: Option<bool>,
     /// The PEM-encoded certificate. Omitted from list responses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Omitted<String>,
+    /// The chain of the issuing CA, starting at the root. Omitted from list responses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub chain: Option<Vec<ChainCertificate>>,
     /// The number of roles that can read the private key of a policy-managed certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consumer_count: Option<usize>,
@@ -137,6 +168,9 @@ pub struct CertificateEntry {
     /// The serial number of the certificate that this one replaces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaces: Omitted<String>,
+    /// The RFC 5280 reason code of the revocation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revocation_reason: Option<u8>,
     /// The revocation time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revoked_at: Option<String>,
@@ -144,7 +178,7 @@ pub struct CertificateEntry {
     pub serial_number: Option<String>,
     /// The certificate state, such as `Expiring` or `Failed`.
     pub state: String,
-    /// Whether the certificate is for servers, clients or both. Requires `details=true`.
+    /// Whether the certificate is for servers, clients or both. In a list, requires `details=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Omitted<String>,
     /// The version of the variables that store a policy-managed certificate.

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::field::Omitted;
+use crate::field::{Omitted, SecretText};
 
 /// The changes since a cursor.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -32,6 +32,24 @@ pub struct ConsoleLogOut {
     pub reason: Option<String>,
 }
 
+/// The result of authenticating again during a session.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct ConsoleReauthentication {
+    /// Seconds until the proof expires.
+    pub expires_in: i64,
+    /// The value for the `X-Conclave-Reauthentication` header. It is valid only with this session.
+    pub proof: SecretText,
+}
+
+/// Information about a session that is returned only on request.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ConsoleSessionDetails {
+    /// The cluster's root CA certificates in PEM format.
+    pub ca_certificates: String,
+    /// The IDs of the groups that the user is a direct or indirect member of.
+    pub groups: Vec<String>,
+}
+
 /// A redirect to an identity provider.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ConsoleRedirect {
@@ -44,6 +62,9 @@ pub struct ConsoleRedirect {
 pub struct ConsoleSession {
     /// The account.
     pub account: String,
+    /// Present if the `details` parameter is specified.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub details: Option<ConsoleSessionDetails>,
     /// Seconds until the session expires.
     pub ends_in: i64,
     /// The URL of the leader.
@@ -87,8 +108,16 @@ pub struct VisiblePages {
     pub certificates: bool,
     /// The cluster.
     pub cluster: bool,
+    /// Forms that require the `create` privilege on at least one policy.
+    pub creates: bool,
+    /// Users, hosts, groups and layers.
+    pub identities: bool,
     /// LDAP Sync.
     pub ldap_sync: bool,
+    /// Leases and issuers of dynamic secrets.
+    pub leases: bool,
+    /// Policies.
+    pub policies: bool,
     /// The root policy.
     pub root_policy: bool,
 }

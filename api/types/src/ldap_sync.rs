@@ -1,7 +1,11 @@
 //! Previews and runs of LDAP Sync.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::field::SecretText;
 
 /// A preview of an LDAP Sync run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -98,4 +102,61 @@ impl SyncOutcome {
             Self::Failed => "failed",
         }
     }
+}
+
+/// An unsaved LDAP Sync profile to test.
+#[derive(Deserialize, JsonSchema)]
+pub struct LdapTestRequest {
+    /// The annotations of the profile, without the prefix `ldap-sync/`.
+    pub settings: BTreeMap<String, String>,
+    /// The password of the `bind_dn` account. A stored password is never used.
+    pub bind_password: Option<SecretText>,
+    /// PEM-encoded CA certificates. The default is the system trust store.
+    pub tls_ca_cert: Option<String>,
+    /// If true, search for users and groups instead of testing the connection to each server.
+    #[serde(default)]
+    pub search: bool,
+    /// A login to test. Implies `search`.
+    pub login: Option<LdapTestLogin>,
+}
+
+/// The credentials of a directory user.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LdapTestLogin {
+    /// The search filter, in which `%s` is replaced with the username.
+    pub filter_template: String,
+    /// The username.
+    pub username: String,
+    /// The directory password.
+    pub password: SecretText,
+}
+
+/// The entries that a test found. Each list contains at most 200 items.
+#[derive(Debug, Default, Serialize, JsonSchema)]
+pub struct LdapTestResult {
+    /// The total number of users.
+    pub user_count: usize,
+    /// The usernames.
+    pub users: Vec<String>,
+    /// The total number of groups.
+    pub group_count: usize,
+    /// The group names.
+    pub groups: Vec<String>,
+    /// The total number of skipped entries.
+    pub skipped_count: usize,
+    /// The entries that cannot be imported.
+    pub skipped: Vec<SkippedEntry>,
+    /// The user whose login was tested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<LdapTestUser>,
+}
+
+/// A user whose password the directory accepted.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct LdapTestUser {
+    /// The username as it appears in the directory.
+    pub name: String,
+    /// The groups that contain the user, directly or through nested groups.
+    pub groups: Vec<String>,
 }

@@ -26,7 +26,7 @@ pub struct PolicyLoaded {
 pub struct CreatedRole {
     /// The role ID.
     pub id: String,
-    /// The role's API key. Omitted from responses to the web console.
+    /// The role's API key. Returned to the web console only after reauthentication.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub api_key: Option<SecretText>,
 }

@@ -8,7 +8,7 @@ pub mod capacity;
 pub mod certificates;
 mod cluster;
 mod policies;
-mod steps;
+pub(crate) mod steps;
 mod store;
 
 use std::fmt::Write;

@@ -66,7 +66,7 @@ pub(super) fn scale_error(what: impl std::fmt::Display) -> BenchError {
 }
 
 /// Bytes of memory that processes hold.
-pub(super) fn resident_bytes(pids: &[u32]) -> u64 {
+pub(crate) fn resident_bytes(pids: &[u32]) -> u64 {
     let page = rustix::param::page_size() as u64;
     let of = |pid: &u32| {
         let text = fs::read_to_string(format!("/proc/{pid}/statm")).ok()?;

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 
 use super::jwt::{self, JwtIssuer};
 use super::ldap::{self, LdapServer};
+use super::postgres::{self, Postgres};
 use super::running::{
     BenchConfig, KEYS_PER_CLIENT, RunningServer, Workload, generate_value, request_ok, wait_ready,
 };
@@ -33,6 +34,25 @@ const MESH_ACCOUNT: &str = "CONCLAVE_CONNECT_ACCOUNT";
 /// Hosts, or people, in one policy load.
 const HOSTS_PER_LOAD: usize = 512;
 
+const KV_POLICY: &str = "
+- !policy {id: secret, annotations: {kv/version: '2'}, body: [!group writers]}
+- !host app
+- !grant {role: !group secret/writers, member: !host app}
+";
+const ISSUER_POLICY: &str = "
+- !policy
+  id: conjur/issuers/bench
+  annotations: {issuer/type: postgresql, issuer/roles: app}
+  body: [!variable url, !variable username, !variable password]
+";
+const DYNAMIC_POLICY: &str = "
+- !variable
+  id: data/dynamic/database/bench
+  annotations: {dynamic/issuer: bench, dynamic/role: app, dynamic/max-leases: 1000000}
+- !host app
+- !permit {role: !host app, privilege: execute, resource: !variable data/dynamic/database/bench}
+";
+
 /// Starts a cluster of the `conclave` at a path, or of the one in this program, and connects to its leader.
 pub(crate) async fn start_cluster(
     server: Option<&Path>,
@@ -49,9 +69,9 @@ pub(crate) async fn start_node(
     start_for(Workload::Sign, server, scratch).await
 }
 
-/// Certificates are compared with a peer of one node.
+/// These workloads are compared with a peer of one node.
 fn is_one_node(workload: Workload) -> bool {
-    workload == Workload::Sign
+    matches!(workload, Workload::Sign | Workload::Kv | Workload::Credentials)
 }
 
 /// As [`start_cluster`], with the service mesh enabled.
@@ -59,7 +79,15 @@ pub(crate) async fn start_mesh_cluster(
     server: Option<&Path>,
     scratch: &ScratchDir,
 ) -> Result<(DevCluster, ApiClient), BenchError> {
-    start_voters(VOTERS, true, server, scratch).await
+    start_members(VOTERS, 0, true, server, scratch).await
+}
+
+/// As [`start_cluster`], with a follower as the last node.
+pub(crate) async fn start_with_follower(
+    server: Option<&Path>,
+    scratch: &ScratchDir,
+) -> Result<(DevCluster, ApiClient), BenchError> {
+    start_members(VOTERS, 1, false, server, scratch).await
 }
 
 async fn start_for(
@@ -68,20 +96,25 @@ async fn start_for(
     scratch: &ScratchDir,
 ) -> Result<(DevCluster, ApiClient), BenchError> {
     let voters = if is_one_node(workload) { 1 } else { VOTERS };
-    start_voters(voters, workload == Workload::Sign, server, scratch).await
+    start_members(voters, 0, workload == Workload::Sign, server, scratch).await
 }
 
-async fn start_voters(
+/// The `conclave` at a path, or the one in this program.
+pub(crate) fn program(server: Option<&Path>) -> Reexec {
+    match server {
+        Some(path) => Reexec { program: path.to_owned(), prefix_args: Vec::new() },
+        None => Reexec::current(vec!["conclave".into()]),
+    }
+}
+
+async fn start_members(
     voters: u8,
+    followers: u8,
     has_mesh: bool,
     server: Option<&Path>,
     scratch: &ScratchDir,
 ) -> Result<(DevCluster, ApiClient), BenchError> {
-    let program = match server {
-        Some(path) => Reexec { program: path.to_owned(), prefix_args: Vec::new() },
-        None => Reexec::current(vec!["conclave".into()]),
-    };
-    let mut options = ClusterOptions::loopback(voters, 0, program);
+    let mut options = ClusterOptions::loopback(voters, followers, program(server));
     if has_mesh {
         options.environment.push((MESH_ACCOUNT.into(), options.account.clone().into()));
     }
@@ -108,6 +141,15 @@ pub(super) async fn start(
             daemons.push(directory.daemon);
             clients
         }
+        Workload::Credentials => {
+            let database = Postgres::start(scratch).await?;
+            let token = client.add_issuer(&admin, &database).await?;
+            daemons.push(database.daemon);
+            let path = "/v1/database/creds/bench";
+            let request = Request::http1("GET", SERVER_NAME, path, &[token.header()], b"");
+            vec![client.client(vec![request]); setting.clients]
+        }
+        Workload::Kv => client.kv_clients(&admin, setting).await?,
         Workload::Authn => client.api_key_clients(&admin, setting).await?,
         Workload::Jwt => client.jwt_clients(&admin, setting).await?,
         Workload::Write | Workload::Read => client.secret_clients(&admin, setting).await?,
@@ -131,7 +173,7 @@ pub(super) async fn start(
     })
 }
 
-fn server_error(what: &impl std::fmt::Display) -> BenchError {
+pub(crate) fn server_error(what: &impl std::fmt::Display) -> BenchError {
     BenchError::Server { name: NAME.to_owned(), what: what.to_string(), log: String::new() }
 }
 
@@ -219,7 +261,7 @@ impl ApiClient {
     }
 
     /// A host and some variables of its own for each client; all hosts may use all variables.
-    async fn secret_clients(
+    pub(crate) async fn secret_clients(
         &self,
         admin: &AuthHeader,
         setting: BenchConfig,
@@ -242,6 +284,61 @@ impl ApiClient {
             clients.push(self.client(requests));
         }
         Ok(clients)
+    }
+
+    /// Loads a policy that declares one host, and logs that host in through Vault's API.
+    async fn vault_host(&self, admin: &AuthHeader, policy: &str) -> Result<AuthHeader, BenchError> {
+        let (login, key) = self.load_policy(admin, policy).await?.pop().unwrap_or_default();
+        let body = json!({ "role_id": login, "secret_id": key }).to_string();
+        let path = "/v1/auth/approle/login";
+        let response = request_ok(NAME, &self.endpoint, "POST", path, &[], body.as_bytes()).await?;
+        let response: Value = serde_json::from_slice(&response).unwrap_or_default();
+        let token = response["auth"]["client_token"].as_str().unwrap_or_default();
+        Ok(AuthHeader(format!("Bearer {token}")))
+    }
+
+    async fn kv_clients(
+        &self,
+        admin: &AuthHeader,
+        setting: BenchConfig,
+    ) -> Result<Vec<Client>, BenchError> {
+        let token = self.vault_host(admin, KV_POLICY).await?;
+        let mut requests = Vec::new();
+        for number in 0..setting.clients * KEYS_PER_CLIENT {
+            let path = format!("/v1/secret/data/bench/s{number}");
+            let value = generate_value(setting.value_bytes, number as u64);
+            let body = json!({ "data": { "value": String::from_utf8_lossy(&value) } });
+            self.request("POST", &path, &token, body.to_string().as_bytes()).await?;
+            requests.push(Request::http1("GET", SERVER_NAME, &path, &[token.header()], b""));
+        }
+        Ok(self.distribute(requests, setting.clients))
+    }
+
+    /// Declares the issuer and the dynamic variable, and returns the token of the host that may use them.
+    pub(crate) async fn add_issuer(
+        &self,
+        admin: &AuthHeader,
+        database: &Postgres,
+    ) -> Result<AuthHeader, BenchError> {
+        self.load_policy(admin, ISSUER_POLICY).await?;
+        for (name, value) in [
+            ("url", database.address().as_str()),
+            ("username", postgres::LOGIN),
+            ("password", postgres::PASSWORD),
+        ] {
+            self.set_secret(admin, &format!("conjur/issuers/bench/{name}"), value).await?;
+        }
+        self.vault_host(admin, DYNAMIC_POLICY).await
+    }
+
+    pub(crate) async fn set_secret(
+        &self,
+        token: &AuthHeader,
+        id: &str,
+        value: &str,
+    ) -> Result<(), BenchError> {
+        let path = format!("/secrets/{}/variable/{}", self.account, encode_segment(id));
+        self.request("POST", &path, token, value.as_bytes()).await.map(drop)
     }
 
     /// A host and a signing request of its own for each client; all hosts may sign for all services.
@@ -306,9 +403,8 @@ impl ApiClient {
         let issuer = JwtIssuer::new()?;
         self.load_policy(admin, &jwt::service_policy()).await?;
         for (variable, value) in issuer.variables()? {
-            let id = encode_segment(&format!("conjur/authn-jwt/{}/{variable}", jwt::SERVICE));
-            let path = format!("/secrets/{}/variable/{id}", self.account);
-            self.request("POST", &path, admin, value.as_bytes()).await?;
+            let id = format!("conjur/authn-jwt/{}/{variable}", jwt::SERVICE);
+            self.set_secret(admin, &id, &value).await?;
         }
         let service = format!("/authn-jwt/{}/{}", jwt::SERVICE, self.account);
         self.request("PATCH", &service, admin, b"enabled=true").await?;
@@ -343,9 +439,8 @@ impl ApiClient {
         for (variable, value) in
             [("tls-ca-cert", directory.ca_pem.as_str()), ("bind-password", ldap::PASSWORD)]
         {
-            let id = encode_segment(&format!("conjur/authn-ldap/{}/{variable}", ldap::SERVICE));
-            let path = format!("/secrets/{}/variable/{id}", self.account);
-            self.request("POST", &path, admin, value.as_bytes()).await?;
+            let id = format!("conjur/authn-ldap/{}/{variable}", ldap::SERVICE);
+            self.set_secret(admin, &id, value).await?;
         }
         let service = format!("/authn-ldap/{}/{}", ldap::SERVICE, self.account);
         self.request("PATCH", &service, admin, b"enabled=true").await?;

@@ -28,7 +28,12 @@ pub(super) async fn start(
     let path = match setting.workload {
         Workload::Write => PUT,
         Workload::Read => RANGE,
-        other @ (Workload::Authn | Workload::Jwt | Workload::Ldap | Workload::Sign) => {
+        other @ (Workload::Authn
+        | Workload::Jwt
+        | Workload::Ldap
+        | Workload::Sign
+        | Workload::Kv
+        | Workload::Credentials) => {
             let text = format!("etcd has no workload `{other}` to compare with");
             return Err(BenchError::Usage(text));
         }
@@ -102,7 +107,9 @@ pub(super) async fn start(
                 | Workload::Authn
                 | Workload::Jwt
                 | Workload::Ldap
-                | Workload::Sign => {
+                | Workload::Sign
+                | Workload::Kv
+                | Workload::Credentials => {
                     let value = generate_value(setting.value_bytes, client as u64);
                     Request::grpc(&put_message(key.as_bytes(), &value)).stamped()
                 }

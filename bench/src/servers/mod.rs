@@ -7,6 +7,7 @@ mod jwt;
 mod ldap;
 mod nginx;
 mod openbao;
+pub(crate) mod postgres;
 pub(crate) mod process;
 mod running;
 

@@ -5,9 +5,11 @@
 //! not stored, like Conclave's.
 
 use std::net::SocketAddr;
+use std::path::Path;
 
 use serde_json::{Value, json};
 
+use super::postgres::{self, Postgres};
 use super::running::{
     BenchConfig, KEYS_PER_CLIENT, RunningServer, Workload, generate_value, request_ok, wait_ready,
 };
@@ -21,6 +23,7 @@ use crate::wire::{Endpoint, Protocol, Request};
 const NAME: &str = "openbao";
 const POLICY: &str = r#"
 path "secret/data/*" { capabilities = ["create", "update", "read"] }
+path "database/creds/*" { capabilities = ["read"] }
 path "pki/sign/*" { capabilities = ["update"] }
 "#;
 
@@ -69,7 +72,13 @@ pub(super) async fn start(
     let requests = match setting.workload {
         Workload::Authn => login_requests(&endpoint, &admin).await?,
         Workload::Sign => sign_requests(&endpoint, &admin, setting).await?,
-        Workload::Read | Workload::Write | Workload::Jwt | Workload::Ldap => {
+        Workload::Credentials => {
+            let database = Postgres::start(scratch).await?;
+            let request = credentials_request(&endpoint, &admin, &database).await?;
+            daemons.push(database.daemon);
+            vec![request]
+        }
+        Workload::Kv | Workload::Read | Workload::Write | Workload::Jwt | Workload::Ldap => {
             read_requests(&endpoint, &admin, setting, &mut daemons).await?
         }
     };
@@ -80,24 +89,26 @@ pub(super) async fn start(
         requests.rotate_left(begin);
         Client { endpoint: endpoint.clone(), protocol: Protocol::Http1, requests }
     });
-    let version = process::command_output(&program.to_string_lossy(), &["version"])
-        .and_then(|text| text.split_ascii_whitespace().nth(1).map(str::to_owned))
-        .unwrap_or_default();
     Ok(RunningServer {
         name: NAME,
-        version,
+        version: version(&program).unwrap_or_default(),
         setup: if setting.workload == Workload::Sign {
             "1 node, integrated storage, TLS, audit device `file`, certificates stored, HTTP/1.1"
         } else {
             "1 node, integrated storage, TLS, no audit device, HTTP/1.1"
         },
         processes: daemons.iter().map(ServerProcess::pid).collect(),
-        backends: Vec::new(),
+        backends: daemons.iter().skip(1).map(ServerProcess::pid).collect(),
         clients: clients.collect(),
         fsync_counter: None,
         cluster: None,
         daemons,
     })
+}
+
+fn version(program: &Path) -> Option<String> {
+    let text = process::command_output(&program.to_string_lossy(), &["version"])?;
+    text.split_ascii_whitespace().nth(1).map(str::to_owned)
 }
 
 fn configuration(folder: &str, port: u16, cluster_port: u16, is_audited: bool) -> String {
@@ -228,6 +239,28 @@ async fn read_requests(
         requests.push(Request::http1("GET", SERVER_NAME, &path, &[("X-Vault-Token", &token)], b""));
     }
     Ok(requests)
+}
+
+async fn credentials_request(
+    endpoint: &Endpoint,
+    admin: &AdminToken,
+    database: &Postgres,
+) -> Result<Request, BenchError> {
+    const CREATE: &str =
+        r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"#;
+    admin.call(endpoint, "POST", "/v1/sys/mounts/database", &json!({ "type": "database" })).await?;
+    let url =
+        format!("postgresql://{}:{}@{}", postgres::LOGIN, postgres::PASSWORD, database.address());
+    let connection = json!({
+        "plugin_name": "postgresql-database-plugin", "connection_url": url, "allowed_roles": "bench",
+    });
+    admin.call(endpoint, "POST", "/v1/database/config/bench", &connection).await?;
+    let create = format!("{CREATE} IN ROLE {};", postgres::ROLE);
+    let role = json!({ "db_name": "bench", "creation_statements": [create], "default_ttl": "1h" });
+    admin.call(endpoint, "POST", "/v1/database/roles/bench", &role).await?;
+    let token = client_token(endpoint, admin).await?;
+    let path = "/v1/database/creds/bench";
+    Ok(Request::http1("GET", SERVER_NAME, path, &[("X-Vault-Token", &token)], b""))
 }
 
 async fn login_requests(

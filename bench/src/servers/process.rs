@@ -140,6 +140,23 @@ pub(crate) fn command_output(program: &str, arguments: &[&str]) -> Option<String
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
+/// Runs a program to its end, and fails with its error output unless it succeeds.
+pub(crate) async fn run_to_success(
+    name: &str,
+    command: &mut tokio::process::Command,
+) -> Result<(), BenchError> {
+    let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
+    let output = output.map_err(BenchError::io(format!("cannot start {name}")))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(BenchError::Server {
+        name: name.to_owned(),
+        what: format!("failed ({})", output.status),
+        log: String::from_utf8_lossy(&output.stderr).into_owned(),
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

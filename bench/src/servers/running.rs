@@ -32,6 +32,10 @@ pub enum Workload {
     Ldap,
     /// Get a certificate for a signing request; it is recorded and audited before the response.
     Sign,
+    /// Read a secret of one key through version 2 of Vault's KV API.
+    Kv,
+    /// Lease a new PostgreSQL user through Vault's API.
+    Credentials,
 }
 
 impl fmt::Display for Workload {
@@ -43,6 +47,8 @@ impl fmt::Display for Workload {
             Self::Jwt => "jwt",
             Self::Ldap => "ldap",
             Self::Sign => "sign",
+            Self::Kv => "kv",
+            Self::Credentials => "credentials",
         })
     }
 }

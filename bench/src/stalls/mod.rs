@@ -11,7 +11,7 @@ mod error;
 mod policies;
 mod report;
 mod session;
-mod writer;
+pub(crate) mod writer;
 
 use std::path::Path;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::calibrate::to_millis;
-use crate::report::Provenance;
+use crate::report::{Provenance, maximum};
 
 /// No read or dry run may delay a write by more.
 const DELAY_LIMIT_MS: f64 = 50.0;
@@ -40,10 +40,6 @@ pub struct CaseResult {
     pub delay_ratio: f64,
     /// The slowest request over its limit, if it has one.
     pub request_ratio: Option<f64>,
-}
-
-pub(super) fn maximum(values: &[f64]) -> f64 {
-    values.iter().copied().fold(0.0, f64::max)
 }
 
 impl CaseResult {

@@ -11,11 +11,11 @@ use tokio::time::{Instant, sleep};
 
 use super::error::stall_error;
 use super::policies;
-use super::report::{CaseResult, StallReport, maximum};
+use super::report::{CaseResult, StallReport};
 use super::writer::{Writer, exchange};
 use crate::BenchError;
 use crate::calibrate::to_millis;
-use crate::report::{Provenance, median};
+use crate::report::{Provenance, maximum, median};
 use crate::servers::conclave::{ApiClient, AuthHeader};
 use crate::wire::{Connection, Protocol, Request};
 

@@ -16,14 +16,14 @@ use crate::wire::{Connection, Endpoint, Protocol, Request, RequestOutcome};
 const PAUSE: Duration = Duration::from_millis(1);
 
 #[derive(Clone)]
-pub(super) struct Writer {
-    pub(super) endpoint: Endpoint,
-    pub(super) request: Request,
+pub(crate) struct Writer {
+    pub(crate) endpoint: Endpoint,
+    pub(crate) request: Request,
 }
 
 impl Writer {
     /// Runs `work`, and returns the latency in milliseconds of each write that overlapped it.
-    pub(super) async fn during<T>(
+    pub(crate) async fn during<T>(
         &self,
         work: impl Future<Output = Result<T, BenchError>>,
     ) -> Result<(T, Vec<f64>), BenchError> {
@@ -66,7 +66,7 @@ impl Writer {
 }
 
 /// Sends a request that must succeed.
-pub(super) async fn exchange(
+pub(crate) async fn exchange(
     connection: &mut Connection,
     request: &mut Request,
 ) -> Result<(), BenchError> {

@@ -7,6 +7,7 @@ mod grpc;
 mod http1;
 mod ldap;
 mod outcome;
+mod sse;
 
 use std::io;
 use std::net::SocketAddr;
@@ -21,6 +22,7 @@ use tokio_rustls::client::TlsStream;
 pub use grpc::{put_message, range_message};
 pub use http1::Response;
 pub use outcome::RequestOutcome;
+pub use sse::EventStream;
 
 /// How many digits a stamp has.
 pub const STAMP_DIGITS: usize = 16;
@@ -42,6 +44,11 @@ impl Endpoint {
         stream.set_nodelay(true)?;
         let name = ServerName::try_from(self.name.clone()).map_err(io::Error::other)?;
         TlsConnector::from(Arc::clone(&self.tls)).connect(name, stream).await
+    }
+
+    /// Sends a request for server-sent events on a new connection.
+    pub async fn subscribe(&self, request: &Request) -> io::Result<EventStream> {
+        EventStream::open(self.connect().await?, &request.bytes).await
     }
 
     /// Sends one request on a new connection and returns the whole response; for setup.

@@ -15,6 +15,8 @@ use conclave_common::exit::Exit;
 use conclave_server::admin::client::send;
 use conclave_server::admin::protocol::Request;
 use conclave_server::membership::seed::SeedRole;
+use rustix::io::Errno;
+use rustix::process::{Pid, setpriority_process};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -27,7 +29,7 @@ use crate::node_client::NodeClient;
 use crate::process::cluster::{Cluster, ClusterConfig, Environment, join_cluster};
 use crate::process::command::HarnessError;
 use crate::process::network::Impairment;
-use crate::process::node::Program;
+use crate::process::node::{NodeProcess, Program};
 use crate::retrying_load::{RetryingLoad, RetryingLoadConfig};
 use crate::rng::Rng;
 use crate::workload::{RunClock, secrets_needed};
@@ -53,6 +55,11 @@ const FOLLOWERS_MAX: usize = 5;
 const VOTER_NUMBERS: Range<u8> = 1..6;
 const MORE_VOTER_NUMBERS: Range<u8> = 11..15;
 const MORE_FOLLOWER_NUMBERS: Range<u8> = 21..27;
+/// See [`prioritize_raft`].
+const RAFT_NICENESS: i32 = -15;
+/// Parts of the log lines that can explain an election, and how many such lines are reported for each node.
+const ELECTION_CLUES: [&str; 5] = ["leader.", "raft.timings", "membership.", "WARN", "ERROR"];
+const CLUES_PER_NODE: usize = 6;
 
 /// A join or a removal in progress.
 type ChangeTask = JoinHandle<Result<(), HarnessError>>;
@@ -144,6 +151,7 @@ async fn run_trial(
     report: &mut DrillReport,
 ) -> Result<Duration, HarnessError> {
     cluster.wait_healthy().await?;
+    prioritize_raft(cluster)?;
     let pace = RetryingLoadConfig {
         writes: 20,
         reads: 20,
@@ -173,6 +181,7 @@ async fn run_trial(
     storm.heal()?;
     let healed = (Instant::now(), clock.now());
     storm.finish_changes(healed.0).await?;
+    prioritize_raft(cluster)?;
     let is_back = clients.wait_write_after(healed.1, CONVERGENCE_TIMEOUT).await;
     let (history, _) = clients.stop().await;
     let time = wait_converged(cluster, healed.0).await?;
@@ -210,6 +219,7 @@ async fn check_restarts(
         [SeedRole::Voter, SeedRole::Follower].into_iter().flat_map(|r| [(r, true), (r, false)]);
     for (role, kill) in turns {
         let before = highest_term(&cluster.wait_healthy().await?);
+        prioritize_raft(cluster)?;
         let leader = cluster.wait_leader(None).await?;
         let others: Vec<usize> = (0..cluster.nodes.len())
             .filter(|at| *at != leader && cluster.nodes[*at].spec.role == role)
@@ -227,13 +237,48 @@ async fn check_restarts(
         report.restarts += 1;
         if after != before {
             let name = &cluster.nodes[at].spec.name;
+            let clues = election_clues(cluster)?.join("\n");
             let detail = format!(
-                "trial {number}: the restart of {name} ({role:?}) changed the term from {before} to {after}"
+                "trial {number}: the restart of {name} ({role:?}) changed the term from {before} to {after}\n{clues}"
             );
             report.add_violations([Violation { invariant: "no false election", detail }]);
         }
     }
     Ok(())
+}
+
+/// Lets the Raft threads of the running nodes run ahead of other threads. On its own machine, such a thread rarely
+/// waits for a processor. Here it would wait behind the requests and the startup of all other nodes, and a leader whose
+/// heartbeats are acknowledged too late gives way to an election.
+fn prioritize_raft(cluster: &Cluster) -> std::io::Result<()> {
+    for pid in cluster.nodes.iter().filter_map(NodeProcess::pid) {
+        // A thread may end at any point.
+        for thread in std::fs::read_dir(format!("/proc/{pid}/task"))?.flatten() {
+            let name = std::fs::read(thread.path().join("comm")).unwrap_or_default();
+            let id = thread.file_name().to_string_lossy().parse().ok().and_then(Pid::from_raw);
+            if name.starts_with(b"raft") && id.is_some() {
+                match setpriority_process(id, RAFT_NICENESS) {
+                    Ok(()) | Err(Errno::SRCH) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The last lines of each node's log that can explain an election, in order of time.
+fn election_clues(cluster: &Cluster) -> std::io::Result<Vec<String>> {
+    let is_clue = |line: &&str| ELECTION_CLUES.iter().any(|clue| line.contains(clue));
+    let mut clues = Vec::new();
+    for node in &cluster.nodes {
+        let log = std::fs::read(node.spec.log())?;
+        let log = String::from_utf8_lossy(&log);
+        let last = log.lines().rev().filter(is_clue).take(CLUES_PER_NODE);
+        clues.extend(last.map(|line| format!("{line} ({})", node.spec.name)));
+    }
+    clues.sort();
+    Ok(clues)
 }
 
 impl FaultRun<'_> {
@@ -398,8 +443,7 @@ impl FaultRun<'_> {
     fn start(&mut self, name: &str) -> Result<(), HarnessError> {
         let node = self.cluster.nodes.iter_mut().find(|node| node.spec.name == name);
         // It may have been removed meanwhile.
-        node.filter(|node| node.pid().is_none())
-            .map_or(Ok(()), crate::process::node::NodeProcess::start)
+        node.filter(|node| node.pid().is_none()).map_or(Ok(()), NodeProcess::start)
     }
 
     /// Members with that role, including joining ones.

@@ -23,12 +23,17 @@ pub mod fault;
 mod fault_trials;
 pub mod garbage;
 pub mod jobs;
+mod lease_holder;
+mod leases;
 pub mod logins;
 pub mod policy_changes;
 pub mod probe;
 pub mod report;
 pub mod results;
 mod revocation;
+pub mod site_results;
+pub mod site_scenario;
+mod sites;
 mod steps;
 mod stolen_copy;
 mod theft;
@@ -42,7 +47,7 @@ use report::DrillReport;
 pub use steps::DrillOptions;
 
 /// Every drill by its name.
-pub const DRILL_NAMES: [&str; 19] = [
+pub const DRILL_NAMES: [&str; 23] = [
     "leader-kill",
     "leader-pause",
     "leader-isolate",
@@ -62,6 +67,10 @@ pub const DRILL_NAMES: [&str; 19] = [
     "audit",
     "jobs",
     "theft",
+    "leases",
+    "sites",
+    "passive-site",
+    "witness",
 ];
 
 /// Runs a drill. Errors of the harness make the verdict unknown.
@@ -79,6 +88,13 @@ pub async fn run(name: &str, options: DrillOptions) -> Result<DrillReport, Harne
         && !matches!(name, "leader-kill" | "calm")
     {
         let text = format!("{name} has no --load or --disk-delay-ms; leader-kill and calm have");
+        return Err(HarnessError(text));
+    }
+    if !options.scenarios.is_empty() && name != "sites" {
+        return Err(HarnessError(format!("{name} does not support --scenarios; only sites does")));
+    }
+    if options.slow_elections && !matches!(name, "sites" | "witness") {
+        let text = format!("{name} does not support --slow-elections; only sites and witness do");
         return Err(HarnessError(text));
     }
     let is_mixed = options.mixed_logins;
@@ -105,6 +121,10 @@ pub async fn run(name: &str, options: DrillOptions) -> Result<DrillReport, Harne
             failover::run(&options, &mut report).await
         }
         "theft" => theft::run(&options, &mut report).await,
+        "leases" => leases::run(&options, &mut report).await,
+        "sites" => Box::pin(sites::run(&options, &mut report)).await,
+        "passive-site" => Box::pin(sites::passive::run(&options, &mut report)).await,
+        "witness" => Box::pin(sites::witness::run(&options, &mut report)).await,
         "jobs" => jobs::run(&options, &mut report).await,
         "upgrade" => upgrade::run(&options, &mut report).await,
         _ => {

@@ -11,6 +11,7 @@ use super::results::{
     AuditResult, BackgroundResult, FailoverResult, FollowerOnlyResult, JobResult, LoginStats,
     Percentiles, RoutesResult, UpgradeResult,
 };
+use super::site_results::SiteResults;
 use crate::checker::{CheckResult, Violation};
 
 /// The verdict on a run.
@@ -49,7 +50,7 @@ pub struct DrillReport {
     pub acknowledged: u64,
     /// Writes with an unknown outcome.
     pub unknown: u64,
-    /// Acknowledged writes that are lost.
+    /// Acknowledged writes that are lost, except those that a promotion may lose and has listed.
     pub lost: u64,
     /// Secrets whose history is not linearizable.
     pub nonlinearizable: u64,
@@ -115,9 +116,15 @@ pub struct DrillReport {
     /// Further writes; with `--load`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub background: Option<BackgroundResult>,
+    /// Faults and operations, by kind; drill `leases`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub leases: BTreeMap<&'static str, u64>,
     /// Refused uses of the copy, by kind; drill `theft`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub refused_after_theft: BTreeMap<&'static str, u64>,
+    /// Results of the drills `sites`, `passive-site` and `witness`.
+    #[serde(skip_serializing_if = "SiteResults::is_empty")]
+    pub sites: SiteResults,
     /// Number of new terms.
     pub elections: u64,
     /// Operations skipped because too many were in flight.
@@ -171,7 +178,9 @@ impl DrillReport {
             routes: None,
             logins: Vec::new(),
             background: None,
+            leases: BTreeMap::new(),
             refused_after_theft: BTreeMap::new(),
+            sites: SiteResults::default(),
             elections: 0,
             skipped: 0,
             processors_busy: None,
@@ -280,6 +289,10 @@ impl DrillReport {
         for (what, count) in &self.refused_after_theft {
             text += &format!("refused     {what}: {count}\n");
         }
+        for (what, count) in &self.leases {
+            text += &format!("leases      {what}: {count}\n");
+        }
+        text += &self.sites.to_string();
         for found in &self.failovers {
             text += &failover_lines(found);
         }

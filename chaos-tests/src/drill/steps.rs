@@ -10,6 +10,7 @@ use futures::{StreamExt as _, stream};
 use http::StatusCode;
 
 use super::report::{DrillReport, Verdict};
+use super::site_scenario::Scenario;
 use crate::checker::{self, Violation, convergence, versions};
 use crate::history::{FinalVersions, History, Value};
 use crate::node_client::NodeClient;
@@ -29,6 +30,7 @@ const SECRET_PREFIX: &str = "chaos";
 
 /// Options of a drill.
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "independent command-line flags")]
 pub struct DrillOptions {
     /// Number of trials.
     pub trials: u32,
@@ -40,6 +42,10 @@ pub struct DrillOptions {
     pub rate: u32,
     /// Names of the faults, for the drill `failover`; all when empty.
     pub faults: Vec<String>,
+    /// For the drill `sites`; the default ones when empty.
+    pub scenarios: Vec<Scenario>,
+    /// Whether to lengthen the Raft timings, for the drills `sites` and `witness`.
+    pub slow_elections: bool,
     /// The program to upgrade from; none for this one.
     pub old_binary: Option<PathBuf>,
     /// Whether to use all login methods.

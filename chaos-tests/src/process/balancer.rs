@@ -1,10 +1,11 @@
 //! Runs HAProxy in front of the voters, with the configuration for operators,
-//! `node/deploy/haproxy/voters.cfg`. Installs the Debian package if it is missing.
+//! `node/deploy/haproxy/voters.cfg`, or with a generated one.
 
+use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::fs::File;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -19,15 +20,22 @@ const HAPROXY_CONFIG: &str = include_str!("../../../node/deploy/haproxy/voters.c
 /// Number of voters in that configuration.
 const VOTERS_IN_CONFIG: usize = 3;
 
-/// Configuration of a load balancer.
+/// Where a load balancer runs.
 #[derive(Debug)]
-pub struct BalancerConfig<'a> {
+pub struct BalancerHost {
     /// Directory for its files.
-    pub folder: &'a Path,
+    pub folder: PathBuf,
     /// Its listen address.
     pub listen: SocketAddr,
     /// The network namespace that it runs in, if any.
     pub namespace: Option<String>,
+}
+
+/// Configuration of a load balancer.
+#[derive(Debug)]
+pub struct BalancerConfig<'a> {
+    /// Where it runs.
+    pub host: BalancerHost,
     /// File with the trusted roots.
     pub root_certificate: PathBuf,
     /// The name in the voters' certificates.
@@ -51,37 +59,44 @@ impl Balancer {
     /// # Errors
     /// When HAProxy is missing or cannot be started.
     pub fn start(setup: &BalancerConfig<'_>) -> Result<Self, HarnessError> {
-        let program = conclave_toolbox::program("haproxy")?;
-        let (file, more) = (setup.folder.join("voters.cfg"), setup.folder.join("admin.cfg"));
-        let socket = setup.folder.join("haproxy.sock");
-        let log = setup.folder.join("haproxy.log");
         // Drills also run earlier versions, which do not support the PROXY protocol.
         let mut text = HAPROXY_CONFIG.replace(" send-proxy-v2", "");
         for number in VOTERS_IN_CONFIG + 1..=setup.voters.len() {
             // Writing to a String does not fail.
             let _infallible = writeln!(text, "    server n{number} \"${{N{number}}}\"");
         }
+        let mut variables = vec![
+            ("BIND".to_owned(), setup.host.listen.to_string().into()),
+            ("CLUSTER_CA".to_owned(), setup.root_certificate.clone().into()),
+            ("CLUSTER_NAME".to_owned(), setup.name.into()),
+        ];
+        for (number, voter) in (1_usize..).zip(setup.voters) {
+            variables.push((format!("N{number}"), voter.to_string().into()));
+        }
+        Self::start_with(&setup.host, &text, variables)
+    }
+
+    /// The same with any configuration, and the environment variables that it needs.
+    pub(crate) fn start_with(
+        host: &BalancerHost,
+        text: &str,
+        variables: Vec<(String, OsString)>,
+    ) -> Result<Self, HarnessError> {
+        let program = conclave_toolbox::program("haproxy")?;
+        let [file, socket, log] =
+            ["haproxy.cfg", "haproxy.sock", "haproxy.log"].map(|name| host.folder.join(name));
         std::fs::write(&file, text)?;
-        let stats = format!("global\n    stats socket {} mode 600 level user\n", socket.display());
-        std::fs::write(&more, stats)?;
         let output = File::create(&log)?;
-        let mut command = child_command(&program, setup.namespace.as_deref());
-        command
+        let process = child_command(&program, host.namespace.as_deref())
             .args(["-db", "-f"])
             .arg(&file)
-            .arg("-f")
-            .arg(&more)
             .env("RUN_AS", "")
-            .env("BIND", setup.listen.to_string())
-            .env("CLUSTER_CA", &setup.root_certificate)
-            .env("CLUSTER_NAME", setup.name)
+            .env("ADMIN_SOCKET", &socket)
+            .envs(variables)
             .stdout(output.try_clone()?)
-            .stderr(output);
-        for (number, voter) in (1_usize..).zip(setup.voters) {
-            command.env(format!("N{number}"), voter.to_string());
-        }
-        let process = command.spawn()?;
-        Ok(Self { _process: process, socket, log, listen: setup.listen })
+            .stderr(output)
+            .spawn()?;
+        Ok(Self { _process: process, socket, log, listen: host.listen })
     }
 
     /// Where it listens.
@@ -126,21 +141,45 @@ impl Balancer {
         .await
     }
 
+    /// Waits until every server has passed a check. Before that, a single slow check closes a server's connections.
+    pub(crate) async fn wait_checked(&self, max_wait: Duration) -> Result<(), HarnessError> {
+        poll_until(max_wait, async || {
+            let checks = self.statistics("-1 4", "check_status").await?;
+            let have_passed = checks.iter().all(|(_, check)| check.contains("L7OK"));
+            have_passed
+                .then_some(())
+                .ok_or_else(|| HarnessError(format!("HAProxy's checks: {checks:?}")))
+        })
+        .await
+    }
+
+    /// The number of client connections since the start.
+    pub(crate) async fn accepted_connections(&self) -> Result<u64, HarnessError> {
+        let rows = self.statistics("conclave 1", "stot").await?;
+        let total = rows.first().and_then(|(_, total)| total.parse().ok());
+        total.ok_or_else(|| HarnessError::new("HAProxy has no statistics for its frontend"))
+    }
+
     /// The name and state of each server.
     async fn server_states(&self) -> std::io::Result<Vec<(String, String)>> {
+        self.statistics("voters 4", "status").await
+    }
+
+    /// The name and one field of each row. `rows` is a proxy and a type, as in `show stat`.
+    async fn statistics(&self, rows: &str, field: &str) -> std::io::Result<Vec<(String, String)>> {
         let mut stream = UnixStream::connect(&self.socket).await?;
-        stream.write_all(b"show stat voters 4 -1\n").await?;
+        stream.write_all(format!("show stat {rows} -1\n").as_bytes()).await?;
         let mut text = String::new();
         stream.read_to_string(&mut text).await?;
         let mut lines = text.lines();
         let head = lines.next().unwrap_or_default().trim_start_matches("# ");
         let column = |name: &str| head.split(',').position(|column| column == name);
-        let (Some(name), Some(state)) = (column("svname"), column("status")) else {
+        let (Some(name), Some(value)) = (column("svname"), column(field)) else {
             return Ok(Vec::new());
         };
         let row = |line: &str| {
             let fields: Vec<&str> = line.split(',').collect();
-            Some(((*fields.get(name)?).to_owned(), (*fields.get(state)?).to_owned()))
+            Some(((*fields.get(name)?).to_owned(), (*fields.get(value)?).to_owned()))
         };
         Ok(lines.filter_map(row).collect())
     }

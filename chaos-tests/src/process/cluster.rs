@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_server::admin::client as admin;
-use conclave_server::admin::protocol::AdminStatus;
+use conclave_server::admin::protocol::{AdminStatus, MemberStatus};
 use conclave_server::data_dir::NodeDir;
 use conclave_server::membership::seed::SeedRole;
 use futures::future::join_all;
@@ -17,7 +17,7 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::balancer::{Balancer, BalancerConfig};
+use super::balancer::{Balancer, BalancerConfig, BalancerHost};
 use super::ca::CertificateWithKey;
 use super::client_tls::{client_config, client_config_builder, node_client};
 use super::command::HarnessError;
@@ -64,6 +64,10 @@ pub struct Cluster {
     pub network: Option<NodeNetwork>,
     /// The administrator of [`ACCOUNT`].
     pub admin: Arc<Identity>,
+    /// The pause between the status requests of [`Self::wait_for`].
+    pub poll_interval: Duration,
+    /// How long a node may take to respond to one of them.
+    pub status_timeout: Duration,
     /// By position in `nodes`.
     clients: Vec<Arc<NodeClient>>,
     config: ClusterConfig,
@@ -98,6 +102,8 @@ impl Cluster {
             disks: Vec::new(),
             network,
             admin: Arc::new(Identity::new(ACCOUNT, "admin", "")),
+            poll_interval: POLL_INTERVAL,
+            status_timeout: STATUS_TIMEOUT,
             clients: Vec::new(),
             config,
             folder,
@@ -127,6 +133,7 @@ impl Cluster {
         NodeSpec {
             name,
             role,
+            site: None,
             address: self.address(number),
             folder,
             namespace,
@@ -239,7 +246,8 @@ impl Cluster {
 
     /// The status of each node; none for those that do not respond.
     pub async fn statuses(&self) -> Vec<Option<AdminStatus>> {
-        join_all(self.nodes.iter().map(|node| status(node.spec.data()))).await
+        join_all(self.nodes.iter().map(|node| status_within(node.spec.data(), self.status_timeout)))
+            .await
     }
 
     /// Waits until the statuses fulfil a condition.
@@ -272,7 +280,7 @@ impl Cluster {
                 }
                 return Err(HarnessError(text));
             }
-            sleep(POLL_INTERVAL).await;
+            sleep(self.poll_interval).await;
         }
     }
 
@@ -296,7 +304,11 @@ impl Cluster {
         let voters = self.voters().len();
         let is_healthy = |statuses: &[Option<AdminStatus>]| {
             agreed_leader(statuses, 0).is_some_and(|leader| {
-                leader.members.iter().filter(|member| member.votes).count() == voters
+                let has_role = |member: &&MemberStatus| {
+                    member.role == SeedRole::Voter
+                        && member.votes == (member.site == leader.active_site)
+                };
+                leader.members.iter().filter(has_role).count() == voters
             })
         };
         let statuses = self.wait_for("a healthy cluster", is_healthy).await?;
@@ -374,21 +386,29 @@ impl Cluster {
     /// # Errors
     /// As [`Self::start_balancer`].
     pub async fn start_balancer_for(&mut self, numbers: &[u8]) -> Result<Balancer, HarnessError> {
-        if let Some(network) = &mut self.network {
-            network.add(BALANCER_NUMBER)?;
-        }
+        let host = self.add_balancer_host()?;
         let at = |number| SocketAddr::new(self.address(number), API_PORT);
         let voters: Vec<SocketAddr> = numbers.iter().map(|number| at(*number)).collect();
         let balancer = Balancer::start(&BalancerConfig {
-            folder: self.folder.path(),
-            listen: at(BALANCER_NUMBER),
-            namespace: self.network.as_ref().map(|network| network.namespace(BALANCER_NUMBER)),
+            host,
             root_certificate: NodeDir::new(&self.nodes[0].spec.data()).root_certificate(),
             name: TLS_NAME,
             voters: &voters,
         })?;
         balancer.wait_up(self.voters().len(), HEALTH_TIMEOUT).await?;
         Ok(balancer)
+    }
+
+    /// Prepares the place where HAProxy runs.
+    pub(crate) fn add_balancer_host(&mut self) -> Result<BalancerHost, HarnessError> {
+        if let Some(network) = &mut self.network {
+            network.add(BALANCER_NUMBER)?;
+        }
+        Ok(BalancerHost {
+            folder: self.folder.path().to_owned(),
+            listen: SocketAddr::new(self.address(BALANCER_NUMBER), API_PORT),
+            namespace: self.network.as_ref().map(|network| network.namespace(BALANCER_NUMBER)),
+        })
     }
 
     /// Starts an LDAP server that nodes can reach even if they are isolated from their peers.
@@ -583,7 +603,11 @@ fn agreed_leader(statuses: &[Option<AdminStatus>], max_lag: u64) -> Option<&Admi
 
 /// The status of the node with that data directory.
 pub async fn status(data: PathBuf) -> Option<AdminStatus> {
-    timeout(STATUS_TIMEOUT, admin::status(&data)).await.ok()?.ok()
+    status_within(data, STATUS_TIMEOUT).await
+}
+
+async fn status_within(data: PathBuf, limit: Duration) -> Option<AdminStatus> {
+    timeout(limit, admin::status(&data)).await.ok()?.ok()
 }
 
 /// A loopback address that is unique for each node and harness process.

@@ -3,7 +3,7 @@
 //! - [`cluster`]: creates a cluster with the public commands, starts and stops nodes, waits until it
 //!   is healthy; `setup`: the configuration and the commands; [`node`]: the process of one node
 //! - [`network`]: network namespaces, so that a node can be isolated; [`disk`]: a file system of
-//!   its own for each node, so that its power can be cut
+//!   its own for each node, so that its power can be cut; `wan`: distance between nodes
 //! - [`balancer`]: HAProxy in front of the voters; [`ldap_server`]: an OpenLDAP server; [`ca`]: a
 //!   certificate authority
 //! - [`command`]: system commands and their cleanup
@@ -21,4 +21,6 @@ pub mod ldap_server;
 pub mod network;
 pub mod node;
 pub(crate) mod poll;
+pub(crate) mod postgres;
 mod setup;
+pub(crate) mod wan;

@@ -6,8 +6,12 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::command::{CleanupCommands, HarnessError, run_command};
+
+/// Counts the networks of this process, so that two can exist at the same time.
+static NETWORKS: AtomicU32 = AtomicU32::new(0);
 
 /// The bridge, the namespaces, and the link of the harness. All are removed on drop.
 #[derive(Debug)]
@@ -58,10 +62,11 @@ impl NodeNetwork {
     pub fn create(nodes: u8) -> Result<Self, HarnessError> {
         conclave_toolbox::program("ip")?;
         conclave_toolbox::program("iptables")?;
-        let pid = std::process::id();
-        let subnet = u8::try_from(pid % 250).unwrap_or(0) + 1;
+        // Process IDs have at most 22 bits.
+        let id = std::process::id() + ((NETWORKS.fetch_add(1, Ordering::Relaxed) % 2) << 22);
+        let subnet = u8::try_from(id % 250).unwrap_or(0) + 1;
         // Interface names have 15 characters at most.
-        let tag = format!("cc{:x}", pid % 0x00ff_ffff);
+        let tag = format!("cc{id:x}");
         let mut undo = CleanupCommands::default();
         let hub = format!("{tag}hub");
         undo.run(&["ip", "netns", "add", &hub], &["ip", "netns", "del", &hub])?;
@@ -106,12 +111,12 @@ impl NodeNetwork {
         run_command(&["ip", "-n", &name, "link", "set", "eth0", "up"]).map(drop)
     }
 
-    fn hub(&self) -> String {
+    pub(super) fn hub(&self) -> String {
         format!("{}hub", self.tag)
     }
 
     /// The bridge's end of a node's link, in the hub.
-    fn link(&self, number: u8) -> String {
+    pub(super) fn link(&self, number: u8) -> String {
         format!("{}v{number}", self.tag)
     }
 

@@ -29,6 +29,8 @@ pub struct NodeSpec {
     pub name: String,
     /// Its role.
     pub role: SeedRole,
+    /// The site that it joins, if it is a voter in a cluster with sites.
+    pub site: Option<&'static str>,
     /// Its address for clients and peers.
     pub address: IpAddr,
     /// Its directory, with configuration, master key and data.

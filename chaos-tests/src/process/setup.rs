@@ -104,6 +104,7 @@ pub async fn join_cluster(
             group: None,
             names,
             cidr: Vec::new(),
+            site: spec.site.map(str::to_owned),
         };
         admin::issue_seed(member, &request).await?.write(&file)?;
     }

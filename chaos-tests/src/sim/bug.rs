@@ -2,7 +2,10 @@
 //!
 //! Each one breaks a guarantee in `node/docs/security.md`.
 
+use conclave_raft::sim::SiteBug;
 use conclave_storage::failpoint::SeededBug;
+
+use super::workload::Workload;
 
 /// A bug that can be enabled in a simulation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,10 +18,12 @@ pub enum Bug {
     QuorumOffByOne,
     /// A follower serves reads from its disk before it has caught up after a start.
     AnswerBeforeCaughtUp,
+    /// A bug in the switch or promotion of a site.
+    Site(SiteBug),
 }
 
 /// The names of all bugs.
-pub const NAMES: [&str; 7] = [
+pub const NAMES: [&str; 20] = [
     "skip-vote-fsync",
     "skip-log-fsync",
     "acknowledge-before-flush",
@@ -26,6 +31,19 @@ pub const NAMES: [&str; 7] = [
     "stale-leader-read",
     "quorum-off-by-one",
     "answer-before-level",
+    "progress-ahead-of-scan",
+    "delta-without-cascade",
+    "move-before-write",
+    "scrub-keeps-log",
+    "demotion-before-promotion",
+    "founder-is-only-voter",
+    "two-agreements-for-one-number",
+    "one-gap-for-several-numbers",
+    "snapshot-before-saving",
+    "fence-in-memory",
+    "timeline-not-checked",
+    "lease-not-awaited",
+    "followers-not-kept",
 ];
 
 impl Bug {
@@ -41,8 +59,40 @@ impl Bug {
             "stale-leader-read" => Self::StaleLeaderRead,
             "quorum-off-by-one" => Self::QuorumOffByOne,
             "answer-before-level" => Self::AnswerBeforeCaughtUp,
+            "progress-ahead-of-scan" => Self::Storage(SeededBug::ProgressAheadOfScan),
+            "delta-without-cascade" => Self::Storage(SeededBug::DeltaWithoutCascade),
+            "move-before-write" => Self::Storage(SeededBug::MoveBeforeWrite),
+            "scrub-keeps-log" => Self::Storage(SeededBug::ScrubKeepsLog),
+            "demotion-before-promotion" => Self::Site(SiteBug::DemotionBeforePromotion),
+            "founder-is-only-voter" => Self::Site(SiteBug::FounderIsOnlyVoter),
+            "two-agreements-for-one-number" => Self::Site(SiteBug::TwoAgreementsForOneNumber),
+            "one-gap-for-several-numbers" => Self::Site(SiteBug::OneGapForSeveralNumbers),
+            "snapshot-before-saving" => Self::Site(SiteBug::SnapshotBeforeSaving),
+            "fence-in-memory" => Self::Site(SiteBug::FenceInMemory),
+            "timeline-not-checked" => Self::Site(SiteBug::TimelineNotChecked),
+            "lease-not-awaited" => Self::Site(SiteBug::LeaseNotAwaited),
+            "followers-not-kept" => Self::Site(SiteBug::FollowersNotKept),
             _ => return None,
         })
+    }
+
+    /// The workload that can find it.
+    pub fn workload(self) -> Workload {
+        if matches!(
+            self,
+            Self::Storage(
+                SeededBug::ProgressAheadOfScan
+                    | SeededBug::DeltaWithoutCascade
+                    | SeededBug::MoveBeforeWrite
+                    | SeededBug::ScrubKeepsLog
+            )
+        ) {
+            Workload::Journal
+        } else if matches!(self, Self::Site(_)) {
+            Workload::Sites
+        } else {
+            Workload::Secrets
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 //! on their node. All operations are recorded.
 
 use std::cell::RefCell;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +13,14 @@ use conclave_domain::id::{Id, ResourceId, RoleId};
 use conclave_domain::outcome::{self, Outcome as Done};
 use conclave_domain::records::{Fingerprint, RequestId, Sealed, Version};
 use conclave_domain::time::Timestamp;
+use conclave_raft::timeline::TimelineId;
 use conclave_raft::{NodeRole, ProposeError};
 use conclave_storage::state::StateStore;
 use tokio::time::{Instant, sleep};
 
 use super::machine::{Machine, RunningNode};
 use super::trace::Trace;
+use super::workload::Workload;
 use crate::history::{Call, Consistency, History, NEVER, Operation, Outcome, Value};
 use crate::rng::Rng;
 use crate::workload::WRITES_PER_SECRET;
@@ -34,12 +37,27 @@ const RECENT: usize = 5;
 /// Start of the simulated wall clocks.
 const WALL_START_MS: i64 = 1_700_000_000_000;
 
+/// Where and when a write was acknowledged in a cluster with sites.
+#[derive(Debug)]
+pub(super) struct Acknowledged {
+    pub(super) secret: Arc<str>,
+    pub(super) version: u32,
+    pub(super) value: Value,
+    pub(super) index: u64,
+    pub(super) timeline: TimelineId,
+    pub(super) is_leased: bool,
+    pub(super) at_ms: u64,
+}
+
 /// The shared state of a simulation, which runs in one thread.
 pub struct SimulationState {
-    /// The machines, by id from 1.
+    /// What the clients do.
+    pub workload: Workload,
+    /// The machines, in the order of their IDs.
     pub machines: RefCell<Vec<Machine>>,
     /// The recorded operations.
     pub history: RefCell<History>,
+    pub(super) acknowledged: RefCell<Vec<Acknowledged>>,
     /// The secrets with their number of writes.
     pub secrets: RefCell<Vec<(Arc<str>, usize)>>,
     /// The role that writes.
@@ -62,7 +80,7 @@ impl SimulationState {
     }
 
     /// The process of a machine and its wall clock time, if it runs.
-    fn running(&self, at: usize) -> Option<(RunningNode, Timestamp)> {
+    pub(super) fn running(&self, at: usize) -> Option<(RunningNode, Timestamp)> {
         let machines = self.machines.borrow();
         let machine = machines.get(at)?;
         let elapsed = i64::try_from(self.now_ms()).unwrap_or(0);
@@ -122,8 +140,8 @@ impl SimulationState {
         self.history.borrow_mut().push(operation);
     }
 
-    /// Writes a secret. Returns whether the write was acknowledged.
-    async fn write(&self, rng: &mut Rng, number: u64, machines: usize) -> bool {
+    /// Writes a secret through any of these machines. Returns whether the write was acknowledged.
+    pub(super) async fn write(&self, rng: &mut Rng, number: u64, machines: Range<usize>) -> bool {
         let Some(secret) = self.for_write(rng) else { return false };
         let value: Value = format!("{:08x}{number:06}", rng.below(1 << 32)).as_str().into();
         let request = RequestId(rng.bytes());
@@ -136,7 +154,7 @@ impl SimulationState {
             if attempt > 0 {
                 sleep(Duration::from_millis(rng.between(5, 120))).await;
             }
-            let at = rng.index(machines);
+            let at = machines.start + rng.index(machines.len());
             let Some((running, wall)) = self.running(at) else { continue };
             node = at as u64 + 1;
             invoked.get_or_insert(self.now());
@@ -151,6 +169,19 @@ impl SimulationState {
                         Ok(Err(_)) => Outcome::Failed,
                         Ok(Ok(_)) | Err(_) => Outcome::Unknown,
                     };
+                    if let (Outcome::Written(Some(version)), Some(sites)) =
+                        (&outcome, running.state.sites())
+                    {
+                        self.acknowledged.borrow_mut().push(Acknowledged {
+                            secret: Arc::clone(&secret),
+                            version: *version,
+                            value: Arc::clone(&value),
+                            index: committed.index,
+                            timeline: running.handle.timeline_report().timeline.id,
+                            is_leased: sites.lease().is_some(),
+                            at_ms: self.now_ms(),
+                        });
+                    }
                     in_doubt = false;
                     break;
                 }
@@ -162,6 +193,7 @@ impl SimulationState {
                     | ProposeError::TooLarge { .. }
                     | ProposeError::Unreadable(_)
                     | ProposeError::Forbidden
+                    | ProposeError::WritesSuspended
                     | ProposeError::Closed,
                 ) => {}
             }
@@ -213,7 +245,7 @@ impl SimulationState {
         }
     }
 
-    async fn read(&self, rng: &mut Rng, at: usize) {
+    pub(super) async fn read(&self, rng: &mut Rng, at: usize) {
         let Some((secret, writes)) = self.for_read(rng) else { return };
         let Some((running, _)) = self.running(at) else { return };
         let role = self.machines.borrow()[at].role;
@@ -288,7 +320,7 @@ pub fn sealed_text(value: &Sealed) -> Value {
 pub async fn final_write_succeeds(simulation: &SimulationState, mut rng: Rng) -> bool {
     let machines = simulation.machines.borrow().len();
     for number in 0..MAX_FINAL_WRITE_ATTEMPTS {
-        if simulation.write(&mut rng, 99_000_000 + number, machines).await {
+        if simulation.write(&mut rng, 99_000_000 + number, 0..machines).await {
             return true;
         }
     }
@@ -317,7 +349,7 @@ pub async fn run(
             return;
         }
         if rng.chance(450) {
-            simulation.write(&mut rng, number * 100_000 + turn, machines).await;
+            simulation.write(&mut rng, number * 100_000 + turn, 0..machines).await;
         } else {
             let at = rng.index(machines);
             simulation.read(&mut rng, at).await;

@@ -4,7 +4,6 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use conclave_storage::failpoint::{Action, POINTS};
 use tokio::time::{Instant, sleep};
@@ -68,15 +67,16 @@ impl Faults {
 
     /// Injects faults for some simulated seconds. Returns violations.
     pub async fn run(&mut self, terms: &RefCell<TermChecker>) -> Vec<Violation> {
+        let workload = self.simulation.workload;
         let mood = FaultProfile::draw(&mut self.rng);
         let mut violations = Vec::new();
         // Start without faults, so that there is some data to lose.
-        sleep(Duration::from_millis(self.rng.between(200, 1_000))).await;
+        sleep(workload.scaled(self.rng.between(200, 1_000))).await;
         self.network.set_conditions(mood.conditions);
-        let end = Instant::now() + Duration::from_millis(mood.duration_ms);
+        let end = Instant::now() + workload.scaled(mood.duration_ms);
         while Instant::now() < end {
             let pause = self.rng.between(20, mood.pause_max_ms);
-            sleep(Duration::from_millis(pause)).await;
+            sleep(workload.scaled(pause)).await;
             sample_terms(&self.simulation, &self.network, terms);
             self.crash_nodes_with_storage_errors();
             match self.rng.below(10) {
@@ -84,7 +84,10 @@ impl Faults {
                 3..=5 => violations.extend(self.restart_some().await),
                 6..=7 if mood.partitions => self.partition(),
                 8 if mood.partitions => self.network.heal(),
-                9 if mood.disk_errors => self.fail_a_disk(),
+                9 if mood.disk_errors => {
+                    let at = self.any_machine();
+                    self.fail_disk(at);
+                }
                 _ if mood.crash_points => self.arm_a_crash_point(),
                 _ => {}
             }
@@ -93,13 +96,17 @@ impl Faults {
         violations
     }
 
-    fn note(&mut self, what: &str, numbers: &[u64]) {
+    pub(super) fn note(&mut self, what: &str, numbers: &[u64]) {
         self.injected += 1;
         self.simulation.trace.event(self.simulation.now_ms(), what, numbers, b"");
     }
 
+    pub(super) fn any_machine(&mut self) -> usize {
+        self.rng.index(self.simulation.machines.borrow().len())
+    }
+
     /// Crashes one machine, a majority or all of them, with or without a power cut.
-    fn crash_some(&mut self) {
+    pub(super) fn crash_some(&mut self) {
         let count = self.simulation.machines.borrow().len();
         let victims = match self.rng.below(10) {
             0..=5 => 1,
@@ -115,7 +122,7 @@ impl Faults {
         }
     }
 
-    fn crash(&mut self, at: usize, power: Option<u64>) {
+    pub(super) fn crash(&mut self, at: usize, power: Option<u64>) {
         self.note("crash", &[at as u64, u64::from(power.is_some())]);
         self.simulation.record_follower_reads(at);
         if let Some(machine) = self.simulation.machines.borrow_mut().get_mut(at) {
@@ -124,7 +131,7 @@ impl Faults {
     }
 
     /// Crashes machines with a storage error, some with a power cut.
-    fn crash_nodes_with_storage_errors(&mut self) {
+    pub(super) fn crash_nodes_with_storage_errors(&mut self) {
         let failed: Vec<usize> = {
             let machines = self.simulation.machines.borrow();
             let has_failed = |at: &usize| {
@@ -175,7 +182,7 @@ impl Faults {
     }
 
     /// Restarts a machine, which must always succeed.
-    async fn restart(&mut self, at: usize) -> Option<Violation> {
+    pub(super) async fn restart(&mut self, at: usize) -> Option<Violation> {
         self.simulation.trace.event(self.simulation.now_ms(), "restart", &[at as u64], b"");
         // Take the machine out of the list while it starts, because others use the list meanwhile.
         let placeholder = {
@@ -197,8 +204,9 @@ impl Faults {
     }
 
     /// Cuts the network in halves, or one node off in both directions, outgoing or incoming.
-    fn partition(&mut self) {
-        let count = self.simulation.machines.borrow().len() as u64;
+    pub(super) fn partition(&mut self) {
+        let mut ids: Vec<u64> =
+            self.simulation.machines.borrow().iter().map(|machine| machine.id).collect();
         let kind = self.rng.below(4);
         self.note("partition", &[kind]);
         self.network.heal();
@@ -209,13 +217,12 @@ impl Faults {
             };
             machines.iter().find(leads).map(|machine| machine.id)
         };
-        let random = self.rng.between(1, count);
+        let random = ids[self.any_machine()];
         let one = if self.rng.chance(600) { leader.unwrap_or(random) } else { random };
-        let mut ids: Vec<u64> = (1..=count).collect();
         self.rng.shuffle(&mut ids);
         let half = ids.len() / 2;
-        for from in 1..=count {
-            for to in (1..=count).filter(|to| *to != from) {
+        for &from in &ids {
+            for to in ids.iter().copied().filter(|to| *to != from) {
                 let side = |id: u64| ids.iter().position(|other| *other == id) < Some(half);
                 let is_cut = match kind {
                     0 => side(from) != side(to),
@@ -231,9 +238,7 @@ impl Faults {
     }
 
     /// Lets an upcoming write or sync of one machine fail, after which its process must exit.
-    fn fail_a_disk(&mut self) {
-        let count = self.simulation.machines.borrow().len();
-        let at = self.rng.index(count);
+    pub(super) fn fail_disk(&mut self, at: usize) {
         let nth = u32::try_from(self.rng.between(1, 12)).unwrap_or(1);
         let is_sync = self.rng.chance(500);
         self.note("disk error", &[at as u64, u64::from(nth), u64::from(is_sync)]);
@@ -248,8 +253,7 @@ impl Faults {
 
     /// Cuts the power of one machine at a named step of the storage.
     fn arm_a_crash_point(&mut self) {
-        let count = self.simulation.machines.borrow().len();
-        let at = self.rng.index(count);
+        let at = self.any_machine();
         let Some(point) = self.rng.pick(POINTS).copied() else { return };
         let nth = u32::try_from(self.rng.between(1, 20)).unwrap_or(1);
         let seed = self.rng.next_u64();

@@ -64,8 +64,8 @@ pub struct Machine {
     pub running: Option<RunningNode>,
     incarnation: u64,
     tweaks: Tweaks,
-    /// The first member, which a joining node knows from its join response.
-    founder: Option<KnownMember>,
+    /// The settings of its next process.
+    pub(super) config: Config,
 }
 
 impl Machine {
@@ -80,6 +80,7 @@ impl Machine {
             Some(Bug::AnswerBeforeCaughtUp) => tweaks.always_level = true,
             // Each node assumes the vote of the next voter.
             Some(Bug::QuorumOffByOne) => tweaks.phantom = Some(id % voters + 1),
+            Some(Bug::Site(bug)) => tweaks.site_bug = Some(bug),
             None => {}
         }
         let disk = SimDisk::new(disk_seed);
@@ -93,7 +94,7 @@ impl Machine {
             running: None,
             incarnation: 0,
             tweaks,
-            founder: None,
+            config: config(id),
         }
     }
 
@@ -110,7 +111,8 @@ impl Machine {
 
     /// Sets the first member of the cluster that this node will join.
     pub fn set_founder(&mut self, founder: &Self) {
-        self.founder = Some(KnownMember { id: founder.id, info: founder.info(), voter: true });
+        self.config.known_members =
+            vec![KnownMember { id: founder.id, info: founder.info(), voter: true }];
     }
 
     /// Starts the process on the existing disk.
@@ -135,7 +137,7 @@ impl Machine {
         let (shared_fault, over) = (Arc::clone(&fault), Arc::clone(&is_over));
         let (line, id) = (network.clone(), self.id);
         let parts = NodeParts {
-            config: config(self.id, self.founder.clone()),
+            config: self.config.clone(),
             log,
             state: state.clone(),
             mark_file,
@@ -212,9 +214,8 @@ impl Machine {
 }
 
 /// A configuration with frequent snapshots, so that they do happen.
-fn config(node: u64, founder: Option<KnownMember>) -> Config {
+fn config(node: u64) -> Config {
     Config {
-        known_members: founder.into_iter().collect(),
         snapshot_every: 60,
         entries_kept: 20,
         lag_for_snapshot: 90,

@@ -8,7 +8,7 @@
 //! It also tracks which terms nodes have promised to peers: see [`SimNetwork::promised_term`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -58,6 +58,10 @@ struct NetworkState {
     conditions: NetworkConditions,
     /// Cut links, as (from, to).
     cut: BTreeSet<(u64, u64)>,
+    /// The nodes at the second site, and the additional delay between the sites; `None` while that link is down.
+    far: (BTreeSet<u64>, Option<Duration>),
+    /// By node and timeline number: when it last received a vote request or a pipe to which it then responded.
+    responses: BTreeMap<(u64, u64), Instant>,
     attached: BTreeMap<u64, AttachedNode>,
     /// Pairs of processes that have completed the handshake.
     handshakes: BTreeSet<[(u64, u64); 2]>,
@@ -82,6 +86,8 @@ impl SimNetwork {
             rng,
             conditions: NetworkConditions::GOOD,
             cut: BTreeSet::new(),
+            far: (BTreeSet::new(), None),
+            responses: BTreeMap::new(),
             attached: BTreeMap::new(),
             handshakes: BTreeSet::new(),
             promised_terms: BTreeMap::new(),
@@ -105,7 +111,23 @@ impl SimNetwork {
         self.lock().cut.insert((from, to));
     }
 
-    /// Restores all links.
+    /// Sets the delay between these nodes and all others; `None` cuts them off.
+    pub(super) fn set_site_link(&self, far: BTreeSet<u64>, delay: Option<Duration>) {
+        self.lock().far = (far, delay);
+    }
+
+    /// Whether a node has responded to a Raft message that arrived after `since`, from a timeline below `number`.
+    pub(super) fn has_responded_below(&self, node: u64, number: u64, since: Instant) -> bool {
+        self.lock().responses.range((node, 0)..(node, number)).any(|(_, at)| *at > since)
+    }
+
+    fn note_response(&self, node: u64, timeline: u64, received_at: Instant) {
+        let mut inner = self.lock();
+        let last = inner.responses.entry((node, timeline)).or_insert(received_at);
+        *last = received_at.max(*last);
+    }
+
+    /// Restores all links, except the one between sites.
     pub fn heal(&self) {
         self.lock().cut.clear();
     }
@@ -138,7 +160,10 @@ impl SimNetwork {
         let delay = inner.rng.between(delay_min_us, delay_max_us);
         let is_lost = inner.rng.chance(loss);
         let arrives = !is_lost && !inner.cut.contains(&(from, to));
-        arrives.then(|| Duration::from_micros(delay))
+        let (far, distance) = &inner.far;
+        let distance =
+            if far.contains(&from) == far.contains(&to) { Duration::ZERO } else { (*distance)? };
+        arrives.then(|| distance + Duration::from_micros(delay))
     }
 
     /// Delivers one message. Returns when it has arrived; if it is lost, never.
@@ -227,6 +252,7 @@ impl Transport for SimTransport {
             network.transmit(from.0, to.id, "ask", &request).await;
             let target = network.handshake(from, &to).await?;
             let kind = raft_sim::call_kind(&request);
+            let (timeline, received_at) = (raft_sim::timeline_number(&request), Instant::now());
             let again = {
                 let mut inner = network.lock();
                 let duplicates = inner.conditions.duplicates;
@@ -253,6 +279,7 @@ impl Transport for SimTransport {
                 && raft_sim::grants(&answer)
             {
                 network.note_promise(to.id, term);
+                network.note_response(to.id, timeline, received_at);
             }
             network.transmit(to.id, from.0, "answer", &answer).await;
             if network.are_running([from, (to.id, target.incarnation)]) {
@@ -326,10 +353,17 @@ struct PromisedTerms {
     leader: u64,
     /// Terms of unacknowledged appends, in order.
     unanswered: Arc<Mutex<VecDeque<u64>>>,
+    /// The timeline number in the first frame, and when that was sent.
+    first: Arc<OnceLock<(u64, Instant)>>,
 }
 
 impl PromisedTerms {
     fn note(&self, network: &SimNetwork, from: u64, frame: &Bytes) {
+        let (timeline, sent_at) =
+            *self.first.get_or_init(|| (raft_sim::timeline_number(frame), Instant::now()));
+        if from != self.leader {
+            network.note_response(from, timeline, sent_at);
+        }
         if !matches!(self.lane, Lane::Control | Lane::Append) {
             return;
         }
@@ -354,7 +388,8 @@ fn pipe(network: &SimNetwork, ends: [(u64, u64); 2], lane: Lane) -> (Pipe, Pipe)
     let (to_far, far_in) = mpsc::channel(Pipe::DEPTH);
     let broken = Arc::new(watch::Sender::new(false));
     let [near, far] = ends;
-    let promises = PromisedTerms { lane, leader: near.0, unanswered: Arc::default() };
+    let promises =
+        PromisedTerms { lane, leader: near.0, unanswered: Arc::default(), first: Arc::default() };
     for (frames, deliver, ends) in
         [(from_near, to_far, [near, far]), (from_far, to_near, [far, near])]
     {

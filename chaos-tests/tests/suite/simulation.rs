@@ -3,21 +3,37 @@
 
 use conclave_chaos::drill::report::Verdict;
 use conclave_chaos::sim;
-use conclave_chaos::sim::bug::NAMES;
+use conclave_chaos::sim::bug::{Bug, NAMES};
+use conclave_chaos::sim::workload::Workload::{Journal, Secrets, Sites};
 
 /// A bug must be found within this many seeds.
 const BUG_SEEDS_MAX: u64 = 60;
+/// The number of coverage counters of the journal workload.
+const JOURNAL_SITUATIONS: usize = 27;
+
+/// Each bug of sites, its invariant, and the seed at which the search starts because its scenario suits the bug.
+const SITE_BUGS: [(&str, &str, u64); 9] = [
+    ("demotion-before-promotion", "E5 ", 5),
+    ("founder-is-only-voter", "E6 ", 16),
+    ("two-agreements-for-one-number", "E6 ", 22),
+    ("one-gap-for-several-numbers", "E6 ", 1),
+    ("snapshot-before-saving", "E7 ", 1),
+    ("fence-in-memory", "E8 ", 1),
+    ("timeline-not-checked", "E8 ", 4),
+    ("lease-not-awaited", "E8 ", 41),
+    ("followers-not-kept", "E9 ", 1),
+];
 
 #[test]
 fn twenty_seeds_have_no_violation() {
-    let report = sim::run(1, 20, None).expect("the simulation runs");
+    let report = sim::run(Secrets, 1, 20, None).expect("the simulation runs");
     assert_eq!(report.verdict, Verdict::Valid, "{}", report.to_text());
     assert!(report.acknowledged > 2_000 && report.faults > 200, "{}", report.to_text());
 }
 
 #[test]
 fn same_seed_gives_the_same_trace_hash() {
-    let [first, again, other] = [3, 3, 4].map(|seed| sim::simulate(seed, None).trace_hash);
+    let [first, again, other] = [3, 3, 4].map(|seed| sim::simulate(Secrets, seed, None).trace_hash);
     let replay = "cargo run --release -p conclave-chaos -- sim --seeds 1 --from 3";
     assert_eq!(first, again, "two runs of seed 3 differ; again: {replay}");
     assert_ne!(first, other);
@@ -30,15 +46,81 @@ const REGRESSION_SEEDS: [u64; 3] = [171, 280, 343];
 #[test]
 fn regression_seeds_have_no_violation() {
     for seed in REGRESSION_SEEDS {
-        let report = sim::run(seed, 1, None).expect("the simulation runs");
+        let report = sim::run(Secrets, seed, 1, None).expect("the simulation runs");
         assert_eq!(report.verdict, Verdict::Valid, "{}", report.to_text());
     }
 }
 
 #[test]
 fn every_seeded_bug_is_found() {
-    for name in NAMES {
-        let report = sim::run(1, BUG_SEEDS_MAX, Some(name)).expect("the simulation runs");
+    // The bugs of sites have a stricter test of their own.
+    for name in NAMES.into_iter().filter(|name| SITE_BUGS.iter().all(|(other, ..)| name != other)) {
+        let report = sim::run(Secrets, 1, BUG_SEEDS_MAX, Some(name)).expect("the simulation runs");
         assert_eq!(report.verdict, Verdict::Valid, "{}", report.to_text());
+    }
+}
+
+#[test]
+fn journal_seeds_reach_every_situation_without_a_violation() {
+    let report = sim::run(Journal, 1, 16, None).expect("the simulation runs");
+    assert_eq!(report.verdict, Verdict::Valid, "{}", report.to_text());
+    let reached = report.coverage.values().filter(|count| **count > 0).count();
+    assert_eq!(reached, JOURNAL_SITUATIONS, "{}", report.to_text());
+    assert!(report.faults > 160, "{}", report.to_text());
+}
+
+#[test]
+fn same_journal_seed_gives_the_same_run() {
+    let [first, again] = [3, 3].map(|seed| sim::simulate(Journal, seed, None));
+    assert_eq!((first.trace_hash, first.coverage), (again.trace_hash, again.coverage));
+}
+
+#[test]
+fn each_journal_bug_violates_its_own_invariant() {
+    for (name, invariant) in [
+        ("progress-ahead-of-scan", "E1 "),
+        ("delta-without-cascade", "E2 "),
+        ("move-before-write", "E3 "),
+        ("scrub-keeps-log", "E4 "),
+    ] {
+        let is_found = (1..=BUG_SEEDS_MAX).any(|seed| {
+            let violations = sim::simulate(Journal, seed, Bug::parse(name)).violations;
+            violations.iter().any(|violation| violation.invariant.starts_with(invariant))
+        });
+        assert!(is_found, "{name} was not found");
+    }
+}
+
+#[test]
+fn site_seeds_switch_and_promote_without_a_violation() {
+    let report = sim::run(Sites, 11, 30, None).expect("the simulation runs");
+    assert_eq!(report.verdict, Verdict::Valid, "{}", report.to_text());
+    for situation in [
+        "crashes during a switch",
+        "candidacies lost to another",
+        "crashes before lost writes are saved",
+        "lost writes",
+        "writes that a repeated promotion must keep",
+        "writes under a lease before a promotion",
+        "writes up to the printed index",
+    ] {
+        assert!(report.coverage.get(situation) > Some(&0), "no {situation}: {}", report.to_text());
+    }
+}
+
+#[test]
+fn same_site_seed_gives_the_same_run() {
+    let [first, again] = [1, 1].map(|seed| sim::simulate(Sites, seed, None));
+    assert_eq!((first.trace_hash, first.coverage), (again.trace_hash, again.coverage));
+}
+
+#[test]
+fn each_site_bug_violates_its_own_invariant() {
+    for (name, invariant, from) in SITE_BUGS {
+        let is_found = (from..from + BUG_SEEDS_MAX).any(|seed| {
+            let violations = sim::simulate(Sites, seed, Bug::parse(name)).violations;
+            violations.iter().any(|violation| violation.invariant.starts_with(invariant))
+        });
+        assert!(is_found, "{name} was not found");
     }
 }

@@ -2,15 +2,15 @@
 
 use clap::Args;
 use conclave_api_types::access::{Access, GrantStep, RoleAccess};
-use conclave_common::exit::Failure;
+use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::id::Id;
 use reqwest::Method;
 
 use super::api::ClientRequest;
 use super::session::Session;
-use super::{ids, lookup};
-use crate::output::OutputFormat;
+use super::{ids, lookup, time_arg};
+use crate::output::{OutputFormat, print_note};
 
 /// Arguments of `access`.
 #[derive(Debug, Args)]
@@ -20,6 +20,9 @@ pub struct AccessArgs {
     /// Privilege, such as read, execute or update.
     #[arg(default_value = "execute")]
     privilege: String,
+    /// Show access as of this time: a duration before now (7d), a date, an RFC 3339 timestamp or a log index.
+    #[arg(long, value_name = "TIME", value_parser = time_arg::moment)]
+    at: Option<String>,
 }
 
 /// `conclave access`.
@@ -29,7 +32,16 @@ pub struct AccessArgs {
 pub async fn access(args: AccessArgs, output: OutputFormat) -> Result<(), Failure> {
     let session = Session::open().await?;
     let resource = ids::resource(session.api.account(), &args.id)?;
-    let roles = permitted_roles(&session, &args.privilege, &resource).await?;
+    let Access { roles, index, .. } =
+        permitted_roles(&session, &args.privilege, &resource, args.at).await?;
+    match index {
+        // A resource that exists has an owner.
+        Some(index) if roles.is_empty() => {
+            print_note(format_args!("{resource} did not exist at index {index}."));
+        }
+        Some(index) => print_note(format_args!("Showing access as of index {index}.")),
+        None => {}
+    }
     output.show(&roles, || {
         let head = ["ROLE", "WHY", "DECLARED IN"].map(str::to_owned).to_vec();
         let rows = roles.iter().flat_map(|one| rows(one, &args.privilege));
@@ -41,19 +53,28 @@ async fn permitted_roles(
     session: &Session,
     privilege: &str,
     resource: &Id,
-) -> Result<Vec<RoleAccess>, Failure> {
+    mut at: Option<String>,
+) -> Result<Access, Failure> {
     let request = ClientRequest::new(Method::GET, lookup::path("access", resource))
         .query("privilege", privilege)
         .query("limit", "1000");
     let mut roles = Vec::new();
     loop {
-        let request = request.clone().query("offset", &roles.len().to_string());
+        let request =
+            request.clone().query("offset", &roles.len().to_string()).query_opt("at", at.as_ref());
         let page: Access =
             lookup::find(session, request).await?.ok_or_else(|| lookup::not_found(resource))?;
+        if at.is_some() && page.index.is_none() {
+            return Err(Failure::new(
+                Exit::Unavailable,
+                "the server does not support --at; upgrade the server",
+            ));
+        }
+        at = page.index.map(|index| index.to_string());
         let is_last = page.roles.is_empty();
         roles.extend(page.roles);
         if is_last || roles.len() >= page.count {
-            return Ok(roles);
+            return Ok(Access { roles, ..page });
         }
     }
 }
@@ -65,7 +86,8 @@ pub(super) async fn reason(
     privilege: &str,
     resource: &Id,
 ) -> Result<Option<String>, Failure> {
-    let (roles, role) = (permitted_roles(session, privilege, resource).await?, role.to_text());
+    let (roles, role) =
+        (permitted_roles(session, privilege, resource, None).await?.roles, role.to_text());
     Ok(roles.iter().find(|access| access.role == role).map(|access| match access.chain.first() {
         Some(step) => describe(step, privilege),
         None => "through roles that are not visible to you".to_owned(),

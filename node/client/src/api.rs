@@ -202,6 +202,12 @@ pub struct ClientResponse {
     pub body: Zeroizing<Vec<u8>>,
     /// Whether the values in it are base64.
     pub is_base64: bool,
+    /// The index with which a policy load can be undone, if it deleted something.
+    pub(crate) undo_index: Option<u64>,
+    /// The newest log index that the response depends on.
+    pub(crate) index: Option<u64>,
+    /// The validator for a conditional request.
+    pub(crate) etag: Option<String>,
     /// The reason of an error without a body.
     reason: Option<String>,
     /// The leader's URL, if a follower rejected a write.
@@ -211,6 +217,39 @@ pub struct ClientResponse {
 }
 
 impl ClientResponse {
+    /// Reads a whole response, and prints its warnings.
+    pub(crate) async fn read(response: reqwest::Response) -> Result<Self, ConnectionError> {
+        let status = response.status();
+        let retry_after = retry::pause_after(status, response.headers());
+        let header = |name: &str| response.headers().get(name)?.to_str().ok();
+        let is_base64 = header(CONTENT_ENCODING.as_str()) == Some(BASE64);
+        let reason = header(REASON).map(str::to_owned);
+        let leader = header(LEADER).map(str::to_owned);
+        let undo_index = header("x-conclave-undo").and_then(|index| index.parse().ok());
+        let index = header("x-conclave-index").and_then(|index| index.parse().ok());
+        let etag = header("etag").map(str::to_owned);
+        for warning in response
+            .headers()
+            .get_all(WARNING)
+            .iter()
+            .filter_map(|value| warning_text(value.to_str().ok()?))
+        {
+            print_note(format_args!("Warning: {warning}"));
+        }
+        let body = response.bytes().await?;
+        Ok(Self {
+            status,
+            body: Zeroizing::new(body.to_vec()),
+            is_base64,
+            undo_index,
+            index,
+            etag,
+            reason,
+            leader,
+            retry_after,
+        })
+    }
+
     /// Returns the body of a successful response.
     ///
     /// # Errors
@@ -237,7 +276,7 @@ impl ClientResponse {
 }
 
 impl HttpsClient {
-    /// A client for exactly this URL, which keeps a slash at its end.
+    /// A client for exactly this URL, which keeps a trailing slash.
     ///
     /// # Errors
     /// As [`Self::new`].
@@ -435,11 +474,16 @@ impl HttpsClient {
         caller: Caller<'_>,
         ask: ClientRequest,
     ) -> Result<ClientResponse, ConnectionError> {
+        let timeout = ask.timeout;
+        ClientResponse::read(self.build(caller, ask).timeout(timeout).send().await?).await
+    }
+
+    /// The HTTP request, without a time limit or retries.
+    pub(crate) fn build(&self, caller: Caller<'_>, ask: ClientRequest) -> reqwest::RequestBuilder {
         let mut request = self.http.request(ask.method, format!("{}{}", self.url, ask.target));
         for (name, value) in ask.headers {
             request = request.header(name, value);
         }
-        request = request.timeout(ask.timeout);
         request = match caller {
             Caller::Anonymous => request,
             Caller::Token(token) => request.header(AUTHORIZATION, token.header().as_str()),
@@ -459,30 +503,7 @@ impl HttpsClient {
         if ask.accepts_base64 {
             request = request.header(ACCEPT_ENCODING, BASE64);
         }
-        let response = request.send().await?;
-        let status = response.status();
-        let retry_after = retry::pause_after(status, response.headers());
-        let header = |name: &str| response.headers().get(name)?.to_str().ok();
-        let is_base64 = header(CONTENT_ENCODING.as_str()) == Some(BASE64);
-        let reason = header(REASON).map(str::to_owned);
-        let leader = header(LEADER).map(str::to_owned);
-        for warning in response
-            .headers()
-            .get_all(WARNING)
-            .iter()
-            .filter_map(|value| warning_text(value.to_str().ok()?))
-        {
-            print_note(format_args!("Warning: {warning}"));
-        }
-        let body = response.bytes().await?;
-        Ok(ClientResponse {
-            status,
-            body: Zeroizing::new(body.to_vec()),
-            is_base64,
-            reason,
-            leader,
-            retry_after,
-        })
+        request
     }
 
     /// Loads a policy text; `method` says how: POST appends, PATCH updates, PUT replaces.

@@ -64,7 +64,7 @@ pub async fn app(command: AppCommand, output: OutputFormat) -> Result<(), Failur
     let account = session.api.account();
     let name = args.name.strip_prefix("host/").unwrap_or(&args.name);
     let host = ids::of_kind(account, ResourceKind::Host, name)?;
-    let mut edits = vec![Edit::Declare(host.clone())];
+    let mut edits = vec![Edit::declare(host.clone())];
     for secret in &args.secret {
         edits.push(Edit::Permit(Privileges {
             role: host.clone(),

@@ -1,5 +1,7 @@
 //! Reads the values of many variables, in as few requests as possible.
 
+use std::collections::BTreeMap;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_common::exit::{Exit, Failure};
@@ -7,7 +9,12 @@ use reqwest::Method;
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
-use super::api::{Caller, ClientRequest, HttpsClient, Token, escape_segment, parse_response};
+use super::api::{
+    Caller, ClientRequest, ClientResponse, HttpsClient, Token, escape_segment, parse_response,
+};
+
+/// The value of a variable.
+pub(super) type Secret = Zeroizing<Vec<u8>>;
 
 /// Most ids that a server accepts in one request.
 const BATCH_IDS_MAX: usize = 1000;
@@ -23,21 +30,32 @@ pub(super) async fn values(
     token: &Token,
     ids: &[String],
 ) -> Result<Map<String, Value>, Failure> {
-    let full = ids.iter().map(|id| escape_segment(&format!("{}:variable:{id}", api.account())));
     let mut values = Map::new();
-    for list in batch_ids(full) {
-        let path = format!("/secrets?variable_ids={list}");
-        let ask = ClientRequest::new(Method::GET, path).accepts_base64();
-        let answer = api.send(Caller::Token(token), ask).await?;
-        let is_base64 = answer.is_base64;
-        let body = answer.success()?;
-        let document: Map<String, Value> = parse_response(&body)?;
-        for (id, value) in document {
-            let value = if is_base64 { decode_value(&value)? } else { value };
-            values.insert(id, value);
-        }
+    for request in requests(api.account(), ids) {
+        let response = api.send(Caller::Token(token), request).await?;
+        values.extend(decode(response)?.into_iter().map(|(id, value)| (id, to_json(&value))));
     }
     Ok(values)
+}
+
+/// The requests that together read these variables.
+pub(super) fn requests(account: &str, ids: &[impl AsRef<str>]) -> Vec<ClientRequest> {
+    let full = ids.iter().map(|id| escape_segment(&format!("{account}:variable:{}", id.as_ref())));
+    let request = |list| {
+        ClientRequest::new(Method::GET, format!("/secrets?variable_ids={list}")).accepts_base64()
+    };
+    batch_ids(full).into_iter().map(request).collect()
+}
+
+/// The values in a response, by their full IDs.
+pub(super) fn decode(response: ClientResponse) -> Result<BTreeMap<String, Secret>, Failure> {
+    let is_base64 = response.is_base64;
+    let document: BTreeMap<String, String> = parse_response(&response.success()?)?;
+    let values = document.into_iter().map(|(id, text)| {
+        let value = text.into_bytes().into();
+        Ok((id, if is_base64 { decode_base64(value)? } else { value }))
+    });
+    values.collect()
 }
 
 /// Joins escaped ids to comma lists that each fit into one request.
@@ -66,17 +84,15 @@ fn batch_ids(ids: impl Iterator<Item = String>) -> Vec<String> {
 }
 
 /// Decodes a value from base64, which may contain line breaks.
-fn decode_value(value: &Value) -> Result<Value, Failure> {
-    let unreadable =
-        || Failure::new(Exit::Failed, "the server sent a value that is not valid base64");
-    let packed: Zeroizing<String> = Zeroizing::new(
-        value.as_str().ok_or_else(unreadable)?.chars().filter(|c| !c.is_whitespace()).collect(),
-    );
-    let bytes = STANDARD.decode(packed.as_bytes()).map_err(|_| unreadable())?;
-    Ok(match String::from_utf8(bytes) {
-        Ok(text) => Value::String(text),
-        Err(_not_text) => json!({ "base64": packed.as_str() }),
-    })
+fn decode_base64(mut encoded: Secret) -> Result<Secret, Failure> {
+    encoded.retain(|byte| !byte.is_ascii_whitespace());
+    let decoded = STANDARD.decode(&encoded).map(Zeroizing::new);
+    decoded
+        .map_err(|_| Failure::new(Exit::Failed, "the server sent a value that is not valid base64"))
+}
+
+fn to_json(value: &[u8]) -> Value {
+    str::from_utf8(value).map_or_else(|_| json!({ "base64": STANDARD.encode(value) }), Value::from)
 }
 
 #[cfg(test)]
@@ -104,8 +120,10 @@ mod tests {
 
     #[test]
     fn base64_values_are_decoded_if_they_are_utf8() {
-        assert_eq!(decode_value(&json!("w7xu\nw68=\n")).unwrap(), json!("ünï"));
-        assert_eq!(decode_value(&json!("AP8=\n")).unwrap(), json!({"base64": "AP8="}));
-        assert!(decode_value(&json!("?")).is_err());
+        let decode_value =
+            |text: &[u8]| decode_base64(text.to_vec().into()).map(|value| to_json(&value));
+        assert_eq!(decode_value(b"w7xu\nw68=\n").unwrap(), json!("ünï"));
+        assert_eq!(decode_value(b"AP8=\n").unwrap(), json!({"base64": "AP8="}));
+        assert!(decode_value(b"?").is_err());
     }
 }

@@ -15,7 +15,11 @@ pub(super) fn summary(branch: &str, preview: &Value) -> Text {
         return text.then("The policy is valid and would not change anything.");
     }
     text = text.then("").then(table(&["ACTION", "RESOURCE", "DETAILS"], records));
-    let access = &preview["access"];
+    with_access_changes(text, &preview["access"])
+}
+
+/// Appends the roles that would gain or lose privileges.
+pub(super) fn with_access_changes(mut text: Text, access: &Value) -> Text {
     let row = |change: &Value| {
         ["role", "resource"]
             .map(|key| id(&change[key]))
@@ -82,7 +86,7 @@ fn changed_fields(old: &Value, new: &Value) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
-fn table(head: &[&str], mut rows: Vec<Vec<String>>) -> Text {
+pub(super) fn table(head: &[&str], mut rows: Vec<Vec<String>>) -> Text {
     rows.insert(0, head.iter().map(ToString::to_string).collect());
     Text::table(&rows)
 }

@@ -5,6 +5,17 @@ use std::path::PathBuf;
 use conclave_common::environment::{path_var, text_var};
 use zeroize::Zeroizing;
 
+/// The variables that contain or locate the client's credentials.
+pub(crate) const CREDENTIAL_VARIABLES: [&str; 7] = [
+    "CONJUR_AUTHN_LOGIN",
+    "CONJUR_AUTHN_API_KEY",
+    "CONJUR_AUTHN_TOKEN",
+    "CONJUR_AUTHN_TOKEN_FILE",
+    "CONJUR_AUTHN_JWT_TOKEN",
+    "CONJUR_NETRC_PATH",
+    "JWT_TOKEN_PATH",
+];
+
 /// The stream to systemd's journal as `device:inode`, if the output of this process goes there.
 pub fn journal_stream() -> Option<String> {
     text_var("JOURNAL_STREAM")

@@ -1,34 +1,34 @@
 //! `cert follow`: keeps files of a declared certificate fresh, and runs a command after each change.
-//!
-//! As in volumes of Kubernetes, the files are links through one folder that is replaced as a whole: who
-//! opens them after a change finds key and certificate of the same version.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::fs;
-use std::io::Write as _;
-use std::os::unix::fs::{OpenOptionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::id::ResourceKind;
 use serde_json::{Map, Value};
 use tokio::process::Command;
-use tokio::time::sleep;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 use zeroize::Zeroizing;
 
-use super::batch;
 use super::session::Session;
+use super::{batch, ids, retry};
+use crate::atomic_directory::{self, File};
+use crate::events::{EventStream, Subscription};
 use crate::output::print_note;
 
 /// The files; the last one may be missing in policy.
 const FILES: [&str; 3] = ["tls.crt", "tls.key", "ca.crt"];
-/// The link to the folder with the present version.
-const CURRENT: &str = "..data";
 /// Shows that the command has not run for the present files yet.
 const PENDING: &str = "..pending";
 /// Longest pause after an error.
 const PAUSE_MAX: Duration = Duration::from_mins(1);
+/// Pause before the next attempt if the server provides no event stream.
+const SUBSCRIBE_PAUSE: Duration = Duration::from_mins(5);
 
 /// Arguments of `cert follow`.
 #[derive(Debug, Args)]
@@ -41,7 +41,7 @@ pub struct FollowArgs {
     /// Shell command to run after each change, such as 'nginx -s reload'.
     #[arg(long, value_name = "COMMAND")]
     exec: Option<String>,
-    /// Polling interval in seconds.
+    /// Polling interval in seconds. Changes that the event stream reports are applied immediately.
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
     every: u64,
     /// Write the files once and exit.
@@ -54,7 +54,38 @@ pub struct FollowArgs {
 /// # Errors
 /// With `--once` any; otherwise only those of the start, and of the disk.
 pub async fn follow(args: FollowArgs) -> Result<(), Failure> {
-    let mut session = Session::open().await?;
+    let session = Session::open().await?;
+    let changed = Notify::new();
+    tokio::select! {
+        result = keep_fresh(session, &args, &changed) => result,
+        never = notify_changes(&args.policy, &changed), if !args.once => match never {},
+    }
+}
+
+/// Errors are not fatal, because polling works without the stream.
+async fn notify_changes(policy: &str, changed: &Notify) -> Infallible {
+    loop {
+        if let Err(error) = Box::pin(subscribe(policy, changed)).await {
+            print_note(format!("Polling only, because the event stream is unavailable: {error}"));
+        }
+        sleep(SUBSCRIBE_PAUSE).await;
+    }
+}
+
+async fn subscribe(policy: &str, changed: &Notify) -> Result<(), Failure> {
+    let session = Session::open().await?;
+    let account = session.api.account();
+    let id = |name| ids::literal(account, ResourceKind::Variable, &format!("{policy}/{name}"));
+    let resources = FILES.into_iter().map(id).collect::<Result<_, _>>()?;
+    let subscription = Subscription { resources, restart: true, ..Subscription::default() };
+    EventStream::new(session, subscription).on_change(|_| changed.notify_one()).await
+}
+
+async fn keep_fresh(
+    mut session: Session,
+    args: &FollowArgs,
+    changed: &Notify,
+) -> Result<(), Failure> {
     fs::create_dir_all(&args.dir).context(Exit::Configuration, args.dir.display())?;
     let every = Duration::from_secs(args.every);
     let mut pause = Duration::from_secs(1);
@@ -64,10 +95,10 @@ pub async fn follow(args: FollowArgs) -> Result<(), Failure> {
         let found = fetch(&mut session, &args.policy).await;
         let found = match found {
             Ok(found) => found,
-            Err(error) if args.once || !is_temporary(&error) => return Err(error),
+            Err(error) if args.once || !retry::may_pass(&error) => return Err(error),
             Err(error) => {
                 print_note(format!("{error}; keeping the existing files and retrying"));
-                sleep(pause).await;
+                timeout(pause, changed.notified()).await.ok();
                 pause = (pause * 2).min(PAUSE_MAX);
                 continue;
             }
@@ -98,15 +129,11 @@ pub async fn follow(args: FollowArgs) -> Result<(), Failure> {
         if args.once {
             return Ok(());
         }
-        sleep(every).await;
+        timeout(every, changed.notified()).await.ok();
     }
 }
 
 type Files = BTreeMap<&'static str, Zeroizing<String>>;
-
-fn is_temporary(error: &Failure) -> bool {
-    matches!(error.exit, Exit::Unavailable | Exit::Failed | Exit::NotFound)
-}
 
 /// Reads all files at one moment, so that they belong together.
 async fn fetch(session: &mut Session, policy: &str) -> Result<Files, Failure> {
@@ -135,39 +162,12 @@ fn read_present(dir: &Path) -> Files {
     FILES.iter().filter_map(read).collect()
 }
 
-/// Writes the files into a folder of their own, then lets the link point to it.
 fn write_version(dir: &Path, files: &Files) -> Result<(), Failure> {
-    let before = fs::read_link(dir.join(CURRENT)).ok();
-    let folder = tempfile::Builder::new().prefix("..version-").tempdir_in(dir);
-    let folder = folder.context(Exit::Configuration, dir.display())?.keep();
-    let failed = |error: std::io::Error| {
-        Failure::new(Exit::Configuration, format!("{}: {error}", dir.display()))
-    };
-    for (name, text) in files {
+    let files = files.iter().map(|(name, text)| {
         let mode = if *name == "tls.key" { 0o600 } else { 0o644 };
-        let mut options = fs::OpenOptions::new();
-        let file = options.write(true).create_new(true).mode(mode).open(folder.join(name));
-        let mut file = file.map_err(failed)?;
-        file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
-    }
-    let name = folder.file_name().unwrap_or_default();
-    let next = dir.join("..data_next");
-    let _leftover = fs::remove_file(&next);
-    symlink(name, &next).map_err(failed)?;
-    fs::rename(&next, dir.join(CURRENT)).map_err(failed)?;
-    for name in FILES {
-        let path = dir.join(name);
-        let target = Path::new(CURRENT).join(name);
-        if files.contains_key(name) && fs::read_link(&path).ok().as_ref() != Some(&target) {
-            let link = dir.join(format!("..{name}.next"));
-            let _leftover = fs::remove_file(&link);
-            symlink(&target, &link).and_then(|()| fs::rename(&link, &path)).map_err(failed)?;
-        }
-    }
-    if let Some(before) = before {
-        let _removed = fs::remove_dir_all(dir.join(before));
-    }
-    Ok(())
+        File { name, mode, contents: text.as_bytes() }
+    });
+    atomic_directory::replace(dir, files).context(Exit::Configuration, dir.display())
 }
 
 /// Runs a command; whether it was successful.

@@ -1,11 +1,9 @@
 //! `grant` and `revoke`: change the privileges of a role on a resource.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::id::{Id, ResourceKind};
-use conclave_policy::edit::{Edit, Privileges};
+use conclave_domain::id::ResourceKind;
+use conclave_policy::edit::{Edit, Privileges, denials};
 use serde_json::json;
 
 use crate::access;
@@ -142,23 +140,10 @@ fn removals(
     resource: &Resource,
     unwanted: &Privileges,
 ) -> Result<Vec<Load>, Failure> {
-    let mut by_policy: BTreeMap<Id, Vec<String>> = BTreeMap::new();
-    for Permission { privilege, policy, .. } in matching(resource, unwanted) {
-        let policy = policy.clone().ok_or_else(|| {
-            Failure::new(
-                Exit::Refused,
-                format!(
-                    "cannot revoke the {privilege} privilege because it was not granted by a policy"
-                ),
-            )
-        })?;
-        by_policy.entry(policy).or_default().push(privilege.clone());
-    }
-    let deny = |names| Edit::Deny(Privileges { names, ..unwanted.clone() });
-    by_policy
-        .into_iter()
-        .map(|(policy, names)| edit.removal(session, policy, deny(names)))
-        .collect()
+    let granted =
+        matching(resource, unwanted).map(|row| (row.privilege.clone(), row.policy.clone()));
+    let denials = denials(unwanted, granted).map_err(|error| Failure::new(Exit::Refused, error))?;
+    denials.into_iter().map(|(policy, deny)| edit.removal(session, policy, deny)).collect()
 }
 
 /// Reports and returns the unwanted privileges that the role inherits, and its other direct privileges.

@@ -7,6 +7,7 @@
 mod access;
 pub mod api;
 mod apps;
+mod atomic_directory;
 mod authenticators;
 pub mod authn;
 mod batch;
@@ -18,8 +19,10 @@ mod connect;
 mod connection;
 mod credentials;
 mod device_login;
+mod diff;
 mod dry_run;
 pub mod environment;
+pub mod events;
 pub mod follow;
 mod grants;
 mod host_factories;
@@ -30,6 +33,7 @@ pub mod input;
 pub mod issue;
 pub mod labels;
 mod ldap_sync;
+mod leases;
 mod load_error;
 mod login;
 mod lookup;
@@ -44,13 +48,19 @@ mod resources;
 mod retry;
 mod revocation_reason;
 mod roles;
+mod row_differences;
+mod run;
 pub mod session;
 pub mod settings;
 mod status;
 pub mod time_arg;
 mod tls;
+mod undo;
+mod variable_delete;
+mod variable_destroy;
 mod variable_writes;
 mod variables;
+mod watch;
 pub mod x509_files;
 
 pub use access::{AccessArgs, access};
@@ -58,6 +68,7 @@ pub use apps::{AppCommand, app};
 pub use authenticators::{AuthenticatorArgs, AuthenticatorCommand, authenticator};
 pub use connect::{CA_EXAMPLES, CaArgs, CaCommand, ConnectCommand, ca, connect, print_key_token};
 pub use credentials::{ChangePasswordArgs, HostCommand, RotateArgs, UserCommand, host, user};
+pub use diff::{DiffArgs, diff};
 pub use grants::{PrivilegeArgs, grant, revoke};
 pub use host_factories::{
     HostCreateArgs, HostfactoryCommand, HostsCommand, TokenArg, TokenCreateArgs, TokenRevokeArgs,
@@ -68,6 +79,7 @@ pub use init::{InitArgs, init};
 pub use ldap_sync::{
     LdapSyncApplyArgs, LdapSyncArgs, LdapSyncCommand, LdapSyncShowArgs, ldap_sync,
 };
+pub use leases::{LeaseCommand, LeaseListArgs, LeaseRevokeArgs, lease};
 pub use login::{
     AuthenticateArgs, AuthnCommand, LoginArgs, authenticate, authn, login, logout, whoami,
 };
@@ -77,5 +89,8 @@ pub use resources::{
     ResourceCommand, check, list, pubkeys, resource,
 };
 pub use roles::{GrantsArgs, MembershipsArgs, RoleCommand, role};
+pub use run::{RunArgs, run};
 pub use status::status;
+pub use undo::{UndoArgs, undo};
 pub use variables::{VariableCommand, VariableGetArgs, variable};
+pub use watch::{WatchArgs, watch};

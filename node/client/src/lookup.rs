@@ -32,6 +32,8 @@ pub(super) struct Permission {
 #[derive(Deserialize)]
 struct SecretVersion {
     version: u32,
+    #[serde(default)]
+    destroyed: bool,
 }
 
 impl Resource {
@@ -89,6 +91,11 @@ pub(super) async fn value(
         result => return result,
     };
     let Ok(variable) = resource(session, id).await else { return Err(failure) };
+    let mut versions = variable.iter().flat_map(|variable| &variable.secrets);
+    let requested = versions.rfind(|one| version.is_none_or(|version| version == one.version));
+    if let Some(SecretVersion { version, destroyed: true }) = requested {
+        return Err(with_hint(&failure, format!("Version {version} was destroyed.")));
+    }
     let hint = match (variable.as_ref().map(Resource::versions), version) {
         (None, _) if id.identifier().starts_with('/') => {
             "Specify the ID without the leading slash.".to_owned()
@@ -97,7 +104,8 @@ pub(super) async fn value(
                       with `conclave variable list`."
             .to_owned(),
         (Some(None), _) => format!(
-            "The variable exists but has no value. Set one with `conclave variable set {}`.",
+            "The variable exists but has no value. Set one with `conclave variable set {}`. \
+             If it was deleted and declared again, use `conclave undo` instead to restore its values.",
             shell_word(id.identifier())
         ),
         (Some(Some((oldest, current))), Some(version)) => {

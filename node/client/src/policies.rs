@@ -8,6 +8,7 @@ use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::id::ResourceKind;
 use conclave_domain::text;
+use conclave_policy::parent_branch;
 use reqwest::{Method, StatusCode};
 use zeroize::Zeroizing;
 
@@ -16,11 +17,8 @@ use super::load_error::LoadError;
 use super::resources::{ListFilter, list_kind};
 use super::session::Session;
 use super::settings::replace_private_file;
-use super::{dry_run, input, lookup};
+use super::{dry_run, input, lookup, undo};
 use crate::output::{self, OutputFormat, shell_word};
-
-/// The root policy.
-const ROOT: &str = "root";
 
 /// Load and inspect policies.
 #[derive(Debug, Subcommand)]
@@ -39,7 +37,7 @@ The output contains the API keys of new users and hosts. The keys are displayed 
     /// Replace the contents of a policy branch with a policy file.
     ///
     /// Records that were loaded into the branch and are missing from the file are deleted, including their secret
-    /// values. Use --dry-run to preview the deletions.
+    /// values. Use --dry-run to preview the deletions, and `conclave undo` to revert them.
     Replace(PolicyReplaceArgs),
     /// List the policy branches that are visible to you.
     List(ListFilter),
@@ -170,18 +168,7 @@ fn read_policy(file: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     })
 }
 
-/// The parent branch, if the text declares only the branch itself, like the output of [`show`]. Such a text must
-/// be loaded into the parent.
-pub(super) fn parent_branch<'b>(branch: &'b str, text: &[u8]) -> Option<&'b str> {
-    let id = conclave_policy::single_policy_id(std::str::from_utf8(text).ok()?)?;
-    match branch.strip_suffix(id.as_str())? {
-        "" if branch == ROOT => None,
-        "" => Some(ROOT),
-        above => above.strip_suffix('/'),
-    }
-}
-
-/// The error for an attempt to replace a branch with such a text.
+/// The error for an attempt to replace a branch with a text that belongs in its parent.
 pub(super) fn own_branch_error(file: &str, branch: &str, above: &str) -> String {
     format!(
         "{file} declares only the branch {branch} itself, so load it into the parent branch: \
@@ -251,9 +238,11 @@ async fn load(mode: Mode, args: PolicyLoadArgs, output: OutputFormat) -> Result<
         }
         return Err(error.in_file(file));
     }
+    let undo_index = response.undo_index;
     let body = response.success()?;
     if !args.dry_run {
         output::print_note(format_args!("{done} policy '{branch}'"));
+        undo::print_hint(undo_index);
     }
     let document: Warnings = serde_json::from_slice(&body).unwrap_or_default();
     for warning in document.warnings {

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use crate::api::parse_response;
 use crate::output::{OutputFormat, shell_word, with_hint};
 use crate::session::Session;
-use crate::{dry_run, ids, lookup};
+use crate::{dry_run, ids, lookup, undo};
 
 /// The options of every command that generates policy.
 #[derive(Debug, Args)]
@@ -42,7 +42,7 @@ impl EditArgs {
         self.branch.as_deref().map(parse).transpose()
     }
 
-    /// Plans one load that adds all `edits`.
+    /// Plans one load with all `edits`, which do not depend on the declaring policy.
     pub(super) async fn addition(
         &self,
         session: &Session,
@@ -99,23 +99,12 @@ impl EditArgs {
 
 /// The innermost visible policy that contains the targets of all edits.
 async fn nearest_policy(session: &Session, edits: &[Edit]) -> Result<Id, Failure> {
-    let policy = |branch| ids::literal(session.api.account(), ResourceKind::Policy, branch);
-    for branch in edits.first().map(Edit::target).into_iter().flat_map(enclosing_branches) {
-        let policy = policy(branch)?;
-        if edit::render(&policy, edits).is_ok() && lookup::is_visible(session, &policy).await? {
+    for policy in edit::enclosing_policies(edits) {
+        if lookup::is_visible(session, &policy).await? {
             return Ok(policy);
         }
     }
-    policy("root")
-}
-
-/// Innermost first. By convention, a group, layer or webservice may have the ID of its policy.
-fn enclosing_branches(id: &Id) -> impl Iterator<Item = &str> {
-    let path = id.identifier();
-    let may_be_unnamed =
-        matches!(id.kind(), ResourceKind::Group | ResourceKind::Layer | ResourceKind::Webservice);
-    let parents = path.rmatch_indices('/').map(|(end, _)| &path[..end]);
-    may_be_unnamed.then_some(path).into_iter().chain(parents).filter(|branch| !branch.is_empty())
+    ids::literal(session.api.account(), ResourceKind::Policy, "root")
 }
 
 /// A generated text and the policy to load it into.
@@ -156,6 +145,7 @@ impl Load {
         let response =
             session.api.load_policy(&session.token, method, branch, text, is_dry_run).await?;
         if response.status.is_success() {
+            undo::print_hint(response.undo_index);
             return Ok(response.body);
         }
         let mut failure = match dry_run::error(&response.body) {

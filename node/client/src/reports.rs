@@ -49,7 +49,7 @@ impl Reports {
             if let Value::String(text) = value {
                 request = request.query(name, text);
             } else {
-                request = request.query_opt(name, value.as_u64());
+                request = request.query_opt(name, Some(value).filter(|value| !value.is_null()));
             }
         }
         self.session.renew().await?;

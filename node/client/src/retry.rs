@@ -63,6 +63,11 @@ pub(crate) fn pause_after(status: StatusCode, headers: &HeaderMap) -> Option<Dur
     is_temporary.then(|| Duration::from_secs(seconds.unwrap_or(0)))
 }
 
+/// Whether a command that runs as a service should keep trying after this error.
+pub(crate) fn may_pass(failure: &Failure) -> bool {
+    matches!(failure.exit, Exit::Unavailable | Exit::Failed | Exit::NotFound)
+}
+
 /// The pauses between the attempts of one request.
 pub(crate) struct Backoff {
     window: Duration,

@@ -169,9 +169,15 @@ impl Session {
     /// When the server refuses the login, or does not answer.
     pub(super) async fn renew(&mut self) -> Result<(), Failure> {
         if monotonic() - self.renewed >= RENEW_AFTER {
-            self.token = fetch_token(&self.api, &self.authn, &self.credentials).await?;
-            self.renewed = monotonic();
+            self.log_in().await?;
         }
+        Ok(())
+    }
+
+    /// Replaces the token, whatever its age.
+    pub(super) async fn log_in(&mut self) -> Result<(), Failure> {
+        self.token = fetch_token(&self.api, &self.authn, &self.credentials).await?;
+        self.renewed = monotonic();
         Ok(())
     }
 }

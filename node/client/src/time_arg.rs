@@ -34,6 +34,16 @@ pub fn past_time(text: &str) -> Result<Timestamp, String> {
     })
 }
 
+/// Parses a log index or a [`past_time`], and returns it as the API expects it.
+pub(crate) fn moment(text: &str) -> Result<String, String> {
+    if let Ok(index) = text.parse::<u64>() {
+        return Ok(index.to_string());
+    }
+    let at = past_time(text).map_err(|expected| format!("{expected}, or a log index"))?;
+    let at = OffsetDateTime::from_unix_timestamp_nanos(i128::from(at.0) * 1_000_000).ok();
+    at.and_then(|at| at.format(&Rfc3339).ok()).ok_or_else(|| "the year is out of range".to_owned())
+}
+
 /// Go's units, which end at hours, after optional years, weeks and days.
 fn with_units(text: &str) -> Option<Duration> {
     if !text.ends_with(char::is_alphabetic) {

@@ -87,7 +87,7 @@ pub(super) async fn create(mut args: CreateArgs, output: OutputFormat) -> Result
             format!("the ID {:?} ends with a slash; add the name of the secret", id.identifier());
         return Err(Failure::new(Exit::Usage, message));
     }
-    let load = args.edit.addition(&session, &[Edit::Declare(id.clone())]).await?;
+    let load = args.edit.addition(&session, &[Edit::declare(id.clone())]).await?;
     let is_declared = !args.edit.print && exists_without_value(&session, &id).await?;
     if args.edit.is_preview() {
         if args.edit.print && (args.generate || args.set.value.is_some() || args.set.file.is_some())
@@ -134,12 +134,12 @@ pub(super) async fn create(mut args: CreateArgs, output: OutputFormat) -> Result
     )
 }
 
-/// Fails if the variable has a value.
+/// Fails if the variable has a version, even a destroyed one.
 async fn exists_without_value(session: &Session, id: &Id) -> Result<bool, Failure> {
     let Some(variable) = lookup::resource(session, id).await? else { return Ok(false) };
     if variable.versions().is_some() {
         let message = format!(
-            "{id} already exists and has a value; to change it, run `conclave variable set {}`",
+            "{id} already exists; to set a new value, run `conclave variable set {}`",
             shell_word(id.identifier())
         );
         return Err(Failure::new(Exit::Refused, message));

@@ -13,6 +13,8 @@ use zeroize::Zeroizing;
 use crate::output::{self, OutputFormat};
 use crate::resources::{ListFilter, list_kind};
 use crate::session::Session;
+use crate::variable_delete::{self, DeleteArgs};
+use crate::variable_destroy::{self, DestroyArgs};
 use crate::variable_writes::{self, CreateArgs, RestoreArgs, SetArgs};
 use crate::{batch, lookup};
 
@@ -52,6 +54,21 @@ Example:
   conclave variable restore app/db/password --version 3"
     )]
     Restore(RestoreArgs),
+    /// Delete a secret, including its values and permissions.
+    ///
+    /// You can restore it with `conclave undo` for the period set by history.undo_days (7 days by default).
+    #[command(after_help = "\
+Examples:
+  conclave variable delete app/db/password --dry-run
+  conclave variable delete app/db/password")]
+    Delete(DeleteArgs),
+    /// Permanently remove secret values from all members. This cannot be undone.
+    #[command(after_help = "\
+Examples:
+  conclave variable destroy app/db/password --version 3 --wait
+  conclave variable destroy app/old-token --deleted
+  conclave variable destroy app/db/password --status")]
+    Destroy(DestroyArgs),
 }
 
 /// Arguments of `variable get`.
@@ -83,6 +100,8 @@ pub async fn variable(command: VariableCommand, output: OutputFormat) -> Result<
         VariableCommand::List(filter) => list_kind(Some("variable"), filter, output).await,
         VariableCommand::Create(args) => variable_writes::create(args, output).await,
         VariableCommand::Restore(args) => variable_writes::restore(args, output).await,
+        VariableCommand::Destroy(args) => variable_destroy::destroy(args, output).await,
+        VariableCommand::Delete(args) => variable_delete::delete(args, output).await,
     }
 }
 

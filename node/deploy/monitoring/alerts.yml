@@ -20,6 +20,43 @@ groups:
     annotations:
       summary: "Member {{ $labels.member }} is unreachable from the leader"
       runbook: monitoring.md#unreachable-member
+  - alert: ConclavePassiveSiteBehind
+    expr: max by (job) (conclave_site_staleness_seconds) > 10
+    for: 2m
+    labels: {severity: warning}
+    annotations:
+      summary: "The passive site of {{ $labels.job }} is unreachable or more than 10 seconds behind"
+      runbook: monitoring.md#passive-site-behind
+  - alert: ConclaveSiteSwitchStuck
+    expr: max by (job) (conclave_site_switch_seconds and conclave_raft_is_leader == 1) > 30
+    for: 1m
+    labels: {severity: warning}
+    annotations:
+      summary: "A site switch in {{ $labels.job }} has not finished"
+      runbook: monitoring.md#stuck-site-switch
+  - alert: ConclaveWritesSuspended
+    expr: max by (job) (conclave_site_writes_suspended) > 0
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: "{{ $labels.job }} has suspended writes because the other site may have been promoted"
+      runbook: monitoring.md#suspended-writes
+  - alert: ConclaveNodeFenced
+    expr: conclave_site_fenced > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.instance }} is fenced or waiting for a promotion to finish"
+      runbook: monitoring.md#fenced-node
+  - alert: ConclaveSiteConflict
+    expr: >-
+      max by (job) (conclave_site_conflict) > 0
+      or count by (job) (conclave_raft_is_leader == 1 and conclave_raft_age_seconds < 10) > 1
+    for: 2m
+    labels: {severity: critical}
+    annotations:
+      summary: "{{ $labels.job }} has two leaders or conflicting promotions"
+      runbook: monitoring.md#site-conflict
   - alert: ConclaveAuditLag
     expr: conclave_audit_spool_lag_records > 10000 or conclave_audit_output_lag_records > 10000
     for: 5m
@@ -48,6 +85,26 @@ groups:
     annotations:
       summary: "Failing password rotations: {{ $value }}"
       runbook: monitoring.md#failing-rotation
+  - alert: ConclaveIssuerFailing
+    expr: max by (job, account, issuer) (conclave_issuer_failing) > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "Database operations are failing for issuer {{ $labels.issuer }}"
+      runbook: monitoring.md#failing-issuer
+  - alert: ConclaveRevocationDelayed
+    expr: max by (job, account, issuer) (conclave_lease_revocation_age_seconds) > 300
+    labels: {severity: warning}
+    annotations:
+      summary: "A revocation for issuer {{ $labels.issuer }} has been pending for over five minutes"
+      runbook: monitoring.md#delayed-revocation
+  - alert: ConclaveLeftoverUsers
+    expr: max by (job, account, issuer) (conclave_issuer_leftover_users) > 0
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: "Issuer {{ $labels.issuer }} cannot drop some database users"
+      runbook: monitoring.md#leftover-users
   - alert: ConclaveBackupFailing
     expr: conclave_backup_failing > 0
     for: 15m

@@ -4,8 +4,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_api_core::pki::port::CaError;
+use conclave_api_core::timeline;
 use conclave_common::clock::format_time;
 use conclave_domain::pki::records::{CaGeneration, CaId, GenerationId, SigningMaterial};
+use conclave_domain::site_types::Promotion;
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_x509::file::stored_certificates;
 use conclave_x509::{Certificate, Issuer, Path, Signer};
@@ -19,8 +21,8 @@ const AUTHORITIES_MAX: usize = 1000;
 
 /// A CA that is ready to issue.
 pub(super) struct Authority {
-    /// The log index of the last change to the CA's generations.
-    changed: LogIndex,
+    /// The timeline, and the log index of the last change to the CA's generations.
+    changed: (Option<Promotion>, LogIndex),
     pub(super) number: u32,
     pub(super) generation: CaGeneration,
     /// Each certificate from its own to the root, as PEM.
@@ -72,7 +74,7 @@ impl Authorities {
             )));
         }
         let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let changed = record.generations_modified;
+        let changed = (timeline::promotion(version.view().state), record.generations_modified);
         if let Some(known) = lock().get(ca).filter(|known| known.changed == changed) {
             return Ok(Arc::clone(known));
         }

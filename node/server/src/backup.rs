@@ -7,7 +7,7 @@
 //! ```
 
 use std::fs::File;
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, BufReader, Cursor, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -91,6 +91,31 @@ pub(crate) async fn begin(
                     anyway, run `conclave backup create --out FILE`";
         return Err(Failure::new(Exit::Unavailable, text));
     }
+    let (made_at, description, writer) = prepare(node, store_key, level).await?;
+    let index = description.index;
+    // A backup contains every secret, so nothing is sent before the audit record is written.
+    let action =
+        if store_key.is_some() { "the node started to store" } else { "the operator created" };
+    let message = format!("{action} a backup of the cluster as of index {index}");
+    let event = ClusterAuditEvent {
+        operation: "backup",
+        subject: vec![("index", index.to_string())],
+        client_ip: String::new(),
+        message,
+        error: None,
+    };
+    let appended = node.spool.append(&[event.into_record(made_at)]).await;
+    appended.context(Exit::Unavailable, "audit record")?;
+    tracing::info!(index, bytes = description.bytes, "backup.begun");
+    Ok((made_at, description, writer))
+}
+
+/// As [`begin`], without waiting for other members and without an audit record.
+pub(crate) async fn prepare(
+    node: &RunningNode,
+    store_key: Option<&MasterKey>,
+    is_current: bool,
+) -> Result<(Timestamp, BackupInfo, BackupWriter), Failure> {
     let root_key = node.core.keys.current()?.root;
     node.core.raft.create_snapshot(SNAPSHOT_DEADLINE).await.context(Exit::Failed, "snapshot")?;
     let snapshot = node.core.state.current_snapshot();
@@ -139,23 +164,31 @@ pub(crate) async fn begin(
         root_key: root_key.id(),
         program: program.to_owned(),
         bytes: writer.total_bytes(),
-        is_current: Some(level),
+        is_current: Some(is_current),
     };
-    // A backup contains every secret, so nothing is sent before the audit record is written.
-    let action =
-        if store_key.is_some() { "the node started to store" } else { "the operator created" };
-    let message = format!("{action} a backup of the cluster as of index {index}");
-    let event = ClusterAuditEvent {
-        operation: "backup",
-        subject: vec![("index", index.to_string())],
-        client_ip: String::new(),
-        message,
-        error: None,
-    };
-    let appended = node.spool.append(&[event.into_record(made_at)]).await;
-    appended.context(Exit::Unavailable, "audit record")?;
-    tracing::info!(index, bytes = description.bytes, "backup.begun");
     Ok((made_at, description, writer))
+}
+
+/// Reads a backup as it is being encrypted.
+pub(crate) struct Blocks {
+    writer: BackupWriter,
+    current: Cursor<Vec<u8>>,
+}
+
+impl Blocks {
+    pub(crate) fn new(writer: BackupWriter) -> Self {
+        Self { writer, current: Cursor::default() }
+    }
+}
+
+impl Read for Blocks {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.current.position() == self.current.get_ref().len() as u64 {
+            let next = self.writer.next_block().map_err(io::Error::other)?;
+            self.current = Cursor::new(next.unwrap_or_default());
+        }
+        io::Read::read(&mut self.current, buffer)
+    }
 }
 
 async fn write_line(write: &mut OwnedWriteHalf, response: &Response) -> io::Result<()> {

@@ -9,6 +9,7 @@ use crate::admin::protocol::{CertificateInfo, MemberStatus};
 use crate::cluster_ca::template::peer_name_in;
 
 const VOTERS: &str = include_str!("../../deploy/haproxy/voters.cfg");
+const SITES: &str = include_str!("../../deploy/haproxy/sites.cfg");
 const FOLLOWERS: &str = include_str!("../../deploy/haproxy/followers.cfg");
 
 /// The load balancer to configure.
@@ -43,17 +44,24 @@ impl Balancer<'_> {
         if let Some(path) = self.site_pem {
             lines.push(format!("    setenv SITE_PEM {}", word(path)?));
         }
-        let shipped = if self.site_pem.is_some() { FOLLOWERS } else { VOTERS };
-        let body = shipped.lines().skip_while(|line| *line != "global").skip(1);
-        lines.extend(body.filter(|line| !line.starts_with("    server ")).map(str::to_owned));
-        for member in self.members {
-            lines.push(server_line(&member.name, &member.api_url)?);
-        }
+        let servers = self.members.iter().map(|member| server_line(&member.name, &member.api_url));
+        let servers = servers.collect::<Result<Vec<_>, _>>()?.join("\n");
+        lines.push(body_with_servers(self.shipped_file(), &servers));
         lines.push(format!(
             "\n# HAProxy reads the trusted root certificates from this block.\n.if 0\n{}.endif\n",
             self.roots()?
         ));
         Ok(lines.join("\n"))
+    }
+
+    fn shipped_file(&self) -> &'static str {
+        if self.site_pem.is_some() {
+            FOLLOWERS
+        } else if self.members.iter().any(|member| member.site.is_some()) {
+            SITES
+        } else {
+            VOTERS
+        }
     }
 
     /// The name that contains the cluster ID. A restored cluster has the same roots and host names.
@@ -84,6 +92,15 @@ impl Balancer<'_> {
     }
 }
 
+/// What follows `global` in a shipped file, with the servers of each backend replaced.
+fn body_with_servers(shipped: &str, servers: &str) -> String {
+    let body = shipped.lines().skip_while(|line| *line != "global").skip(1);
+    let mut lines: Vec<_> =
+        body.map(|line| if line.starts_with("    server ") { servers } else { line }).collect();
+    lines.dedup();
+    lines.join("\n")
+}
+
 fn server_line(name: &str, api_url: &str) -> Result<String, Failure> {
     let url = api_url
         .parse::<Uri>()
@@ -109,6 +126,16 @@ fn word(text: &str) -> Result<&str, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_backend_lists_the_members_once() {
+        for (shipped, backends) in [(VOTERS, 1), (FOLLOWERS, 1), (SITES, 2)] {
+            let body = body_with_servers(shipped, "    server a a:443");
+            let servers: Vec<_> =
+                body.lines().filter_map(|line| line.strip_prefix("    server ")).collect();
+            assert_eq!(servers, vec!["a a:443"; backends]);
+        }
+    }
 
     #[test]
     fn members_cannot_add_directives() {

@@ -19,16 +19,18 @@ use super::search::{Newest, TimeRange, parse_id};
 /// The operations that this version records.
 const OPERATIONS: &str = "\
     access, add, append, append-audit, ask, authenticate, authorize, backup, bind, change, \
-    change-intention, change-key, check, configure, connect, create, create-host, create-tokens, \
-    deactivate, delete, dismiss-exposed, drain, enable, fetch, fetch minimum, get, graph, \
-    import, issue, issue-seed, join, k8s-inject-client-cert, leaf, list, list-cas, login, \
-    logout, order, propose, prove, raise-level, read, read-configuration, read-crl, \
+    change-intention, change-key, check, configure, connect, create, create-host, create-tokens, create-user, \
+    deactivate, delete, destroy, diff, dismiss-exposed, drain, drop-user, enable, expire, fence, fetch, \
+    fetch minimum, forget, generate, get, graph, \
+    import, issue, issue-seed, join, k8s-inject-client-cert, leaf, list, list-cas, lock-user, login, \
+    logout, lost, name-site, order, promote-site, propose, prove, raise-level, read, read-configuration, read-crl, \
     read-intentions, read-roots, read-status, recover, register, reload-configuration, remove, \
-    remove-dead, remove-member, renew, replace, request, reset-admin, restore, revoke, \
+    remove-dead, remove-member, renew, replace, request, reset-admin, restore, resume-site-lease, revoke, \
     revoke-exposed, revoke-token, rewrap-master-key, rotate, rotate-all-keys, rotate-data-key, \
-    rotate-root-key, rotate-token-keys, run, show, show-session, sign, snapshot, take-over, \
-    token, transfer-leader, unbind, undrain, update, update-authenticator-configuration, \
-    validate, validate-status, validate-token, vote, watch";
+    rotate-root-key, rotate-token-keys, run, save-lost-changes, scrub, set-site-lease, show, show-session, sign, \
+    snapshot, sweep, switch-site, take-over, \
+    test, token, transfer-leader, unbind, undo, undrain, update, update-authenticator-configuration, \
+    validate, validate-status, validate-token, vote, watch, withdraw";
 
 /// Arguments of `audit tail`.
 #[derive(Debug, Args)]
@@ -59,6 +61,15 @@ pub struct QueryArgs {
     /// Filter by operation, such as fetch (read a secret), update or authenticate.
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     operation: Option<String>,
+    /// Filter by event type, such as authn, fetch or policy.
+    #[arg(long = "type", value_name = "TYPE", value_parser = NonEmptyStringValueParser::new())]
+    event_type: Option<String>,
+    /// Search the message and client address for all of these words, ignoring case.
+    #[arg(long, value_name = "WORDS", value_parser = NonEmptyStringValueParser::new())]
+    search: Option<String>,
+    /// Exclude page views in the web console. Failures and reads of secret values are still shown.
+    #[arg(long)]
+    hide_page_views: bool,
     /// Filter by result.
     #[arg(long, value_parser = RESULTS)]
     result: Option<String>,
@@ -76,15 +87,27 @@ pub struct QueryArgs {
 }
 
 pub(super) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), Failure> {
-    let QueryArgs { config, node, user, operation, result, subject, request, times, limit } = args;
+    let QueryArgs { config, node, times, limit, .. } = args;
     let (since, until) = times.bounds()?;
     let mut connection = Connection::open(&config).await?;
     let node = match node {
         Some(node) => Some(node_id(&mut connection, &node).await?),
         None => None,
     };
-    let mut filter =
-        AuditFilter { from: 0, node, user, operation, result, subject, request, since, until };
+    let mut filter = AuditFilter {
+        from: 0,
+        node,
+        user: args.user,
+        operation: args.operation,
+        result: args.result,
+        subject: args.subject,
+        request: args.request,
+        since,
+        until,
+        msgid: args.event_type,
+        words: args.search,
+        hide_page_views: args.hide_page_views,
+    };
     let names = node_names(&mut connection, output).await;
     let mut shown = 0;
     loop {

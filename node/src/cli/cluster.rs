@@ -1,13 +1,11 @@
 //! `conclave cluster …` and `conclave account …`: administration on the machine of a node.
 
 use std::fs::{self, File};
-use std::io::IsTerminal;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use conclave_client::input;
 use conclave_client::output::{OutputFormat, print_note, print_verbatim_line, refuse_journal};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
@@ -28,6 +26,7 @@ use super::cluster_haproxy::{self, HaproxyArgs};
 use super::cluster_history::{self, ClusterHistoryArgs};
 use super::cluster_status::{self, ClusterStatusArgs, members_text};
 use super::config_arg::ConfigArg;
+use super::confirm::confirm_cluster_id;
 use super::connection::{CLUSTER_HELP, Connection};
 use super::stdout::{is_stdout, label};
 use super::unseal::PassphraseArg;
@@ -78,7 +77,11 @@ First remove all other nodes from the load balancer, and make sure that they can
 Run this command on a stopped voter or follower that still has its data directory and master key. Changes
 that were not replicated to this node are lost, so choose the surviving node with the highest log index.
 The command shows the index before it asks for confirmation. It also contacts the other voters, and fails
-if they can still form a majority.
+if they can still form a majority. If the cluster has a passive site with a majority of its voters, use
+`conclave site promote` instead.
+
+Once it is started, the recovered node permanently fences the old members that it can reach, so that they
+stop serving clients. To create a copy of a running cluster, use `conclave restore` instead.
 
 Examples:
   conclave cluster recover --config n3.toml                       prompt for confirmation
@@ -136,6 +139,9 @@ pub struct SeedArgs {
     /// Role of the joining node.
     #[arg(long, value_enum)]
     role: RoleArg,
+    /// Site of the joining node (voters only). Required if the cluster has sites.
+    #[arg(long, value_name = "NAME")]
+    site: Option<String>,
     /// Seed file to create, or - for standard output. The file must not already exist.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
@@ -348,6 +354,7 @@ async fn seed(args: SeedArgs, output: OutputFormat) -> Result<(), Failure> {
         refuse_journal("the seed")?;
     }
     let data = args.config.load()?.node.data;
+    check_seed_site(&data, &args).await?;
     if let Some(member) = &args.replace {
         // It cannot be added again, so first check what could make the seed fail.
         check_seed_args(&args)?;
@@ -362,6 +369,7 @@ async fn seed(args: SeedArgs, output: OutputFormat) -> Result<(), Failure> {
         group: args.group,
         names: args.names,
         cidr: args.cidr,
+        site: args.site.clone(),
     };
     let seed = client::issue_seed(&data, &request).await?;
     if is_stdout(&args.out) {
@@ -373,15 +381,37 @@ async fn seed(args: SeedArgs, output: OutputFormat) -> Result<(), Failure> {
     output.show(&json!({ "seed": args.out, "minutes": args.minutes }), || {
         let from = if from.is_empty() { from } else { format!(" at {from}") };
         let (seed, role) = (args.out.display(), SeedRole::from(args.role).as_str());
+        let site = args.site.map(|site| format!(" in site {site}")).unwrap_or_default();
         let validity = label("a single-use seed, valid", "valid once,");
         Text::line(format_args!(
-            "Wrote {seed}: {validity} for {} minutes, for the {role} {}{from}.",
+            "Wrote {seed}: {validity} for {} minutes, for the {role} {}{site}{from}.",
             args.minutes, args.name
         ))
         .then(format_args!(
             "Copy it securely to that node, and then run: conclave cluster join --seed {seed}"
         ))
     })
+}
+
+/// Checks `--site` where the cluster's own check would follow a new certificate or a removal.
+async fn check_seed_site(data: &Path, args: &SeedArgs) -> Result<(), Failure> {
+    if args.role == RoleArg::Follower && args.site.is_some() {
+        return Err(Failure::new(Exit::Usage, "--site is for voters only"));
+    }
+    if args.role == RoleArg::Follower || args.replace.is_none() {
+        return Ok(());
+    }
+    let names: Vec<String> = match client::sites_if_any(data).await? {
+        Some(survey) => survey.sites.into_iter().map(|site| site.name).collect(),
+        None => Vec::new(),
+    };
+    let message = match &args.site {
+        None if names.is_empty() => return Ok(()),
+        Some(site) if names.contains(site) => return Ok(()),
+        Some(_) if names.is_empty() => "the cluster has no sites; omit --site".to_owned(),
+        None | Some(_) => format!("--replace requires --site with one of: {}", names.join(", ")),
+    };
+    Err(Failure::new(Exit::Usage, message))
 }
 
 /// Checks the arguments of `cluster seed`, and that its file can be created.
@@ -444,21 +474,7 @@ async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure
     let survivor = recover::inspect(&config, typed.as_ref())?;
     let account = &survivor.status;
     print_note(account.to_text());
-    let cluster_id = account.cluster_id.clone();
-    let confirmed = match &args.confirm {
-        Some(id) => id.clone(),
-        None if std::io::stdin().is_terminal() => {
-            input::read_line("To continue, type the ID of the old cluster: ")?
-        }
-        None => {
-            let text = format!("nothing was changed; to continue, pass --confirm {cluster_id}");
-            return Err(Failure::new(Exit::Usage, text));
-        }
-    };
-    if confirmed != cluster_id {
-        let text = format!("{confirmed} is not the ID of the old cluster, {cluster_id}");
-        return Err(Failure::new(Exit::Usage, format!("nothing was changed: {text}")));
-    }
+    confirm_cluster_id(args.confirm.as_deref(), &account.cluster_id, "the old cluster")?;
     let recovered = recover::recover(survivor).await?;
     output.show(&recovered, || {
         let (name, cluster) = (&recovered.name, &recovered.cluster_id);
@@ -472,6 +488,6 @@ async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure
     })
 }
 
-fn expect_done(response: Response) -> Result<(), Failure> {
+pub(super) fn expect_done(response: Response) -> Result<(), Failure> {
     if matches!(response, Response::Done) { Ok(()) } else { Err(response.into_failure()) }
 }

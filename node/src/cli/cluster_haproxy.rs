@@ -51,6 +51,9 @@ pub(super) async fn show(args: &HaproxyArgs, output: OutputFormat) -> Result<(),
         let text = "this node has been removed from the cluster; use a current member";
         return Err(Failure::new(Exit::Refused, text));
     }
+    if status.part == "fenced" {
+        return Err(Failure::new(Exit::Refused, "this node is fenced; use another member"));
+    }
     if status.leader.is_none() {
         print_note("Warning: this node cannot reach a leader, so its member list may be outdated.");
     }
@@ -79,15 +82,19 @@ pub(super) async fn show(args: &HaproxyArgs, output: OutputFormat) -> Result<(),
     output.show(&json!({ "configuration": text }), || Text::document(&text))
 }
 
-/// Omits nodes that are still joining, because HAProxy uses a new server before its first health check.
+/// Omits nodes that are still joining, because HAProxy uses a new server before its first health check. The voters of
+/// a site are all kept, because a switch moves the votes.
 fn voters(mut members: Vec<MemberStatus>) -> Vec<MemberStatus> {
-    for member in members.iter().filter(|member| member.role == SeedRole::Voter && !member.votes) {
+    let is_listed = |member: &MemberStatus| member.votes || member.site.is_some();
+    for member in
+        members.iter().filter(|member| member.role == SeedRole::Voter && !is_listed(member))
+    {
         print_note(format_args!(
             "Warning: {} is omitted because it is still joining.",
             member.name
         ));
     }
-    members.retain(|member| member.votes);
+    members.retain(is_listed);
     members
 }
 

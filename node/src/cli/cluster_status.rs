@@ -1,5 +1,6 @@
 //! `conclave cluster status`, and the text of `conclave cluster members`.
 
+use std::collections::BTreeSet;
 use std::io::{IsTerminal, stdout};
 use std::process::ExitCode;
 
@@ -88,9 +89,11 @@ fn status_text(status: &AdminStatus) -> Text {
         format!("term       {}", status.term),
         format!("log        last {last_log}, committed {committed}, applied {applied}, snapshot {snapshot}"),
     ])
+    .then(sites_text(status))
     .then(writes_text(status))
     .then(feature_level_text(status))
     .then(rotations_text(status))
+    .then(issuers_text(status))
     .then(backups_text(status))
     .then("")
     .then(members_text(status))
@@ -103,6 +106,31 @@ fn sealed_text(status: &AdminStatus) -> String {
         Some(reason) => format!(" (sealed: {reason})"),
         None => " (sealed)".to_owned(),
     }
+}
+
+/// One line for each site.
+fn sites_text(status: &AdminStatus) -> Text {
+    let names: BTreeSet<_> = status.members.iter().filter_map(|one| one.site.as_ref()).collect();
+    let is_reachable = |member: &&MemberStatus| member.reachable == Some(true);
+    let voting = || status.members.iter().filter(|one| one.votes);
+    let is_switching = voting().any(|one| one.site != status.active_site);
+    let tolerance = voting().filter(is_reachable).count().saturating_sub(voting().count() / 2 + 1);
+    Text::lines(names.into_iter().map(|name| {
+        let voters = || status.members.iter().filter(|one| one.site.as_ref() == Some(name));
+        let count = format!(
+            "{} of {} voters reachable",
+            voters().filter(is_reachable).count(),
+            voters().count()
+        );
+        let state = match (status.active_site.as_ref() == Some(name), is_switching) {
+            _ if status.part == "fenced" => "unknown while this node is fenced".to_owned(),
+            (true, false) => format!("active, {count}, failure tolerance {tolerance}"),
+            (true, true) => format!("becoming active, {count}"),
+            (false, false) => format!("passive, {count}"),
+            (false, true) => format!("becoming passive, {count}"),
+        };
+        format!("site       {name}: {state}")
+    }))
 }
 
 /// Why writes are refused, if they are.
@@ -162,6 +190,34 @@ fn rotations_text(status: &AdminStatus) -> Text {
     })))
 }
 
+/// One line for each database issuer, followed by its problems.
+fn issuers_text(status: &AdminStatus) -> Text {
+    Text::lines(status.issuers.iter().flat_map(|issuer| {
+        let oldest = issuer.oldest_revoking_seconds.map(|age| format!(" (oldest {age} s)"));
+        let summary = format!(
+            "issuer     {}:{}  {} active, {} creating, {} revoking{}, {} leftover",
+            issuer.account,
+            issuer.name,
+            issuer.active,
+            issuer.creating,
+            issuer.revoking,
+            oldest.unwrap_or_default(),
+            issuer.leftover_count
+        );
+        let condition = if issuer.failing { "failing, last error" } else { "last error" };
+        let error = issuer
+            .last_error_at
+            .iter()
+            .zip(&issuer.last_error)
+            .map(move |(at, error)| format!("  {condition} at {at}: {error}"));
+        let leftovers = issuer
+            .leftover_users
+            .iter()
+            .map(|user| format!("  leftover user {}: {}", user.username, user.reason));
+        std::iter::once(summary).chain(error).chain(leftovers)
+    }))
+}
+
 /// The newest backup that any member has found, if backups are scheduled, and where they fail.
 fn backups_text(status: &AdminStatus) -> Text {
     let backups = || status.members.iter().filter_map(|one| Some((one, one.backup.as_ref()?)));
@@ -192,6 +248,12 @@ pub(super) fn members_text(status: &AdminStatus) -> Text {
             member.peer_address.clone(),
             member.api_url.clone(),
         ]);
+    }
+    if status.active_site.is_some() {
+        let sites = status.members.iter().map(|member| member.site.as_deref().unwrap_or("-"));
+        for (row, site) in rows.iter_mut().zip(std::iter::once("SITE").chain(sites)) {
+            row.push(site.to_owned());
+        }
     }
     Text::table(&rows)
 }

@@ -6,10 +6,16 @@ use clap::Command;
 use conclave_common::exit::EXIT_CODES;
 
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Everyday commands", &["init", "login", "logout", "status", "whoami", "variable", "list"]),
+    (
+        "Everyday commands",
+        &["init", "login", "logout", "status", "whoami", "variable", "list", "watch", "run"],
+    ),
     (
         "Access control commands",
-        &["app", "grant", "revoke", "policy", "role", "resource", "access", "check"],
+        &[
+            "app", "grant", "revoke", "policy", "undo", "role", "resource", "access", "diff",
+            "check", "lease",
+        ],
     ),
     (
         "Authentication commands",
@@ -21,6 +27,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         &[
             "server",
             "cluster",
+            "site",
             "audit",
             "history",
             "config",

@@ -3,11 +3,11 @@
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use conclave_api_core::audit::event_types::EVENT_TYPES;
+use conclave_client::events::text::event_line;
 use conclave_client::output::{OutputFormat, print, print_note};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_server::operations::history::{HistoryFilter, HistoryItem};
-use serde_json::Value;
 
 use super::config_arg::ConfigArg;
 use super::connection::Connection;
@@ -114,22 +114,16 @@ fn show(entry: &HistoryItem, output: OutputFormat) -> Result<(), Failure> {
     if matches!(output, OutputFormat::Json) {
         return print(serde_json::to_string(entry).context(Exit::Failed, "cannot write JSON")?);
     }
+    print(entry_text(entry, ""))
+}
+
+/// An entry and its events, with a note at the end of the first line.
+pub(super) fn entry_text(entry: &HistoryItem, note: &str) -> Text {
     let mut text = format!("{} {}", entry.index, entry.at);
     text.extend([" ", entry.role.as_deref().unwrap_or("the cluster or its operator")]);
     if !entry.client_ip.is_empty() {
         text.extend([" at ", &entry.client_ip]);
     }
-    let events = entry.events.iter().map(|event| {
-        let mut text = format!("    {}", event.event);
-        for (name, value) in &event.fields {
-            let value = if let Some(values) = value.as_array() {
-                values.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(", ")
-            } else {
-                value.as_str().map_or_else(|| value.to_string(), str::to_owned)
-            };
-            text.extend(["  ", name, " ", &value]);
-        }
-        text
-    });
-    print(Text::line(text).then(Text::lines(events)))
+    let events = entry.events.iter().map(|event| event_line(&event.event, &event.fields));
+    Text::line(text + note).then(Text::lines(events))
 }

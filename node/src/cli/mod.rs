@@ -13,6 +13,7 @@ mod cluster_status;
 mod completions;
 pub mod config;
 pub mod config_arg;
+mod confirm;
 mod connection;
 pub mod exposure;
 mod help;
@@ -22,6 +23,9 @@ pub mod keys;
 mod kubernetes;
 mod man_pages;
 mod search;
+mod site;
+mod site_lost;
+mod site_status;
 mod stdout;
 pub mod unseal;
 mod usage_hints;
@@ -72,6 +76,9 @@ enum Command {
     /// Manage the cluster, its members and its TLS certificates.
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// Manage an active and a passive site for disaster recovery.
+    #[command(subcommand)]
+    Site(site::SiteCommand),
     /// Issue and manage certificates for services.
     #[command(
         subcommand,
@@ -199,6 +206,9 @@ Example:
     /// Create, read and update secrets.
     #[command(subcommand, visible_alias = "secret")]
     Variable(client::VariableCommand),
+    /// List, renew and revoke the leases of dynamic database users.
+    #[command(subcommand)]
+    Lease(client::LeaseCommand),
     /// List the resources that are visible to you.
     #[command(after_help = "\
 Examples:
@@ -207,6 +217,32 @@ Examples:
   conclave list -r group:app/operators -i      # show details of the resources visible to a role
   conclave list -k host --count")]
     List(client::ListArgs),
+    /// List recent policy changes, or revert one and restore what it deleted.
+    #[command(after_help = "\
+Examples:
+  conclave undo                # list the changes that you can undo
+  conclave undo 42 --dry-run   # preview the undo of change 42
+  conclave undo 42")]
+    Undo(client::UndoArgs),
+    /// Print changes as they happen, and optionally run a command for each.
+    #[command(after_help = "\
+Examples:
+  conclave watch --prefix app
+  conclave watch app/db/password --cursor-file db.cursor --exec 'systemctl reload app'
+  conclave watch --after 120 --until 180  # show past changes and exit")]
+    Watch(client::WatchArgs),
+    /// Run a command with secrets in its environment or in files.
+    #[command(after_help = "\
+The file secrets.yml maps environment variables to secrets:
+  DB_PASSWORD: !var app/db/password
+  TLS_KEY_FILE: !var:file app/tls/key
+
+Examples:
+  conclave run -- ./server
+  conclave run --from app/db -- ./server      # pass every secret under app/db
+  conclave run --watch -- ./server            # restart when a secret changes
+  conclave run --watch --reload HUP -- nginx -g 'daemon off;'")]
+    Run(client::RunArgs),
     /// Inspect a resource and its permissions.
     #[command(
         subcommand,
@@ -228,8 +264,15 @@ Examples:
     #[command(after_help = "\
 Examples:
   conclave access variable:app/db/password  # show who can read the secret
-  conclave access policy:app update         # show who can update the policy")]
+  conclave access policy:app update         # show who can update the policy
+  conclave access app/db/password --at 7d   # show who could read the secret a week ago")]
     Access(client::AccessArgs),
+    /// Show what changed between two points in time.
+    #[command(after_help = "\
+Examples:
+  conclave diff --from 7d
+  conclave diff --from 2026-11-01 --to 2026-12-01 --prefix app")]
+    Diff(client::DiffArgs),
     /// Grant a role access to a secret or another resource.
     #[command(after_help = "\
 Examples:
@@ -338,7 +381,10 @@ pub struct DevArgs {
     /// Data directory. Defaults to a temporary directory that is deleted on exit.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Number of voters.
+    /// Number of sites. With 2, the cluster has the active site `a` and the passive site `b`.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2))]
+    sites: u8,
+    /// Number of voters per site.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     voters: u8,
     /// Number of followers.
@@ -369,6 +415,7 @@ pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
             lifecycle::serve(&args.config.load_for_start()?, args.end_with_stdin).await?;
         }
         Command::Cluster(command) => return cluster::cluster(command, output).await,
+        Command::Site(command) => site::run(command, output).await?,
         Command::Cert(command) => return cert::cert(command, output).await,
         Command::Account(command) => cluster::account(command, output).await?,
         Command::Unseal(args) => unseal::unseal(args, output).await?,
@@ -381,6 +428,7 @@ pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
         Command::Dev(args) => {
             let options = dev::DevOptions {
                 data: args.data,
+                sites: args.sites,
                 voters: args.voters,
                 followers: args.followers,
                 console: args.console,
@@ -399,9 +447,14 @@ pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
         Command::Authenticate(args) => client::authenticate(args, output).await?,
         Command::Policy(command) => client::policy(command, output).await?,
         Command::Variable(command) => client::variable(command, output).await?,
+        Command::Lease(command) => client::lease(command, output).await?,
         Command::List(args) => client::list(args, output).await?,
+        Command::Undo(args) => client::undo(args, output).await?,
+        Command::Watch(args) => client::watch(args, output).await?,
+        Command::Run(args) => return client::run(args).await,
         Command::Resource(command) => client::resource(command, output).await?,
         Command::Check(args) => client::check(args, output).await?,
+        Command::Diff(args) => client::diff(args, output).await?,
         Command::Access(args) => client::access(args, output).await?,
         Command::Grant(args) => client::grant(args, output).await?,
         Command::Revoke(args) => client::revoke(args, output).await?,

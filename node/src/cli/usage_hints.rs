@@ -22,13 +22,9 @@ pub(super) fn add(mut error: Error, definition: Command, args: &[OsString]) -> E
         (ErrorKind::UnknownArgument, "variable", Some("list")) if !rejected.starts_with('-') => {
             "to filter the list, use --under BRANCH or --search TEXT"
         }
-        (ErrorKind::InvalidSubcommand, "variable", _)
-            if ["delete", "remove", "rm"].contains(&rejected) =>
-        {
+        (ErrorKind::InvalidSubcommand, "variable", _) if ["remove", "rm"].contains(&rejected) => {
             error.remove(ContextKind::SuggestedSubcommand);
-            "to delete a secret, save `- !delete {record: !variable ID}` in a file, and run \
-             `conclave policy update BRANCH FILE` on the branch that declared the secret; \
-             the ID is relative to that branch"
+            "to delete a secret, run `conclave variable delete ID`"
         }
         (ErrorKind::InvalidSubcommand, "user", _) if ["create", "add"].contains(&rejected) => {
             "to create a user, save `- !user NAME` in a file, and run `conclave policy load root FILE`"

@@ -32,7 +32,7 @@ impl Banner<'_> {
         .then("")
         .then(self.node_table())
         .then(self.usage(&program))
-        .then(self.failover(&program).unwrap_or_default())
+        .then(self.sites(&program).or_else(|| self.failover(&program)).unwrap_or_default())
     }
 
     fn node_table(&self) -> Text {
@@ -46,12 +46,16 @@ impl Banner<'_> {
         Text::table(&rows)
     }
 
+    /// The node that the exported variables refer to. A standby stays reachable when the user kills the leader.
+    fn client_node(&self) -> usize {
+        let in_state = |state: &str| self.nodes.iter().position(|node| node.part == state);
+        in_state("standby").or_else(|| in_state("leader")).unwrap_or(0)
+    }
+
     fn usage(&self, program: &str) -> Text {
         let Self { cluster, secret, .. } = self;
-        // A standby stays reachable when the user kills the leader.
-        let node = self.nodes.iter().position(|node| node.part == "standby").unwrap_or(0);
+        let node = self.client_node();
         let (url, account, key) = (cluster.url(node), cluster.account(), cluster.admin_key());
-        let quote = |path: &Path| shell_word(&path.to_string_lossy());
         let (cert, config) = (quote(&cluster.cert_file()), quote(&cluster.config_file(node)));
         let (directory, escaped) = (quote(cluster.dir()), escape_segment(secret));
         Text::document(&Zeroizing::new(format!(
@@ -86,6 +90,33 @@ Operator commands such as `backup create` also require a node's configuration fi
         )))
     }
 
+    /// The switch comes first, so that the site that fails is not the one that the user is connected to.
+    fn sites(&self, program: &str) -> Option<Text> {
+        let active = self.nodes.get(self.client_node())?.site.as_ref()?;
+        let (index, passive) = self.nodes.iter().enumerate().find_map(|(index, node)| {
+            Some((index, node.site.as_ref().filter(|site| *site != active)?))
+        })?;
+        let file = quote(&self.cluster.outage_file(index)?);
+        Some(Text::document(&format!(
+            "
+Site {active} is active, and site {passive} is passive. To try a planned switch, run:
+
+  {program} site switch {passive}
+  {program} site status
+
+To try a promotion after the switch, stop site {passive}, wait, and promote site {active}:
+
+  touch {file}
+  sleep 15
+  {program} site promote
+
+Then start site {passive} again. It rejoins as the passive site within a few seconds.
+
+  rm {file}
+  {program} site status"
+        )))
+    }
+
     /// `None` if the cluster would lose its majority with the leader.
     fn failover(&self, program: &str) -> Option<Text> {
         let in_state =
@@ -101,6 +132,10 @@ To test failover, kill the leader and read the secret again. The node restarts a
   {program} cluster status"
         )))
     }
+}
+
+fn quote(path: &Path) -> String {
+    shell_word(&path.to_string_lossy())
 }
 
 /// How to call this program in a shell: by its name if it is in PATH, otherwise by its path.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use conclave_client::settings::replace_private_file;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
+use conclave_domain::feature_level;
 use conclave_server::admin::client as admin;
 use conclave_server::admin::protocol::{AdminStatus, Request, StateHash};
 use conclave_server::membership::seed::SeedRole;
@@ -60,6 +61,8 @@ pub struct NodeOptions {
     pub name: String,
     /// Its role. The first node must be a voter.
     pub role: SeedRole,
+    /// Its site, if the cluster has sites. The site of the first node starts as the active one.
+    pub site: Option<String>,
     /// Address to bind; the ports are fixed unless it is loopback.
     pub bind: IpAddr,
     /// A command that runs the node, such as `ip netns exec n1`.
@@ -74,6 +77,7 @@ impl NodeOptions {
         Self {
             name: name.into(),
             role,
+            site: None,
             bind: IpAddr::V4(Ipv4Addr::LOCALHOST),
             command_prefix: Vec::new(),
             home: None,
@@ -120,6 +124,18 @@ impl ClusterOptions {
             environment: Vec::new(),
         }
     }
+
+    /// As [`Self::loopback`], with `voters` in each of two sites: `a1`…, `b1`….
+    pub fn two_sites(voters: u8, followers: u8, reexec: Reexec) -> Self {
+        let voters = ["a", "b"].into_iter().flat_map(|site| {
+            (1..=voters).map(move |number| NodeOptions {
+                site: Some(site.to_owned()),
+                ..NodeOptions::loopback(format!("{site}{number}"), SeedRole::Voter)
+            })
+        });
+        let options = Self::loopback(0, followers, reexec);
+        Self { nodes: voters.chain(options.nodes).collect(), ..options }
+    }
 }
 
 /// A node in `nodes.json`.
@@ -129,6 +145,9 @@ pub struct NodeSnapshot {
     pub name: String,
     /// `voter` or `follower`.
     pub role: SeedRole,
+    /// Its site, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
     /// `leader`, `standby`, `follower`…, or `down`.
     pub part: String,
     /// Its process id; `None` while it is down.
@@ -225,6 +244,9 @@ impl DevCluster {
         for index in 0..joined {
             self.wait_started(index).await?;
         }
+        if let (1, Some(site)) = (joined, &self.nodes[0].layout.site) {
+            self.name_first_site(site).await?;
+        }
         for index in joined..self.nodes.len() {
             self.join(index).await?;
         }
@@ -253,6 +275,14 @@ impl DevCluster {
         layout.write(&self.dir)
     }
 
+    async fn name_first_site(&self, site: &str) -> Result<(), Failure> {
+        let deadline = Instant::now() + ASSEMBLE_DEADLINE;
+        while self.status(0).await?.level < feature_level::SITES && Instant::now() < deadline {
+            sleep(POLL).await;
+        }
+        admin::send(&self.data_dir(0), &Request::NameSite { name: site.to_owned() }).await.map(drop)
+    }
+
     /// Lets node `index` join and starts it.
     async fn join(&self, index: usize) -> Result<(), Failure> {
         let node = &self.nodes[index].layout;
@@ -270,6 +300,7 @@ impl DevCluster {
             group: None,
             names,
             cidr: Vec::new(),
+            site: node.site.clone(),
         };
         let issued = admin::issue_seed(&founder, &request).await?;
         issued.write(&seed)?;
@@ -286,7 +317,7 @@ impl DevCluster {
         layout.write(&self.dir)
     }
 
-    /// Waits until all nodes are members, all voters vote, and all nodes know the leader.
+    /// Waits until all nodes are members, all voters of the active site vote, and all nodes know the leader.
     async fn wait_assembled(&self) -> Result<(), Failure> {
         let deadline = Instant::now() + ASSEMBLE_DEADLINE;
         let mut last = String::new();
@@ -319,7 +350,9 @@ impl DevCluster {
                 )));
             }
             for member in &status.members {
-                if member.votes != (member.role == SeedRole::Voter) {
+                let should_vote =
+                    member.role == SeedRole::Voter && member.site == status.active_site;
+                if member.votes != should_vote {
                     return Ok(Some(format!("{} is not a voter yet", member.name)));
                 }
             }
@@ -519,6 +552,7 @@ impl DevCluster {
             nodes.push(NodeSnapshot {
                 name: node.layout.name.clone(),
                 role: node.layout.role,
+                site: node.layout.site.clone(),
                 part,
                 pid,
                 url: node.layout.url(),
@@ -615,6 +649,11 @@ impl DevCluster {
         self.nodes[index].layout.config()
     }
 
+    /// `conclave dev` keeps the site of node `index` down while this file exists.
+    pub(super) fn outage_file(&self, index: usize) -> Option<PathBuf> {
+        self.nodes[index].layout.site.as_ref().map(|site| self.dir.join(format!("{site}.down")))
+    }
+
     pub(super) fn policy_loaded(&self) -> bool {
         self.layout().policy_loaded
     }
@@ -658,12 +697,19 @@ fn reuse_layout(mut layout: Layout, options: &ClusterOptions) -> Result<Layout, 
     let before: Vec<_> = layout.nodes.iter().map(|node| (&node.name, node.role)).collect();
     let now: Vec<_> = options.nodes.iter().map(|node| (&node.name, node.role)).collect();
     if before != now {
+        let had_sites = layout.nodes.iter().any(|node| node.site.is_some());
+        let wants_sites = options.nodes.iter().any(|node| node.site.is_some());
+        let (sites, flag) = match (had_sites, wants_sites) {
+            (true, _) => (" in two sites", "--sites, "),
+            (false, true) => (" in one site", "--sites, "),
+            (false, false) => ("", ""),
+        };
         let count = |role| before.iter().filter(|(_, of)| *of == role).count();
         return Err(Failure::new(
             Exit::Usage,
             format!(
-                "the directory contains a cluster of {} voters and {} followers; \
-                 set --voters and --followers to match, or use a different directory",
+                "the directory contains a cluster of {} voters{sites} and {} followers; \
+                 set {flag}--voters and --followers to match, or use a different directory",
                 count(SeedRole::Voter),
                 count(SeedRole::Follower)
             ),
@@ -695,6 +741,7 @@ fn create_layout(folder: &Path, options: &ClusterOptions) -> Result<Layout, Fail
         .map(|(node, (peer, api))| NodeLayout {
             name: node.name.clone(),
             role: node.role,
+            site: node.site.clone(),
             peer,
             api,
             home: node.home.clone().unwrap_or_else(|| folder.join(&node.name)),

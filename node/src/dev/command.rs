@@ -1,9 +1,8 @@
 //! `conclave dev`: starts a development cluster, loads a sample policy, prints how to use the cluster, and runs until
 //! Ctrl-C or until the command of `--run` has ended. Nodes that die are restarted after some seconds, so that you can
-//! try failover with `kill -9`.
+//! try failover with `kill -9`. A site stays down while its outage file exists, so that you can try a promotion.
 
 use std::ffi::OsString;
-use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{ExitCode, ExitStatus};
 use std::time::Duration;
@@ -12,7 +11,7 @@ use conclave_client::api::{HttpsClient, TrustedRoots};
 use conclave_client::output::{OutputFormat, print, print_document, print_note};
 use conclave_client::settings::replace_private_file;
 use conclave_common::clock::monotonic;
-use conclave_common::exit::{Context, Exit, Failure};
+use conclave_common::exit::{Context, Exit, Failure, exit_code};
 use conclave_common::text::Text;
 use conclave_server::config::environment;
 use reqwest::Method;
@@ -40,7 +39,9 @@ const LOAD_DEADLINE: Duration = Duration::from_secs(15);
 pub struct DevOptions {
     /// Directory for all data.
     pub data: Option<PathBuf>,
-    /// Number of voters.
+    /// Number of sites, 1 or 2.
+    pub sites: u8,
+    /// Number of voters per site.
     pub voters: u8,
     /// Number of followers.
     pub followers: u8,
@@ -71,6 +72,8 @@ pub async fn command(options: DevOptions) -> Result<ExitCode, Failure> {
 
     let started = monotonic();
     let reexec = Reexec::current(Vec::new());
+    let layout =
+        if options.sites > 1 { ClusterOptions::two_sites } else { ClusterOptions::loopback };
     let mut cluster_options = ClusterOptions {
         dir: options.data.clone(),
         console_files: options
@@ -79,7 +82,7 @@ pub async fn command(options: DevOptions) -> Result<ExitCode, Failure> {
             .map(std::path::absolute)
             .transpose()
             .context(Exit::Usage, "--console")?,
-        ..ClusterOptions::loopback(options.voters, options.followers, reexec)
+        ..layout(options.voters, options.followers, reexec)
     };
     if environment::ServerEnvironment::read().connect_account.is_none() {
         let account = cluster_options.account.clone();
@@ -200,6 +203,14 @@ async fn supervise(cluster: &DevCluster, verbose: bool) -> Result<ExitCode, Fail
     loop {
         sleep(WATCH_INTERVAL).await;
         for (index, since) in down_since.iter_mut().enumerate() {
+            if let Some(file) = cluster.outage_file(index).filter(|file| file.exists()) {
+                if cluster.kill(index).await.is_ok() && verbose {
+                    let (name, file) = (cluster.name(index), file.display());
+                    print_note(format_args!("{name} is down until you delete {file}"));
+                }
+                since.get_or_insert_with(Instant::now);
+                continue;
+            }
             if cluster.pid(index).is_some() {
                 *since = None;
                 continue;
@@ -270,12 +281,6 @@ async fn run(cluster: &DevCluster, argv: &[OsString]) -> Result<ExitStatus, Fail
         Failure::new(Exit::Usage, format!("cannot run {what:?}: {error}{how}"))
     })?;
     child.wait().await.context(Exit::Failed, what)
-}
-
-/// The exit code as in shells: 128 plus the signal number if the command was killed.
-fn exit_code(status: ExitStatus) -> ExitCode {
-    let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal)).unwrap_or(1);
-    ExitCode::from(u8::try_from(code).unwrap_or(1))
 }
 
 #[cfg(test)]

@@ -41,6 +41,8 @@ pub struct RaftTiming {
 pub(super) struct NodeLayout {
     pub(super) name: String,
     pub(super) role: SeedRole,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) site: Option<String>,
     pub(super) peer: SocketAddr,
     pub(super) api: SocketAddr,
     pub(super) home: PathBuf,

@@ -70,7 +70,18 @@ impl Issuer<'_> {
         Ok(())
     }
 
+    async fn site_of(&self, id: u64) -> Result<Option<String>, Failure> {
+        let survey = client::sites_if_any(self.data).await?;
+        let mut sites = survey.into_iter().flat_map(|survey| survey.sites);
+        Ok(sites.find(|site| site.voters.iter().any(|voter| voter.id == id)).map(|site| site.name))
+    }
+
     async fn issue(&self, name: &str, status: &AdminStatus) -> Result<Seed, Failure> {
+        // A voter pod joins the site of the other pods of its release, one of which is this leader.
+        let site = match self.role {
+            SeedRole::Voter => self.site_of(status.node_id).await?,
+            SeedRole::Follower => None,
+        };
         if let Some(member) = status.members.iter().find(|member| member.name == name) {
             if member.role != self.role {
                 let (found, asked) = (member.role.as_str(), self.role.as_str());
@@ -89,6 +100,7 @@ impl Issuer<'_> {
             group: self.host_names.first().cloned(),
             names: self.host_names.iter().skip(1).cloned().collect(),
             cidr: Vec::new(),
+            site,
         };
         client::issue_seed(self.data, &request).await
     }

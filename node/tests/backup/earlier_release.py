@@ -10,6 +10,7 @@ import os
 import subprocess
 import sys
 import threading
+import urllib.error
 
 import machines
 from machines import ACCOUNT, WORK, Machine, found, intact, leads, level, run, until
@@ -25,7 +26,9 @@ CA_POLICY = b"""
   - !webservice {id: web, annotations: {ca/dns: .corp.example, ca/ttl: P2D}}
   - !permit {role: !host /app/web, privileges: [issue], resource: !webservice web}
 - !variable counter
+- !webservice conjur/audit
 """
+JOURNAL_LEVEL = 11
 COUNTER = f"/secrets/{ACCOUNT}/variable/counter"
 
 
@@ -35,12 +38,15 @@ class Counting:
     def __init__(self, admin, members):
         self.admin, self.urls = admin, [machine.url for machine in members]
         self.done, self.checked, self.stale = threading.Event(), 0, []
+        self.running = threading.Event()
+        self.running.set()
         self.thread = threading.Thread(target=self.count, daemon=True)
         self.thread.start()
 
     def count(self):
         token, number = self.admin.token(self.urls[0]), 0
         while not self.done.is_set():
+            self.running.wait()
             number += 1
             writer, reader = (self.urls[(number + step) % len(self.urls)] for step in (0, 1))
             try:
@@ -96,6 +102,34 @@ def client(program, server, admin, *words):
     return subprocess.run([program, *words], env=environment, check=True, capture_output=True, text=True).stdout
 
 
+def check_journal_is_unavailable(admin, machine):
+    """One member does not support the journal yet."""
+    for path in (f"/undo/{ACCOUNT}", f"/diff/{ACCOUNT}?from=1", "/events?until=1"):
+        try:
+            admin.ask(machine.url, path, token=admin.token(machine.url))
+        except urllib.error.HTTPError as error:
+            assert error.code == 503, (path, error)
+        else:
+            raise AssertionError(f"{path} is available")
+    machine.run("backup", "create", "--out", WORK / "mixed.backup")
+
+
+def check_undo_of_earlier_data(admin, host, machine):
+    (WORK / "delete.yml").write_text("- !delete {record: !variable app/password}\n")
+    client(EARLIER, machine, admin, "policy", "update", "-b", "root", "-f", WORK / "delete.yml")
+    listed = json.loads(admin.ask(machine.url, f"/undo/{ACCOUNT}", token=admin.token(machine.url)))["entries"]
+    assert EARLIER == TODAY or len(listed) == 1, listed
+    client(TODAY, machine, admin, "undo", str(listed[0]["index"]))
+    assert host.read(machine.url) == b"second"
+
+
+def check_earlier_variables_become_a_kv_path(admin, machine):
+    (WORK / "mount.yml").write_text('- !policy {id: old, annotations: {kv/version: "2"}}\n')
+    client(TODAY, machine, admin, "policy", "load", "-b", "root", "-f", WORK / "mount.yml")
+    assert pki(admin, machine, "old/data/db", {"data": {"port": 5432}})["data"]["version"] == 2
+    assert pki(admin, machine, "old/data/db?version=1")["data"]["data"] == {"user": "shop"}
+
+
 def main():
     machines.CONCLAVE = EARLIER
     if EARLIER != TODAY:
@@ -108,6 +142,8 @@ def main():
     admin.write(n1.url, b"first")
     admin.write(n1.url, b"second")
     admin.ask(n1.url, f"/policies/{ACCOUNT}/policy/root", CA_POLICY, admin.token(n1.url))
+    admin.ask(n1.url, f"/policies/{ACCOUNT}/policy/root", b"- !variable old/db/user", admin.token(n1.url))
+    admin.ask(n1.url, f"/secrets/{ACCOUNT}/variable/old/db/user", b"shop", admin.token(n1.url))
     certificate, roots = issue(admin, host, n1)
     backup, export = WORK / "earlier.backup", WORK / "earlier.jsonl"
     n1.run("backup", "create", "--out", backup)
@@ -127,11 +163,18 @@ def main():
             lead(leader)
             load.wait_for_progress()
             assert issue(admin, host, leader)[1] == roots
+        if machine is n2 and n1.status()["level_max"] < JOURNAL_LEVEL:
+            check_journal_is_unavailable(admin, machine)
+            load.running.clear()
+            level([n1, n2, n3])
+            load.running.set()
     print(f"{load.end()} writes were acknowledged and read back during the upgrade")
     level([n1, n2, n3])
     until("the newest feature level", lambda: n1.status()["level"] == n1.status()["level_max"])
     assert issue(admin, host, n2)[1] == roots
     assert pki(admin, n1, "internal/revoke", {"serial_number": certificate["serial_number"]})["data"]["revocation_time"]
+    check_undo_of_earlier_data(admin, host, n1)
+    check_earlier_variables_become_a_kv_path(admin, n1)
     admin.write(n2.url, b"third")
     assert client(EARLIER, n1, admin, "variable", "get", "-i", "app/password").strip() == "third"
     n4.run("cluster", "join", "--seed", seed)

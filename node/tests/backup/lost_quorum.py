@@ -4,8 +4,17 @@ directory."""
 
 import json
 import signal
+import urllib.error
 
 from machines import found, intact, leads, level, run, until
+
+
+def is_fenced(machine, client):
+    try:
+        client.token(machine.url)
+    except urllib.error.HTTPError as error:
+        return error.code == 503 and "recovery" in error.headers.get("X-Conclave-Reason", "")
+    return False
 
 
 def main():
@@ -38,6 +47,7 @@ def main():
     assert "run it again" in error, error
     recovered, error = n3.run("cluster", "recover", "--confirm", old)
     assert recovered["cluster_id"] == begun and "is unreachable" in error, error
+    assert host.read(f1.url) == b"before the loss"
     n3.start()
     until("leadership", lambda: leads(n3))
     assert host.read(n3.url) == b"before the loss"
@@ -45,16 +55,17 @@ def main():
     status = n3.status()
     assert [one["name"] for one in status["members"]] == ["n3"], status["members"]
 
-    # Old members that return cannot join: the survivor has the same address, but does not accept them.
+    # Old members that return cannot join: the survivor has the same address, but it fences them.
     n1.start()
     new = [n3, n3.bring_in("n4"), n3.bring_in("n5")]
     level(new)
     for machine in new:
         assert host.read(machine.url) == b"after the loss"
     for machine in [n1, f1]:
+        until(f"the fencing of {machine.name}", lambda machine=machine: is_fenced(machine, host))
         status = machine.status()
         assert status["cluster_id"] == old and status["applied"] < 1_000_000, status
-    assert n1.status()["leader"] is None and host.read(f1.url) == b"before the loss"
+    assert n1.status()["leader"] is None
     n1.end()
 
     # All voters are lost: the follower recovers.
@@ -64,6 +75,7 @@ def main():
     f1.start()
     until("leadership", lambda: leads(f1))
     assert [one["votes"] for one in f1.status()["members"]] == [True]
+    assert host.read(f1.url) == b"before the loss"
     admin.write(f1.url, b"by the follower that was")
     g1 = f1.bring_in("g1", "follower")
     level([f1, g1])

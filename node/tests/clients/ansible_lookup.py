@@ -7,6 +7,7 @@ import pathlib
 import subprocess
 import sys
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
 from cases import Case, run_all  # noqa: E402
@@ -86,9 +87,11 @@ def by_identity_files():
     assert "401" in play(home, files, fails=True)
 
 
+# The plugin retries the variable without a value for 40 seconds, so the plays run concurrently.
+PLAYS = ThreadPoolExecutor(4)
 run_all([
-    Case(by_environment_variables, LEADER, name="at_the_leader"),
-    Case(by_environment_variables, STANDBY, name="at_a_standby"),
-    Case(by_environment_variables, FOLLOWER, name="at_the_follower"),
-    by_identity_files,
+    Case(PLAYS.submit(by_environment_variables, LEADER).result, name="at_the_leader"),
+    Case(PLAYS.submit(by_environment_variables, STANDBY).result, name="at_a_standby"),
+    Case(PLAYS.submit(by_environment_variables, FOLLOWER).result, name="at_the_follower"),
+    Case(PLAYS.submit(by_identity_files).result, name="by_identity_files"),
 ])

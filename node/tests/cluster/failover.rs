@@ -84,3 +84,21 @@ async fn follower_serves_logins_and_secrets_but_no_writes_while_all_voters_are_d
     write.assert_status(StatusCode::METHOD_NOT_ALLOWED);
     assert_eq!(shop.secret(SECRET).await, "replicated");
 }
+
+#[tokio::test]
+async fn first_node_loses_its_vote_when_it_is_removed_from_a_cluster_of_two() {
+    let cluster = DevCluster::builder().voters(2).start().await;
+    let [first, second] = cluster.nodes() else { panic!("two voters") };
+    wait_until("the second node is the only member", async || {
+        drop(first.operator_cli(&["cluster", "transfer-leader", second.name()]).await);
+        drop(second.operator_cli(&["cluster", "remove", first.name()]).await);
+        let status = second.operator_cli(&["cluster", "status", "--output=json"]).await;
+        let status: serde_json::Value = serde_json::from_str(status.assert_success()).unwrap();
+        status["members"].as_array().unwrap().len() == 1
+    })
+    .await;
+    first.kill().await;
+    let admin = second.client().login("admin", cluster.admin_key()).await;
+    admin.set_secret("app/db/password", "alone").await;
+    assert_eq!(admin.secret("app/db/password").await, "alone");
+}

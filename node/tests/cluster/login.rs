@@ -42,7 +42,7 @@ async fn usage_errors_suggest_a_remedy_and_never_repeat_a_value() {
         ("secret set id hunter2", "--value="),
         ("--output json variable create id --hunter2", "--value="),
         ("secret list shop", "--under"),
-        ("secret delete id", "!delete"),
+        ("secret rm id", "variable delete"),
     ] {
         let output = cli(home.path(), line).await;
         output.assert_exit_code(2);

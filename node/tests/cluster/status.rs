@@ -63,6 +63,32 @@ async fn every_node_reports_dead_members_and_the_loss_of_the_leader() {
 }
 
 #[tokio::test]
+async fn passive_site_is_healthy_until_it_is_stopped_and_again_after_its_return() {
+    let cluster = DevCluster::builder().sites(2).start().await;
+    let [active, passive] = cluster.nodes() else { panic!("each site has one voter") };
+    for (node, is_fallback) in [(active, false), (passive, true)] {
+        expect(async || node.operator_cli(&CHECK).await, 0, &[]).await;
+        let ready = node.client().get("/health/ready").send().await;
+        ready.assert_status(StatusCode::OK);
+        assert_eq!(ready.headers.contains_key("x-conclave-fallback"), is_fallback);
+    }
+    let haproxy = active.operator_cli(&["cluster", "haproxy"]).await;
+    assert_eq!(haproxy.assert_success().matches("    server b1 ").count(), 2);
+    let view = cluster.admin().await.get("/cluster").send().await.json();
+    assert_eq!([&view["active_site"], &view["members"][1]["role"]], ["a", "passive"]);
+
+    active.operator_cli(&["site", "lease", "3"]).await.assert_success();
+    let outage_file = cluster.write("b.down", "");
+    let codes = ["writes-suspended", "member-unreachable", "passive-site-down"];
+    expect(async || active.operator_cli(&CHECK).await, 10, &codes).await;
+    let metrics = active.client().get("/metrics").send().await;
+    assert!(metrics.text().contains("\nconclave_site_writes_suspended 1\n"), "{metrics:?}");
+
+    std::fs::remove_file(outage_file).unwrap();
+    expect(async || passive.operator_cli(&CHECK).await, 0, &[]).await;
+}
+
+#[tokio::test]
 async fn removal_while_down_and_unfinished_key_rotation_are_reported() {
     let cluster = DevCluster::builder().followers(2).start().await;
     let (leader, follower) = (cluster.leader().await, cluster.follower());

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use conclave_api_core::settings::Settings;
+use conclave_domain::site_types::SITE_LEASE_S;
 
 const PAGE: &str = include_str!("../../docs/limits.md");
 
@@ -53,6 +54,8 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
     let body = |module: &str| route(module, "BODY_BYTES_MAX");
     let batch = |name: &str| route("secrets/batch", name);
     let orders = |name: &str| route("acme/orders", name);
+    let kv_keys = domain("kv/paths", "KEYS_MAX");
+    let patch_depth = route("vault/kv/json", "PATCH_DEPTH_MAX");
     let connections = core("http/limits", "CONNECTIONS_MAX");
     let small_body = core("capacity", "SMALL_BODY_BYTES");
     vec![
@@ -73,11 +76,19 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Waiting requests", vec![defaults.waiting_per_client_max as u64, connections]),
         ("Concurrent scans", vec![core("capacity", "SCANS_MIN")]),
         ("Memory", vec![core("capacity", "LARGE_BODIES_MAX") * small_body, small_body]),
+        ("Time for which", vec![constant("api/src/pipeline/stream", "STALL_SECONDS_MAX")]),
         ("Concurrent policy loads", vec![]),
         ("Resource ID", vec![domain("id", "IDENTIFIER_BYTES_MAX")]),
         ("Batch retrieval", vec![batch("IDS_MAX"), batch("VALUE_BYTES_MAX")]),
+        ("Batch with dynamic", vec![batch("DYNAMIC_MAX"), batch("SMALL_BYTES_MAX")]),
+        ("Keys in a", vec![kv_keys]),
+        ("KV key name", vec![domain("kv/write", "KEY_BYTES_MAX")]),
+        ("Values in one KV", vec![route("vault/kv/read", "VALUE_BYTES_MAX")]),
+        ("Custom metadata", vec![domain("kv/write", "METADATA_BYTES_MAX")]),
+        ("Objects merged", vec![patch_depth, kv_keys, defaults.body_bytes_max as u64]),
         ("Distinct words", vec![route("resources/words", "WORDS_MAX")]),
         ("Nesting depth of groups", vec![defaults.group_depth_max as u64]),
+        ("Records compared", vec![constant("api/src/past", "DIFFERENCES_MAX"); 2]),
         ("Grants shown", vec![route("access", "CHAIN_MAX")]),
         ("Policy size", vec![policy("TEXT_BYTES_MAX")]),
         (
@@ -89,23 +100,33 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Declared records", vec![policy("ROWS_MAX"), policy("RESOLVED_BYTES_MAX")]),
         ("Resources compared", vec![domain("access_change", "RESOURCES_MAX")]),
         ("Access changes", vec![domain("access_change", "CHANGES_MAX")]),
+        ("Encrypted values", vec![domain("journal/record", "TRASH_BYTES_MAX")]),
+        ("Changes, records", vec![route("undo/viewer", "PAGE_ITEMS_MAX")]),
+        ("Items in each list", vec![route("undo/report", "ITEMS_MAX")]),
+        ("Conflicts listed", vec![route("undo/conflicts", "CONFLICTS_MAX")]),
         ("Names in one certificate", vec![domain("pki/names", "NAMES_MAX")]),
         ("Certificates", vec![defaults.certificates_per_host_max as u64]),
         ("ACME orders", vec![orders("ORDERS_MAX"), orders("ORDERS_WINDOW")]),
         ("ACME certificates", vec![orders("SAME_NAMES_MAX"), orders("SAME_NAMES_WINDOW")]),
         ("ACME bindings", vec![domain("decide/pki/acme", "OF_HOST_MAX")]),
+        ("[Leases]", vec![route("leases", "PAGE_MAX")]),
+        ("Nested [child tokens]", vec![route("vault/token", "PARENTS_MAX")]),
         ("Audience values", vec![route("spiffe/token", "AUDIENCE_BYTES_MAX")]),
         ("Service name", vec![route("connect/intentions", "NAME_BYTES_MAX")]),
+        ("Events in a member", vec![constant("node/server/src/lost/list", "EVENTS_MAX")]),
         ("Subjects", vec![core("audit/record", "FAILURE_SUBJECTS_MAX")]),
         ("Each name", vec![core("audit/record", "FAILURE_NAME_BYTES_MAX")]),
         ("Message", vec![core("audit/record", "FAILURE_MESSAGE_BYTES_MAX")]),
+        ("[Sites]", vec![domain("decide/sites", "SITES_MAX")]),
+        ("Site name", vec![domain("site_types", "SITE_NAME_MAX")]),
+        ("Site lease", vec![u64::from(*SITE_LEASE_S.start()), u64::from(*SITE_LEASE_S.end())]),
     ]
 }
 
 #[test]
 fn every_row_has_the_figures_of_the_code() {
     let mut rows =
-        PAGE.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| Item"));
+        PAGE.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| Item |"));
     for (label, expected) in expected_rows() {
         let row = rows.next().expect(label);
         assert!(row.starts_with(&format!("| {label}")), "expected {label}, found {row}");

@@ -1,6 +1,7 @@
 // Sizes and times of the console, with 100,000 secrets. It prints what it measures.
 
 import assert from 'node:assert/strict';
+import { readdirSync, statSync } from 'node:fs';
 import { account, admin, api, load, until } from './cluster.mjs';
 import { inBrowser, link, sees, settled, test, visit } from './support.mjs';
 
@@ -48,12 +49,17 @@ await inBrowser(async (browser) => {
   await test('a first visit loads at most 16 files and 160 KB, all pages 400 KB', async () => {
     await sees(page, 'Healthy 1 voter');
     assert.ok((await checkSize('first visit', 160)) <= 16);
-    for (const address of ['secret/app/db/url', 'identities', 'policies', 'audit', 'cluster', 'certificates', 'authenticators', 'ldap-sync', 'secrets']) {
+    for (const address of ['secret/app/db/url', 'identities', 'policies', 'history', 'audit', 'cluster', 'leases', 'certificates', 'authenticators', 'ldap-sync', 'secrets']) {
       await visit(page, address);
       await page.locator('main section').first().waitFor();
       await settled(page);
     }
     await checkSize('all pages', 400);
+    // This also counts the forms that were not opened above.
+    const source = new URL('../../../api/console/', import.meta.url);
+    const files = ['.', 'forms', 'lib', 'pages'].flatMap((directory) => readdirSync(new URL(directory, source)).map((name) => `${directory}/${name}`));
+    const bytes = files.filter((name) => /\.(js|css|svg)$/.test(name)).reduce((sum, name) => sum + statSync(new URL(name, source)).size, 0);
+    assert.ok(bytes <= 400_000, `the console has ${bytes} bytes`);
   });
   await visit(page, 'secrets');
   await test('the list of many secrets is accessible', async () => {

@@ -33,9 +33,11 @@ await inBrowser(async (browser) => {
     await row(atFollower, 'Elections', new RegExp(`(?!${first.name})n\\d`)).waitFor();
     assert.ok((await atFollower.locator('svg .election').count()) >= 4);
     await atFollower.getByRole('link', { name: 'Warning' }).waitFor();
+    await atFollower.getByRole('list', { name: 'Standbys' }).getByText(`${first.name}unreachable`).waitFor();
+    await sees(atFollower, new RegExp(`Leader: (?!${first.name}).*, elected`));
     await browser.check(atFollower, 'silent member');
     await visit(atFollower, 'overview');
-    await sees(atFollower, `Member ${first.name}: unreachable.`);
+    await sees(atFollower, `Member ${first.name} is unreachable.`);
   });
   const policyLoaded = await test('a text typed at a standby is loaded by the next leader', async () => {
     assert.equal(await atStandby.getByLabel('Policy text').inputValue(), policy);
@@ -48,6 +50,7 @@ await inBrowser(async (browser) => {
     await button(atLeader, 'Save').click();
     await sees(atLeader, 'The change may or may not have been applied.');
     await sees(atLeader, 'Unreachable');
+    await sees(atLeader, 'This page may be out of date');
     await browser.check(atLeader, 'node gone');
     restart();
     await sees(atLeader, 'Healthy');
@@ -80,7 +83,7 @@ await inBrowser(async (browser) => {
     await sees(page, value);
     for (const [address, text] of Object.entries({
       cluster: 'The cluster has no reachable leader.',
-      overview: /secrets (can )?still/i,
+      overview: /Critical.*The cluster has no leader/s,
       certificates: 'cluster-ca',
       audit: 'Export as JSON Lines',
       identities: 'alice',
@@ -88,6 +91,7 @@ await inBrowser(async (browser) => {
     })) {
       await visit(page, address);
       await sees(page, text);
+      await sees(page, 'This node has no contact with a leader.');
       await browser.check(page, `no voters ${address}`);
     }
   });

@@ -65,7 +65,8 @@ export async function testPages(browser, { admin, account, id }) {
     await enter(link(page, 'View metadata'));
     const steps = row(page, 'Access', `reader@${id}`).getByRole('listitem');
     await steps.first().waitFor();
-    assert.deepEqual(await steps.allTextContents(), [`member of group\u00a0${id}/<u>team (policy root)`, 'permitted to read (policy root)']);
+    assert.deepEqual(await steps.allTextContents(), [`Member of group\u00a0${id}/<u>team`]);
+    assert.equal(await row(page, 'Access', `reader@${id}`).getByRole('cell').nth(1).textContent(), 'root');
   });
   await test('the audit trail follows new records without prolonging the session, and exports what its filters find', { needs: [loggedIn] }, async () => {
     await turnTo('Audit');
@@ -104,14 +105,15 @@ export async function testPages(browser, { admin, account, id }) {
     await api('POST', `/certificates/${account}/${id}/web/renew`);
     await row(page, 'Certificates', /Failed.*does not have the issue privilege/).waitFor();
     await turnTo('Overview');
-    await sees(page, '1 certificate cannot be issued.');
+    await sees(page, 'At least one policy-managed certificate cannot be issued.');
   });
   await test('a broken authenticator is enabled, and any is disabled, only after its name is typed', { needs: [loggedIn] }, async () => {
     await turnTo('Authentication methods');
     await enter(button(page, 'Enable'));
     await sees(page, 'The status check failed');
     await enter(page.getByLabel('to confirm'), 'authn-jwt/ci');
-    await row(page, 'Services', /enabled.*conjur\/authn-jwt\/ci\/status/).waitFor();
+    await enter(page.getByLabel('Your password'), admin.key);
+    await row(page, 'Services', /Enabled.*conjur\/authn-jwt\/ci\/status/).waitFor();
     await enter(button(page, 'Disable'));
     assert.ok(await button(page.getByRole('dialog'), 'Disable').isDisabled());
     await enter(page.getByLabel('to confirm'), 'authn-jwt/ci');

@@ -31,6 +31,21 @@ await inBrowser(async (browser) => {
     await browser.check(page, 'after the provider');
     await page.context().close();
   });
+  await test('an OIDC user authenticates again in another tab to rotate an API key', async () => {
+    await load('- !host {id: owned-by-alice, owner: !user alice}');
+    const page = await logInAtProvider('alice');
+    await heading(page, 'app/db/url').waitFor();
+    await visit(page, 'identity/host/owned-by-alice');
+    await enter(button(page, 'Rotate API key'));
+    const [tab] = await Promise.all([page.context().waitForEvent('page'), enter(button(page, 'Authenticate again'))]);
+    await tab.getByPlaceholder('Enter any login').fill('alice');
+    await tab.getByPlaceholder('and password').fill('any');
+    await button(tab, 'Sign-in').click();
+    await sees(page, 'Identity confirmed.');
+    await enter(button(page, 'Rotate'));
+    await sees(page, 'Copy this API key now');
+    await page.context().close();
+  });
   await test('somebody whom only the provider knows is refused', async () => {
     const page = await logInAtProvider('stranger');
     await sees(page, 'Login failed.');
@@ -94,6 +109,7 @@ await inBrowser(async (browser) => {
     await row(page, 'Services', /authn-oidc.*OK/).waitFor();
     await enter(button(page, 'Enable'));
     await enter(page.getByLabel('to confirm'), 'authn-ldap/corp');
+    await enter(page.getByLabel('Your password'), admin.key);
     await row(page, 'Services', /authn-ldap.*OK/).waitFor();
     await sees(page, 'Console login methods: authn-ldap/corp.');
     await logIn(early, admin.login, admin.key);
@@ -107,9 +123,14 @@ await inBrowser(async (browser) => {
     const own = await browser.openAs(carol, '#/secret/app/db/password');
     await enter(button(own, 'Show'));
     await sees(own, 'correct horse battery staple');
+    await load('- !host {id: owned-by-ops, owner: !group ops}');
+    await visit(own, 'identity/host/owned-by-ops');
+    await enter(button(own, 'Rotate API key'));
+    await enter(own.getByLabel('Your password'), carol.key);
+    await sees(own, 'Copy this API key now');
     await own.context().close();
   });
-  await test('with the directory down, log-in, status and preview say so', { needs: [enabled] }, async () => {
+  const broken = await test('with the directory down, log-in, status and preview say so', { needs: [enabled] }, async () => {
     process.kill(Number(directoryPid), 'SIGKILL');
     await logIn(early, carol.login, carol.key);
     await sees(early, /the directory is unreachable or misconfigured.*conclave authenticator disable/);
@@ -120,5 +141,13 @@ await inBrowser(async (browser) => {
     await visit(page, 'ldap-profile/corp');
     await page.getByRole('alert').filter({ hasText: /directory/i }).waitFor();
     await browser.check(page, 'failing preview');
+  });
+  await test('a broken directory is disabled without reauthentication', { needs: [broken] }, async () => {
+    await visit(page, 'authenticators');
+    // Discards the proof.
+    await page.reload();
+    await enter(button(row(page, 'Services', /authn-ldap.*Error/), 'Disable'));
+    await enter(page.getByLabel('to confirm'), 'authn-ldap/corp');
+    await row(page, 'Services', /authn-ldap.*Disabled/).waitFor();
   });
 });

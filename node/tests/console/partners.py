@@ -72,7 +72,7 @@ command = [program("node"), HERE.parent / "clients/provider.mjs", os.environ["NO
 with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as provider:
     try:
         assert provider.stdout.readline() == "listening\n", "the provider did not start"
-        set_up(URL, POLICY, values, ["authn-oidc/idp"])
+        set_up(URL, POLICY, values | {"app/db/url": "postgres://db"}, ["authn-oidc/idp"])
         program("ldapdelete")
         subprocess.run(["node", HERE / "partners.mjs", slapd.local, str(slapd.server.pid), WORK, CLIENT_SECRET],
                        check=True)

@@ -9,6 +9,7 @@ export async function testPolicy(browser, { admin, account, id }) {
   const field = page.getByLabel('Policy text');
   /** @param {string} text */
   async function dryRun(text) {
+    await page.locator('textarea:read-write').waitFor();
     const keys = await tabTo(field);
     await keys.press('Control+A');
     await keys.insertText(text);
@@ -35,12 +36,14 @@ export async function testPolicy(browser, { admin, account, id }) {
   const loaded = await test('the load makes a version, and shows no API key', { needs: [previewed] }, async () => {
     await enter(button(page, 'Apply'));
     await enter(page.getByLabel('to confirm'), id);
-    await sees(page, 'Applied as version 1. The console does not display API keys');
+    await sees(page, 'Applied as version 1. To get an API key');
     assert.ok(await exists(`host/${id}/new`));
     await link(page, 'Version 1').waitFor();
   });
   const drafted = await test('a draft outlives a look at another page; after a load by another, both texts are shown', { needs: [loaded] }, async () => {
     await dryRun('- !delete {record: !host new}');
+    await sees(page, 'select the Update load mode');
+    await (await tabTo(page.getByLabel('Load mode'))).press('ArrowDown');
     await visit(page, `policy/${id}`);
     assert.equal(await field.inputValue(), '- !delete {record: !host new}');
     await load('- !variable other', id);
@@ -73,7 +76,7 @@ export async function testPolicy(browser, { admin, account, id }) {
     await enter(link(page, 'Version 2'));
     await page.getByRole('region', { name: 'Differences' }).locator('ins', { hasText: '!variable other' }).waitFor();
     await enter(button(page, 'Show effective policy'));
-    await page.getByRole('region', { name: 'Effective policy' }).getByText('number-120').waitFor();
+    await page.getByRole('group', { name: 'effective policy' }).getByText('number-120').waitFor();
   });
   await page.context().close();
 }

@@ -44,7 +44,7 @@ export async function testLogIn(browser, { admin }) {
 export async function testSession(browser, { admin, id }) {
   const page = await browser.openAs(admin, `#/secret/${id}/unset`, { meetsErrors: true });
   // The tests say which request finds the session ended.
-  await page.route('**/api/changes*', () => {});
+  await page.route('**/api/{changes,events}*', () => {});
   await page.reload();
   const field = page.getByLabel('New value (whitespace is kept)');
   await field.waitFor();
@@ -99,7 +99,7 @@ export async function testSession(browser, { admin, id }) {
   await test('two minutes before the end the page asks, and a key press keeps the session', async () => {
     const own = await browser.open();
     await own.clock.install();
-    await own.route('**/api/changes*', () => {});
+    await own.route('**/api/{changes,events}*', () => {});
     await own.reload();
     await logIn(own, admin.login, admin.key);
     await heading(own, 'Overview').waitFor();

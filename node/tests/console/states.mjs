@@ -6,7 +6,7 @@ import { button, sees, settled, test, visit } from './support.mjs';
 export async function testStates(browser, { admin, nobody, id, markup }) {
   // The address, its heading, a text when full, a text without rights, and the route that it needs most.
   const pages = [
-    ['overview', 'Overview', 'Healthy 1 voter', 'No expiring certificates found.', 'certificates/'],
+    ['overview', 'Overview', 'Healthy 1 voter', 'No secrets yet', 'certificates/'],
     ['secrets', 'Secrets', markup, 'No secrets found.', 'resources/'],
     [`secret/${id}/password`, `${id}/password`, markup, `The secret ${id}/password does not exist`, 'resources/'],
     ['identities', 'Identities', markup, 'No users found.', 'resources/'],
@@ -16,8 +16,8 @@ export async function testStates(browser, { admin, nobody, id, markup }) {
     ['audit', 'Audit', 'Export as JSON Lines', 'read privilege on the webservice conjur/audit', 'audit'],
     ['cluster', 'Cluster', 'Leader: n1 (term', 'read privilege on the webservice conjur/cluster', 'cluster'],
     ['certificates', 'Certificates', `www.${id}.example`, 'No certificates found.', 'certificates/'],
-    ['authenticators', 'Authentication methods', markup, 'No authenticators found.', 'authenticators'],
-    ['ldap-sync', 'LDAP Sync', markup, 'No sync profiles found.', 'resources/'],
+    ['authenticators', 'Authentication methods', markup, 'No authenticators found', 'authenticators'],
+    ['ldap-sync', 'LDAP Sync', markup, 'No sync profiles found', 'resources/'],
   ].map(([address, title, full, without, route]) => ({ address, title, full, without, route, name: address.split('/')[0] }));
 
   let page = await browser.openAs(admin);
@@ -53,7 +53,7 @@ export async function testStates(browser, { admin, nobody, id, markup }) {
 
   page = await browser.openAs(admin, '', { meetsErrors: true });
   // A change would load the page again before the button does.
-  await page.route('**/api/changes*', () => {});
+  await page.route('**/api/{changes,events}*', () => {});
   await page.reload();
   for (const { address, full, route, name } of pages) {
     await test(`${name}: without an answer it says so, and a new try brings the data`, async () => {
@@ -89,7 +89,7 @@ export async function testStates(browser, { admin, nobody, id, markup }) {
   await test('who has no rights is offered no pages for running the cluster', async () => {
     await settled(page);
     const offered = await page.getByRole('navigation', { name: 'Pages' }).getByRole('link').allTextContents();
-    assert.deepEqual(offered, ['Overview', 'Secrets', 'Identities', 'Policy', 'Audit']);
+    assert.deepEqual(offered, ['Overview', 'Secrets']);
   });
   for (const { address, without, name } of [...pages, { address: 'ldap-profile/corp', without: 'The profile corp does not exist', name: 'ldap-profile' }]) {
     await test(`${name}: without rights it says what is missing`, async () => {

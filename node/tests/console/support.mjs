@@ -92,11 +92,13 @@ async function finish() {
  * @param {((browser: Browser) => Promise<void>)[]} groups
  */
 export async function inBrowser(...groups) {
-  const executablePath = process.env.PATH.split(delimiter).map((folder) => join(folder, 'chromium')).find(existsSync);
-  assert.ok(executablePath, 'the program chromium is missing: run .ci/install-tools interop');
+  // The same engine as the full browser, which spends much of a test's time on windows that nobody sees.
+  const program = 'chromium-headless-shell';
+  const executablePath = process.env.PATH.split(delimiter).map((folder) => join(folder, program)).find(existsSync);
+  assert.ok(executablePath, `the program ${program} is missing: run .ci/install-tools interop`);
   chromium = await require('playwright-core').chromium.launch({
     executablePath,
-    args: ['--ignore-certificate-errors', '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1'],
+    args: ['--disable-gpu', '--disable-software-rasterizer', '--ignore-certificate-errors', '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1'],
   });
   const browser = new Browser();
   for (const group of groups) {
@@ -139,6 +141,8 @@ class Browser {
     });
     page.on('requestfinished', (request) => {
       if (request.resourceType() !== 'fetch') return;
+      // Only a request with proof of reauthentication may return an API key.
+      if (request.headers()['x-conclave-reauthentication']) return;
       // The page may be gone by then.
       request.response().then((answer) => answer.text()).then((text) => this.answers.push(text), () => {});
     });

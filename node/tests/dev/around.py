@@ -136,6 +136,17 @@ def address(node):
     return f"127.0.0.1:{url.port}"
 
 
+def make_site_certificate(scratch):
+    """Generates `site.pem` for HAProxy, and `site.crt` for its clients."""
+    site = scratch / "site.pem"
+    subprocess.run(
+        [program("openssl"), "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+         "-days", "1", "-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1", "-keyout",
+         str(scratch / "site.key"), "-out", str(scratch / "site.crt"), "-addext", "basicConstraints=CA:FALSE"],
+        check=True, capture_output=True)
+    site.write_bytes((scratch / "site.crt").read_bytes() + (scratch / "site.key").read_bytes())
+
+
 @contextlib.contextmanager
 def balancer(file, scratch, **variables):
     """Runs HAProxy with one of the files of `node/deploy/haproxy`, and yields its port."""

@@ -48,6 +48,13 @@ include-tag = "policies"
 parameters = {{ kind = "policy", identifier = "app" }}
 '''
 
+# Without a last index, the event stream never ends.
+FINITE_STREAM = '''
+[[operations]]
+include-path = "/events"
+parameters = { until = 0 }
+'''
+
 HOOKS = '''
 import schemathesis
 from schemathesis.specs.openapi.checks import content_type_conformance, response_schema_conformance
@@ -85,7 +92,7 @@ def token():
 def run(folder, name, names):
     config = folder / f"{name}.toml"
     # The header is in a file, not among the arguments, which others on the machine can read.
-    config.write_text(f"[headers]\nAuthorization = 'Token token=\"{token()}\"'\n{names}")
+    config.write_text(f"[headers]\nAuthorization = 'Token token=\"{token()}\"'\n{names}{FINITE_STREAM}")
     config.chmod(0o600)
     tool = pathlib.Path(sys.executable).parent / "schemathesis"
     command = [

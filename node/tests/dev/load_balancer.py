@@ -9,14 +9,13 @@ import os
 import pathlib
 import socket
 import ssl
-import subprocess
 import sys
 import threading
 import time
 import urllib.error
 import urllib.request
 
-from around import ACCOUNT, KEY, SECRET, Case, address, balancer, kill_for_good, nodes, program, run_all
+from around import ACCOUNT, KEY, SECRET, Case, address, balancer, kill_for_good, make_site_certificate, nodes, run_all
 
 CERT = os.environ["CONJUR_CERT_FILE"]
 DEPLOY = pathlib.Path(sys.argv[1])
@@ -108,16 +107,6 @@ def voters():
         assert status == 502 and not json.loads(body)["ok"], (status, body)
 
 
-def make_site_certificate():
-    site = SCRATCH / "site.pem"
-    subprocess.run(
-        [program("openssl"), "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-         "-days", "1", "-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1", "-keyout",
-         str(SCRATCH / "site.key"), "-out", str(SCRATCH / "site.crt")],
-        check=True, capture_output=True)
-    site.write_bytes((SCRATCH / "site.crt").read_bytes() + (SCRATCH / "site.key").read_bytes())
-
-
 def followers():
     site = SCRATCH / "site.pem"
     tls = ssl.create_default_context(cafile=str(SCRATCH / "site.crt"))
@@ -186,5 +175,5 @@ def dying_follower():
     server.shutdown()
 
 
-make_site_certificate()
+make_site_certificate(SCRATCH)
 run_all([voters, Case(followers, needs=[voters]), dying_follower])

@@ -16,7 +16,7 @@ fn source(path: &str) -> PathBuf {
 fn installed_console() -> &'static Path {
     static FOLDER: OnceLock<PathBuf> = OnceLock::new();
     FOLDER.get_or_init(|| {
-        require(&["npm", "chromium"]);
+        require(&["npm", "chromium-headless-shell"]);
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("console");
         let script = "rm -rf \"$1\"; cp -r \"$0\" \"$1\"; ln -sfT \"$2\" \"$1/node_modules\"";
         let mut copy = Command::new("sh");
@@ -33,7 +33,7 @@ fn run_script(voters: u8, followers: u8, interpreter: &Path, script: &str) {
     let _alone = MACHINE.write().unwrap_or_else(PoisonError::into_inner);
     let mut command = Command::new(env!("CARGO_BIN_EXE_conclave"));
     command.env("CONCLAVE", env!("CARGO_BIN_EXE_conclave"));
-    command.env("NODE_PATH", packages);
+    command.env("NODE_PATH", packages).env("PYTHON", python_environment("shipping"));
     command.args(["dev", "--voters", &voters.to_string(), "--followers", &followers.to_string()]);
     run_unlocked(
         command.arg("--run").arg(interpreter).arg(source("tests/console").join(script)),
@@ -60,6 +60,61 @@ fn forms_outlive_the_leader_and_a_follower_serves_without_voters() {
 #[test]
 fn budgets_hold_with_100_000_secrets() {
     run_script(1, 0, Path::new("node"), "budgets.mjs");
+}
+
+#[test]
+fn secrets_are_created_shared_and_restored() {
+    run_script(1, 0, Path::new("node"), "tasks/secrets.mjs");
+}
+
+#[test]
+fn env_files_are_imported() {
+    run_script(1, 0, Path::new("node"), "tasks/import.mjs");
+}
+
+#[test]
+fn applications_are_added_and_their_snippets_run() {
+    run_script(1, 0, Path::new("node"), "tasks/applications.mjs");
+}
+
+#[test]
+fn members_and_passwords_are_changed() {
+    run_script(1, 0, Path::new("node"), "tasks/identities.mjs");
+}
+
+#[test]
+fn certificates_are_issued_renewed_and_revoked() {
+    run_script(1, 0, Path::new("node"), "tasks/certificates.mjs");
+}
+
+#[test]
+fn readers_are_listed_and_exported() {
+    run_script(1, 0, Path::new("node"), "tasks/audit.mjs");
+}
+
+#[test]
+fn editor_starts_from_a_text_that_is_safe_to_load() {
+    run_script(1, 0, Path::new("node"), "tasks/editor.mjs");
+}
+
+#[test]
+fn all_pages_show_the_same_health() {
+    run_script(1, 0, Path::new("node"), "tasks/health.mjs");
+}
+
+#[test]
+fn changes_are_undone_and_past_access_is_shown() {
+    run_script(1, 0, Path::new("node"), "tasks/history.mjs");
+}
+
+#[test]
+fn wizard_sets_up_openldap_with_a_private_ca() {
+    run_script(1, 0, &python_environment("issuing"), "tasks/ldap.py");
+}
+
+#[test]
+fn leases_are_listed_and_revoked() {
+    run_script(1, 0, &python_environment("delivery"), "tasks/leases.py");
 }
 
 /// With `BLESS=1` it replaces those in the README.

@@ -114,7 +114,7 @@ fn certbot_asks_three_voters_in_turn_and_sees_no_bad_nonce() {
 }
 
 /// Builds the programs of one of the Go modules; returns their folder.
-fn build_go_clients(module: &str) -> PathBuf {
+pub(crate) fn build_go_clients(module: &str) -> PathBuf {
     let folder = packages_dir("issuing-go");
     let mut build = Command::new("sh");
     build.arg(scripts_dir().join("go_build.sh")).arg(module).arg(&folder);

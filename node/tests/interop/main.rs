@@ -8,7 +8,9 @@ mod clients;
 mod cluster_certificates;
 mod connect;
 mod console;
+mod delivery;
 mod dev;
+mod events;
 mod hsms;
 mod issuing;
 #[expect(dead_code, reason = "each tier uses only a part of it")]

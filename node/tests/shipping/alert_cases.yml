@@ -47,6 +47,86 @@ tests:
         runbook: monitoring.md#unreachable-member
 - interval: 1m
   input_series:
+  - {series: 'conclave_site_staleness_seconds{job="conclave"}', values: 11x2}
+  - {series: 'conclave_site_staleness_seconds{job="conclave-healthy"}', values: 10x2}
+  alert_rule_test:
+  - {alertname: ConclavePassiveSiteBehind, eval_time: 1m}
+  - alertname: ConclavePassiveSiteBehind
+    eval_time: 2m
+    exp_alerts:
+    - exp_labels: {severity: warning, job: conclave}
+      exp_annotations:
+        summary: "The passive site of conclave is unreachable or more than 10 seconds behind"
+        runbook: monitoring.md#passive-site-behind
+- interval: 1m
+  input_series:
+  - {series: 'conclave_site_switch_seconds{job="conclave"}', values: 31x1}
+  - {series: 'conclave_site_switch_seconds{job="conclave-healthy"}', values: 30x1}
+  - {series: 'conclave_raft_is_leader{job="conclave"}', values: 1x1}
+  - {series: 'conclave_raft_is_leader{job="conclave-healthy"}', values: 1x1}
+  - {series: 'conclave_site_switch_seconds{job="conclave-healthy", instance="cut-off"}', values: 99x1}
+  alert_rule_test:
+  - {alertname: ConclaveSiteSwitchStuck, eval_time: 0m}
+  - alertname: ConclaveSiteSwitchStuck
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: warning, job: conclave}
+      exp_annotations:
+        summary: "A site switch in conclave has not finished"
+        runbook: monitoring.md#stuck-site-switch
+- interval: 1m
+  input_series:
+  - {series: 'conclave_site_writes_suspended{job="conclave"}', values: 1x1}
+  - {series: 'conclave_site_writes_suspended{job="conclave-healthy"}', values: 0x1}
+  alert_rule_test:
+  - {alertname: ConclaveWritesSuspended, eval_time: 0m}
+  - alertname: ConclaveWritesSuspended
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: critical, job: conclave}
+      exp_annotations:
+        summary: "conclave has suspended writes because the other site may have been promoted"
+        runbook: monitoring.md#suspended-writes
+- interval: 1m
+  input_series:
+  - {series: 'conclave_site_fenced{instance="a1"}', values: 1x15}
+  - {series: 'conclave_site_fenced{instance="b1"}', values: 0x15}
+  alert_rule_test:
+  - {alertname: ConclaveNodeFenced, eval_time: 14m}
+  - alertname: ConclaveNodeFenced
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: {severity: warning, instance: a1}
+      exp_annotations:
+        summary: "a1 is fenced or waiting for a promotion to finish"
+        runbook: monitoring.md#fenced-node
+- interval: 1m
+  input_series:
+  - {series: 'conclave_site_conflict{job="conclave"}', values: 1x2}
+  - {series: 'conclave_site_conflict{job="conclave-healthy"}', values: 0x2}
+  - {series: 'conclave_raft_is_leader{job="conclave-split", instance="a1"}', values: 1x2}
+  - {series: 'conclave_raft_age_seconds{job="conclave-split", instance="a1"}', values: 0x2}
+  - {series: 'conclave_raft_is_leader{job="conclave-split", instance="b1"}', values: 1x2}
+  - {series: 'conclave_raft_age_seconds{job="conclave-split", instance="b1"}', values: 0x2}
+  - {series: 'conclave_raft_is_leader{job="conclave-healthy", instance="a1"}', values: 1x2}
+  - {series: 'conclave_raft_age_seconds{job="conclave-healthy", instance="a1"}', values: 0x2}
+  - {series: 'conclave_raft_is_leader{job="conclave-healthy", instance="a2"}', values: 1x2}
+  - {series: 'conclave_raft_age_seconds{job="conclave-healthy", instance="a2"}', values: 60x2}
+  alert_rule_test:
+  - {alertname: ConclaveSiteConflict, eval_time: 1m}
+  - alertname: ConclaveSiteConflict
+    eval_time: 2m
+    exp_alerts:
+    - exp_labels: {severity: critical, job: conclave}
+      exp_annotations:
+        summary: "conclave has two leaders or conflicting promotions"
+        runbook: monitoring.md#site-conflict
+    - exp_labels: {severity: critical, job: conclave-split}
+      exp_annotations:
+        summary: "conclave-split has two leaders or conflicting promotions"
+        runbook: monitoring.md#site-conflict
+- interval: 1m
+  input_series:
   - {series: 'conclave_audit_spool_lag_records{instance="n1"}', values: 10001x5}
   - {series: 'conclave_audit_spool_lag_records{instance="n2"}', values: 10000x5}
   - {series: 'conclave_audit_output_lag_records{instance="n1", output="stdout"}', values: 10001x5}
@@ -89,6 +169,45 @@ tests:
       exp_annotations:
         summary: "Failing password rotations: 2"
         runbook: monitoring.md#failing-rotation
+- interval: 1m
+  input_series:
+  - {series: 'conclave_issuer_failing{job="conclave",account="acme",issuer="shop"}', values: 1x5}
+  - {series: 'conclave_issuer_failing{job="conclave",account="acme",issuer="healthy"}', values: 0x5}
+  alert_rule_test:
+  - {alertname: ConclaveIssuerFailing, eval_time: 4m}
+  - alertname: ConclaveIssuerFailing
+    eval_time: 5m
+    exp_alerts:
+    - exp_labels: {severity: warning, job: conclave, account: acme, issuer: shop}
+      exp_annotations:
+        summary: "Database operations are failing for issuer shop"
+        runbook: monitoring.md#failing-issuer
+- interval: 1m
+  input_series:
+  - {series: 'conclave_lease_revocation_age_seconds{job="conclave",account="acme",issuer="shop"}', values: 0+60x6}
+  - {series: 'conclave_lease_revocation_age_seconds{job="conclave",account="acme",issuer="healthy"}', values: 0x6}
+  alert_rule_test:
+  - {alertname: ConclaveRevocationDelayed, eval_time: 5m}
+  - alertname: ConclaveRevocationDelayed
+    eval_time: 6m
+    exp_alerts:
+    - exp_labels: {severity: warning, job: conclave, account: acme, issuer: shop}
+      exp_annotations:
+        summary: "A revocation for issuer shop has been pending for over five minutes"
+        runbook: monitoring.md#delayed-revocation
+- interval: 1m
+  input_series:
+  - {series: 'conclave_issuer_leftover_users{job="conclave",account="acme",issuer="shop"}', values: 1x60}
+  - {series: 'conclave_issuer_leftover_users{job="conclave",account="acme",issuer="healthy"}', values: 0x60}
+  alert_rule_test:
+  - {alertname: ConclaveLeftoverUsers, eval_time: 59m}
+  - alertname: ConclaveLeftoverUsers
+    eval_time: 60m
+    exp_alerts:
+    - exp_labels: {severity: warning, job: conclave, account: acme, issuer: shop}
+      exp_annotations:
+        summary: "Issuer shop cannot drop some database users"
+        runbook: monitoring.md#leftover-users
 - interval: 1m
   input_series:
   - {series: 'conclave_exposed_secrets{job="conclave"}', values: 3x60 0}

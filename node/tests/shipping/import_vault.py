@@ -2,13 +2,13 @@
 
 import json
 import os
-from pathlib import Path
 from typing import Any
 
-from tools import CONCLAVE, SCRATCH, background, inside_dev_cluster, refusal, require, run, toolbox, until
+from openbao import BAO, ROOT_CERTIFICATE, openbao
+from tools import CONCLAVE, SCRATCH, inside_dev_cluster, refusal, require, run, until
 
-BAO = toolbox.program("bao")
-ROOT_CERTIFICATE = SCRATCH / "vault-ca.pem"
+TYPES = {"number": 1, "text": "1", "null": None, "object": {"a": [True, 0.5]}, "empty": "", "blank": " \n"}
+GROUPS = "- !policy {id: secret, body: [!group readers, !group writers, !policy {id: app, body: [!group readers]}]}"
 LIMITED = """
 path "secret/metadata/" { capabilities = ["list"] }
 path "secret/data/top" { capabilities = ["read"] }
@@ -20,24 +20,19 @@ def bao(url: str, method: str, path: str, **body: Any) -> Any:
                           "-H", "X-Vault-Token: root", "-d", json.dumps(body), f"{url}/v1/{path}") or "{}")
 
 
-def address_of(pid: int) -> str | None:
-    for line in run("ss", "-Hltnp").splitlines():
-        if f"pid={pid}," in line:
-            return f"https://{line.split()[3]}"
-    return None
-
-
 def fill(url: str) -> None:
     until("the mount is ready", lambda: bao(url, "POST", "secret/data/top", data={"key": "old"}))
     bao(url, "POST", "secret/data/top", data={"key": "new"})
     bao(url, "POST", "secret/data/app/my%20db", data={"password": "ü\n\"x", "port": 5432, "hosts": ["a"], "empty": ""})
+    bao(url, "POST", "secret/data/types", data=dict.fromkeys(TYPES, "1"))
+    bao(url, "POST", "secret/data/types", data=TYPES)
     bao(url, "POST", "secret/metadata/app/my%20db", custom_metadata={"team": "shop"})
-    bao(url, "POST", "secret/data/app", data={"x/y": "outer", "..": "dots"})
+    bao(url, "POST", "secret/data/app", data={"x/y": "outer", "z/y": "moved", "..": "dots"})
     bao(url, "POST", "secret/data/app/x", data={"y": "inner"})
     bao(url, "POST", "secret/data/gone", data={"key": "value"})
     bao(url, "DELETE", "secret/data/gone")
     bao(url, "POST", "sys/mounts/team/old", type="kv")
-    bao(url, "POST", "team/old/a/b", data="version one")
+    bao(url, "POST", "team/old/a/b", data="version one", **TYPES)
     bao(url, "PUT", "sys/policies/acl/limited", policy=LIMITED)
 
 
@@ -53,14 +48,55 @@ def check(url: str) -> None:
     assert {"secret/app/: list permission denied", "secret/app: read permission denied"} < set(report["not_copied"])
 
     report = json.loads(run(*command, input="root"))
-    assert (report["values_set"], report["values_equal"], report["differences"]) == (4, 1, []), report
-    for note in ("secret/gone: the secret is deleted", "db/empty: it is empty", "field y of secret/app/x", "secret/app/..:"):
+    assert (report["values_set"], report["values_equal"], report["differences"]) == (12, 1, []), report
+    for note in ("secret/gone: the secret is deleted", "field z/y of secret/app", "field x/y of secret/app", "secret/app/..:"):
         assert note in str(report["not_copied"]), report
     run(*command, "--mount=team/old/", input="root")
     expected = {"secret/top/key": "new", "secret/app/my db/password": "ü\n\"x", "secret/app/my db/port": "5432",
-                "secret/app/my db/hosts": '["a"]', "secret/app/x/y": "outer", "team/old/a/b/data": "version one"}
+                "secret/app/my db/hosts": '["a"]', "secret/app/x/y": "inner", "secret/app/z/y": "moved",
+                "team/old/a/b/data": "version one"}
     assert {name: run(CONCLAVE, "variable", "get", "-i", name) for name in expected} == expected
     assert "vault/team" in run(CONCLAVE, "resource", "show", "variable:secret/app/my db/port")
+
+
+def kv_get(url: str, *arguments: str) -> Any:
+    """The output of `bao kv get` without times, which must be the same at both servers."""
+    servers = [(url, str(ROOT_CERTIFICATE), "root"),
+               (os.environ["CONJUR_APPLIANCE_URL"], os.environ["CONJUR_CERT_FILE"], run(CONCLAVE, "cert", "token"))]
+    found = []
+    for server in servers:
+        env = dict(zip(("BAO_ADDR", "BAO_CACERT", "BAO_TOKEN"), server))
+        found.append(json.loads(run(BAO, "kv", "get", "-format=json", *arguments, env=env))["data"])
+        found[-1].get("metadata", {}).pop("created_time", None)
+    assert found[0] == found[1], found
+    return found[0]
+
+
+def check_clients_read_the_same_at_both_servers(url: str) -> None:
+    for path in ("secret/top", "secret/app/my db", "secret/app/x", "team/old/a/b"):
+        kv_get(url, path)
+    assert kv_get(url, "secret/types")["data"] == TYPES
+    assert kv_get(url, "-version=1", "secret/types")["data"]["number"] == "1"
+
+
+def check_repeated_import_grants_groups_and_deletes_nothing(url: str) -> None:
+    command = [str(CONCLAVE), "import", "--output=json", f"--from-vault={url}", f"--source-cert-file={ROOT_CERTIFICATE}"]
+    run(CONCLAVE, "policy", "load", "-b", "root", "-f", "-", input=GROUPS)
+    bao(url, "POST", "secret/data/top", data={"other": 1})
+    assert [json.loads(run(*command, input="root"))["values_set"] for _ in range(2)] == [1, 0]
+    assert run(CONCLAVE, "variable", "get", "-i", "secret/top/key") == "new"
+    bao(url, "POST", "secret/metadata/brief", delete_version_after="1h")
+    bao(url, "POST", "secret/data/brief", data={"key": "value"})
+    report = json.loads(run(*command, "--check", input="root"))
+    assert "variable:secret/top/key" in report["only_here"], report
+    assert "expiry of secret/brief" in str(report["not_copied"]), report
+
+    def permits(variable: str) -> set[str]:
+        found = json.loads(run(CONCLAVE, "resource", "show", "--output=json", f"variable:secret/{variable}"))
+        return {f"{one['role'].split(':group:secret/')[1]} {one['privilege']}" for one in found["permissions"]}
+
+    assert permits("app/x/y") == {"app/readers read", "app/readers execute"}
+    assert permits("top/other") == {"readers read", "readers execute", "writers read", "writers execute", "writers update"}
 
 
 def check_namespace_and_versions(url: str) -> None:
@@ -81,14 +117,22 @@ def check_namespace_and_versions(url: str) -> None:
     refusal(6, *get, "2")
 
 
-require("curl", "ss")
+def check_reserved_mount_becomes_plain_variables(url: str) -> None:
+    bao(url, "POST", "sys/mounts/connect", type="kv")
+    bao(url, "POST", "connect/a", key="value")
+    printed = run(CONCLAVE, "import", "--mount=connect", f"--from-vault={url}", f"--source-cert-file={ROOT_CERTIFICATE}",
+                  input="root")
+    assert printed.endswith("Items not copied: 1."), printed
+    assert run(CONCLAVE, "variable", "get", "-i", "connect/a/key") == "value"
+
+
+require("curl")
 inside_dev_cluster(voters=1, followers=0)
 os.chdir(SCRATCH)
-# Without the port for clusters, it listens on one port only.
-Path("bao.hcl").write_text("disable_clustering = true\n")
-with background("bao", BAO, "server", "-dev-tls", f"-dev-tls-cert-dir={SCRATCH}", "-dev-root-token-id=root",
-                "-dev-no-store-token", "-dev-listen-address=127.0.0.1:0", "-config=bao.hcl") as process:
-    address = until("OpenBao listens", lambda: address_of(process.pid))
+with openbao() as address:
     fill(address)
     check(address)
+    check_clients_read_the_same_at_both_servers(address)
+    check_repeated_import_grants_groups_and_deletes_nothing(address)
+    check_reserved_mount_becomes_plain_variables(address)
     check_namespace_and_versions(address)

@@ -80,6 +80,9 @@ def main() -> None:
         file.write('\n[[audit.output]]\nto = "file"\npath = "audit.log"\n')
         file.write('[backup]\nto = "backups"\nkey_file = "backup.key"\n')
     run(CONCLAVE, "config", "reload", "--config", cluster / "n1/conclave.toml")
+    issuer = "- !policy {id: conjur/issuers/shop, annotations: {issuer/type: postgresql, issuer/roles: shop_rw}}"
+    (SCRATCH / "issuer.yml").write_text(issuer)
+    run(CONCLAVE, "policy", "load", "root", SCRATCH / "issuer.yml")
 
     config = yaml.safe_load(code_blocks("monitoring.md")[0])
     config["global"] = {"scrape_interval": "1s", "evaluation_interval": "1s"}

@@ -19,7 +19,7 @@ def changed_keys(text: str, **variables: str) -> list[str]:
 
 
 assert changed_keys(OLD) == ["node.disk_reserve_mb", "api.trusted_proxies", "cluster.feature_level_max",
-                             "console.enabled", "history.retention_days", "history.entries_max"]
+                             "console.enabled", "history.retention_days", "history.entries_max", "history.undo_days"]
 checked = attempt(CONCLAVE, "config", "check", FILE, "--upgrade-notes")
 assert (checked.returncode, checked.stdout) == (0, f"{FILE} is valid\n")
 example = next(line for line in (NODE / "docs/upgrading.md").read_text().splitlines() if "  changed in" in line)
@@ -28,7 +28,7 @@ assert example.strip() in checked.stderr.splitlines(), checked.stderr
 adapted = (OLD.replace("\n[node]", "\n[node]\ndisk_reserve_mb = 1024")
            .replace("\n[cluster]", "\n[cluster]\nfeature_level_max = 3")
            .replace("trusted_proxies = []", 'trusted_proxies = ["127.0.0.1"]')
-           + "[console]\nenabled = true\n[history]\nretention_days = 90\nentries_max = 1000000\n")
+           + "[console]\nenabled = true\n[history]\nretention_days = 90\nentries_max = 1000000\nundo_days = 7\n")
 assert changed_keys(adapted) == []
 assert changed_keys(adapted, HTTPS_PROXY="http://node:s3cret@proxy.example.com:3128", LDAP_BINDPW="s3cret") == [
     "api.outbound_proxy", "LDAP_BINDPW"]

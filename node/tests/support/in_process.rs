@@ -67,6 +67,7 @@ pub(crate) async fn issue_seed(node: &Arc<RunningNode>, name: &str, role: SeedRo
         names: Vec::new(),
         cidr: Vec::new(),
         groups: Vec::new(),
+        site: None,
     };
     seeds::issue(node, Actor::Node, String::new(), request).await.unwrap()
 }

@@ -1,12 +1,14 @@
 //! Runs the scripts of the interop and system tiers with the installed tools.
 
 use std::fs::Permissions;
+use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{PoisonError, RwLock};
 
 use conclave_toolbox::{installed, program, search_path};
+use tokio::time::Instant;
 
 /// Shared by running scripts, and held exclusively by those that need the whole machine.
 pub(crate) static MACHINE: RwLock<()> = RwLock::new(());
@@ -46,7 +48,12 @@ pub(crate) fn run(command: &mut Command, what: &str) {
 pub(crate) fn run_unlocked(command: &mut Command, what: &str) {
     let scratch = scratch_dir();
     command.env("PATH", search_path()).env("PYTHONDONTWRITEBYTECODE", "1");
+    let start = Instant::now();
     let status = command.env("TMPDIR", scratch.path()).stdin(Stdio::null()).status().unwrap();
+    let (test, seconds) = (std::thread::current(), start.elapsed().as_secs());
+    let line = format!("took {seconds} s: {}\n", test.name().unwrap_or(what));
+    // The test harness would capture `eprintln!`.
+    std::io::stderr().write_all(line.as_bytes()).unwrap();
     assert!(status.success(), "{what}: {command:?} ended with {status}");
 }
 

@@ -29,7 +29,7 @@ fn stores(datadir: &Datadir) -> (LogAdapter, StateMachine) {
     let hook: FatalErrorHook = Arc::new(|text| eprintln!("fault: {text}"));
     let (log, _) = LogStore::open(datadir).unwrap();
     let log = Arc::new(log);
-    let flusher = Flusher::thread(Arc::clone(&log), Arc::clone(&hook)).unwrap();
+    let flusher = Flusher::thread(&log, Arc::clone(&hook)).unwrap();
     let state = StateStore::open(datadir).unwrap();
     let applied = Arc::new(super::AppliedIndex::new(0));
     let log = LogAdapter::new(log, flusher, Arc::clone(&hook)).zero_based();
@@ -190,4 +190,13 @@ async fn simulated_disk_passes_openraft_storage_suite() {
     )
     .await
     .unwrap();
+}
+
+#[test]
+fn sync_thread_does_not_keep_the_log_open() {
+    let folder = tempfile::tempdir().unwrap();
+    let datadir = Datadir::open(folder.path(), points()).unwrap();
+    let log = Arc::new(LogStore::open(&datadir).unwrap().0);
+    let _flusher = Flusher::thread(&log, Arc::new(|text| panic!("{text}"))).unwrap();
+    assert!(Arc::into_inner(log).is_some());
 }

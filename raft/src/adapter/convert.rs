@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
-use conclave_storage::{CommittedEntry, EntryKind};
+use conclave_storage::{AppliedMark, CommittedEntry, EntryKind};
 use openraft::entry::RaftEntry;
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError,
@@ -232,6 +232,17 @@ pub(crate) fn encode_stored_membership(stored: &EngineStoredMembership) -> Vec<u
     out.option(stored.log_id().as_ref(), |out, id| wire::put_log_id(out, &log_id(id)));
     put_membership(&mut out, stored.membership());
     out.finish().to_vec()
+}
+
+/// The applied mark of a log that starts at `id` with these members.
+pub(crate) fn founding_mark(id: wire::LogId, members: EngineMembership) -> AppliedMark {
+    let id = engine_log_id(id);
+    AppliedMark {
+        index: to_log_index(id.index),
+        log_id: encode_log_id(&id).into(),
+        membership: encode_stored_membership(&EngineStoredMembership::new(Some(id), members))
+            .into(),
+    }
 }
 
 pub(crate) fn decode_stored_membership(

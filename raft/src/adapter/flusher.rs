@@ -58,24 +58,30 @@ impl SyncProgress {
 
 impl Flusher {
     fn new(
-        log: Arc<LogStore>,
+        log: &LogStore,
         hook: FatalErrorHook,
     ) -> (Self, LogSyncer, mpsc::UnboundedReceiver<PendingCompletion>) {
         let (queue, incoming) = mpsc::unbounded_channel();
         // Opening the log has synced all entries in it.
-        let synced = Arc::new(SyncProgress::at(last_index(&log)));
+        let synced = Arc::new(SyncProgress::at(last_index(log)));
         let flusher =
             Self { queue, oldest_wait_ms: Arc::default(), sync_target: Arc::default(), synced };
         let Self { oldest_wait_ms, sync_target, synced, .. } = flusher.clone();
-        (flusher, LogSyncer { log, hook, oldest_wait_ms, sync_target, synced }, incoming)
+        (flusher, LogSyncer { hook, oldest_wait_ms, sync_target, synced }, incoming)
     }
 
     /// Starts a flusher on its own thread, because an fsync blocks.
-    pub(crate) fn thread(log: Arc<LogStore>, hook: FatalErrorHook) -> std::io::Result<Self> {
+    ///
+    /// Nothing waits for the thread, so it must not keep the log open: RocksDB aborts the process if a database is
+    /// closed while the process exits.
+    pub(crate) fn thread(log: &Arc<LogStore>, hook: FatalErrorHook) -> std::io::Result<Self> {
         let (flusher, syncer, mut incoming) = Self::new(log, hook);
+        let log = Arc::downgrade(log);
         std::thread::Builder::new().name("raft-log-sync".to_owned()).spawn(move || {
-            while let Some(first) = incoming.blocking_recv() {
-                syncer.complete(take_all(first, &mut incoming));
+            while let Some(first) = incoming.blocking_recv()
+                && let Some(log) = log.upgrade()
+            {
+                syncer.complete(log, take_all(first, &mut incoming));
             }
         })?;
         Ok(flusher)
@@ -83,12 +89,12 @@ impl Flusher {
 
     /// Starts a flusher for simulations: a task that sleeps for the simulated delay.
     pub(crate) fn task(log: Arc<LogStore>, hook: FatalErrorHook, delay: Duration) -> Self {
-        let (flusher, syncer, mut incoming) = Self::new(log, hook);
+        let (flusher, syncer, mut incoming) = Self::new(&log, hook);
         drop(tokio::spawn(async move {
             while let Some(first) = incoming.recv().await {
                 let batch = take_all(first, &mut incoming);
                 tokio::time::sleep(delay).await;
-                syncer.complete(batch);
+                syncer.complete(Arc::clone(&log), batch);
             }
         }));
         flusher
@@ -156,7 +162,6 @@ fn take_all(
 
 /// What the thread or task of a [`Flusher`] needs.
 struct LogSyncer {
-    log: Arc<LogStore>,
     hook: FatalErrorHook,
     oldest_wait_ms: Arc<AtomicU64>,
     sync_target: Arc<AtomicU64>,
@@ -165,11 +170,13 @@ struct LogSyncer {
 
 impl LogSyncer {
     /// Syncs the log once for all of these appends, and completes them.
-    fn complete(&self, batch: Vec<PendingCompletion>) {
+    fn complete(&self, log: Arc<LogStore>, batch: Vec<PendingCompletion>) {
         let oldest = batch.first().map_or(Duration::ZERO, |(_, since)| since.elapsed());
         let oldest = u64::try_from(oldest.as_millis()).unwrap_or(u64::MAX);
         self.oldest_wait_ms.store(oldest, Ordering::Relaxed);
-        let result = self.sync().map_err(|error| report_fatal(&self.hook, error));
+        let result = self.sync(&log).map_err(|error| report_fatal(&self.hook, error));
+        // Whoever waits for a completion may close the log next.
+        drop(log);
         for (completion, _) in batch {
             completion.io_completed(match &result {
                 Ok(()) => Ok(()),
@@ -179,11 +186,11 @@ impl LogSyncer {
     }
 
     /// Syncs the log, and publishes the last entry appended before the sync.
-    fn sync(&self) -> Result<(), conclave_storage::StorageError> {
+    fn sync(&self, log: &LogStore) -> Result<(), conclave_storage::StorageError> {
         self.synced.send_modify(SyncProgress::begin);
-        let reached = last_index(&self.log);
+        let reached = last_index(log);
         self.sync_target.store(reached, Ordering::Relaxed);
-        self.log.sync()?;
+        log.sync()?;
         self.synced.send_modify(|synced| synced.end(reached));
         Ok(())
     }

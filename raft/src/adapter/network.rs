@@ -28,6 +28,7 @@ use crate::error::CallError;
 use crate::node_info::NodeInfo;
 use crate::quorum::QuorumTracker;
 use crate::runtime::run_blocking;
+use crate::timeline::fence::Fence;
 use crate::transport::{Lane, Peer, Pipe, Priority, Transport};
 use crate::types::{EngineLogId, EngineVote, TypeConfig};
 use crate::wire::{latest as wire, transfer_time_max};
@@ -52,6 +53,7 @@ const COMMIT_HOLD: Duration = Duration::from_millis(1);
 pub(crate) struct Network {
     pub(crate) node_id: u64,
     pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) fence: Arc<Fence>,
     pub(crate) quorum: Arc<QuorumTracker>,
     pub(crate) snapshot_stall: Duration,
     /// Called with what a peer has acknowledged as durable: its id, the vote's term, and the log id.
@@ -67,6 +69,7 @@ pub(crate) struct PeerClient {
     peer: Peer,
     lane: Lane,
     transport: Arc<dyn Transport>,
+    fence: Arc<Fence>,
     quorum: Arc<QuorumTracker>,
     snapshot_stall: Duration,
     acknowledged: Arc<dyn Fn(u64, u64, EngineLogId) + Send + Sync>,
@@ -86,6 +89,7 @@ impl Network {
             peer: Peer { id: target, address: node.peer_address.clone() },
             lane,
             transport: Arc::clone(&self.transport),
+            fence: Arc::clone(&self.fence),
             quorum: Arc::clone(&self.quorum),
             snapshot_stall: self.snapshot_stall,
             acknowledged: Arc::clone(&self.acknowledged),
@@ -121,7 +125,7 @@ impl PeerClient {
         request: wire::Request,
         within: Duration,
     ) -> Result<wire::Response, RpcError> {
-        let call = self.transport.call(&self.peer, Priority::High, request.encode(), within);
+        let call = self.fence.call(&self.peer, Priority::High, request.encode(), within);
         let answer = call.await.map_err(|error| {
             if matches!(error, CallError::Timeout { .. }) {
                 self.transport.record_timeout(&self.peer, Lane::Control);
@@ -412,7 +416,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             let pipe = match self.pipe.take() {
                 Some(pipe) if !pipe.outgoing.is_closed() => Some(pipe),
                 _ => {
-                    let opened = self.transport.open(&self.peer, self.lane);
+                    let opened = self.fence.open(&self.peer, self.lane);
                     let peer = self.peer.to_string();
                     let opened = tokio::time::timeout(reply_timeout, opened)
                         .await
@@ -473,7 +477,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let transfer = send_snapshot(
-            &*self.transport,
+            &self.fence,
             &self.peer,
             &vote,
             &snapshot.meta,

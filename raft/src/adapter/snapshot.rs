@@ -21,7 +21,8 @@ use super::convert;
 use crate::codec::len_u32;
 use crate::error::CallError;
 use crate::runtime::run_blocking;
-use crate::transport::{Lane, Peer, Pipe, Transport};
+use crate::timeline::fence::Fence;
+use crate::transport::{Lane, Peer, Pipe};
 use crate::types::{EngineSnapshotMeta, EngineVote, TypeConfig};
 use crate::wire::latest::{Refusal, SnapshotFrame};
 use crate::wire::{DecodeError, SEND_BUFFER_BYTES, SNAPSHOT_CHUNK_BYTES, transfer_time_max};
@@ -47,7 +48,7 @@ pub(crate) fn to_engine_snapshot(files: Arc<SnapshotFiles>) -> Result<EngineSnap
 
 /// Sends a snapshot and waits until it is installed. Returns the receiver's vote.
 pub(crate) async fn send_snapshot(
-    transport: &dyn Transport,
+    fence: &Fence,
     peer: &Peer,
     vote: &EngineVote,
     meta: &EngineSnapshotMeta,
@@ -56,7 +57,7 @@ pub(crate) async fn send_snapshot(
 ) -> Result<EngineVote, CallError> {
     let files = &folder.0;
     tracing::info!(peer = %peer, %meta, bytes = files.manifest().total_bytes(), "sending a snapshot");
-    let pipe = with_timeout(stall, peer, transport.open(peer, Lane::Snapshot)).await??;
+    let pipe = with_timeout(stall, peer, fence.open(peer, Lane::Snapshot)).await??;
     let mut sender = SnapshotSender { pipe, peer, stall };
     let manifest = Bytes::from(files.manifest().encode());
     sender.send(&SnapshotFrame::Header { vote: convert::vote(vote), manifest }).await?;
@@ -160,11 +161,12 @@ async fn with_timeout<T>(
 /// The frame to send as the reason of the failure.
 pub(crate) async fn receive_snapshot(
     store: &StateStore,
+    header: Bytes,
     pipe: &mut Pipe,
     stall: Duration,
     may_send: impl Fn(&EngineVote) -> bool,
 ) -> Result<(EngineVote, EngineSnapshot), SnapshotFrame> {
-    let SnapshotFrame::Header { vote, manifest } = next_frame(pipe, stall).await? else {
+    let Ok(SnapshotFrame::Header { vote, manifest }) = SnapshotFrame::decode(header) else {
         return Err(refused_frame("the snapshot does not start with a header"));
     };
     let vote = convert::engine_vote(vote);

@@ -7,6 +7,7 @@ use conclave_storage::{CommittedEntry, EntryKind, StateStore};
 use futures::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
+use tokio::sync::Mutex;
 
 use super::commit_sync::CommitSync;
 use super::convert::{self, damaged, to_storage_entry};
@@ -41,6 +42,8 @@ pub(crate) struct StateMachine {
     /// Only followers have one.
     commit_sync: Option<CommitSync>,
     hook: FatalErrorHook,
+    /// Held while a snapshot is built.
+    pub(crate) build_lock: Arc<Mutex<()>>,
 }
 
 impl StateMachine {
@@ -52,7 +55,7 @@ impl StateMachine {
         hook: FatalErrorHook,
     ) -> Self {
         applied.send_replace(store.applied_index());
-        Self { store, applied, flusher, commit_sync, hook }
+        Self { store, applied, flusher, commit_sync, hook, build_lock: Arc::default() }
     }
 
     async fn apply_batch(&mut self, batch: Vec<CommittedEntry>) -> Result<Vec<Vec<u8>>, io::Error> {
@@ -130,7 +133,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> StoreSnapshotBuilder {
-        StoreSnapshotBuilder { store: self.store.clone(), hook: Arc::clone(&self.hook) }
+        StoreSnapshotBuilder {
+            store: self.store.clone(),
+            hook: Arc::clone(&self.hook),
+            lock: Arc::clone(&self.build_lock),
+        }
     }
 
     async fn install_snapshot(
@@ -140,9 +147,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> Result<(), io::Error> {
         let (store, files) = (self.store.clone(), snapshot.0);
         let index = files.mark().index;
-        run_blocking(move || store.install_snapshot(&files))
-            .await?
-            .map_err(|fault| report_fatal(&self.hook, fault))?;
+        // The founder of a timeline installs the snapshot that it has just built.
+        let is_own = store.applied_index() == index
+            && store.current_snapshot().is_some_and(|own| Arc::ptr_eq(&own, &files));
+        if !is_own {
+            run_blocking(move || store.install_snapshot(&files))
+                .await?
+                .map_err(|fault| report_fatal(&self.hook, fault))?;
+        }
         self.applied.send_replace(index);
         Ok(())
     }
@@ -162,12 +174,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 pub(crate) struct StoreSnapshotBuilder {
     store: StateStore,
     hook: FatalErrorHook,
+    lock: Arc<Mutex<()>>,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for StoreSnapshotBuilder {
     type SnapshotData = SnapshotHandle;
 
     async fn build_snapshot(&mut self) -> Result<EngineSnapshot, io::Error> {
+        let _building = self.lock.lock().await;
         let store = self.store.clone();
         let files = run_blocking(move || store.build_snapshot())
             .await?

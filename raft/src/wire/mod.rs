@@ -44,8 +44,10 @@ impl std::fmt::Display for Versions {
 /// Maximum length of a frame. An append has at most [`APPEND_BYTES_TARGET`] bytes of entries, or a
 /// single longer entry.
 pub const FRAME_BYTES_MAX: usize = 24 * 1024 * 1024;
-/// The only kind of service call that a joining node may make.
+/// The kind of service call with which a node joins.
 pub const SERVICE_JOIN: u8 = 1;
+/// The kind for the notice that a recovery has replaced the cluster. Any peer can send it, also to a fenced node.
+pub const SERVICE_RETIRE: u8 = u8::MAX - 2;
 /// Maximum length of a command.
 pub const COMMAND_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Bytes of entries that are batched into one append.

@@ -92,6 +92,7 @@ fn samples() -> Vec<(&'static str, Bytes)> {
         ("response.refused.forbidden", refused(Refusal::Forbidden)),
         ("response.refused.no-service", refused(Refusal::NoService)),
         ("response.refused.failed", refused(Refusal::Failed)),
+        ("response.refused.writes-suspended", refused(Refusal::WritesSuspended)),
         (
             "snapshot.header",
             SnapshotFrame::Header { vote: VOTE, manifest: bytes(b"manifest") }.encode(),

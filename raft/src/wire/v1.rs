@@ -107,10 +107,12 @@ pub(crate) enum Refusal {
     NoService,
     /// The service refused the call.
     Failed,
+    /// Sent only in a cluster with sites, all of whose members know it.
+    WritesSuspended,
 }
 
 impl Refusal {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::NoLeader,
         Self::Overloaded,
         Self::TooLarge,
@@ -119,6 +121,7 @@ impl Refusal {
         Self::Forbidden,
         Self::NoService,
         Self::Failed,
+        Self::WritesSuspended,
     ];
 
     fn tag(self) -> u8 {
@@ -131,6 +134,7 @@ impl Refusal {
             Self::Forbidden => 6,
             Self::NoService => 7,
             Self::Failed => 8,
+            Self::WritesSuspended => 9,
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use conclave_raft::CallError;
+use conclave_raft::{CallError, ChangeError, NodeRole};
+use futures::FutureExt;
 
 use crate::support::{TestCluster, next_tag};
 
@@ -45,5 +46,31 @@ async fn standby_confirms_only_the_term_of_its_saved_vote() {
     for other in [term - 1, term + 9] {
         assert!(matches!(confirm(other).await, Err(CallError::Refused { .. })), "{other}");
     }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_steps_down_after_a_failed_transfer() {
+    let mut cluster = TestCluster::start(2).await;
+    cluster.wait_converged().await;
+    let id = cluster.leader().await;
+    cluster.node_mut(3 - id).stop().await;
+    let leader = cluster.node(id).handle();
+    assert_eq!(leader.transfer_leader(Some(3 - id)).await, Err(ChangeError::Unknown));
+    leader.wait_leader(Duration::from_secs(20), |leader| leader.is_none()).await.unwrap();
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn interrupted_change_of_voters_is_completed() {
+    let mut cluster = TestCluster::start(1).await;
+    let id = cluster.add(NodeRole::Follower).await;
+    let leader = cluster.node(1).handle();
+    let (before, mut changes) = (leader.members().log_index.unwrap(), leader.watch_members());
+    // The first poll submits the joint configuration, and nobody is left to submit the final one.
+    assert!(leader.promote(id, Duration::ZERO).now_or_never().is_none());
+    let completed = changes.wait_for(|_| leader.members().log_index >= Some(before + 2));
+    drop(tokio::time::timeout(Duration::from_secs(20), completed).await.unwrap().unwrap());
+    assert!(leader.members().members[&id].voter);
     cluster.stop().await;
 }

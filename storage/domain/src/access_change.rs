@@ -66,26 +66,43 @@ impl<'a> Preview<'a> {
     /// # Errors
     /// [`Exhausted`].
     pub fn of(before: &'a State, events: &[Event], budget: Budget<'_>) -> Result<Self, Exhausted> {
-        let mut after = before.clone();
-        let (mut changed_resources, mut granted_roles) = (BTreeSet::new(), HashSet::new());
+        let mut preview = Self::of_effects(before, &[], budget)?;
         for event in events {
-            for effect in evolve(&after, LogIndex(u64::MAX), Timestamp(0), event) {
-                budget.check()?;
-                after.apply(&effect);
-                let key = match effect {
-                    Effect::Put(row) => row.key(),
-                    Effect::Delete(key) => key,
-                };
-                if let RowKey::Membership(key) = key {
-                    granted_roles.insert(key.role);
-                } else if let RowKey::Permission(key) = key {
-                    changed_resources.insert(key.resource);
-                } else if let RowKey::Resource(id) = key {
-                    changed_resources.insert(id);
-                }
+            preview
+                .apply(&evolve(&preview.after, LogIndex(u64::MAX), Timestamp(0), event), budget)?;
+        }
+        Ok(preview)
+    }
+
+    /// Applies the effects to a clone of the state.
+    ///
+    /// # Errors
+    /// [`Exhausted`].
+    pub fn of_effects(
+        before: &'a State,
+        effects: &[Effect],
+        budget: Budget<'_>,
+    ) -> Result<Self, Exhausted> {
+        let (changed_resources, granted_roles) = (BTreeSet::new(), HashSet::new());
+        let mut preview = Self { before, after: before.clone(), changed_resources, granted_roles };
+        preview.apply(effects, budget)?;
+        Ok(preview)
+    }
+
+    fn apply(&mut self, effects: &[Effect], budget: Budget<'_>) -> Result<(), Exhausted> {
+        for effect in effects {
+            budget.check()?;
+            self.after.apply(effect);
+            let key = effect.key();
+            if let RowKey::Membership(key) = key {
+                self.granted_roles.insert(key.role);
+            } else if let RowKey::Permission(key) = key {
+                self.changed_resources.insert(key.resource);
+            } else if let RowKey::Resource(id) = key {
+                self.changed_resources.insert(id);
             }
         }
-        Ok(Self { before, after, changed_resources, granted_roles })
+        Ok(())
     }
 
     /// Compares access before and after the events, as far as the viewer may know it.

@@ -4,7 +4,10 @@
 use crate::audit::{AuditBlock, AuditHead};
 use crate::cluster_ca::{CertificateKey, CertificateRecord};
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::journal_types::Retention;
 use crate::keys::RootKeys;
+use crate::kv_types::{KvHistory, KvPath};
+use crate::lease_types::{Lease, LeaseId, TokenId};
 use crate::pki::rows::{CaRow, CaRowKey};
 use crate::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, HostFactoryToken,
@@ -12,7 +15,8 @@ use crate::records::{
     PolicyVersion, RequestId, Resource, Role, Sealed, SecretVersion, StoredReply, Version,
     WrappedKeyring,
 };
-use crate::time::LogIndex;
+use crate::site_types::Sites;
+use crate::time::{LogIndex, Timestamp};
 
 /// One record with its key. The key fields come first.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +51,12 @@ pub enum Row {
     /// A row of a certificate authority for services, or of a service mesh.
     ServiceCa(CaRow),
     RootKeys(RootKeys),
+    Retention(Box<Retention>),
+    KvHistory(KvPath, KvHistory),
+    Lease(LeaseId, Box<Lease>),
+    /// The time until which a token was extended.
+    TokenExtension(TokenId, Timestamp),
+    Sites(Box<Sites>),
 }
 
 /// Key of a row.
@@ -78,6 +88,11 @@ pub enum RowKey {
     Level,
     ServiceCa(CaRowKey),
     RootKeys,
+    Retention,
+    KvHistory(KvPath),
+    Lease(LeaseId),
+    TokenExtension(TokenId),
+    Sites,
 }
 
 impl Row {
@@ -114,6 +129,11 @@ impl Row {
             Self::AuditSource(node, _) => RowKey::AuditSource(*node),
             Self::Certificate(key, _) => RowKey::Certificate(key.clone()),
             Self::RootKeys(_) => RowKey::RootKeys,
+            Self::Sites(_) => RowKey::Sites,
+            Self::Retention(_) => RowKey::Retention,
+            Self::KvHistory(path, _) => RowKey::KvHistory(path.clone()),
+            Self::Lease(id, _) => RowKey::Lease(*id),
+            Self::TokenExtension(token, _) => RowKey::TokenExtension(*token),
             Self::Level(_) => RowKey::Level,
             Self::ServiceCa(row) => RowKey::ServiceCa(row.key()),
         }
@@ -130,6 +150,14 @@ pub enum Effect {
 }
 
 impl Effect {
+    /// The key of the row that is written.
+    pub fn key(&self) -> RowKey {
+        match self {
+            Self::Put(row) => row.key(),
+            Self::Delete(key) => key.clone(),
+        }
+    }
+
     /// Insert or overwrite this row.
     pub fn put(row: Row) -> Self {
         Self::Put(Box::new(row))

@@ -15,7 +15,7 @@ use crate::command::{Actor, Command, Envelope};
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 10;
+pub const NEWEST: u32 = 13;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -62,6 +62,15 @@ pub const KEY_ROTATION: u32 = 10;
 /// A secret version can be stored under a given number, so the numbers can have gaps.
 pub const IMPORTED_VERSIONS: u32 = 10;
 
+/// Policy changes are recorded and can be undone, values can be destroyed, and the history has no fingerprints.
+pub const JOURNAL: u32 = 11;
+
+/// KV paths can be written and have versions, database users are leased, and a rotation can set several variables.
+pub const SECRET_DELIVERY: u32 = 12;
+
+/// Voters can be divided into an active and a passive site.
+pub const SITES: u32 = 13;
+
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
 pub fn required_level(envelope: &Envelope) -> u32 {
@@ -86,6 +95,9 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         (Command::ServiceCa(_), _) => SERVICE_CAS,
         (Command::Keys(_), _) => KEY_ROTATION,
         (Command::ImportSecret { .. }, _) => IMPORTED_VERSIONS,
+        (Command::Journal(_), _) => JOURNAL,
+        (Command::Kv(_) | Command::Lease { .. } | Command::RotateSecrets(_), _) => SECRET_DELIVERY,
+        (Command::Sites(_) | Command::IssueSiteJoinToken { .. }, _) => SITES,
         _ => 0,
     })
 }

@@ -4,7 +4,8 @@
 //! Read it in this order: [`id`] and [`records`] (the rows), [`state`] (the rows in memory), [`rbac`]
 //! (permissions), [`command`], [`decide`] (from a command to events), [`event`], and [`evolve`] (from an event
 //! to writes). [`cluster_ca`] has the rows of the cluster's own certificates, and [`pki`] those of the CAs
-//! for services.
+//! for services. [`journal`] records policy changes and undoes them. [`kv`] groups variables into paths for
+//! Vault's clients, and [`lease`] tracks temporary database users.
 //!
 //! Invariants: `decide` and `evolve` depend only on their arguments, so every node that applies the
 //! same log has the same state; a rejected command changes nothing; permissions are checked again
@@ -28,7 +29,13 @@ pub mod feature_level;
 pub mod host_factory;
 pub mod id;
 pub mod issuer;
+pub mod journal;
+pub mod journal_types;
 pub mod keys;
+pub mod kv;
+pub mod kv_types;
+pub mod lease;
+pub mod lease_types;
 pub mod nesting;
 pub mod outcome;
 mod persistent;
@@ -36,6 +43,7 @@ pub mod pki;
 pub mod rbac;
 pub mod records;
 mod sealed;
+pub mod site_types;
 pub mod spelling;
 pub mod state;
 pub mod text;

@@ -88,6 +88,34 @@ pub enum Rejection {
     /// A join token is unknown, used, expired, or for another node.
     #[error("join token refused: {0}")]
     JoinTokenRefused(String),
+    /// Later changes prevent an undo.
+    #[error("the change cannot be undone because it conflicts with later changes")]
+    UndoConflict,
+    /// The trash of the entry has expired, or was never kept.
+    #[error("the change can no longer be undone")]
+    UndoExpired,
+    /// A KV path does not have the expected version. Clients of Vault match this text.
+    #[error("check-and-set parameter did not match the current version")]
+    VersionMismatch,
+    /// The lease does not exist, has ended, or belongs to another role. Clients of Vault match this text.
+    #[error("lease not found")]
+    LeaseNotFound,
+    /// A variable has as many leases as it allows.
+    #[error(
+        "the variable has reached its limit of {limit} leases; revoke unused leases, or raise dynamic/max-leases"
+    )]
+    LeaseLimit {
+        /// The limit.
+        limit: u32,
+    },
+    /// The change would leave leases that can no longer be revoked.
+    #[error(
+        "the issuer \"{issuer}\" has leases, so it cannot be deleted, lose a variable or change its type; revoke the leases first"
+    )]
+    IssuerInUse {
+        /// Its name.
+        issuer: String,
+    },
 }
 
 /// The reply to a command, sent to the proposer and stored with the request id.

@@ -171,6 +171,14 @@ pub fn visible_resources<'a, 's>(
     Box::new(found.into_iter())
 }
 
+/// Whether any resource is visible to a subject.
+pub fn sees_anything(state: &State, subject: Subject<'_>) -> bool {
+    HeldRoles::of(state, subject).is_some_and(|roles| {
+        let mut sides = roles.iter().filter_map(|role| state.slot(role).role_data.as_deref());
+        sides.any(|side| side.owned_resources.len() + side.permitted_resources.len() > 0)
+    })
+}
+
 /// Most resources that are collected and sorted instead of filtering all resources.
 const COLLECT_RESOURCES_MAX: usize = 1 << 15;
 

@@ -17,11 +17,48 @@ use crate::time::{LogIndex, Timestamp};
 
 /// A keyed digest of a secret value. Equal values of one resource have equal fingerprints; without
 /// the root key it reveals nothing else.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fingerprint(pub [u8; 16]);
 
+impl Fingerprint {
+    /// Takes the place of the fingerprint when a value is destroyed.
+    pub const DESTROYED: Self = Self(*b"value destroyed.");
+    /// The fingerprint of a version without a value, which a KV write adds to remove a key.
+    pub const REMOVED: Self = Self(*b"no value is set.");
+    const JSON_MARK: &[u8] = b"is JSON:";
+
+    /// The fingerprint of the same bytes when they are the JSON text of a value other than a string. As part of the
+    /// fingerprint, the type follows the version into the trash, and `1` differs from `"1"`.
+    #[must_use]
+    pub fn for_json(mut self) -> Self {
+        self.0[..Self::JSON_MARK.len()].copy_from_slice(Self::JSON_MARK);
+        self
+    }
+}
+
+/// A value that a command sets.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewValue {
+    /// The value, sealed for its variable.
+    #[serde(with = "crate::sealed")]
+    pub sealed: Sealed,
+    /// The fingerprint of the plain value.
+    pub fingerprint: Fingerprint,
+}
+
+/// One of the values that a rotation sets together.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RotatedValue {
+    /// The current version when the rotation began.
+    pub expected_version: Version,
+    /// The new value, which must differ from the current one.
+    pub value: NewValue,
+    /// When the next rotation is due; `None` for a variable without a rotator.
+    pub expires_at: Option<Timestamp>,
+}
+
 /// Version number of a secret, counted from 1 and never reused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version(pub u32);
 
 impl Version {
@@ -148,6 +185,18 @@ pub struct Credential {
     pub restricted_to: Vec<IpNet>,
 }
 
+impl Credential {
+    /// Whether a role is disabled: LDAP Sync disables people by allowing no address at all. Logins and
+    /// tokens without an address check of their own must check this too.
+    pub fn is_disabled(&self) -> bool {
+        let ranges = &self.restricted_to;
+        let is_nowhere = |range: &IpNet| {
+            range.addr().is_unspecified() && range.prefix_len() == range.max_prefix_len()
+        };
+        !ranges.is_empty() && ranges.iter().all(is_nowhere)
+    }
+}
+
 /// A new API key, sealed for storage and hashed for comparison.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewApiKey {
@@ -196,7 +245,7 @@ pub struct AuthenticatorConfig {
 }
 
 /// Identifies an issuer.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct IssuerKey {
     /// Its account.
     pub account: AccountName,
@@ -257,6 +306,28 @@ pub struct SecretVersion {
     pub expires_at: Option<Timestamp>,
     /// When it was set.
     pub created_at: Timestamp,
+}
+
+impl SecretVersion {
+    /// Whether only the version number remains.
+    pub fn is_destroyed(&self) -> bool {
+        self.fingerprint == Fingerprint::DESTROYED
+    }
+
+    /// Whether this version records that a KV write removed the key.
+    pub fn is_removed(&self) -> bool {
+        self.fingerprint == Fingerprint::REMOVED
+    }
+
+    /// Whether a value is stored for this version.
+    pub fn has_value(&self) -> bool {
+        !self.is_destroyed() && !self.is_removed()
+    }
+
+    /// See [`Fingerprint::for_json`].
+    pub fn is_json(&self) -> bool {
+        self.fingerprint.0.starts_with(Fingerprint::JSON_MARK)
+    }
 }
 
 /// The stored versions of one secret, without their values.

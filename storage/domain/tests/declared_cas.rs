@@ -26,7 +26,8 @@ use conclave_domain::pki::records::{
     CaConfig, CaId, CertificateId, GenerationId, RevocationList, Serial,
 };
 use conclave_domain::records::{
-    Annotation, Permission, PermissionKey, RequestId, Resource, Role, Sealed,
+    Annotation, Fingerprint, Permission, PermissionKey, RequestId, Resource, Role, Sealed,
+    SecretVersion, Version,
 };
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
@@ -388,4 +389,28 @@ fn stored_annotation_that_is_unknown_keeps_its_profile_working_and_is_reported()
     cluster.annotate(PROFILE, "ca/own_names", "yes");
     assert_eq!(Profile::read(&cluster.state, &id(PROFILE)), Ok(before));
     assert_eq!(review::mistakes_of_ca(&cluster.state, &ca()).len(), 2);
+}
+
+#[test]
+fn new_roots_do_not_copy_a_key_that_was_destroyed_after_it_was_read() {
+    for (fingerprint, is_accepted) in
+        [(Fingerprint([1; 16]), true), (Fingerprint::DESTROYED, false)]
+    {
+        let (mut cluster, variable) = (Cluster::new(), id("variable:apic/web/tls.key"));
+        cluster.add_resource("variable:apic/web/tls.key");
+        cluster.permit(&id("policy:apic"), "issue");
+        cluster.issue_declared(1, &["tls.key"]).unwrap();
+        let record = SecretVersion { fingerprint, expires_at: None, created_at: NOW };
+        cluster.state.put(&Row::SecretVersion(variable.clone(), Version(1), record));
+        let values = vec![DeclaredValue { variable, value: Sealed(vec![1]), fingerprint: [1; 16] }];
+        let command = CertificateCommand::WriteRoots {
+            policy: id("policy:apic/web"),
+            serial: certificate_id(1).serial,
+            material: DeclaredMaterial { values, settings: [0; 16], roots: [1; 16], renew_at: NOW },
+        };
+        assert_eq!(
+            cluster.submit(&Actor::Node, CaCommand::Certificate(Box::new(command))).is_ok(),
+            is_accepted
+        );
+    }
 }

@@ -26,10 +26,13 @@ use conclave_domain::records::{ResealedValue, SealedLocation};
 
 use support::{
     ACME_COMMANDS, ACME_EVENTS, CA_COMMANDS, CA_EVENTS, CERTIFICATE_COMMANDS, CERTIFICATE_EVENTS,
-    COMMANDS, EVENTS, KEY_COMMANDS, KEY_EVENTS, OUTCOMES, REJECTIONS, acme_command_name,
-    acme_event_name, ca_command_name, ca_event_name, certificate_command_name,
-    certificate_event_name, command_name, envelopes, event_name, events, key_command_name,
-    key_event_name, policy_load_with, replies, reply_name, without_ciphertext,
+    COMMANDS, EVENTS, JOURNAL_COMMANDS, JOURNAL_EVENTS, KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS,
+    KV_EVENTS, LEASE_COMMANDS, LEASE_EVENTS, OUTCOMES, REJECTIONS, SITE_COMMANDS,
+    acme_command_name, acme_event_name, ca_command_name, ca_event_name, certificate_command_name,
+    certificate_event_name, command_name, envelopes, event_name, events, journal_command_name,
+    journal_event_name, key_command_name, key_event_name, kv_command_name, kv_event_name,
+    lease_command_name, lease_event_name, policy_load_with, replies, reply_name, site_command_name,
+    without_ciphertext,
 };
 
 /// Variants that exist only in the binary format, not in `Command` or `Event`.
@@ -38,6 +41,8 @@ const BOUND_EVENT: &str = "BoundJoinTokenIssued";
 const LIMITED_COMMAND: &str = "CreateLimitedHostFactoryTokens";
 const LIMITED_EVENT: &str = "LimitedHostFactoryTokensIssued";
 const CA_RESEAL: &str = "ResealServiceCa";
+/// Unlike the command `Sites`, the event has no variants inside.
+const SITES_EVENT: &str = "SitesChanged";
 
 /// The names without the variants that have names of their own inside.
 fn names(
@@ -45,16 +50,41 @@ fn names(
     inner: &[&'static str],
     more: &[&'static str],
 ) -> Vec<&'static str> {
-    let has_own = |name: &&&str| !matches!(**name, "ServiceCa" | "Certificate" | "Acme" | "Keys");
+    let has_own = |name: &&&str| {
+        !matches!(
+            **name,
+            "ServiceCa" | "Certificate" | "Acme" | "Keys" | "Journal" | "Kv" | "Lease" | "Sites"
+        )
+    };
     outer.iter().chain(inner).filter(has_own).chain(more).copied().collect()
 }
 
 fn nested_commands() -> Vec<&'static str> {
-    [CA_COMMANDS, CERTIFICATE_COMMANDS, ACME_COMMANDS, KEY_COMMANDS].concat()
+    [
+        CA_COMMANDS,
+        CERTIFICATE_COMMANDS,
+        ACME_COMMANDS,
+        KEY_COMMANDS,
+        JOURNAL_COMMANDS,
+        KV_COMMANDS,
+        LEASE_COMMANDS,
+        SITE_COMMANDS,
+    ]
+    .concat()
 }
 
 fn nested_events() -> Vec<&'static str> {
-    [CA_EVENTS, CERTIFICATE_EVENTS, ACME_EVENTS, KEY_EVENTS].concat()
+    [
+        CA_EVENTS,
+        CERTIFICATE_EVENTS,
+        ACME_EVENTS,
+        KEY_EVENTS,
+        JOURNAL_EVENTS,
+        KV_EVENTS,
+        LEASE_EVENTS,
+        &[SITES_EVENT],
+    ]
+    .concat()
 }
 
 fn is_of_ca(values: &[ResealedValue]) -> bool {
@@ -71,6 +101,14 @@ fn golden_command_name(body: &Command) -> &'static str {
         certificate_command_name(command)
     } else if let Command::ServiceCa(CaCommand::Acme(command)) = body {
         acme_command_name(command)
+    } else if let Command::Journal(command) = body {
+        journal_command_name(command)
+    } else if let Command::Kv(command) = body {
+        kv_command_name(command)
+    } else if let Command::Lease { command, .. } = body {
+        lease_command_name(command)
+    } else if let Command::Sites(command) = body {
+        site_command_name(command)
     } else if let Command::Keys(command) = body {
         key_command_name(command)
     } else if let Command::ServiceCa(command) = body {
@@ -88,6 +126,14 @@ fn golden_event_name(event: &Event) -> &'static str {
         BOUND_EVENT
     } else if matches!(event, Event::HostFactoryTokensIssued { uses: Some(_), .. }) {
         LIMITED_EVENT
+    } else if let Event::Journal(event) = event {
+        journal_event_name(event)
+    } else if let Event::Kv(event) = event {
+        kv_event_name(event)
+    } else if let Event::Lease(event) = event {
+        lease_event_name(event)
+    } else if matches!(event, Event::Sites(_)) {
+        SITES_EVENT
     } else if let Event::Keys(event) = event {
         key_event_name(event)
     } else if let Event::ServiceCa(event) = event {

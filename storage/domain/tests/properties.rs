@@ -282,6 +282,11 @@ fn assert_no_dangling_references(state: &State) {
             | Row::Certificate(..)
             | Row::ServiceCa(_)
             | Row::RootKeys(_)
+            | Row::Retention(_)
+            | Row::Sites(_)
+            | Row::KvHistory(..)
+            | Row::Lease(..)
+            | Row::TokenExtension(..)
             | Row::Level(_) => {}
             Row::HostFactoryToken(_, token) => assert!(state.resource(&token.factory).is_some()),
             Row::AuthenticatorConfig(id, _) => assert!(state.resource(&id).is_some()),
@@ -917,6 +922,9 @@ fn node_only_commands_from_a_role_are_rejected() {
                 | Command::RemoveMemberNode { .. }
                 | Command::SweepHostFactoryTokens
                 | Command::RotateSecret { .. }
+                | Command::RotateSecrets(_)
+                | Command::Sites(_)
+                | Command::IssueSiteJoinToken { .. }
                 | Command::AppendAudit { .. }
                 | Command::ChainAudit { .. }
                 | Command::CheckpointAudit { .. }

@@ -1,70 +1,145 @@
-//! Validates the annotations of dynamic secrets in policies.
+//! The rules for declaring a dynamic variable.
 
-use conclave_domain::id::{Id, ResourceKind};
-use conclave_domain::issuer::ISSUERS_POLICY;
+use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::issuer::issuer_policy;
+pub use conclave_domain::issuer::{DYNAMIC_PREFIX, ISSUER_ANNOTATION};
+use conclave_domain::lease::{DatabaseIssuer, Terms, is_dynamic};
 use conclave_domain::rbac::{Subject, is_allowed};
-use conclave_domain::records::IssuerKey;
+use conclave_domain::records::{Issuer, IssuerKey};
 use conclave_domain::state::State;
 
-use super::error::{InvalidRecord, PolicyError};
+use super::error::InvalidRecord;
 use super::parse::TTL_ANNOTATION;
 use super::resolve::DesiredRecord;
 
-/// Variables with this prefix are dynamic: an issuer creates their values.
-pub const DYNAMIC_PREFIX: &str = "data/dynamic/";
-/// The annotation that names the issuer of a variable.
-pub const ISSUER_ANNOTATION: &str = "dynamic/issuer";
-/// The annotation with the method by which the issuer creates the value.
-const METHOD_ANNOTATION: &str = "dynamic/method";
+/// The shortest lifetime of AWS credentials in seconds, which is also the default.
+pub const AWS_TTL_MIN: u32 = 900;
+pub(super) const ANNOTATION_PREFIX: &str = "dynamic/";
 
-const TTL_MIN: u32 = 900;
-const TTL_MAX_ASSUME_ROLE: u32 = 129_600;
-const TTL_MAX_FEDERATION_TOKEN: u32 = 43_200;
+/// How an AWS issuer obtains credentials.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AwsMethod {
+    /// With the permissions of an IAM role.
+    AssumeRole,
+    /// With a subset of the issuer's own permissions.
+    FederationToken,
+}
 
-/// Checks the annotations of a record about its issuer. `actor` needs `use` on the issuer's policy.
-pub(super) fn validate_record(
+impl AwsMethod {
+    /// Parses the annotation `dynamic/method`, which is optional.
+    pub fn parse(annotation: Option<&str>) -> Option<Self> {
+        match annotation {
+            None | Some("assume-role") => Some(Self::AssumeRole),
+            Some("federation-token") => Some(Self::FederationToken),
+            Some(_) => None,
+        }
+    }
+
+    /// Conjur has swapped the two limits of AWS, and its policies must load.
+    const fn declared_ttl_max(self) -> u32 {
+        match self {
+            Self::AssumeRole => 129_600,
+            Self::FederationToken => 43_200,
+        }
+    }
+}
+
+/// An AWS issuer exists only as long as its policy, though the state may still have its data.
+pub fn aws_issuer<'a>(state: &'a State, key: &IssuerKey) -> Option<&'a Issuer> {
+    state.resource(&issuer_policy(key)?).and_then(|_| state.issuer(key))
+}
+
+/// The AWS issuer of a variable.
+pub fn aws_issuer_of<'a>(
+    state: &'a State,
+    variable: &ResourceId,
+) -> Option<(IssuerKey, &'a Issuer)> {
+    let key = named_issuer(state, variable)?;
+    aws_issuer(state, &key).map(|issuer| (key, issuer))
+}
+
+/// The issuer that a variable below [`DYNAMIC_PREFIX`] names, whether or not it exists.
+pub(super) fn named_issuer(state: &State, id: &ResourceId) -> Option<IssuerKey> {
+    if id.kind() != ResourceKind::Variable || !id.identifier().starts_with(DYNAMIC_PREFIX) {
+        return None;
+    }
+    let issuer = state.annotation(id, ISSUER_ANNOTATION)?.value.clone();
+    Some(IssuerKey { account: id.account().clone(), issuer })
+}
+
+pub(super) fn issuer_exists(state: &State, key: &IssuerKey) -> bool {
+    aws_issuer(state, key).is_some() || DatabaseIssuer::of(state, key).is_some()
+}
+
+pub(super) fn may_use(state: &State, actor: Subject<'_>, key: &IssuerKey) -> bool {
+    issuer_policy(key).is_some_and(|policy| is_allowed(state, actor, "use", &policy))
+}
+
+/// Also the error for an issuer that the actor may not use, which must not reveal that it exists.
+pub(super) fn no_such_issuer(key: IssuerKey) -> InvalidRecord {
+    InvalidRecord::NoSuchIssuer { issuer: key.issuer, account: key.account.to_string() }
+}
+
+/// A text that declares a working dynamic variable again must name an issuer that the actor may use.
+pub(super) fn check_redeclaration(
     state: &State,
     actor: Subject<'_>,
     record: &DesiredRecord,
-) -> Result<(), PolicyError> {
+) -> Result<(), InvalidRecord> {
     let id = &record.id;
-    if id.kind() != ResourceKind::Variable {
-        return Ok(());
-    }
-    let refuse = |object| Err(PolicyError::Invalid { object, location: Some(record.location) });
-    let name = || id.identifier().to_owned();
-    let issuer =
-        match (record.annotation(ISSUER_ANNOTATION), id.identifier().starts_with(DYNAMIC_PREFIX)) {
-            (None, false) => return Ok(()),
-            (None, true) => return refuse(InvalidRecord::DynamicWithoutIssuer(name())),
-            (Some(_), false) => return refuse(InvalidRecord::IssuerOfStatic(name())),
-            (Some(issuer), true) => issuer,
-        };
-    // Do not reveal whether an issuer exists that the actor may not use.
-    let key = IssuerKey { account: id.account().clone(), issuer: issuer.to_owned() };
-    let policy =
-        Id::new(id.account().clone(), ResourceKind::Policy, &format!("{ISSUERS_POLICY}/{issuer}"));
-    let may = policy.is_ok_and(|policy| is_allowed(state, actor, "use", &policy));
-    let Some(found) = state.issuer(&key).filter(|_| may) else {
-        let (issuer, account) = (key.issuer, id.account().to_string());
-        return refuse(InvalidRecord::NoSuchIssuer { issuer, account });
-    };
-    let ttl_max = match record.annotation(METHOD_ANNOTATION) {
-        None | Some("assume-role") => TTL_MAX_ASSUME_ROLE,
-        Some("federation-token") => TTL_MAX_FEDERATION_TOKEN,
-        Some(_) => return refuse(InvalidRecord::DynamicMethod(name())),
-    };
-    let most = ttl_max.min(found.max_ttl);
-    let fits = match record.annotation(TTL_ANNOTATION) {
-        None => true,
-        Some(ttl) => {
-            let seconds = ttl.parse().ok().filter(|_| record.ttl_is_number);
-            seconds.is_some_and(|seconds: u32| (TTL_MIN..=most).contains(&seconds))
+    let current =
+        named_issuer(state, id).filter(|key| is_dynamic(state, id) && issuer_exists(state, key));
+    match (current, record.annotation(ISSUER_ANNOTATION)) {
+        (Some(_), None) => Err(InvalidRecord::DynamicWithoutIssuer(id.identifier().to_owned())),
+        (Some(key), Some(name)) if key.issuer == name && !may_use(state, actor, &key) => {
+            Err(no_such_issuer(key))
         }
-    };
-    if fits {
-        Ok(())
-    } else {
-        refuse(InvalidRecord::DynamicTtl { variable: name(), least: TTL_MIN, most })
+        _ => Ok(()),
     }
+}
+
+/// Checks the annotations that a variable has in `state`, after `record` has changed some of them.
+pub(super) fn check_annotations(
+    state: &State,
+    record: &DesiredRecord,
+) -> Result<(), InvalidRecord> {
+    let id = &record.id;
+    if state.secret(id).is_some() {
+        return check_static(state, id);
+    }
+    let name = || id.identifier().to_owned();
+    let Some(key) = named_issuer(state, id) else {
+        let has_terms = state.annotations(id).any(|(name, _)| name.starts_with(ANNOTATION_PREFIX));
+        return if state.annotation(id, ISSUER_ANNOTATION).is_some() {
+            Err(InvalidRecord::IssuerOfStatic(name()))
+        } else if has_terms && id.identifier().starts_with(DYNAMIC_PREFIX) {
+            Err(InvalidRecord::DynamicWithoutIssuer(name()))
+        } else {
+            Ok(())
+        };
+    };
+    if DatabaseIssuer::of(state, &key).is_some() {
+        return Terms::of(state, id)
+            .map(drop)
+            .map_err(|error| InvalidRecord::annotation(id, &error));
+    }
+    let issuer = aws_issuer(state, &key).ok_or_else(|| no_such_issuer(key))?;
+    let annotation = |name| state.annotation(id, name).map(|row| row.value.as_str());
+    let method = AwsMethod::parse(annotation("dynamic/method"))
+        .ok_or_else(|| InvalidRecord::DynamicMethod(name()))?;
+    let (least, most) = (AWS_TTL_MIN, method.declared_ttl_max().min(issuer.max_ttl));
+    let is_quoted = record.annotation(TTL_ANNOTATION).is_some() && !record.ttl_is_number;
+    let fits = |ttl: &str| ttl.parse().is_ok_and(|seconds| (least..=most).contains(&seconds));
+    if is_quoted || !annotation(TTL_ANNOTATION).is_none_or(fits) {
+        return Err(InvalidRecord::DynamicTtl { variable: name(), least, most });
+    }
+    Ok(())
+}
+
+/// A variable with a value stays static, so an issuer would be ignored.
+fn check_static(state: &State, id: &ResourceId) -> Result<(), InvalidRecord> {
+    if named_issuer(state, id).is_some_and(|key| issuer_exists(state, &key)) {
+        return Err(InvalidRecord::DynamicWithValue(id.identifier().to_owned()));
+    }
+    Ok(())
 }

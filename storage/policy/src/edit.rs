@@ -1,8 +1,11 @@
 //! Generates the policy text for common changes, such as creating a variable or granting access.
 
+use std::collections::BTreeMap;
+
 use conclave_domain::command::LoadMode;
 use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
 
+pub use super::effective::relative_path;
 use super::effective::write_scalar;
 use super::parse;
 use super::resolve::{Deletion, resolve};
@@ -12,7 +15,9 @@ use super::yaml::YamlTree;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Edit {
     /// Declares a record. A host requests an API key.
-    Declare(Id),
+    Declare(Declaration),
+    /// Deletes a record, with everything that it owns.
+    Delete(Id),
     /// Gives a role privileges on a resource.
     Permit(Privileges),
     /// Removes privileges that the same policy declared.
@@ -21,6 +26,17 @@ pub enum Edit {
     Grant(Member),
     /// Removes a membership that the same policy declared.
     Revoke(Member),
+}
+
+/// A record to declare.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Declaration {
+    /// The ID of the record.
+    pub id: Id,
+    /// Its annotations.
+    pub annotations: BTreeMap<String, String>,
+    /// The statements inside it, if it is a policy.
+    pub body: Vec<Edit>,
 }
 
 /// The privileges of a role on a resource.
@@ -51,10 +67,13 @@ pub enum EditError {
     OutsidePolicy(Id, ResourceId),
     /// The statement would be rejected, or would apply to another record.
     #[error(
-        "the change to {0} cannot be expressed in policy; check the IDs for '..' segments and \
-         leading or trailing slashes"
+        "the change to {0} cannot be expressed in policy; remove '..' segments from the IDs and \
+         annotations, and leading, trailing or repeated slashes from the IDs"
     )]
     Inexpressible(Id),
+    /// No policy can remove the privilege.
+    #[error("cannot revoke the {0} privilege because it was not granted by a policy")]
+    NotFromPolicy(String),
 }
 
 /// The text that applies `edits` when it is loaded into `policy`.
@@ -67,30 +86,58 @@ pub fn render(policy: &ResourceId, edits: &[Edit]) -> Result<String, EditError> 
 
 /// The least privileged mode that applies `edits`.
 pub fn load_mode(edits: &[Edit]) -> LoadMode {
-    let deletes = edits.iter().any(|edit| matches!(edit, Edit::Deny(_) | Edit::Revoke(_)));
+    let deletes = edits.iter().any(|edit| match edit {
+        Edit::Declare(record) => load_mode(&record.body) == LoadMode::Update,
+        Edit::Delete(_) | Edit::Deny(_) | Edit::Revoke(_) => true,
+        Edit::Permit(_) | Edit::Grant(_) => false,
+    });
     if deletes { LoadMode::Update } else { LoadMode::Append }
 }
 
-/// The path by which the policy `branch` refers to a record; `None` if the record is outside it.
-pub fn relative_path(kind: ResourceKind, identifier: &str, branch: &str) -> Option<String> {
-    if branch == "root" {
-        return Some(identifier.to_owned());
+/// The policies other than root that would contain the targets of all `edits`, innermost first. They may not exist.
+pub fn enclosing_policies(edits: &[Edit]) -> Vec<ResourceId> {
+    let Some(first) = edits.first().map(Edit::target) else { return Vec::new() };
+    let contains = |branch: &str, id: &Id| {
+        // By convention, these records may have the ID of their policy.
+        let may_be_unnamed = matches!(
+            id.kind(),
+            ResourceKind::Group | ResourceKind::Layer | ResourceKind::Webservice
+        );
+        let path = relative_path(id.kind(), id.identifier(), branch);
+        path.is_some_and(|path| may_be_unnamed || !path.is_empty())
+    };
+    let path = first.identifier();
+    std::iter::once(path)
+        .chain(path.rmatch_indices('/').map(|(end, _)| &path[..end]))
+        .filter(|branch| edits.iter().all(|edit| contains(branch, edit.target())))
+        .filter_map(|branch| Id::new(first.account().clone(), ResourceKind::Policy, branch).ok())
+        .collect()
+}
+
+/// One `!deny` for each policy in `granted`, which lists privileges with the policy that granted them. Any other
+/// policy would accept the statement and ignore it.
+///
+/// # Errors
+/// When a privilege was not granted by a policy.
+pub fn denials(
+    unwanted: &Privileges,
+    granted: impl Iterator<Item = (String, Option<ResourceId>)>,
+) -> Result<Vec<(ResourceId, Edit)>, EditError> {
+    let mut by_policy: BTreeMap<ResourceId, Vec<String>> = BTreeMap::new();
+    for (privilege, policy) in granted {
+        let policy = policy.ok_or_else(|| EditError::NotFromPolicy(privilege.clone()))?;
+        by_policy.entry(policy).or_default().push(privilege);
     }
-    if kind == ResourceKind::User {
-        // In the policy a/b, alice becomes alice@a-b, and c/alice becomes alice@a-b-c.
-        let (name, inner) = identifier.rsplit_once(&format!("@{}", branch.replace('/', "-")))?;
-        if inner.is_empty() {
-            return Some(name.to_owned());
-        }
-        return Some(format!("{}/{name}", inner.strip_prefix('-')?));
-    }
-    match identifier.strip_prefix(branch)? {
-        "" => Some(String::new()),
-        inner => inner.strip_prefix('/').map(str::to_owned),
-    }
+    let deny = |names| Edit::Deny(Privileges { names, ..unwanted.clone() });
+    Ok(by_policy.into_iter().map(|(policy, names)| (policy, deny(names))).collect())
 }
 
 impl Edit {
+    /// Declares a record without annotations.
+    pub fn declare(id: Id) -> Self {
+        Self::Declare(Declaration { id, annotations: BTreeMap::new(), body: Vec::new() })
+    }
+
     /// The record that is changed, which must be inside the policy.
     pub fn target(&self) -> &Id {
         self.ids().0
@@ -99,7 +146,7 @@ impl Edit {
     /// The target, and the role that gains or loses something.
     fn ids(&self) -> (&Id, Option<&RoleId>) {
         match self {
-            Self::Declare(id) => (id, None),
+            Self::Declare(Declaration { id, .. }) | Self::Delete(id) => (id, None),
             Self::Permit(edit) | Self::Deny(edit) => (&edit.resource, Some(&edit.role)),
             Self::Grant(edit) | Self::Revoke(edit) => (&edit.role, Some(&edit.member)),
         }
@@ -120,21 +167,24 @@ impl Edit {
         let member = |verb: &str, edit: &Member| {
             format!("- !{verb}\n  role: {target}\n  member: {}\n", absolute(&edit.member, policy))
         };
-        let text = match self {
-            Self::Declare(_) if id.kind() == ResourceKind::Host => {
-                format!("- !host\n  id: {path}\n  annotations:\n    authn/api-key: true\n")
-            }
-            Self::Declare(_) => format!("- {target}\n"),
+        let mut text = match self {
+            Self::Declare(record) => record.header(&path),
+            Self::Delete(_) => format!("- !delete\n  record: {target}\n"),
             Self::Permit(edit) => privileges("permit", edit),
             Self::Deny(edit) => privileges("deny", edit),
             Self::Grant(edit) => member("grant", edit),
             Self::Revoke(edit) => member("revoke", edit),
         };
-        if self.is_meaning_of(&text, policy) {
-            Ok(text)
-        } else {
-            Err(EditError::Inexpressible(id.clone()))
+        if !self.is_meaning_of(&text, policy) {
+            return Err(EditError::Inexpressible(id.clone()));
         }
+        if let Self::Declare(Declaration { body, .. }) = self
+            && !body.is_empty()
+        {
+            text.push_str("  body:\n");
+            text.extend(render(id, body)?.lines().flat_map(|line| ["    ", line, "\n"]));
+        }
+        Ok(text)
     }
 
     /// Quoting is not enough, because a load normalizes paths: `/a/../b` refers to the role `b`.
@@ -143,6 +193,14 @@ impl Edit {
             .and_then(|tree| parse::statements(&tree))
             .and_then(|statements| resolve(statements, policy, policy, false));
         let Ok(desired) = desired else { return false };
+        if let Self::Declare(wanted) = self
+            && let Some(found) = desired.record(&wanted.id)
+            && found.annotations.iter().any(|(name, value)| {
+                wanted.annotations.get(name).is_some_and(|wanted| wanted != value)
+            })
+        {
+            return false;
+        }
         let records = desired.records.iter().map(|record| (&record.id, None));
         let permits = desired.permits.iter().map(|row| (&row.key.resource, Some(&row.key.role)));
         let grants = desired.grants.iter().map(|row| (&row.key.role, Some(&row.key.member)));
@@ -153,6 +211,29 @@ impl Edit {
         });
         let mut rows = records.chain(permits).chain(grants).chain(deletions).peekable();
         rows.peek().is_some() && rows.all(|ids| ids == self.ids())
+    }
+}
+
+impl Declaration {
+    /// The statement without its body.
+    fn header(&self, path: &str) -> String {
+        let mut annotations = self.annotations.clone();
+        if self.id.kind() == ResourceKind::Host {
+            annotations.entry("authn/api-key".into()).or_insert_with(|| "true".into());
+        }
+        let tag = tag(&self.id);
+        if annotations.is_empty() && self.body.is_empty() {
+            return format!("- {tag} {path}\n");
+        }
+        let mut text = format!("- {tag}\n  id: {path}\n");
+        if !annotations.is_empty() {
+            text.push_str("  annotations:\n");
+        }
+        for (name, value) in annotations {
+            let value = if value == "true" { value } else { scalar(&value) };
+            text.extend(["    ", &scalar(&name), ": ", &value, "\n"]);
+        }
+        text
     }
 }
 
@@ -222,8 +303,8 @@ mod tests {
                 };
                 let member = Member { role: group.clone(), member: host.clone() };
                 let edits = [
-                    Edit::Declare(host.clone()),
-                    Edit::Declare(variable.clone()),
+                    Edit::declare(host.clone()),
+                    Edit::declare(variable.clone()),
                     Edit::Permit(privileges.clone()),
                     Edit::Deny(privileges),
                     Edit::Grant(member.clone()),
@@ -242,6 +323,26 @@ mod tests {
                 assert_eq!((&grant.role, &grant.member), (&group, &host));
             }
         }
+    }
+
+    #[test]
+    fn annotations_and_bodies_are_loaded_as_given_or_rejected() {
+        let policy = |value: &str| {
+            let annotations = [("a: *b".to_owned(), value.to_owned())].into();
+            let body = ["webservice:app", "variable:app/x\n- y"].map(id).map(Edit::declare).into();
+            let declaration = Declaration { id: id("policy:app"), annotations, body };
+            render(&id("policy:root"), &[Edit::Declare(declaration)])
+        };
+        for value in ["true", "007", "(&(uid=*)(!(a=b)))", "x\n  owner: !user evil"] {
+            let text = policy(value).unwrap();
+            let statements = parse::statements(&YamlTree::read(&text).unwrap()).unwrap();
+            let desired =
+                resolve(statements, &id("policy:root"), &id("user:admin"), false).unwrap();
+            assert_eq!(desired.records.len(), 3, "{text}");
+            assert_eq!(desired.record(&id("policy:app")).unwrap().annotation("a: *b"), Some(value));
+            assert_eq!(desired.record(&id("variable:app/x\n- y")).unwrap().owner, id("policy:app"));
+        }
+        assert_eq!(policy("a/../b"), Err(EditError::Inexpressible(id("policy:app"))));
     }
 
     #[test]

@@ -82,12 +82,47 @@ pub fn render_policy(
     policy: &ResourceId,
     bounds: RenderLimits,
 ) -> Result<Vec<RenderedNode>, RenderLimitExceeded> {
-    let renderer = Renderer::new(state, policy);
+    let renderer = Renderer::new(state, policy, BodyExtras::default());
     renderer.check_limits(bounds)?;
     Ok(match renderer.rendered_policy {
         None => renderer.body(None),
         Some(_) => vec![renderer.record(policy)],
     })
+}
+
+/// Renders the statements inside a policy, so that they can be loaded into that same policy. Since a
+/// replace deletes what is left out, they include `public_keys`, which are listed by user.
+///
+/// # Errors
+/// [`RenderLimitExceeded`] if it exceeds `bounds`.
+pub fn render_body(
+    state: &State,
+    policy: &ResourceId,
+    public_keys: impl IntoIterator<Item = (String, Vec<String>)>,
+    bounds: RenderLimits,
+) -> Result<Vec<RenderedNode>, RenderLimitExceeded> {
+    let declared = state.declared_by(policy);
+    let granted = declared.memberships.into_iter().map(|key| key.role);
+    let permitted = declared.permissions.into_iter().map(|key| key.resource);
+    let required = declared
+        .resources
+        .into_iter()
+        .chain(granted)
+        .chain(permitted)
+        .filter(|id| id != policy)
+        .collect();
+    let public_keys = public_keys.into_iter().collect();
+    let renderer = Renderer::new(state, policy, BodyExtras { required, public_keys });
+    renderer.check_limits(bounds)?;
+    Ok(renderer.body(renderer.rendered_policy))
+}
+
+/// What [`render_body`] adds to the effective policy.
+#[derive(Default)]
+struct BodyExtras {
+    /// Records that must be rendered even if their IDs suggest another policy.
+    required: BTreeSet<ResourceId>,
+    public_keys: HashMap<String, Vec<String>>,
 }
 
 /// The policy in whose body a record is (`None` for the root policy), and its id there (empty if it
@@ -114,6 +149,7 @@ struct Renderer<'a> {
     /// Records that are not shown, only their members and permissions: the built-in ones of the
     /// account, or the rendered policy.
     hidden: Vec<ResourceId>,
+    extras: BodyExtras,
 }
 
 /// The rendered kinds, in output order.
@@ -133,7 +169,7 @@ fn tag(kind: ResourceKind) -> Option<&'static str> {
 }
 
 impl<'a> Renderer<'a> {
-    fn new(state: &'a State, policy: &'a ResourceId) -> Self {
+    fn new(state: &'a State, policy: &'a ResourceId, extras: BodyExtras) -> Self {
         let account = policy.account();
         let root = root_policy(account);
         let admin = admin_role(account);
@@ -158,6 +194,7 @@ impl<'a> Renderer<'a> {
             suffixes,
             bodies: BTreeMap::new(),
             hidden: if top.is_some() { vec![policy.clone()] } else { vec![root, admin] },
+            extras,
         };
         for (kind, _) in KINDS {
             renderer.collect(kind);
@@ -186,17 +223,18 @@ impl<'a> Renderer<'a> {
                 continue;
             }
             let parent = self.position(id).parent;
-            let is_below = match (self.rendered_policy, parent) {
-                (None, _) => true,
-                (Some(_), None) => false,
-                (Some(top), Some(parent)) => parent
-                    .strip_prefix(top)
-                    .is_some_and(|rest| rest.is_empty() || rest.starts_with('/')),
-            };
-            if is_below {
+            if self.is_rendered(parent) {
                 self.bodies.entry(parent).or_default().push(id);
             }
         }
+    }
+
+    /// Whether a body is that of the rendered policy, or is nested in it.
+    fn is_rendered(&self, body: Option<&str>) -> bool {
+        self.rendered_policy.is_none_or(|top| {
+            body.and_then(|body| body.strip_prefix(top))
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        })
     }
 
     fn rendered_records(&self) -> impl Iterator<Item = &'a ResourceId> {
@@ -245,6 +283,18 @@ impl<'a> Renderer<'a> {
     }
 
     fn position(&self, id: &ResourceId) -> BodyPosition<'a> {
+        let position = self.position_by_id(id);
+        if !self.is_rendered(position.parent)
+            && self.extras.required.contains(id)
+            && let Some(local_id) =
+                relative_path(id.kind(), id.identifier(), self.policy.identifier())
+        {
+            return BodyPosition { parent: self.rendered_policy, local_id };
+        }
+        position
+    }
+
+    fn position_by_id(&self, id: &ResourceId) -> BodyPosition<'a> {
         let identifier = id.identifier();
         let owner = self.state.resource(id).map(|resource| &resource.owner);
         let owns = |path: &str| {
@@ -320,6 +370,12 @@ impl<'a> Renderer<'a> {
         if let Some(nets) = restricted.filter(|nets| !nets.is_empty()) {
             let ranges = nets.iter().map(ToString::to_string).collect();
             fields.push(("restricted_to".into(), RenderedNode::InlineList(ranges)));
+        }
+        if id.kind() == ResourceKind::User
+            && let Some(keys) = self.extras.public_keys.get(id.identifier())
+        {
+            let keys = keys.iter().cloned().map(RenderedNode::Text).collect();
+            fields.push(("public_keys".into(), RenderedNode::List(keys)));
         }
         if id.kind() == ResourceKind::HostFactory {
             let layers = self.layers(id).into_iter();
@@ -464,6 +520,25 @@ impl<'a> Renderer<'a> {
             _ => format!("/{}", role.identifier()),
         };
         RenderedNode::tagged(kind, RenderedNode::Text(path))
+    }
+}
+
+/// The path by which the policy `branch` refers to a record; `None` if the record is outside it.
+pub fn relative_path(kind: ResourceKind, identifier: &str, branch: &str) -> Option<String> {
+    if branch == "root" {
+        return Some(identifier.to_owned());
+    }
+    if kind == ResourceKind::User {
+        // In the policy a/b, alice becomes alice@a-b, and c/alice becomes alice@a-b-c.
+        let (name, inner) = identifier.rsplit_once(&format!("@{}", branch.replace('/', "-")))?;
+        if inner.is_empty() {
+            return Some(name.to_owned());
+        }
+        return Some(format!("{}/{name}", inner.strip_prefix('-')?));
+    }
+    match identifier.strip_prefix(branch)? {
+        "" => Some(String::new()),
+        inner => inner.strip_prefix('/').map(str::to_owned),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Errors in policy texts, with message, location and error code.
 
 use conclave_domain::id::Id;
+use conclave_domain::lease::InvalidAnnotation;
 use conclave_domain::text::SourceLocation;
 
 use crate::limits;
@@ -272,6 +273,29 @@ pub enum InvalidRecord {
          declared under 'data/dynamic/'"
     )]
     IssuerOfStatic(String),
+    /// The actor may not use the current issuer of a variable.
+    #[error("Changing dynamic variable '{0}' requires the 'use' privilege on its issuer")]
+    DynamicNeedsUse(String),
+    /// A static variable cannot become dynamic.
+    #[error(
+        "Variable '{0}' has a stored value and cannot become dynamic; delete it first or use another ID"
+    )]
+    DynamicWithValue(String),
+    /// Variables named an issuer before it existed.
+    #[error(
+        "Issuer '{0}' cannot be created: variables refer to an issuer of that name; delete them \
+         first or use another name"
+    )]
+    IssuerAlreadyNamed(String),
+    /// The load would remove what is needed to revoke leases.
+    #[error("{0}")]
+    IssuerInUse(String),
+    /// An AWS issuer and a database issuer would share a policy.
+    #[error("An AWS issuer and a database issuer cannot both be named '{0}'; use another name")]
+    IssuerOfTwoTypes(String),
+    /// An annotation of a database issuer, one of its variables, or a KV mount is invalid.
+    #[error("In {0}")]
+    Annotation(String),
     /// Unknown method of a dynamic secret.
     #[error(
         "The annotation 'dynamic/method' of variable '{0}' must be 'assume-role' or \
@@ -293,6 +317,12 @@ pub enum InvalidRecord {
         /// Longest lifetime in seconds.
         most: u32,
     },
+}
+
+impl InvalidRecord {
+    pub(super) fn annotation(id: &Id, error: &InvalidAnnotation) -> Self {
+        Self::Annotation(format!("{} '{}', {error}", id.kind().as_str(), id.identifier()))
+    }
 }
 
 fn capitalised(id: &Id) -> String {
@@ -328,12 +358,14 @@ impl PolicyError {
         }
     }
 
-    /// The location for `innererror` in the response to a real load, which only parser errors have.
+    /// The location for `innererror` in the response to a real load. Of the errors that Conjur
+    /// also returns, only those of the parser have one.
     pub const fn parser_location(&self) -> Option<SourceLocation> {
         match self {
             Self::Syntax { location: place, .. } | Self::Parse { location: place, .. } => {
                 Some(*place)
             }
+            Self::Invalid { object: InvalidRecord::Annotation(_), location } => *location,
             Self::EmptyText
             | Self::DeletionInAppend
             | Self::Resolve { .. }

@@ -21,6 +21,7 @@ mod no_effect;
 mod parse;
 mod plan;
 mod resolve;
+mod review;
 mod scalar;
 mod syntax_location;
 mod yaml;
@@ -33,10 +34,21 @@ pub use conclave_domain::text::SourceLocation;
 pub use error::{InvalidRecord, ParseRejection, PolicyError, PolicyErrorCode, ResolveRejection};
 pub use load::{IgnoredChange, LoadRequest, Plan, PolicyRules};
 pub use plan::{Comparison, ComparisonStep, PreparedPolicy, owner_of_target, plan, prepare};
+pub use review::Review;
 
-/// If a text consists of a single `!policy`, returns its id as written. The effective policy of any
-/// branch but the root is such a text, which has to be loaded into the branch above.
-pub fn single_policy_id(text: &str) -> Option<String> {
+/// The parent of `branch`, if the text declares only that branch itself. The effective policy of any
+/// branch but the root is such a text, which has to be loaded into the parent.
+pub fn parent_branch<'b>(branch: &'b str, text: &[u8]) -> Option<&'b str> {
+    let id = single_policy_id(std::str::from_utf8(text).ok()?)?;
+    match branch.strip_suffix(id.as_str())? {
+        "" if branch == "root" => None,
+        "" => Some("root"),
+        above => above.strip_suffix('/'),
+    }
+}
+
+/// If a text consists of a single `!policy`, returns its id as written.
+fn single_policy_id(text: &str) -> Option<String> {
     let tree = yaml::YamlTree::read(text).ok()?;
     match parse::statements(&tree).ok()?.as_slice() {
         [parse::Statement::Record(record)] if record.name.kind == ResourceKind::Policy => {

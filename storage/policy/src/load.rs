@@ -32,7 +32,7 @@ pub struct PolicyRules {
     pub users_in_root_only: bool,
     /// Hosts can be created only with the annotation `authn/api-key: true`.
     pub hosts_need_api_key_annotation: bool,
-    /// Variables below [`super::dynamic::DYNAMIC_PREFIX`] must name the issuer of their values.
+    /// New and changed dynamic variables must have an existing issuer and valid annotations.
     pub dynamic_secrets: bool,
 }
 

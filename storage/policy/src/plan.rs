@@ -32,6 +32,7 @@ use super::error::{InvalidRecord, PolicyError, ResolveRejection};
 use super::load::{IgnoredChange, LoadRequest, Plan, PolicyRules};
 use super::no_effect::NoEffectWarnings;
 use super::resolve::{Deletion, DesiredRecord, DesiredState, resolve};
+use super::review::Review;
 use super::yaml::YamlTree;
 use super::{dynamic, parse};
 
@@ -230,6 +231,9 @@ impl<'p> Comparison<'p> {
                 self.at = 0;
                 let Some(next) = self.stage.next() else {
                     let mut plan = planner.progress.plan;
+                    Review::new(state, planner.actor, &plan.changes)
+                        .of_load(desired, prepared.rules.dynamic_secrets)
+                        .check()?;
                     plan.based_on = revision;
                     plan.warnings = warnings(desired);
                     plan.warnings.extend(planner.progress.no_effect.into_texts());
@@ -539,7 +543,9 @@ impl<'a> Planner<'a> {
                 return Err(PolicyError::Resolve { rejection, location: Some(record.location) });
             }
             if self.rules.dynamic_secrets {
-                dynamic::validate_record(self.state, self.actor, record)?;
+                dynamic::check_redeclaration(self.state, self.actor, record).map_err(|object| {
+                    PolicyError::Invalid { object, location: Some(record.location) }
+                })?;
             }
             if record.id.kind() == ResourceKind::HostFactory && !record.has_layers {
                 let name = record.id.identifier().to_owned();

@@ -487,6 +487,11 @@ fn row_text(row: &Row) -> Option<String> {
         | Row::Certificate(..)
         | Row::ServiceCa(_)
         | Row::RootKeys(_)
+        | Row::Retention(_)
+        | Row::Sites(_)
+        | Row::KvHistory(..)
+        | Row::Lease(..)
+        | Row::TokenExtension(..)
         | Row::Level(_) => return None,
     })
 }

@@ -19,6 +19,9 @@ use conclave_domain::time::LogIndex;
 /// |---|---|---|---|
 /// | 01 | applied mark | | see `applied_mark.rs` |
 /// | 02 | history | index (u64) | see `state/history.rs` |
+/// | 03 | summary of a policy change | inverted index (u64) | `Summary` |
+/// | 04 | its delta | as table 03 | see `journal.rs` |
+/// | 05 | its trash | as table 03, and the key of the row | as in the row's own table |
 /// | 10 | account | name | `AccountV1` |
 /// | 11 | role | id | `RoleV1` |
 /// | 12 | resource | id | `ResourceV1` |
@@ -57,6 +60,11 @@ use conclave_domain::time::LogIndex;
 /// | 3f | used nonce or token | account NUL value (16) | `Timestamp` |
 /// | 40 | feature level | | `LevelV1` |
 /// | 41 | root keys | | `RootKeys` |
+/// | 42 | retention | | `Retention` |
+/// | 43 | versions of a KV path | path, as the id of a variable | `KvHistory` |
+/// | 44 | lease | lease id (16) | `Lease` |
+/// | 45 | token extension | token id (16) | `Timestamp` |
+/// | 46 | sites | | `Sites` |
 ///
 /// Integers are big-endian, so that rows sort by them.
 ///
@@ -69,6 +77,9 @@ use conclave_domain::time::LogIndex;
 pub enum Table {
     Mark = 0x01,
     History = 0x02,
+    Summary = 0x03,
+    Delta = 0x04,
+    Trash = 0x05,
     Account = 0x10,
     Role = 0x11,
     Resource = 0x12,
@@ -107,11 +118,16 @@ pub enum Table {
     Spent = 0x3f,
     Level = 0x40,
     RootKeys = 0x41,
+    Retention = 0x42,
+    KvHistory = 0x43,
+    Lease = 0x44,
+    TokenExtension = 0x45,
+    Sites = 0x46,
 }
 
 impl Table {
     /// Tables that hold rows of the domain, in order.
-    pub const ROWS: [Self; 38] = [
+    pub const ROWS: [Self; 43] = [
         Self::Account,
         Self::Role,
         Self::Resource,
@@ -150,6 +166,11 @@ impl Table {
         Self::Spent,
         Self::Level,
         Self::RootKeys,
+        Self::Retention,
+        Self::KvHistory,
+        Self::Lease,
+        Self::TokenExtension,
+        Self::Sites,
     ];
 
     /// Whether the rows are also kept in memory; of [`Table::Secret`] only the records are.
@@ -188,6 +209,11 @@ pub fn put_key(out: &mut Vec<u8>, key: &RowKey) {
         RowKey::AuditSource(node) => u64_key(out, Table::AuditSource, *node),
         RowKey::Certificate(key) => certificate_key(out, key),
         RowKey::RootKeys => out.push(Table::RootKeys as u8),
+        RowKey::Sites => out.push(Table::Sites as u8),
+        RowKey::Retention => out.push(Table::Retention as u8),
+        RowKey::KvHistory(path) => id_key(out, Table::KvHistory, &path.0),
+        RowKey::Lease(id) => out.extend([Table::Lease as u8].iter().chain(&id.0)),
+        RowKey::TokenExtension(id) => out.extend([Table::TokenExtension as u8].iter().chain(&id.0)),
         RowKey::Level => out.push(Table::Level as u8),
         RowKey::ServiceCa(key) => service_ca_key(out, key),
     }

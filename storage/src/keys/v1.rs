@@ -10,6 +10,8 @@ use conclave_domain::cluster_ca::{
 };
 use conclave_domain::effect::Row;
 use conclave_domain::id::{AccountName, ResourceId};
+use conclave_domain::kv_types::KvPath;
+use conclave_domain::lease_types::{LeaseId, TokenId};
 use conclave_domain::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
     HostFactoryToken, Issuer, IssuerKey, JoinToken, MemberRole, Membership, MembershipKey,
@@ -333,7 +335,12 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
         ),
         Row::AuditSource(_, last) => put(out, &AuditSourceV1 { last: *last }),
         Row::ServiceCa(row) => service_ca::put_body(out, row),
+        Row::Retention(retention) => put(out, retention),
+        Row::KvHistory(_, history) => put(out, history),
+        Row::Lease(_, lease) => put(out, lease),
+        Row::TokenExtension(_, until) => put(out, until),
         Row::RootKeys(keys) => put(out, keys),
+        Row::Sites(sites) => put(out, sites),
         Row::Level(level) => put(out, &LevelV1 { level: *level }),
         Row::Certificate(_, record) => {
             let one = &record.certificate;
@@ -376,7 +383,9 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
 pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row, StorageError> {
     let table = parser.table;
     Ok(match table {
-        Table::Mark | Table::History => return Err(parser.damaged("it is not a valid row")),
+        Table::Mark | Table::History | Table::Summary | Table::Delta | Table::Trash => {
+            return Err(parser.damaged("it is not a valid row"));
+        }
         Table::Account => {
             let name = AccountName::new(parser.text(key)?).map_err(|e| parser.damaged(e))?;
             let AccountV1 { created_at, revision, key_id, key_public, key_private } =
@@ -612,7 +621,14 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
         | Table::AcmeAccount
         | Table::AcmeOrder
         | Table::Spent => Row::ServiceCa(service_ca::decode_row(parser, key, body)?),
+        Table::Retention => Row::Retention(parser.body(body)?),
+        Table::KvHistory => Row::KvHistory(KvPath(parser.id(key)?), parser.body(body)?),
+        Table::Lease => Row::Lease(LeaseId(parser.array(key)?), parser.body(body)?),
+        Table::TokenExtension => {
+            Row::TokenExtension(TokenId(parser.array(key)?), parser.body(body)?)
+        }
         Table::RootKeys => Row::RootKeys(parser.body(body)?),
+        Table::Sites => Row::Sites(parser.body(body)?),
         Table::Level => {
             let LevelV1 { level } = parser.body(body)?;
             Row::Level(level)

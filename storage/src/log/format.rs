@@ -22,6 +22,8 @@ pub(super) const PEER: u8 = 0x04;
 pub(super) const PEERS_END: &[u8] = &[0x05];
 // b"\x06"                   synced:    see crate::synced_mark; read from the write-ahead log only
 pub(super) const SYNCED: &[u8] = &[0x06];
+// b"\x07"                   timeline:  version | Raft's record of timelines
+pub(super) const TIMELINE: &[u8] = &[0x07];
 // b"\x10" | index (u64)     record:    version | crc32c of index and what follows | digest of the
 //                                      previous record (16) | log id (u32 length) | payload
 pub(super) const RECORD: u8 = 0x10;
@@ -100,16 +102,15 @@ impl PurgeMark {
     }
 }
 
-pub(super) fn encode_committed(log_id: &[u8]) -> Vec<u8> {
+pub(super) fn encode_opaque(value: &[u8]) -> Vec<u8> {
     let mut out = vec![VERSION];
-    out.extend_from_slice(log_id);
+    out.extend_from_slice(value);
     put_checksum(&mut out);
     out
 }
 
-pub(super) fn decode_committed(bytes: &[u8]) -> Result<Bytes, StorageError> {
-    const WHAT: &str = "the committed mark";
-    let mut reader = Reader::new(verify_checksum(bytes, WHAT)?, WHAT);
+pub(super) fn decode_opaque(bytes: &[u8], what: &'static str) -> Result<Bytes, StorageError> {
+    let mut reader = Reader::new(verify_checksum(bytes, what)?, what);
     reader.version(VERSION)?;
     Ok(Bytes::copy_from_slice(reader.into_rest()))
 }

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use aws_lc_rs::hmac;
 use conclave_domain::id::ResourceId;
+use conclave_domain::lease_types::{Lease, LeaseId};
 use conclave_domain::records::{Fingerprint, Sealed, Version};
 use zeroize::Zeroizing;
 
@@ -185,6 +186,30 @@ impl Cipher {
         info.extend_from_slice(id.as_bytes());
         info.extend_from_slice(seed);
         RotationBytes { key: &self.rotations, info, block: None, blocks: 0, position: 0 }
+    }
+
+    /// Identifies the root key from which [`Cipher::lease_password`] derives passwords.
+    pub fn lease_key_check(&self) -> [u8; 8] {
+        self.hmac_tag("lease key check", &[]).first_chunk().copied().unwrap_or_default()
+    }
+
+    /// The password of a leased user: 32 letters and digits, the same on every node, and stored nowhere. `None` if
+    /// the lease was requested under another root key.
+    pub fn lease_password(&self, id: LeaseId, lease: &Lease) -> Option<Zeroizing<String>> {
+        const LENGTH: usize = 32;
+        if lease.key_check != self.lease_key_check() {
+            return None;
+        }
+        // No secret has version 0, so no rotation uses the same stream.
+        let mut stream = self.rotation_bytes(
+            &lease.variable,
+            Version(0),
+            &[&id.0, lease.username.as_bytes()].concat(),
+        );
+        let characters = std::iter::repeat_with(|| char::from(stream.next_byte() & 0x7f));
+        let mut password = Zeroizing::new(String::with_capacity(LENGTH));
+        password.extend(characters.filter(char::is_ascii_alphanumeric).take(LENGTH));
+        Some(password)
     }
 
     fn seal_with(&self, aad: &[u8], secret: &Secret) -> Result<Sealed, StorageError> {

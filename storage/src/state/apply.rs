@@ -1,20 +1,26 @@
 //! Executes committed commands: effects go to memory and, with their history, into a batch for the database.
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
 use conclave_domain::codec::DecodeError;
 use conclave_domain::command::{self, Command, Envelope};
-use conclave_domain::effect::Effect;
+use conclave_domain::effect::{Effect, RowKey};
 use conclave_domain::event::Event;
-use conclave_domain::evolve::execute;
 use conclave_domain::feature_level;
+use conclave_domain::id::AccountName;
+use conclave_domain::journal::{self, Write};
 use conclave_domain::outcome::{self, Rejection};
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
 
 use super::history::encode_history;
+use super::journal::Journal;
 use crate::engine::Batch;
 use crate::error::StorageError;
-use crate::keys;
+use crate::failpoint::{FailPoints, SeededBug};
+use crate::keys::journal::{entry_key, put_write};
+use crate::keys::{self, Table};
 
 /// A committed entry to be applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,10 +80,27 @@ pub(super) fn reject_unreadable_command(
 pub(super) fn apply_command(
     state: &mut State,
     batch: &mut Batch,
+    journal: Journal<'_>,
+    points: &FailPoints,
     index: u64,
     envelope: &Envelope,
 ) -> Result<Vec<u8>, StorageError> {
-    let execution = execute(state, LogIndex(index), envelope);
+    let (execution, writes) = journal::execute(state, &journal, LogIndex(index), envelope)?;
+    for mut write in writes {
+        if let Write::Delta(_, delta) = &mut write
+            && points.has_bug(SeededBug::DeltaWithoutCascade)
+        {
+            delta.changes.retain(|change| {
+                !matches!(&change.key, RowKey::Permission(key) if state.resource(&key.resource).is_none())
+            });
+        }
+        put_write(batch, &write)?;
+    }
+    if let (Some(Event::AccountDeleted { account }), Some(retention)) =
+        (execution.events.first(), state.retention())
+    {
+        empty_trash(batch, journal, account, retention.trash_after)?;
+    }
     if let Command::ForgetHistory { before } = envelope.body
         && execution.reply.is_ok()
     {
@@ -96,4 +119,20 @@ pub(super) fn apply_command(
         batch.put(&keys::history_key(index), &encode_history(envelope, &events));
     }
     Ok(outcome::codec::encode(&execution.reply))
+}
+
+fn empty_trash(
+    batch: &mut Batch,
+    journal: Journal<'_>,
+    account: &AccountName,
+    after: LogIndex,
+) -> Result<(), StorageError> {
+    journal.summaries(after, LogIndex(u64::MAX), |summary| {
+        if summary.account == *account {
+            let [from, to] = [summary.index, LogIndex(summary.index.0 - 1)]
+                .map(|entry| entry_key(Table::Trash, entry));
+            batch.delete_range(&from[..]..&to[..]);
+        }
+        Ok(ControlFlow::Continue(()))
+    })
 }

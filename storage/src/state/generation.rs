@@ -55,9 +55,9 @@ impl Generation {
 }
 
 /// The file that names the active generation.
-pub(super) const CURRENT_FILE: &str = "CURRENT";
+pub(crate) const CURRENT_FILE: &str = "CURRENT";
 
-pub(super) fn generation_name(number: u64) -> String {
+pub(crate) fn generation_name(number: u64) -> String {
     format!("{number:020}")
 }
 

@@ -57,11 +57,11 @@ pub(crate) fn variable() -> Id {
     id(ResourceKind::Variable, "db/password")
 }
 
-fn api_key(byte: u8) -> NewApiKey {
+pub(crate) fn api_key(byte: u8) -> NewApiKey {
     NewApiKey { sealed: Sealed(vec![byte; 40]), digest: Digest([byte; 32]) }
 }
 
-fn command_entry(index: u64, actor: Actor, body: Command) -> CommittedEntry {
+pub(crate) fn command_entry(index: u64, actor: Actor, body: Command) -> CommittedEntry {
     let mut request = [0; 16];
     request[..8].copy_from_slice(&index.to_be_bytes());
     let envelope = Envelope {

@@ -11,13 +11,17 @@ use conclave_domain::cluster_ca::{
 };
 use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::id::ResourceKind;
+use conclave_domain::journal_types::Retention;
 use conclave_domain::keys::{Compromise, Mark, RetiredRootKey, RootKeyEnvelope, RootKeys};
+use conclave_domain::kv_types::{KvHistory, KvPath, KvVersion};
+use conclave_domain::lease_types::{Lease, LeaseId, LeaseState, RevocationReason, TokenId};
 use conclave_domain::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
     HostFactoryToken, Issuer, IssuerKey, JoinToken, MemberRole, Membership, MembershipKey,
     Permission, PermissionKey, PolicyVersion, RequestId, Resource, Revision, Role, Sealed,
     SecretVersion, SigningKey, StoredReply, Version, WrappedKeyring,
 };
+use conclave_domain::site_types::{Promotion, Sites};
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_storage::snapshot::ManifestFile;
 use conclave_storage::{AppliedMark, Manifest, StorageError, keys};
@@ -26,7 +30,7 @@ use crate::fixtures::{account, id};
 use crate::service_ca;
 
 /// Compares lines with a golden file.
-fn assert_golden(name: &str, actual: &str) {
+pub(crate) fn assert_golden(name: &str, actual: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name);
     let Ok(expected) = fs::read_to_string(&path) else {
         fs::write(&path, actual).unwrap();
@@ -302,7 +306,57 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     }));
     rows.push((Row::Level(1), RowKey::Level));
     rows.push((Row::RootKeys(root_keys()), RowKey::RootKeys));
+    let retention = Retention {
+        history_after: LogIndex(1),
+        deltas_after: LogIndex(2),
+        deltas_since: Timestamp(3),
+        trash_after: LogIndex(4),
+        undo_days: 5,
+        timeline_start: LogIndex(6),
+        last_destroy: LogIndex(7),
+        last_undo: LogIndex(8),
+        deleted_accounts: [(account("a"), LogIndex(9))].into(),
+    };
+    rows.push((Row::Retention(Box::new(retention)), RowKey::Retention));
+    let replaced = [("a".into(), Some(Version(2))), ("b".into(), None)].into();
+    let history = KvHistory {
+        created_at: Timestamp(1),
+        versions: vec![KvVersion { number: 3, created_at: Timestamp(2), replaced }],
+        custom_metadata: Some([("team".into(), "shop".into())].into()),
+    };
+    let path = KvPath("acme:variable:secret/app".parse().unwrap());
+    rows.push((Row::KvHistory(path.clone(), history), RowKey::KvHistory(path)));
+    let lease = Lease {
+        variable: "acme:variable:data/dynamic/db/rw".parse().unwrap(),
+        issuer: "shop".into(),
+        database_role: "rw".into(),
+        holder: "acme:host:h".parse().unwrap(),
+        groups: vec!["acme:group:g".parse().unwrap()],
+        token: Some(TokenId([2; 16])),
+        username: "cv_user".into(),
+        key_check: [3; 8],
+        issued_at: Timestamp(4),
+        renewed_at: Some(Timestamp(5)),
+        expires_at: Timestamp(6),
+        max_expires_at: Timestamp(7),
+        state: LeaseState::Revoking { since: Timestamp(8), reason: RevocationReason::Unauthorized },
+    };
+    let (lease_id, token) = (LeaseId([1; 16]), TokenId([2; 16]));
+    rows.push((Row::Lease(lease_id, Box::new(lease)), RowKey::Lease(lease_id)));
+    rows.push((Row::TokenExtension(token, Timestamp(9)), RowKey::TokenExtension(token)));
+    rows.push((Row::Sites(Box::new(sites())), RowKey::Sites));
     rows
+}
+
+fn sites() -> Sites {
+    Sites {
+        active: "b".into(),
+        voters: [(1, "a".into()), (300, "b".into())].into(),
+        seeds: [([3; 32], "a".into())].into(),
+        lease_s: 30,
+        is_lease_suspended: true,
+        promotion: Some(Promotion { timeline: [1; 16], index: LogIndex(4), at: Timestamp(5) }),
+    }
 }
 
 fn root_keys() -> RootKeys {

@@ -41,6 +41,21 @@ fn appended_entries_and_vote_are_read_after_reopen() {
 }
 
 #[test]
+fn timeline_record_outlives_a_truncation_and_a_reopen() {
+    on_both_disks(|datadir| {
+        let (log, _) = LogStore::open(&datadir()).unwrap();
+        assert_eq!(log.read_timeline().unwrap(), None);
+        log.append(&records(1..=4)).unwrap();
+        log.save_timeline(b"first").unwrap();
+        log.save_timeline(b"second").unwrap();
+        log.truncate_after(None).unwrap();
+        drop(log);
+        let (log, _) = LogStore::open(&datadir()).unwrap();
+        assert_eq!(log.read_timeline().unwrap(), Some(Bytes::from("second")));
+    });
+}
+
+#[test]
 fn out_of_order_append_is_refused() {
     on_both_disks(|datadir| {
         let (log, _) = LogStore::open(&datadir()).unwrap();

@@ -14,6 +14,8 @@ mod damage;
 mod decoders;
 mod fixtures;
 mod golden;
+mod journal;
+mod kv;
 mod log;
 mod seal;
 mod service_ca;

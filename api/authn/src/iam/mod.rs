@@ -3,7 +3,7 @@
 //!
 //! The path names the host, whose id must end in that account and role.
 
-mod sigv4;
+pub(crate) mod sigv4;
 
 use std::sync::Arc;
 

@@ -193,6 +193,13 @@ impl<'a> SigV4Authorization<'a> {
     }
 }
 
+/// The host of a region's STS endpoint; `None` if the text is not a region.
+pub fn sts_host(region: &str) -> Option<String> {
+    let domains = PARTITIONS.iter().map(|(domain, ..)| *domain).chain([".amazonaws.com.cn"]);
+    let mut hosts = domains.map(|domain| format!("sts.{region}{domain}"));
+    hosts.find(|host| parse_endpoint(host).is_some_and(|(found, _)| found == region))
+}
+
 /// The region and partition of an STS endpoint; `None` for any other host.
 fn parse_endpoint(host: &str) -> Option<(&str, &'static str)> {
     if host == "sts.amazonaws.com" {

@@ -26,14 +26,14 @@ use zeroize::Zeroizing;
 
 pub(super) use self::annotations::user_from_login;
 use conclave_api_core::authenticator_names::LDAP;
-use conclave_api_core::credentials::address_rules::{
-    ORIGIN_NOT_ALLOWED, is_address_allowed, is_disabled,
-};
+use conclave_api_core::credentials::address_rules::{ORIGIN_NOT_ALLOWED, is_address_allowed};
 use conclave_api_core::credentials::api_keys::matches_digest;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_outbound::client::OutboundClient;
-use conclave_outbound::ldap::client::{DirectoryQuery, QueryOutcome};
+use conclave_outbound::ldap::client::{
+    DirectoryQuery, LdapClient, QueryOutcome, compact_filter, validate_template,
+};
 use conclave_outbound::ldap::pool::ConnectionPool;
 
 use self::annotations::{
@@ -390,6 +390,32 @@ impl LdapAuthenticator {
     }
 }
 
+/// Checks a password with a directory that no service uses yet; returns the login as the entry
+/// spells it.
+///
+/// # Errors
+/// Why the login would fail.
+pub async fn test_ldap_password(
+    outbound: &OutboundClient,
+    mut directory: LdapClient,
+    login: &str,
+    password: &str,
+) -> Result<String, String> {
+    directory.filter_template = compact_filter(&directory.filter_template);
+    if let Some(reason) = validate_template(&directory.filter_template, false) {
+        return Err(reason.to_owned());
+    }
+    let password = validate_credentials(login, password.as_bytes())
+        .map_err(|denied| denied.reason.into_owned())?;
+    let query = DirectoryQuery::CheckPassword { login, password };
+    let (_, outcome) = directory.query(outbound, &ConnectionPool::default(), 0, &query).await;
+    match outcome.map_err(|error| directory_unavailable(&error))? {
+        QueryOutcome::Authenticated(name) => Ok(name.unwrap_or_else(|| login.to_owned())),
+        QueryOutcome::Rejected(reason) => Err(reason),
+        QueryOutcome::Found(_) | QueryOutcome::Groups(_) => Err(INVALID_CREDENTIALS.to_owned()),
+    }
+}
+
 /// A user who tries to log in.
 struct LdapUser {
     role: RoleId,
@@ -406,7 +432,7 @@ impl LdapUser {
             call.with_unauthenticated_view(|view| Ok(view.state.credential(&role).cloned()))?;
         let refused = match &credential {
             None => Some(format!("CONJ00007E '{role}' not found")),
-            Some(one) if is_disabled(one) || !is_address_allowed(one, from) => {
+            Some(one) if one.is_disabled() || !is_address_allowed(one, from) => {
                 Some(ORIGIN_NOT_ALLOWED.to_owned())
             }
             Some(_) => None,

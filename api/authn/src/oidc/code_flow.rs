@@ -84,6 +84,10 @@ pub(super) fn role_from_login_claim(
     Ok(role)
 }
 
+/// A request extension: the earliest `auth_time` to accept, in seconds. Not all providers send that claim.
+#[derive(Debug, Clone, Copy)]
+pub struct EarliestAuthTime(pub i64);
+
 /// Exchanges authorization codes for ID tokens.
 pub struct OidcCodeFlow {
     key_cache: Arc<KeyCache>,
@@ -226,6 +230,11 @@ impl OidcCodeFlow {
                 "CONJ00133E The code cannot be exchanged: the code verifier does not match the \
                  login request",
             ));
+        }
+        if let Some(EarliestAuthTime(earliest)) = call.extensions.get()
+            && claims.get("auth_time").and_then(Value::as_i64).is_some_and(|at| at < *earliest)
+        {
+            return Err(Denied::new("the identity provider did not authenticate the user again"));
         }
         let role = role_from_login_claim(&service.login_claim, &claims, attempt)?;
         groups::set_groups_from_claim(call, &webservice, service.groups_claim.as_ref(), &claims)?;

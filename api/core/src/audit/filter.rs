@@ -17,6 +17,9 @@ pub const PAGE_RECORDS_MAX: usize = 4096;
 pub const PAGE_BYTES_MAX: usize = 2 << 20;
 /// The results that an audit record can have.
 pub const RESULTS: [&str; 2] = ["success", "failure"];
+/// Operations that change nothing and return no secret.
+const VIEW_OPERATIONS: [&str; 10] =
+    ["access", "check", "generate", "get", "graph", "list", "list-cas", "read", "show", "watch"];
 
 /// Selects audit records. Absent fields match everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -39,6 +42,13 @@ pub struct AuditFilter {
     pub since: Option<String>,
     /// Before this time.
     pub until: Option<String>,
+    /// With this event type.
+    pub msgid: Option<String>,
+    /// With all of these words in the message or client address, ignoring case.
+    pub words: Option<String>,
+    /// Without the requests that the web console sends to display a page.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub hide_page_views: bool,
 }
 
 impl AuditFilter {
@@ -67,19 +77,37 @@ impl AuditFilter {
         }
         let Some(record) = StoredRecord::from_text(&record.text) else {
             // Gaps and checkpoints have none of the other fields, and belong to no account.
+            let Self { from, node, hide_page_views, .. } = *self;
             return account.is_none()
-                && *self == Self { from: self.from, node: self.node, ..Self::default() };
+                && *self == Self { from, node, hide_page_views, ..Self::default() };
+        };
+        account.is_none_or(|account| record.concerns(account)) && self.matches_content(&record)
+    }
+
+    /// Whether a record matches all fields except `from` and `node`.
+    pub fn matches_content(&self, record: &StoredRecord) -> bool {
+        let has_words = |words: &str| {
+            let text = format!("{} {}", record.message, record.client_ip).to_lowercase();
+            words.to_lowercase().split_whitespace().all(|word| text.contains(word))
         };
         let is_by = |user| record.user.as_deref().is_some_and(|id| matches_id(id, user));
         let is_about = |subject| record.subject.iter().any(|(_, id)| matches_id(id, subject));
-        account.is_none_or(|account| record.concerns(account))
+        !(self.hide_page_views && is_page_view(record))
+            && self.msgid.as_ref().is_none_or(|msgid| *msgid == record.msgid)
             && self.user.as_deref().is_none_or(is_by)
             && self.subject.as_deref().is_none_or(is_about)
             && self.operation.as_ref().is_none_or(|operation| *operation == record.operation)
             && self.result.as_ref().is_none_or(|result| *result == record.result)
             && self.request.as_ref().is_none_or(|request| *request == record.request_id)
             && is_within(&record.at, self.since.as_deref(), self.until.as_deref())
+            && self.words.as_deref().is_none_or(has_words)
     }
+}
+
+fn is_page_view(record: &StoredRecord) -> bool {
+    record.authenticator.as_deref() == Some("console")
+        && record.result == "success"
+        && VIEW_OPERATIONS.contains(&record.operation.as_str())
 }
 
 /// Whether a filter means this ID. It may omit the account, or both account and kind, or be a host's login.

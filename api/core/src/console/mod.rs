@@ -1,5 +1,7 @@
 //! The sessions of the web console, and the ways to start one.
 
 pub mod directory_checks;
+pub mod login_changes;
+pub mod reauthentication;
 pub mod session;
 pub mod ways;

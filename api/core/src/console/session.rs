@@ -71,7 +71,7 @@ pub fn signed(cipher: &Cipher, what: &str, value: &impl Serialize) -> String {
     format!("{}.{}", base64::encode_url(&text), base64::encode_url(&*tag))
 }
 
-fn verified(cipher: &Cipher, what: &str, value: &str) -> Option<Value> {
+pub(super) fn verified(cipher: &Cipher, what: &str, value: &str) -> Option<Value> {
     let (text, tag) = value.split_once('.')?;
     let (text, tag) = (base64::decode_url(text)?, base64::decode_url(tag)?);
     let expected = cipher.hmac_tag(PURPOSE, &[what.as_bytes(), &text]);

@@ -7,6 +7,8 @@
 //!  payload   = {"iat":N,"sub":"<login>","exp":N[,"aud":"/v1"][,"cidr":[…]][,"groups":["<id>",…]]}
 //!  signature = RS256 over protected "." payload
 //! ```
+//! A child token also has `"parents":["<hex revocation id>",…]`. Releases that cannot check these refuse it.
+//!
 //! Both texts are padded with spaces to a multiple of three bytes, so that base64 needs no padding
 //! and the envelope's signature is also valid for the compact JWT. The payload contains no byte
 //! that becomes `-` or `_` in base64, because the Go client decodes it with the standard alphabet.
@@ -18,8 +20,9 @@ use std::net::IpAddr;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::KeyPair as RsaKeyPair;
 use aws_lc_rs::signature::RSA_PKCS1_SHA256;
-use conclave_domain::digest::{hex, sha256};
+use conclave_domain::digest::{hex, sha256, unhex};
 use conclave_domain::id::{AccountName, Id, ResourceKind, RoleId};
+use conclave_domain::lease_types::TokenId;
 use conclave_domain::pki::acme::records::SpentId;
 use conclave_domain::rbac::Subject;
 use conclave_domain::records::Credential;
@@ -34,7 +37,7 @@ use crate::error::ApiError;
 use crate::wire::base64;
 
 /// Claims that a token may have.
-const CLAIMS: [&str; 8] = ["iat", "exp", "sub", "cidr", "groups", "iss", "aud", "jti"];
+const CLAIMS: [&str; 9] = ["iat", "exp", "sub", "cidr", "groups", "iss", "aud", "jti", "parents"];
 /// Lifetime in seconds of a token without `exp`.
 const LIFE_WITHOUT_EXPIRY: i64 = 480;
 /// Length of an RSA-2048 signature, in bytes.
@@ -85,6 +88,8 @@ pub struct VerifiedToken {
     pub issued_at: i64,
     /// When it expires, in seconds; it is invalid from this second on.
     pub expires_at: i64,
+    /// Its `exp`, which is earlier than `expires_at` once it has been extended.
+    pub signed_expires_at: i64,
     /// Addresses it may come from; empty means any.
     pub cidr: Vec<IpNet>,
     /// Groups that an identity provider asserts for the role, while the token lives.
@@ -95,6 +100,8 @@ pub struct VerifiedToken {
     pub id: Option<String>,
     /// The id under which the log records its revocation; `None` if it cannot be revoked by itself.
     pub revocation_id: Option<SpentId>,
+    /// For a child token, the revocation ids of the tokens that it descends from.
+    pub parents: Option<Vec<SpentId>>,
 }
 
 /// The id of a token that ends with its role's API key: a random part, and a digest of that and the key.
@@ -114,12 +121,37 @@ impl VerifiedToken {
             key_id: state.account(role.account())?.signing_key.id.clone(),
             issued_at: 0,
             expires_at: i64::MAX,
+            signed_expires_at: i64::MAX,
             cidr: Vec::new(),
             groups: Vec::new(),
             audience: None,
             id: None,
             revocation_id: None,
+            parents: None,
         })
+    }
+
+    /// The ids of which any, once revoked, invalidates the token.
+    pub fn revocation_ids(&self) -> impl Iterator<Item = &SpentId> {
+        self.parents.iter().flatten().chain(&self.revocation_id)
+    }
+
+    /// The id under which the log may extend it. Only a token from a login through Vault's API has one.
+    pub fn extension_id(&self) -> Option<TokenId> {
+        let is_from_login = self.audience.is_some() && self.parents.is_none();
+        self.revocation_id.as_ref().filter(|_| is_from_login).map(|id| TokenId(id.value))
+    }
+
+    /// The token that a new lease keeps alive. Leases taken during an extension do not count, or a token could
+    /// live forever.
+    pub fn lease_token(&self, now: Timestamp) -> Option<TokenId> {
+        self.extension_id().filter(|_| now.seconds() < self.signed_expires_at)
+    }
+
+    /// When it expires in a state that has extended it, in seconds.
+    pub fn extended_until(&self, state: &State) -> Option<i64> {
+        let until = state.leases().token_extension(self.extension_id()?)?.seconds();
+        (until > self.expires_at).then_some(until)
     }
 
     /// Whether the role had this API key when the token was issued.
@@ -137,11 +169,7 @@ impl VerifiedToken {
     }
 
     /// Checks expiry and address, at every use.
-    pub(super) fn check_expiry_and_address(
-        &self,
-        now: Timestamp,
-        from: IpAddr,
-    ) -> Result<(), TokenError> {
+    pub fn check_expiry_and_address(&self, now: Timestamp, from: IpAddr) -> Result<(), TokenError> {
         if now.seconds() >= self.expires_at {
             return Err(TokenError::Invalid);
         }
@@ -279,6 +307,8 @@ pub struct TokenRestrictions<'a> {
     /// The part of the API that it is for, and an id that no other token has, so that it can be given
     /// back alone.
     pub audience: Option<(&'a str, &'a str)>,
+    /// For a child token, the revocation ids of the tokens that it descends from.
+    pub parents: Option<&'a [SpentId]>,
 }
 
 /// Header and payload as JSON, each padded to a multiple of three bytes.
@@ -298,6 +328,10 @@ pub fn header_and_payload(
         payload.push_str("\",\"jti\":\"");
         escape(id, &mut payload);
         payload.push('"');
+    }
+    if let Some(parents) = bounds.parents {
+        let ids: Value = parents.iter().map(|id| hex(&id.value)).collect();
+        let _infallible = write!(payload, ",\"parents\":{ids}");
     }
     for (at, range) in bounds.cidr.iter().enumerate() {
         let start = if at == 0 { ",\"cidr\":[" } else { "," };
@@ -379,29 +413,16 @@ pub fn parse_claims(
         None => issued_at.saturating_add(LIFE_WITHOUT_EXPIRY),
     };
     let subject = claims.get("sub").and_then(Value::as_str).ok_or(TokenError::Invalid)?;
-    let cidr = match claims.get("cidr") {
-        None => Vec::new(),
-        Some(Value::Array(ranges)) => ranges
-            .iter()
-            .map(|range| range.as_str().and_then(parse_range))
-            .collect::<Option<Vec<_>>>()
-            .ok_or(TokenError::Invalid)?,
-        Some(_) => return Err(TokenError::Invalid),
-    };
+    let cidr = parse_list(claims.get("cidr"), parse_range)?.unwrap_or_default();
     // An empty list would mean "any address", which is not what the token says.
     if claims.contains_key("cidr") && cidr.is_empty() {
         return Err(TokenError::Invalid);
     }
     let role = Id::from_login(&account, subject).map_err(|_no_role| TokenError::Invalid)?;
-    let groups = match claims.get("groups") {
-        None => Vec::new(),
-        Some(Value::Array(ids)) => ids
-            .iter()
-            .map(|id| Id::new(account.clone(), ResourceKind::Group, id.as_str()?).ok())
-            .collect::<Option<Vec<_>>>()
-            .ok_or(TokenError::Invalid)?,
-        Some(_) => return Err(TokenError::Invalid),
-    };
+    let group = |id: &str| Id::new(account.clone(), ResourceKind::Group, id).ok();
+    let groups = parse_list(claims.get("groups"), group)?.unwrap_or_default();
+    let parent = |id: &str| Some(SpentId { account: account.clone(), value: unhex(id)? });
+    let parents = parse_list(claims.get("parents"), parent)?;
     Ok(VerifiedToken {
         role_text: role.to_string(),
         account,
@@ -410,12 +431,25 @@ pub fn parse_claims(
         key_id,
         issued_at,
         expires_at,
+        signed_expires_at: expires_at,
         cidr,
         groups,
         audience: claims.get("aud").and_then(Value::as_str).map(str::to_owned),
         id: claims.get("jti").and_then(Value::as_str).map(str::to_owned),
         revocation_id: None,
+        parents,
     })
+}
+
+/// Parses an optional claim that is a list of strings.
+fn parse_list<T>(
+    claim: Option<&Value>,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<Option<Vec<T>>, TokenError> {
+    let items = |list: &Value| -> Option<Vec<T>> {
+        list.as_array()?.iter().map(|item| parse(item.as_str()?)).collect()
+    };
+    claim.map(|list| items(list).ok_or(TokenError::Invalid)).transpose()
 }
 
 fn parse_range(text: &str) -> Option<IpNet> {

@@ -23,7 +23,7 @@ pub fn fill_random(bytes: &mut [u8]) -> Result<(), CredentialError> {
 ///
 /// # Errors
 /// [`CredentialError::Random`].
-pub(crate) fn unique_id() -> Result<[u8; 16], CredentialError> {
+pub fn unique_id() -> Result<[u8; 16], CredentialError> {
     UNUSED_IDS.with_borrow_mut(|unused| {
         if unused.is_empty() {
             let mut drawn = [[0; 16]; DRAWN_TOGETHER];

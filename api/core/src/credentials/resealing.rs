@@ -1,7 +1,8 @@
 //! Seals stored values again under the newest data key.
 #![expect(clippy::disallowed_methods, reason = "what is opened here is sealed again at once")]
 
-use conclave_domain::records::{ResealedValue, Sealed, SealedLocation};
+use conclave_domain::effect::Row;
+use conclave_domain::records::{Credential, ResealedValue, Sealed, SealedLocation};
 use conclave_domain::state::State;
 use conclave_storage::StorageError;
 
@@ -34,4 +35,24 @@ pub fn reseal_value(
     };
     let sealed = cipher.seal_labelled(&label, &cipher.open_labelled(&label, sealed)?)?;
     Ok(Some(ResealedValue { location: at, sealed }))
+}
+
+/// Seals the ciphertext in a row of the trash again; `None` if the row has none.
+///
+/// # Errors
+/// [`StorageError`], when the value cannot be opened.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other rows of the trash are not sealed")]
+pub fn reseal_trashed(cipher: &Cipher, row: &Row) -> Result<Option<Sealed>, StorageError> {
+    let (label, sealed) = match row {
+        Row::SecretValue(id, _, sealed)
+        | Row::Credential(id, Credential { api_key: sealed, .. }) => {
+            return Ok(Some(cipher.seal(id, &cipher.open(id, sealed)?)?));
+        }
+        Row::HostFactoryToken(_, token) => {
+            (host_factory_token_label(&token.factory), &token.sealed)
+        }
+        Row::Issuer(key, issuer) => (issuer_label(key), &issuer.data),
+        _ => return Ok(None),
+    };
+    Ok(Some(cipher.seal_labelled(&label, &cipher.open_labelled(&label, sealed)?)?))
 }

@@ -6,7 +6,6 @@
 //! until the token expires; the key and the role are looked up in the state at every use.
 
 use std::collections::HashMap;
-use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 
@@ -117,12 +116,12 @@ impl TokenService {
         })
     }
 
-    /// Verifies the token of a request. `keys` looks up the account and public key (DER) by key id.
-    pub fn check(
+    /// Verifies the signature of a token, but not its expiry, which depends on the state. `keys` looks up the
+    /// account and public key (DER) by key id.
+    pub fn check_signature(
         &self,
         header: &[u8],
         now: Timestamp,
-        from: IpAddr,
         keys: impl FnOnce(&str) -> Option<(AccountName, Vec<u8>)>,
     ) -> Result<Arc<VerifiedToken>, TokenError> {
         let token = parse_authorization(header).ok_or(TokenError::Missing)?;
@@ -134,7 +133,6 @@ impl TokenService {
         let shard = &self.checked[usize::from(digest[0]) % SHARDS];
         let known = shard.lock().unwrap_or_else(PoisonError::into_inner).get(&digest).cloned();
         if let Some(known) = known {
-            known.check_expiry_and_address(now, from)?;
             return Ok(known);
         }
         let parts = match token {
@@ -150,7 +148,6 @@ impl TokenService {
         let revocation_id = Some(parts.revocation_id(account.clone()));
         let claims = parse_claims(&parts.payload, account, key_id)?;
         let verified = Arc::new(VerifiedToken { revocation_id, ..claims });
-        verified.check_expiry_and_address(now, from)?;
         let mut shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
         if shard.len() >= SHARD_ENTRIES_MAX {
             shard.retain(|_, known| now.seconds() < known.expires_at);

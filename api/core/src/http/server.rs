@@ -22,10 +22,11 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio_rustls::TlsAcceptor;
 
 use crate::http::client_certificates::AnyClientCertificate;
+use crate::http::disconnect::Disconnect;
 use crate::http::limits::{
     CONNECTIONS_MAX, DRAIN_TIME_MAX, HANDSHAKE_TIME_MAX, HEADER_BYTES_MAX, HEADER_TIME_MAX,
     STREAMS_MAX,
@@ -300,9 +301,19 @@ async fn serve_connection<S>(
     let address = peer.address;
     let request_received = Arc::new(AtomicBool::new(false));
     let received = request_received.clone();
+    let stalled = Arc::new(Notify::new());
+    let on_stall = stalled.clone();
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
         received.store(true, Ordering::Relaxed);
-        service.call(request.map(Body::new), peer.clone()).map(Ok::<_, Infallible>)
+        let on_stall = (request.version() < http::Version::HTTP_2).then(|| on_stall.clone());
+        service.call(request.map(Body::new), peer.clone()).map(|response| {
+            if let Some((disconnect, on_stall)) =
+                response.extensions().get::<Disconnect>().zip(on_stall)
+            {
+                disconnect.attach(on_stall);
+            }
+            Ok::<_, Infallible>(response)
+        })
     });
     let connection = protocol.serve_connection(TokioIo::new(stream), service);
     let mut conversation = std::pin::pin!(watcher.watch(connection.into_owned()));
@@ -315,6 +326,10 @@ async fn serve_connection<S>(
     };
     let ended = tokio::select! {
         ended = &mut conversation => ended,
+        () = stalled.notified() => {
+            tracing::debug!(%address, "http.connection closed because the client stopped reading");
+            return;
+        }
         () = silence => {
             tracing::debug!(%address, limit = ?HEADER_TIME_MAX, "http.connection closed because no request was received");
             return;

@@ -1,9 +1,13 @@
 //! The certificates above one that a CA has issued, in the order in which each is signed by the next.
 
+use conclave_api_types::certificates::ChainCertificate;
+use conclave_domain::digest::hex;
 use conclave_domain::pki::records::SigningMaterial;
 use conclave_domain::time::Timestamp;
 use conclave_x509::file::stored_certificates;
 use conclave_x509::{Certificate, to_pem};
+
+use crate::wire::time::whole_seconds;
 
 /// The chain of a generation of a CA.
 #[derive(Debug, Clone)]
@@ -21,6 +25,18 @@ impl Chain {
             with_root: stored_certificates(&material.chain_pem()),
             cross_pem: material.cross_pems(now).collect(),
         }
+    }
+
+    /// The certificates as the API shows them, starting at the root.
+    pub fn describe(&self) -> Vec<ChainCertificate> {
+        let described = self.with_root.iter().rev().map(|certificate| ChainCertificate {
+            subject: certificate.subject.to_string(),
+            fingerprint: hex(&certificate.fingerprint()),
+            not_before: whole_seconds(certificate.not_before),
+            not_after: whole_seconds(certificate.not_after),
+            pem: certificate.to_pem(),
+        });
+        described.collect()
     }
 
     /// The CA that signs, as PEM.

@@ -4,11 +4,13 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
+use conclave_domain::site_types::Promotion;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_storage::{StateStore, StorageError};
 
 use crate::audit::StoredRecord;
+use crate::timeline;
 use crate::wire::time::parse_iso8601;
 
 /// Records read from storage at a time, and most of them for one question.
@@ -24,6 +26,7 @@ pub struct FetchLog(Mutex<Progress>);
 
 #[derive(Default)]
 struct Progress {
+    promotion: Option<Promotion>,
     /// The last record that was read.
     position: u64,
     fetches: Arc<Fetches>,
@@ -55,8 +58,12 @@ pub(crate) fn key_variable(policy: &ResourceId) -> Option<ResourceId> {
 impl FetchLog {
     /// Reads the new records of the audit trail and returns a snapshot.
     pub fn update(&self, state: &StateStore) -> Result<Arc<Fetches>, StorageError> {
-        let head = state.read(|view| view.state.audit_head());
+        let (head, promotion) =
+            state.read(|view| (view.state.audit_head(), timeline::promotion(view.state)));
         let mut progress = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if progress.promotion != promotion {
+            *progress = Progress { promotion, ..Progress::default() };
+        }
         let first = head.last.saturating_sub(READ_MAX).max(head.first);
         let mut next = (progress.position + 1).max(first);
         while next <= head.last {

@@ -28,6 +28,8 @@ pub struct Filter {
     pub name: Option<String>,
     /// Only certificates that this host has requested.
     pub host: Option<String>,
+    /// Only the current certificate of this policy.
+    pub policy: Option<String>,
     /// Only certificates that expire before this time.
     pub ends_before: Option<Timestamp>,
     /// Only certificates after this one, in the order of their end.
@@ -76,16 +78,33 @@ pub struct Sight<'a> {
     state: &'a State,
     subject: Subject<'a>,
     known: HashMap<(CaId, String), bool>,
+    policies: HashMap<&'a CertificateId, &'a ResourceId>,
 }
 
 impl<'a> Sight<'a> {
     /// Creates the view of one caller.
     pub fn new(state: &'a State, subject: Subject<'a>) -> Self {
-        Self { state, subject, known: HashMap::new() }
+        let declarations = state.service_cas().declarations();
+        let policies =
+            declarations.filter_map(|(policy, one)| Some((&one.current.as_ref()?.id, policy)));
+        Self { state, subject, known: HashMap::new(), policies: policies.collect() }
     }
 
-    /// Its own certificates, and those of CAs and profiles on which it has `read`.
-    pub fn sees(&mut self, ca: &CaId, record: &IssuedCertificate) -> bool {
+    /// Its own certificates, those of CAs and profiles on which it has `read`, and the current
+    /// certificates of the policies that it sees.
+    pub fn sees(&mut self, id: &CertificateId, record: &IssuedCertificate) -> bool {
+        let is_shown = |policy: &ResourceId| is_visible(self.state, self.subject, policy);
+        self.policies.get(id).copied().is_some_and(is_shown) || self.sees_record(&id.ca, record)
+    }
+
+    /// Whether the caller may learn that this policy declares the certificate.
+    fn is_declared_by(&self, id: &CertificateId, wanted: &str) -> bool {
+        self.policies.get(id).is_some_and(|policy| {
+            policy.identifier() == wanted && sees_declaration(self.state, self.subject, policy)
+        })
+    }
+
+    fn sees_record(&mut self, ca: &CaId, record: &IssuedCertificate) -> bool {
         if record.requested_by.as_ref() == Some(self.subject.role) {
             return true;
         }
@@ -157,7 +176,8 @@ impl Filter {
                 let id = CertificateId { ca: ca.clone(), serial: *serial };
                 let is_next = self.after.is_none_or(|after| (end, *serial) > after);
                 if is_next
-                    && sight.sees(ca, record)
+                    && self.policy.as_deref().is_none_or(|wanted| sight.is_declared_by(&id, wanted))
+                    && sight.sees(&id, record)
                     && self.matches(state, &id, record, failed.contains(&id), now)
                 {
                     count += 1;
@@ -225,6 +245,7 @@ pub fn document(
         state: state_of(state, id, record, now).to_owned(),
         replaces: Some(issuance.and_then(|issuance| issuance.replaces).map(serial)),
         replaced_by: Some(state.service_cas().replacement(id).map(serial)),
+        revocation_reason: record.revocation.map(|revocation| revocation.reason),
         revoked_at: record.revocation.map(|revocation| whole_seconds(revocation.at)),
         ..CertificateEntry::default()
     };
@@ -246,7 +267,7 @@ pub fn add_declaration(
     now: Timestamp,
 ) {
     let sees_key = key_variable(policy).is_some_and(|key| is_visible(state, viewer, &key));
-    let sees_policy = sees_key || is_visible(state, viewer, policy);
+    let sees_policy = sees_declaration(state, viewer, policy);
     row.policy = Some(sees_policy.then(|| policy.identifier().to_owned()));
     if sees_policy {
         row.warnings = review::mistakes(state, policy);
@@ -270,6 +291,10 @@ pub fn add_declaration(
         is_behind: is_late(consumer),
     });
     row.consumers = Some(named.collect());
+}
+
+fn sees_declaration(state: &State, viewer: Subject<'_>, policy: &ResourceId) -> bool {
+    key_variable(policy).iter().chain([policy]).any(|id| is_visible(state, viewer, id))
 }
 
 /// Declarations without a certificate that a caller may see.

@@ -69,11 +69,18 @@ impl RequestContext {
     pub fn begin_waiting(&mut self) -> Result<bool, ApiError> {
         let is_first = self.progress.waiting.is_none();
         if is_first {
-            self.progress.waiting = Some(self.services.capacity.start_waiting(self.client())?);
-            self.progress.permit = None;
+            self.progress.waiting = Some(self.join_waiting_requests()?);
             self.release_view();
         }
         Ok(is_first)
+    }
+
+    /// Exchanges the request's place among those in progress for a place among those that wait. Unlike
+    /// [`RequestContext::begin_waiting`], this does not make the pipeline repeat the handler.
+    pub fn join_waiting_requests(&mut self) -> Result<Share, ApiError> {
+        let place = self.services.capacity.start_waiting(self.client())?;
+        self.progress.permit = None;
+        Ok(place)
     }
 
     /// Whether the handler has waited.

@@ -1,4 +1,4 @@
-//! Consistency of reads: linearizable on voters; local on followers and for clients that send
+//! Consistency of reads: linearizable on voters; local on followers and passive voters, and for clients that send
 //! `X-Conclave-Consistency: local`.
 //!
 //! A request reads one immutable version of the state, so nothing can change between check and use. If it
@@ -12,9 +12,10 @@ use tokio::time::Instant;
 
 use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
-use crate::ports::{RaftRole, ReadError, StateVersion, View};
+use crate::ports::{ReadError, StateVersion, View};
 use crate::request::context::RequestContext;
 use crate::request::run_to_end::Cancellation;
+use crate::services::Services;
 
 /// The newest log index that a response depends on. A client that sends it back gets a response
 /// that is at least as new.
@@ -22,9 +23,11 @@ pub const INDEX_HEADER: HeaderName = HeaderName::from_static("x-conclave-index")
 /// Header that asks for the local view.
 const CONSISTENCY_HEADER: &str = "x-conclave-consistency";
 /// How long a read waits for a new leader before it fails.
-const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(2);
+pub const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(2);
 /// How long a read that can do without a leader waits for one that does not respond.
 const BEST_EFFORT_TIME_MAX: Duration = Duration::from_secs(10);
+/// How long a request about a lease waits for a leader or a database. Clients give up a lease after one failure.
+pub const LEASE_WAIT_MAX: Duration = Duration::from_secs(20);
 /// Pause between attempts, unless a new leader is known earlier.
 const LEADERLESS_PAUSE: Duration = Duration::from_millis(50);
 /// A node that was in sync with a leader this recently verifies a writer's access token without a barrier.
@@ -39,7 +42,7 @@ impl RequestContext {
 
     /// Waits until the local view contains every write that was acknowledged before now.
     pub async fn read_barrier(&mut self) -> Result<(), ApiError> {
-        if self.services.proposer.role() == RaftRole::Follower || self.wants_local_read() {
+        if self.services.proposer.role().reads_locally() || self.wants_local_read() {
             return self.wait_for_first_sync().await;
         }
         self.linearizable_barrier().await
@@ -50,6 +53,7 @@ impl RequestContext {
     async fn wait_for_first_sync(&mut self) -> Result<(), ApiError> {
         let give_up = self.deadline.min(Instant::now() + LEADERLESS_TIME_MAX);
         while self.services.proposer.staleness().is_none() {
+            self.services.check_in_service()?;
             if Instant::now() + LEADERLESS_PAUSE > give_up {
                 let text = "this node has had no contact with a leader since it started";
                 return Err(ApiError::unavailable(text));
@@ -84,6 +88,18 @@ impl RequestContext {
         self.barrier_until(self.deadline).await
     }
 
+    /// The barrier of a request that takes or manages a lease, which must never miss a new lease.
+    pub async fn lease_barrier(&mut self) -> Result<(), ApiError> {
+        if self.method.is_safe() && self.wants_local_read() {
+            return self.read_barrier().await;
+        }
+        let deadline = self.deadline;
+        self.deadline = deadline.min(Instant::now() + LEASE_WAIT_MAX);
+        let confirmed = self.barrier_across_election().await;
+        self.deadline = deadline;
+        confirmed
+    }
+
     /// The barrier before a write.
     pub async fn write_barrier(&mut self) -> Result<(), ApiError> {
         self.barrier_across_election().await?;
@@ -101,30 +117,11 @@ impl RequestContext {
     }
 
     async fn barrier_until(&mut self, give_up: Instant) -> Result<(), ApiError> {
-        loop {
-            let leadership = self.services.proposer.leadership();
-            let barrier = self.services.proposer.read_barrier();
-            match tokio::time::timeout_at(self.deadline, barrier).await {
-                Ok(Ok(index)) => {
-                    self.log_index = self.log_index.max(index);
-                    self.progress.is_confirmed = true;
-                    self.refresh_view();
-                    return Ok(());
-                }
-                Ok(Err(ReadError::NoLeader)) if Instant::now() + LEADERLESS_PAUSE < give_up => {
-                    let next_leadership =
-                        self.services.proposer.wait_for_new_leadership(leadership);
-                    // Retry, whether the wait ended with a new leader or timed out.
-                    drop(tokio::time::timeout(LEADERLESS_PAUSE, next_leadership).await);
-                }
-                Ok(Err(error)) => return Err(error.into()),
-                Err(_elapsed) => {
-                    return Err(ApiError::unavailable(
-                        "timed out waiting for a leader to confirm the read",
-                    ));
-                }
-            }
-        }
+        let index = self.services.barrier(give_up, self.deadline).await?;
+        self.log_index = self.log_index.max(index);
+        self.progress.is_confirmed = true;
+        self.refresh_view();
+        Ok(())
     }
 
     /// Makes the newest version of the state the one that this request reads.
@@ -222,6 +219,31 @@ impl RequestContext {
             Ok(())
         } else {
             Err(ApiError::unavailable("this node has had no contact with the leader for too long"))
+        }
+    }
+}
+
+impl Services {
+    /// Takes a read barrier within `deadline`, and returns its index. Without a leader, it retries until `give_up`.
+    pub async fn barrier(&self, give_up: Instant, deadline: Instant) -> Result<u64, ApiError> {
+        loop {
+            self.check_in_service()?;
+            let leadership = self.proposer.leadership();
+            let barrier = self.proposer.read_barrier();
+            match tokio::time::timeout_at(deadline, barrier).await {
+                Ok(Ok(index)) => return Ok(index),
+                Ok(Err(ReadError::NoLeader)) if Instant::now() + LEADERLESS_PAUSE < give_up => {
+                    let next_leadership = self.proposer.wait_for_new_leadership(leadership);
+                    // Retry, whether the wait ended with a new leader or timed out.
+                    drop(tokio::time::timeout(LEADERLESS_PAUSE, next_leadership).await);
+                }
+                Ok(Err(error)) => return Err(error.into()),
+                Err(_elapsed) => {
+                    return Err(ApiError::unavailable(
+                        "timed out waiting for a leader to confirm the read",
+                    ));
+                }
+            }
         }
     }
 }

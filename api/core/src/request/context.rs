@@ -140,6 +140,8 @@ pub struct Progress {
     pub(crate) warnings: Vec<String>,
     /// Whether the credential is a session of the web console.
     pub is_from_console: bool,
+    /// The login method of that session, if the request proves that its user has just authenticated again.
+    pub reauthenticated_with: Option<String>,
 }
 
 impl RequestContext {
@@ -158,6 +160,11 @@ impl RequestContext {
     /// Whether the request comes from the web console, which gets no keys or tokens.
     pub fn is_from_console(&self) -> bool {
         self.progress.is_from_console
+    }
+
+    /// Whether the caller has presented only a session cookie, which must not yield an API key or password.
+    pub fn needs_reauthentication(&self) -> bool {
+        self.is_from_console() && self.progress.reauthenticated_with.is_none()
     }
 
     /// The account in the path.
@@ -192,6 +199,17 @@ impl RequestContext {
         })
     }
 
+    /// A query parameter that is `true` or `false`, which is the default.
+    pub fn boolean(&self, name: &str) -> Result<bool, ApiError> {
+        match self.query.value(name).map(|value| value.trim().to_ascii_lowercase()).as_deref() {
+            Some("true") => Ok(true),
+            Some("false" | "") | None => Ok(false),
+            Some(other) => Err(ApiError::InvalidArgument(format!(
+                "'{name}' must be true or false, got {other:?}"
+            ))),
+        }
+    }
+
     /// The `Authorization` header.
     pub fn authorization(&self) -> Option<&[u8]> {
         self.headers.get(AUTHORIZATION).map(HeaderValue::as_bytes)
@@ -219,6 +237,14 @@ impl RequestContext {
             self.progress.body_digest = Some(sha256(&bytes));
         }
         Ok(bytes)
+    }
+
+    /// Adds a field to the audit events about a resource.
+    pub fn add_audit_detail(&mut self, resource: &ResourceId, name: &'static str, value: &str) {
+        let about = ("resource".into(), resource.to_text());
+        for event in self.audit_events.iter_mut().filter(|event| event.subject.contains(&about)) {
+            event.subject.push((name.into(), value.to_owned()));
+        }
     }
 
     /// Adds an audit event. Call this before deciding, so that errors are recorded too.

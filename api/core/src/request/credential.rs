@@ -13,7 +13,7 @@ use crate::acme::jws::Jws;
 use crate::acme::problem::unauthorized;
 use crate::console::session::Session;
 use crate::credentials::access_token::{TokenError, VerifiedToken};
-use crate::credentials::address_rules::{ORIGIN_NOT_ALLOWED, is_address_allowed, is_disabled};
+use crate::credentials::address_rules::{ORIGIN_NOT_ALLOWED, is_address_allowed};
 use crate::error::ApiError;
 use crate::wire::base64;
 
@@ -156,7 +156,7 @@ impl Conditions {
             return Err((response, "the role does not exist"));
         }
         let acme = state.service_cas().acme();
-        if caller.revocation_id.as_ref().is_some_and(|id| acme.is_spent(id)) {
+        if caller.revocation_ids().any(|id| acme.is_spent(id)) {
             return refused("the credential has been revoked");
         }
         let stored = state.credential(&caller.role);
@@ -178,7 +178,7 @@ impl Conditions {
             return refused(REPLACED);
         }
         let is_blocked = stored.is_some_and(|stored| {
-            is_disabled(stored)
+            stored.is_disabled()
                 || self.address.is_some_and(|from| !is_address_allowed(stored, from))
         });
         if is_blocked { refused(ORIGIN_NOT_ALLOWED) } else { Ok(()) }

@@ -12,6 +12,7 @@ use conclave_domain::records::RequestId;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
+use crate::console::login_changes::changes_login;
 use crate::credentials::api_keys::{api_key_digest, open_api_key};
 use crate::credentials::random::unique_id;
 use crate::error::ApiError;
@@ -20,6 +21,7 @@ use crate::request::context::RequestContext;
 use crate::request::route_info::Access;
 use crate::request::run_to_end::Cancellation;
 use crate::services::Services;
+use crate::timeline;
 
 /// Header by which clients mark retries of the same request.
 const IDEMPOTENCY_KEY_HEADER: &str = "idempotency-key";
@@ -114,6 +116,9 @@ impl RequestContext {
         body: Command,
     ) -> Result<Reply, ApiError> {
         self.refuse_ignored_protections()?;
+        if self.needs_reauthentication() && changes_login(&body) {
+            return Err(ApiError::ReauthenticationRequired);
+        }
         if self.route.access == Access::Write {
             self.check_client_waits()?;
         }
@@ -183,8 +188,14 @@ impl Services {
             return Err(ApiError::unavailable(text));
         }
         let bytes = command::codec::encode(envelope);
-        let mut pause = PAUSE_FIRST;
+        let promotion = || self.state.read(|view| timeline::promotion(view.state));
+        let (mut pause, prepared_after) = (PAUSE_FIRST, promotion());
         loop {
+            self.check_in_service()?;
+            // The command may rely on a credential or an encryption key that the new timeline does not have.
+            if promotion() != prepared_after {
+                return Err(ProposeError::OutcomeUnknown.into());
+            }
             let leadership = self.proposer.leadership();
             let attempt = self.proposer.propose(bytes.clone());
             let error = match tokio::time::timeout_at(deadline, attempt).await {
@@ -201,11 +212,12 @@ impl Services {
                 Err(_elapsed) => ProposeError::OutcomeUnknown,
             };
             match &error {
-                ProposeError::NoLeader => {}
+                ProposeError::NoLeader | ProposeError::NotAVoter => {}
                 // It may be in the log, and the audit record must say whether it is.
                 ProposeError::OutcomeUnknown => cancellation = None,
                 ProposeError::Overloaded
                 | ProposeError::DiskFull
+                | ProposeError::WritesSuspended
                 | ProposeError::TooLarge
                 | ProposeError::Unreadable(_)
                 | ProposeError::Stopped => {

@@ -125,6 +125,7 @@ impl fmt::Debug for RouteInfo {
 impl RouteInfo {
     /// Whether it only describes this node, such as a health check.
     pub fn is_status(&self) -> bool {
-        self.auth == Auth::Open && self.message_id == "status"
+        let lists_policy = matches!(self.name, "authenticators.list" | "authn.oidc_providers");
+        self.auth == Auth::Open && self.message_id == "status" && !lists_policy
     }
 }

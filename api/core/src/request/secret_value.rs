@@ -7,12 +7,14 @@
 use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::pki::records::LeafId;
 use conclave_domain::rbac::Permit;
-use conclave_domain::records::{Digest, Fingerprint, Sealed, Version};
+use conclave_domain::records::{Digest, Fingerprint, IssuerKey, Sealed, Version};
+use conclave_policy::dynamic::ISSUER_ANNOTATION;
 
 use crate::credentials::api_keys::matches_digest;
-use crate::credentials::seal_labels::host_factory_token_label;
+use crate::credentials::seal_labels::{host_factory_token_label, issuer_label};
 use crate::error::ApiError;
 use crate::ports::{Cipher, Secret, View};
+use crate::wire::json::SecretJson;
 
 /// The branch whose variables configure authenticators and LDAP Sync.
 const SETTINGS_BRANCH: &str = "conjur/";
@@ -73,6 +75,32 @@ pub fn open_setting(
 ) -> Result<Option<Secret>, ApiError> {
     require(variable.identifier().starts_with(SETTINGS_BRANCH), variable)?;
     open(view, cipher, variable, version)
+}
+
+/// One part of an AWS issuer's access key, such as `access_key_id`, for the permitted variable of that issuer.
+/// `None` when the issuer refers to a variable that has no value.
+pub fn open_issuer_field(
+    view: &View<'_>,
+    cipher: &Cipher,
+    permit: &Permit,
+    key: &IssuerKey,
+    field: &str,
+) -> Result<Option<Secret>, ApiError> {
+    let named = view.state.annotation(permit.resource(), ISSUER_ANNOTATION);
+    let is_its_issuer = named.is_some_and(|name| name.value == key.issuer);
+    require(permit.privilege() == "execute" && is_its_issuer, permit.resource())?;
+    let (issuer, label) = (view.state.issuer(key).ok_or(ApiError::NOT_FOUND)?, issuer_label(key));
+    let data = cipher
+        .open_labelled(&label, &issuer.data)
+        .map_err(|fault| ApiError::Internal(format!("cannot decrypt the {label}: {fault}")))?;
+    let data = SecretJson(serde_json::from_slice(data.expose_secret()).unwrap_or_default());
+    if let Some(literal) = data.0[field].as_str() {
+        return Ok(Some(Secret::new(literal.as_bytes().to_vec())));
+    }
+    // Whoever stored the reference had `execute` on the variable.
+    let identifier = data.0[format!("{field}_secret_ref")]["id"].as_str().unwrap_or_default();
+    let variable = ResourceId::new(key.account.clone(), ResourceKind::Variable, identifier);
+    variable.map_or(Ok(None), |variable| open(view, cipher, &variable, None))
 }
 
 /// An SSH public key, which anyone may read.

@@ -1,6 +1,7 @@
 //! JSON documents of resources and roles. The key `policy` is missing, never null, if there is no
 //! policy; keys of one kind only appear only on documents of that kind.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use conclave_domain::host_factory;
@@ -65,6 +66,10 @@ pub struct ResourceDocument {
     /// The caller's privileges on the resource. Returned only with `details=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     privileges: Option<Vec<&'static str>>,
+    /// The caller's privileges on the policies that contain the resource, by policy ID. Returned for a single
+    /// resource with `details=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy_privileges: Option<BTreeMap<String, Vec<&'static str>>>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -96,6 +101,9 @@ struct SecretDocument {
     expires_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     created_at: Option<String>,
+    /// Present and true if the value has been destroyed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    destroyed: Option<bool>,
 }
 
 /// A host factory token. The token value is returned only to callers who can create or revoke
@@ -174,6 +182,7 @@ pub fn resource(state: &State, id: &ResourceId, at: Timestamp) -> Option<Resourc
             .then(|| ids(&host_factory::layers(state, id))),
         restricted_to: id.kind().has_credentials().then(|| restricted_to(state, id)),
         privileges: None,
+        policy_privileges: None,
     })
 }
 
@@ -184,6 +193,7 @@ fn secrets(state: &State, id: &ResourceId) -> Vec<SecretDocument> {
             version: version.0,
             expires_at: record.expires_at.map(time::with_offset),
             created_at: None,
+            destroyed: record.is_destroyed().then_some(true),
         })
         .collect()
 }

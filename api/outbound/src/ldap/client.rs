@@ -267,6 +267,9 @@ impl LdapConnection {
                  the paged search limit of the bind user",
                 entries.len()
             ))),
+            code @ (10 | 32 | 34) => Err(DirectoryError::new(format!(
+                "the search base {base:?} was not found (the directory returned {code}); check the base DN"
+            ))),
             code => Err(DirectoryError::new(format!("the directory returned {code} for {filter}"))),
         }
     }
@@ -464,7 +467,9 @@ impl LdapClient {
         let Some((name, password)) = &self.search_user else { return Ok(Ok(())) };
         Ok(match bind(ldap.clone(), name, password).await? {
             0 => Ok(()),
-            code => Err(DirectoryError::new(format!("the search user cannot log in ({code})"))),
+            code => Err(DirectoryError::new(format!(
+                "the search user cannot log in ({code}); check the bind DN and password"
+            ))),
         })
     }
 

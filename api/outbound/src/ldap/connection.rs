@@ -5,11 +5,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, StdStream};
-use rustls::ClientConfig;
+use rustls::{CertificateError, ClientConfig};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::client::OutboundClient;
+use crate::client::{OutboundClient, OutboundError};
 
 /// Limit of servers for one directory.
 const SERVERS_MAX: usize = 8;
@@ -120,6 +120,15 @@ impl DirectoryError {
 
 impl From<LdapError> for DirectoryError {
     fn from(error: LdapError) -> Self {
+        if let LdapError::Io { source } = &error
+            && let Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) =
+                source.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>())
+        {
+            return Self::new(
+                "the server's certificate was issued by an unknown CA (UnknownIssuer); specify \
+                 the certificate of that CA",
+            );
+        }
         let is_slow = matches!(error, LdapError::Timeout { .. });
         Self { reason: error.to_string(), is_timeout: is_slow }
     }
@@ -157,7 +166,12 @@ pub(super) async fn connect(
     server: &LdapServer,
     tls: Option<Arc<ClientConfig>>,
 ) -> Result<LdapConnection, DirectoryError> {
-    let stream = outbound.connect(&server.host, server.port).await.map_err(DirectoryError::new)?;
+    let stream = outbound.connect(&server.host, server.port).await.map_err(|error| {
+        if matches!(error, OutboundError::Forbidden(_)) {
+            return DirectoryError::new(error);
+        }
+        DirectoryError::new(format!("the server is unreachable ({error}); check the host and port"))
+    })?;
     let stream = stream.into_std().map_err(DirectoryError::new)?;
     let mut settings = LdapConnSettings::new().set_std_stream(StdStream::Tcp(stream));
     if let Some(tls) = tls {

@@ -173,6 +173,12 @@ pub(super) fn rejected(rejection: Rejection) -> ApiError {
         | Rejection::Unauthenticated
         | Rejection::NoCredentials { .. }
         | Rejection::Exists { .. }
+        | Rejection::UndoConflict
+        | Rejection::UndoExpired
+        | Rejection::VersionMismatch
+        | Rejection::LeaseNotFound
+        | Rejection::LeaseLimit { .. }
+        | Rejection::IssuerInUse { .. }
         | Rejection::JoinTokenRefused(_)) => unauthorized(other.to_string()),
     }
 }

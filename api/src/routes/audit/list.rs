@@ -2,15 +2,17 @@
 //! account, newest first, within a limit for each request.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use conclave_api_core::audit::StoredRecord;
-use conclave_api_core::audit::filter::is_within;
+use conclave_api_core::audit::filter::AuditFilter;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::Query;
+use conclave_api_core::wire::time::milliseconds;
 use conclave_api_types::audit::{AuditPage, AuditRecord};
-use conclave_domain::audit::AuditHead;
+use conclave_domain::audit::{AuditCheckpoint, AuditHead};
 use conclave_domain::id::AccountName;
 use conclave_domain::rbac::Permit;
 use conclave_storage::{StateStore, StorageError};
@@ -28,29 +30,22 @@ const LIMIT_MAX: usize = 1000;
 const SEARCHED_MAX: u64 = 20_000;
 /// Records read from storage at a time.
 const PAGE: u64 = 256;
+/// How far the clock of a node may be ahead of the leader's without a search missing its records.
+const CLOCK_SKEW_MAX: Duration = Duration::from_hours(1);
 /// The suffix of structured data element names.
 const ELEMENT_SUFFIX: &str = "@43868";
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let user = call.user();
-    let query = call.query.iter();
-    let subject = query.map(|(name, value)| (name.to_owned().into(), value.to_owned())).collect();
+    request::add_audit_event(call, "audit records");
     let about = call.params.identifier.clone();
-    call.add_audit_event(
-        "audit",
-        "list",
-        subject,
-        format!("{user} successfully listed audit records"),
-        format!("{user} failed to list audit records"),
-    );
     let account = call.caller()?.account.clone();
     let mut search = Search::from_query(account.clone(), call.route.name, about, &call.query)?;
     let access = request::authorize(call)?;
-    search.since = access.since(search.since);
+    search.filter.since = access.since(search.filter.since);
     let request::Access { permit, head, .. } = access;
     let state = call.services.state.clone();
     let found = tokio::task::spawn_blocking(move || search.run(&state, head, &permit)).await;
-    let Found { records, from, from_time } = match found {
+    let Found { records, from, from_time, is_complete, has_gaps } = match found {
         Ok(Ok(found)) => found,
         Ok(Err(fault)) => {
             return Err(ApiError::Internal(format!("cannot read the audit chain: {fault}")));
@@ -59,10 +54,14 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             return Err(ApiError::Internal(format!("cannot search the audit chain: {error}")));
         }
     };
-    let is_complete = from <= head.first;
     if call.query.is_true("paged") {
         let next = (!is_complete).then_some(from);
-        return Ok(ApiResponse::json(&AuditPage { next, records, searched_back_to: from_time }));
+        return Ok(ApiResponse::json(&AuditPage {
+            has_gaps,
+            next,
+            records,
+            searched_back_to: from_time,
+        }));
     }
     if records.is_empty() && is_complete {
         return Err(ApiError::Empty(StatusCode::NOT_FOUND));
@@ -71,10 +70,13 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 }
 
 /// The result of a search, with number and time of the last record searched.
+#[derive(Default)]
 struct Found {
     records: Vec<AuditRecord>,
     from: u64,
     from_time: String,
+    is_complete: bool,
+    has_gaps: bool,
 }
 
 /// A parsed search.
@@ -85,10 +87,7 @@ struct Search {
     facility: Option<u8>,
     severity: Option<u8>,
     subject: Option<SubjectFilter>,
-    since: Option<String>,
-    until: Option<String>,
-    /// In lower case.
-    words: Vec<String>,
+    filter: AuditFilter,
     /// Message ids to leave out.
     except: Vec<String>,
     before: Option<u64>,
@@ -111,7 +110,6 @@ impl Search {
         query: &Query,
     ) -> Result<Self, ApiError> {
         let number = |name| request::number::<u64>(query, name);
-        let words = query.value("words").unwrap_or_default().split_whitespace();
         let small = |number: u64| u8::try_from(number).unwrap_or(u8::MAX);
         let size = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
         let limit = number("limit")?.map_or(LIMIT_MAX, size);
@@ -136,9 +134,7 @@ impl Search {
             facility: number("facility")?.map(small),
             severity: number("severity")?.map(small),
             subject: about,
-            since: request::time(query, "since")?,
-            until: request::time(query, "until")?,
-            words: words.map(str::to_lowercase).collect(),
+            filter: request::common_filter(query)?,
             except: query.items("except"),
             before: number("before")?,
             limit,
@@ -155,19 +151,29 @@ impl Search {
     ) -> Result<Found, StorageError> {
         let end = self.before.map_or(head.last + 1, |before| before.min(head.last + 1));
         let stop = head.first.max(end.saturating_sub(SEARCHED_MAX));
-        let (mut next, mut skip, mut found) = (end.max(stop), self.offset, Vec::new());
-        let mut from_time = String::new();
-        while next > stop {
-            let from = stop.max(next.saturating_sub(PAGE));
-            let count = usize::try_from(next - from).unwrap_or(0);
+        let mut found = Found { from: end.max(stop), ..Found::default() };
+        let mut skip = self.offset;
+        'search: while found.from > stop {
+            let from = stop.max(found.from.saturating_sub(PAGE));
+            let count = usize::try_from(found.from - from).unwrap_or(0);
             let records = state.audit_records(from, count, usize::MAX)?;
             for (number, record) in records.into_iter().rev() {
-                next = number;
-                let Some(stored) = StoredRecord::from_text(&record.text) else { continue };
-                from_time.clone_from(&stored.at);
+                found.from = number;
+                let Some(stored) = StoredRecord::from_text(&record.text) else {
+                    match AuditCheckpoint::from_text(&record.text) {
+                        Some(checkpoint) if self.starts_after(&checkpoint) => {
+                            return Ok(Found { is_complete: true, ..found });
+                        }
+                        Some(_) => {}
+                        None => found.has_gaps = true,
+                    }
+                    continue;
+                };
+                found.from_time.clone_from(&stored.at);
                 if !stored.concerns(&self.account)
                     || !self.matches_subject(&stored)
-                    || !self.matches_time_and_words(&stored)
+                    || !self.filter.matches_content(&stored)
+                    || self.except.contains(&stored.msgid)
                 {
                     continue;
                 }
@@ -180,23 +186,23 @@ impl Search {
                     skip -= 1;
                     continue;
                 }
-                found.push(document);
-                if found.len() == self.limit {
-                    return Ok(Found { records: found, from: next, from_time });
+                found.records.push(document);
+                if found.records.len() == self.limit {
+                    break 'search;
                 }
             }
-            next = from;
+            found.from = from;
         }
-        Ok(Found { records: found, from: next, from_time })
+        found.is_complete = found.from <= head.first;
+        // The time range reaches into records that the retention limit has deleted.
+        found.has_gaps |= found.is_complete && head.first > 1;
+        Ok(found)
     }
 
-    fn matches_time_and_words(&self, record: &StoredRecord) -> bool {
-        let is_in_time = is_within(&record.at, self.since.as_deref(), self.until.as_deref());
-        let has_words = || {
-            let text = format!("{} {}", record.message, record.client_ip).to_lowercase();
-            self.words.iter().all(|word| text.contains(word))
-        };
-        is_in_time && !self.except.contains(&record.msgid) && (self.words.is_empty() || has_words())
+    /// Records can arrive late, so only a checkpoint shows that all records before it are too old.
+    fn starts_after(&self, checkpoint: &AuditCheckpoint) -> bool {
+        let latest = milliseconds(checkpoint.at.after(CLOCK_SKEW_MAX));
+        self.filter.since.as_ref().is_some_and(|since| latest < *since)
     }
 
     fn matches_subject(&self, record: &StoredRecord) -> bool {

@@ -1,26 +1,24 @@
 //! `GET /audit/records`: the audit records of the caller's account as they are stored, oldest first.
 
-use conclave_api_core::audit::filter::{AuditFilter, PAGE_BYTES_MAX, PAGE_RECORDS_MAX, RESULTS};
+use conclave_api_core::audit::filter::{AuditFilter, PAGE_BYTES_MAX, PAGE_RECORDS_MAX};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 
-use super::request::{add_audit_event, authorize, number, one_of, text, time};
+use super::request::{add_audit_event, authorize, common_filter, number, text};
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     add_audit_event(call, "audit records");
     let access = authorize(call)?;
     let query = &call.query;
+    let common = common_filter(query)?;
     let filter = AuditFilter {
         from: number(query, "from")?.unwrap_or(0),
         node: number(query, "node")?,
-        user: text(query, "user"),
         operation: text(query, "operation"),
-        result: one_of(query, "result", &RESULTS)?,
-        subject: text(query, "subject"),
         request: text(query, "request"),
-        since: access.since(time(query, "since")?),
-        until: time(query, "until")?,
+        since: access.since(common.since),
+        ..common
     };
     let records = call.services.state.audit_records(filter.from, PAGE_RECORDS_MAX, PAGE_BYTES_MAX);
     let records = records

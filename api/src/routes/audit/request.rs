@@ -3,6 +3,7 @@
 
 use std::str::FromStr;
 
+use conclave_api_core::audit::filter::{AuditFilter, RESULTS};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize::require_privilege;
 use conclave_api_core::request::context::RequestContext;
@@ -49,6 +50,21 @@ pub(super) fn authorize(call: &mut RequestContext) -> Result<Access, ApiError> {
             view.state.account(&caller.account).ok_or(ApiError::Empty(StatusCode::NOT_FOUND))?;
         let account_created_at = milliseconds(account.created_at);
         Ok(Access { permit, head: view.state.audit_head(), account_created_at })
+    })
+}
+
+/// The filters that all searches for audit records accept.
+pub(super) fn common_filter(query: &Query) -> Result<AuditFilter, ApiError> {
+    Ok(AuditFilter {
+        user: text(query, "user"),
+        result: one_of(query, "result", &RESULTS)?,
+        subject: text(query, "subject"),
+        since: time(query, "since")?,
+        until: time(query, "until")?,
+        msgid: text(query, "msgid"),
+        words: text(query, "words"),
+        hide_page_views: query.is_true("hide_page_views"),
+        ..AuditFilter::default()
     })
 }
 

@@ -31,6 +31,9 @@ pub(crate) async fn rotate(
     logins: &Registry,
 ) -> Result<ApiResponse, ApiError> {
     push_audit_event(call, "rotate", "rotated", "rotate");
+    if call.needs_reauthentication() {
+        return Err(ApiError::ReauthenticationRequired);
+    }
     if let Some(caller) = call.principal.clone() {
         // An access token must not yield a lasting credential where its role could not log in.
         call.linearizable_barrier().await?;

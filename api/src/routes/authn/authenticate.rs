@@ -4,14 +4,12 @@
 use std::sync::Arc;
 
 use conclave_api_core::audit::AuditEvent;
-use conclave_api_core::credentials::access_token::{IssuedToken, TokenRestrictions, token_id};
-use conclave_api_core::credentials::random::fill_random;
+use conclave_api_core::credentials::access_token::{IssuedToken, TokenRestrictions};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::base64;
 use conclave_authn::{Attempt, Denied, Registry, UNKNOWN_ROLE};
-use conclave_domain::digest::hex;
 use conclave_domain::id::{Id, ResourceKind, RoleId};
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue};
 use http::{Method, StatusCode};
@@ -35,7 +33,7 @@ pub(crate) async fn create(
         login: call.params.login.take(),
     };
     let role = authenticate_attempt(call, logins, &attempt).await?;
-    let token = issue_token(call, &role, None).await?;
+    let token = issue_token(call, &role).await?;
     Ok(token_response(call, &token))
 }
 
@@ -129,11 +127,9 @@ pub(super) fn record_refusal(
     refusal
 }
 
-/// Issues an access token, for one part of the API or for all of it.
-pub(crate) async fn issue_token(
+async fn issue_token(
     call: &mut RequestContext,
     role: &RoleId,
-    audience: Option<&str>,
 ) -> Result<Arc<IssuedToken>, ApiError> {
     call.refuse_ignored_protections()?;
     let version = call.version();
@@ -150,10 +146,7 @@ pub(crate) async fn issue_token(
         // A cached token of this second may have another lifetime or no groups.
         let now = call.now.seconds();
         let life = (now, now + i64::from(life));
-        let credential = state.credential(role).ok_or(ApiError::UNAUTHENTICATED)?;
-        let id = token_id(&random_id()?, credential);
-        let audience = audience.map(|audience| (audience, id.as_str()));
-        let bounds = TokenRestrictions { cidr: &[], groups: &call.token_groups, audience };
+        let bounds = TokenRestrictions { groups: &call.token_groups, ..Default::default() };
         return call
             .services
             .tokens
@@ -162,12 +155,6 @@ pub(crate) async fn issue_token(
             .map(Arc::new);
     }
     call.services.tokens.mint(&cipher, role, key, call.now, life).await
-}
-
-fn random_id() -> Result<String, ApiError> {
-    let mut bytes = [0; 16];
-    fill_random(&mut bytes)?;
-    Ok(hex(&bytes))
 }
 
 /// The token as the client accepts it: JSON, JSON in base64, or a compact JWT.

@@ -20,6 +20,7 @@ use conclave_api_core::request::credential::{Basis, Credential};
 use conclave_authn::{Registry, UNKNOWN_ROLE, basic_credentials};
 use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::records::Digest;
+use zeroize::Zeroizing;
 
 /// The role of verified Basic credentials.
 pub(super) struct VerifiedCredentials {
@@ -38,6 +39,17 @@ pub(super) async fn verify_basic_auth(
         call.audit_reason = Some("CONJ00002E Invalid credentials".into());
         return Err(ApiError::UNAUTHENTICATED);
     };
+    verify_password(call, logins, account, login, password).await
+}
+
+/// As [`verify_basic_auth`], for credentials from elsewhere in the request.
+pub(super) async fn verify_password(
+    call: &mut RequestContext,
+    logins: &Registry,
+    account: &AccountName,
+    login: String,
+    password: Zeroizing<Vec<u8>>,
+) -> Result<VerifiedCredentials, ApiError> {
     let failure_key = format!("{account}:{login}");
     check_failure_limit(call, &failure_key)?;
     let credential = Credential::Password { account: account.clone(), login, password };

@@ -1,9 +1,11 @@
 //! `PUT /authn/{account}/password`: sets a user's password, given the old one or the API key.
 
 use conclave_api_core::audit::AuditEvent;
+use conclave_api_core::console::ways::PASSWORD;
 use conclave_api_core::credentials::passwords::is_strong_password;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::Basis;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_authn::{Registry, UNKNOWN_ROLE, basic_credentials};
 use conclave_domain::command::{Actor, Command, Proof};
@@ -11,7 +13,7 @@ use conclave_domain::digest::sha256;
 use conclave_domain::id::{Id, ResourceKind};
 use http::StatusCode;
 
-use super::{attempted_role, verify_basic_auth};
+use super::{VerifiedCredentials, attempted_role, verify_basic_auth};
 
 /// Largest body looked at, in bytes: 128 characters at most four bytes each, and some.
 const PASSWORD_BYTES_MAX: usize = 1024;
@@ -41,13 +43,16 @@ pub(crate) async fn update(
         failure_message: format!("{who} failed to change their password"),
         ..AuditEvent::default()
     });
-    if let Some(caller) = &call.principal {
+    let proven = if call.is_from_console() {
+        session_credentials(call)?
+    } else if let Some(caller) = &call.principal {
         let named = call.query.non_blank("role").map(|named| Id::parse(named, Some(&account)));
         let is_own = named.is_none_or(|named| named.as_ref() == Ok(&caller.role));
         let weak = ApiError::Unauthorized(INSUFFICIENT_CREDENTIALS);
         return Err(if is_own { weak } else { ApiError::UNAUTHENTICATED });
-    }
-    let proven = verify_basic_auth(call, logins, &account).await?;
+    } else {
+        verify_basic_auth(call, logins, &account).await?
+    };
     if let Some(named) = call.query.non_blank("role") {
         let named = Id::parse(named, Some(&account));
         if named.as_ref() != Ok(&proven.role) {
@@ -76,4 +81,22 @@ pub(crate) async fn update(
     };
     call.propose(id, Actor::Role(proven.role), command).await??;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
+}
+
+/// The credentials that the user of a console session has just entered again.
+fn session_credentials(call: &RequestContext) -> Result<VerifiedCredentials, ApiError> {
+    let method =
+        call.progress.reauthenticated_with.as_deref().ok_or(ApiError::ReauthenticationRequired)?;
+    // A local password would keep working after the identity provider has removed the user.
+    if method != PASSWORD {
+        let text = format!("you logged in with {method}; change your password at that provider");
+        return Err(ApiError::Plain(StatusCode::FORBIDDEN, text));
+    }
+    let role = call.caller()?.role.clone();
+    if let Basis::KeyAndPassword(api_key_digest, _) = call.progress.conditions.basis
+        && role.account() == call.account()?
+    {
+        return Ok(VerifiedCredentials { role, api_key_digest });
+    }
+    Err(ApiError::FORBIDDEN)
 }

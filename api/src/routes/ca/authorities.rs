@@ -8,16 +8,15 @@ use conclave_api_core::pki::chain::Chain;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::whole_seconds;
-use conclave_api_types::certificates::{Authorities, Authority, ChainCertificate, Generation};
+use conclave_api_types::certificates::{Authorities, Authority, CertificateProfile, Generation};
+use conclave_domain::ca_policy::profile::{CaSettings, Profile};
 use conclave_domain::ca_policy::review;
-use conclave_domain::ca_policy::trust::{declared_cas, deletion_time};
-use conclave_domain::digest::hex;
+use conclave_domain::ca_policy::trust::{declared_cas, deletion_time, trusted_roots};
 use conclave_domain::id::ResourceKind;
 use conclave_domain::pki::records::{CaId, GenerationStatus};
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
-use conclave_x509::Certificate;
 
 pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (account, now, user) = (call.account()?.clone(), call.now, call.user());
@@ -47,6 +46,8 @@ fn document(state: &State, subject: Subject<'_>, id: &CaId, now: Timestamp) -> A
         failure: failure.map(|failure| failure.reason.clone()),
         warnings: visible.map(|(_, mistake)| mistake).collect(),
         keys_deleted_at: deletion_time(state, id).map(whole_seconds),
+        profiles: profiles(state, subject, id),
+        roots: trusted_roots(state, id, now),
         generations: generations(state, id, now),
     }
 }
@@ -71,18 +72,30 @@ fn generations(state: &State, ca: &CaId, now: Timestamp) -> Vec<Generation> {
             GenerationStatus::Active => "active",
             GenerationStatus::Retired { .. } => "retired",
         };
-        let chain = Chain::new(&generation.material, now).with_root;
-        let chain = chain.iter().rev().map(describe).collect();
+        let chain = Chain::new(&generation.material, now).describe();
         Generation { chain, generation: number, status: status.to_owned() }
     });
     documents.collect()
 }
 
-fn describe(certificate: &Certificate) -> ChainCertificate {
-    ChainCertificate {
-        subject: certificate.subject.to_string(),
-        fingerprint: hex(&certificate.fingerprint()),
-        not_before: whole_seconds(certificate.not_before),
-        not_after: whole_seconds(certificate.not_after),
-    }
+fn profiles(state: &State, subject: Subject<'_>, ca: &CaId) -> Vec<CertificateProfile> {
+    let (Ok(webservice), Some(Ok(settings))) = (ca.resource(), CaSettings::read(state, ca)) else {
+        return Vec::new();
+    };
+    let prefix = format!("{}/", webservice.identifier());
+    let ids = state.resources_with_prefix(&ca.account, &prefix).map(|(id, _)| id);
+    let visible = ids
+        .filter(|id| id.kind() == ResourceKind::Webservice && rbac::is_visible(state, subject, id));
+    let documents = visible.filter_map(|id| {
+        let profile = Profile::read(state, id).ok()?;
+        let max_ttl = settings.max_ttl.map_or(profile.max_ttl, |max| max.min(profile.max_ttl));
+        let ranges = profile.ip.iter().map(ToString::to_string).collect();
+        Some(CertificateProfile {
+            name: id.identifier().strip_prefix(&prefix)?.to_owned(),
+            allowed_names: [profile.dns, ranges, profile.uri].concat(),
+            ttl: profile.ttl.min(max_ttl).as_secs(),
+            max_ttl: max_ttl.as_secs(),
+        })
+    });
+    documents.collect()
 }

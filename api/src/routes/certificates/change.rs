@@ -67,7 +67,7 @@ pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, Api
             check_revocation(state, subject, &id).map_err(|forbidden| {
                 let record = state.service_cas().certificate(&id);
                 let sees =
-                    record.is_some_and(|record| Sight::new(state, subject).sees(&id.ca, record));
+                    record.is_some_and(|record| Sight::new(state, subject).sees(&id, record));
                 if sees { forbidden } else { ApiError::NOT_FOUND }
             })?;
             Ok(id)

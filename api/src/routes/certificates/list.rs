@@ -9,13 +9,11 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::time::parse_iso8601;
 use conclave_api_types::certificates::{CertificateEntry, Certificates};
-use conclave_domain::ca_policy::profile::CertificateUsage;
 use conclave_domain::duration;
 use conclave_domain::pki::records::Serial;
 use conclave_domain::time::Timestamp;
-use conclave_x509::Certificate;
 
-use super::update_fetches;
+use super::{update_fetches, usage};
 use crate::routes::vault::revoke::parse_serial;
 
 const LIMIT: usize = 100;
@@ -47,6 +45,7 @@ fn parse_filter(query: &Query, now: Timestamp) -> Result<Filter, ApiError> {
         state: text("state"),
         name: text("name").map(|name| name.to_ascii_lowercase()),
         host: text("host"),
+        policy: query.non_blank("policy").map(str::to_owned),
         ends_before: ends_before.transpose()?,
         after: after.transpose()?,
         limit: limit.ok_or_else(|| invalid("limit", "specify a number from 1 to 1000"))?,
@@ -85,6 +84,9 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             && filter.host.is_none();
         if is_plain {
             for (policy, declaration) in waiting(state, &account, subject) {
+                if filter.policy.as_deref().is_some_and(|wanted| wanted != policy.identifier()) {
+                    continue;
+                }
                 let mut row =
                     CertificateEntry { state: "Issuing".to_owned(), ..CertificateEntry::default() };
                 let known = declaration.cloned().unwrap_or_default();
@@ -109,13 +111,4 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         Ok(Certificates { certificates: rows, next })
     })?;
     Ok(ApiResponse::json(&document))
-}
-
-/// What a certificate is for, as it says itself: policy may have changed since.
-fn usage(der: &[u8]) -> Option<&'static str> {
-    Some(match Certificate::from_der(der).ok()?.usage()? {
-        CertificateUsage::Both => "both",
-        CertificateUsage::Client => "client",
-        CertificateUsage::Server => "server",
-    })
 }

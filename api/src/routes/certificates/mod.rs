@@ -10,6 +10,8 @@ use std::sync::Arc;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::pki::fetches::Fetches;
 use conclave_api_core::services::Services;
+use conclave_domain::ca_policy::profile::CertificateUsage;
+use conclave_x509::Certificate;
 
 /// Reads what is new in the audit trail, for who has fetched what.
 async fn update_fetches(services: Arc<Services>) -> Result<Arc<Fetches>, ApiError> {
@@ -17,4 +19,13 @@ async fn update_fetches(services: Arc<Services>) -> Result<Arc<Fetches>, ApiErro
     let updated = tokio::task::spawn_blocking(updating).await;
     let updated = updated.map_err(|error| ApiError::Internal(error.to_string()))?;
     updated.map_err(|fault| ApiError::Internal(format!("cannot read the audit chain: {fault}")))
+}
+
+/// What a certificate is for, as it says itself: policy may have changed since.
+fn usage(der: &[u8]) -> Option<&'static str> {
+    Some(match Certificate::from_der(der).ok()?.usage()? {
+        CertificateUsage::Both => "both",
+        CertificateUsage::Client => "client",
+        CertificateUsage::Server => "server",
+    })
 }

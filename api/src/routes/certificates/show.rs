@@ -2,18 +2,20 @@
 //! which followers have its version.
 
 use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::chain::Chain;
 use conclave_api_core::pki::inventory::{Entry, Sight, declared_by, document};
+use conclave_api_core::pki::rules::{check_revocation, has_privilege};
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::services::Services;
 use conclave_api_types::certificates::FollowerProgress;
 use conclave_domain::id::AccountName;
-use conclave_domain::pki::records::CertificateId;
+use conclave_domain::pki::records::{CertificateId, GenerationId};
 use conclave_domain::records::MemberRole;
 use conclave_domain::state::State;
 use serde_json::Value;
 
-use super::update_fetches;
+use super::{update_fetches, usage};
 use crate::routes::vault::revoke::parse_serial;
 
 /// The certificate with a serial number, of the CA that the query names or of any.
@@ -46,10 +48,10 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let fetches = update_fetches(call.services.clone()).await?;
     let services = call.services.clone();
     let (mut row, written, followers) = call.with_view(|view, caller| {
-        let state = view.state;
+        let (state, subject) = (view.state, caller.as_subject());
         let id = find(state, &account, &serial, issuer.as_deref()).ok_or(ApiError::NOT_FOUND)?;
         let record = state.service_cas().certificate(&id).ok_or(ApiError::NOT_FOUND)?;
-        if !Sight::new(state, caller.as_subject()).sees(&id.ca, record) {
+        if !Sight::new(state, subject).sees(&id, record) {
             return Err(ApiError::NOT_FOUND);
         }
         let der = view.certificate_der(&id);
@@ -57,7 +59,15 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             .map_err(|fault| ApiError::Internal(format!("cannot read the certificate: {fault}")))?;
         let entry = Entry { id: id.clone(), record };
         let declared = declared_by(state, &account).get(&id).copied();
-        let mut row = document(state, &entry, declared, &fetches, caller.as_subject(), now);
+        let mut row = document(state, &entry, declared, &fetches, subject, now);
+        let signer = GenerationId { ca: id.ca.clone(), number: record.generation };
+        let signer = state.service_cas().generation(&signer);
+        row.chain = signer.map(|signer| Chain::new(&signer.material, now).describe());
+        let can_update = has_privilege(state, subject, "update", &id.ca, &record.profile);
+        row.can_renew = Some(declared.is_some() && can_update);
+        row.can_revoke =
+            Some(record.revocation.is_none() && check_revocation(state, subject, &id).is_ok());
+        row.usage = Some(der.as_deref().and_then(usage).map(str::to_owned));
         row.certificate = Some(der.map(|der| conclave_x509::pem::encode("CERTIFICATE", &der)));
         let written = declared.and_then(|(_, one)| Some(one.current.as_ref()?.written.0));
         let members = state.cluster_members().values();

@@ -55,7 +55,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             })
         })?;
         if wait.is_answered_by(call, found.modify_index)
-            || call.services.is_draining()
+            || call.services.ends_waits()
             || !call.may_wait()
         {
             return Ok(with_index(document(call, &found), found.modify_index));

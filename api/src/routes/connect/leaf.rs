@@ -115,7 +115,7 @@ impl LeafRequest {
         let (mut next_try, mut has_waited) = (Instant::now(), false);
         loop {
             let now = call.services.clock.now();
-            let is_over = Instant::now() >= wait.until || call.services.is_draining();
+            let is_over = Instant::now() >= wait.until || call.services.ends_waits();
             let current = self.current(call)?.filter(|current| {
                 current.is_valid(now)
                     && !wait.is_answered_by(call, current.leaf.modified.0)

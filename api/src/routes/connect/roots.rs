@@ -54,7 +54,7 @@ async fn wait_for_roots(call: &mut RequestContext) -> Result<RootsDocument, ApiE
     let mut changes = call.services.ca_changes.subscribe();
     loop {
         let found = read(call, &ca)?;
-        let is_over = wait.index == 0 || !call.may_wait() || call.services.is_draining();
+        let is_over = wait.index == 0 || !call.may_wait() || call.services.ends_waits();
         if wait.is_answered_by(call, found.index) || is_over {
             return Ok(found);
         }

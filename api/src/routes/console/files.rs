@@ -29,8 +29,7 @@ pub(crate) async fn page(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let digest = call.params.name.as_deref().unwrap_or_default();
     let name = call.params.identifier.as_deref().unwrap_or_default();
-    let found = files::find(name).ok_or(ApiError::Empty(StatusCode::NOT_FOUND));
-    let (content, media_type) = found?;
+    let media_type = files::media_type(name).ok_or(ApiError::Empty(StatusCode::NOT_FOUND))?;
     let on_disk =
         call.services.settings().console.files.as_ref().map(|directory| directory.join(name));
     if let Some(path) = on_disk {
@@ -39,6 +38,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             content.map_err(|error| ApiError::Internal(format!("{}: {error}", path.display())))?;
         return Ok(ApiResponse { content_type: Some(media_type), ..ApiResponse::text(content) });
     }
+    let content = files::find(name).ok_or(ApiError::Empty(StatusCode::NOT_FOUND))?;
     let response = ApiResponse { content_type: Some(media_type), ..ApiResponse::text(content) };
     if digest != files::digest() {
         // While the cluster is being upgraded, the page may come from another node.

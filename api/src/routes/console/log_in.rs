@@ -1,7 +1,8 @@
 //! `POST /ui/session` logs in with a password, at a directory, or by an OpenID provider. The browser gets a
-//! session, and no key or token.
+//! session, and no key or token. With `reauthenticate`, the same checks yield a proof for the current session.
 
 use conclave_api_core::authenticator_names::{DEFAULT, LDAP};
+use conclave_api_core::console::reauthentication;
 use conclave_api_core::console::session::{Session, read_cookie, set_cookie, signed};
 use conclave_api_core::console::ways::{OIDC, PASSWORD, webservice};
 use conclave_api_core::credentials::api_keys::matches_digest;
@@ -10,8 +11,8 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::base64;
 use conclave_api_core::wire::query::Query;
-use conclave_api_types::console::ConsoleRedirect;
-use conclave_authn::oidc::code_flow::OidcCodeConfig;
+use conclave_api_types::console::{ConsoleReauthentication, ConsoleRedirect};
+use conclave_authn::oidc::code_flow::{EarliestAuthTime, OidcCodeConfig};
 use conclave_authn::{Attempt, Registry, explain_directory_error};
 use conclave_domain::id::{ResourceId, RoleId};
 use http::header::{AUTHORIZATION, HeaderValue, SET_COOKIE};
@@ -20,7 +21,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::session::{account, document, require_page, ways};
+use super::session::{account, document, require_page, verify, ways};
 use crate::routes::authn::authenticate::authenticate_attempt;
 use crate::routes::authn::login::log_in;
 
@@ -41,6 +42,7 @@ struct Body {
     start: Option<String>,
     code: Option<String>,
     state: Option<String>,
+    reauthenticate: bool,
 }
 
 pub(crate) async fn create(
@@ -54,7 +56,13 @@ pub(crate) async fn create(
     let password = Zeroizing::new(std::mem::take(&mut body.password));
     let account = account(call)?;
     call.params.account = Some(account.clone());
-    let ways = ways(call, logins, &account)?;
+    let session =
+        if body.reauthenticate { Some(current_session(call, logins).await?) } else { None };
+    // A session can only be confirmed by its own method, which may be stronger than the others.
+    let ways = match &session {
+        Some(session) => vec![session.way.clone()],
+        None => ways(call, logins, &account)?,
+    };
     let require = |way: &str| {
         let is_open = ways.iter().any(|known| known == way);
         let text = "this login method is not enabled; reload the page";
@@ -63,7 +71,7 @@ pub(crate) async fn create(
     if let Some(service) = body.start {
         let way = format!("{OIDC}/{service}");
         require(&way)?;
-        return send_to_provider(call, logins, &way).await;
+        return send_to_provider(call, logins, &way, body.reauthenticate).await;
     }
     let (role, way) = if let Some(code) = body.code {
         let way = read_provider_cookie(call, &code, body.state.as_deref())?;
@@ -71,6 +79,10 @@ pub(crate) async fn create(
         let service = way.split_once('/').map(|(_, service)| service.to_owned());
         let authenticator = OIDC.to_owned();
         let attempt = Attempt { authenticator, service, account: Some(account), login: None };
+        if body.reauthenticate {
+            let earliest = call.now.seconds() - reauthentication::TTL_SECONDS;
+            call.extensions.insert(EarliestAuthTime(earliest));
+        }
         // Only with this method, codes are accepted.
         let method = std::mem::replace(&mut call.method, http::Method::GET);
         let role = authenticate_attempt(call, logins, &attempt).await;
@@ -91,7 +103,37 @@ pub(crate) async fn create(
         }
         (role, way)
     };
-    begin(call, logins, &role, &way).await
+    match session {
+        Some(session) => issue_proof(call, &session, &role),
+        None => begin(call, logins, &role, &way).await,
+    }
+}
+
+async fn current_session(
+    call: &mut RequestContext,
+    logins: &Registry,
+) -> Result<Session, ApiError> {
+    let cipher = call.services.cipher()?;
+    let session =
+        Session::read(&cipher, &call.headers, call.now).ok_or(ApiError::UNAUTHENTICATED)?;
+    verify(call, logins, &session).await?;
+    Ok(session)
+}
+
+fn issue_proof(
+    call: &mut RequestContext,
+    session: &Session,
+    authenticated: &RoleId,
+) -> Result<ApiResponse, ApiError> {
+    if authenticated.to_string() != session.role {
+        call.audit_reason = Some(format!("the session belongs to {}", session.role).into());
+        return Err(ApiError::UNAUTHENTICATED);
+    }
+    let cipher = call.services.cipher()?;
+    Ok(ApiResponse::secret_json(&ConsoleReauthentication {
+        expires_in: reauthentication::TTL_SECONDS,
+        proof: reauthentication::issue(&cipher, session, call.now).into(),
+    }))
 }
 
 /// For Conjur's clients `authn-ldap` takes API keys, too, which would bypass the directory here.
@@ -146,6 +188,7 @@ async fn send_to_provider(
     call: &mut RequestContext,
     logins: &Registry,
     way: &str,
+    is_reauthentication: bool,
 ) -> Result<ApiResponse, ApiError> {
     let webservice: ResourceId = webservice(call.account()?, way).ok_or(ApiError::NOT_FOUND)?;
     let away = || {
@@ -161,7 +204,8 @@ async fn send_to_provider(
     let kept = json!({ "way": way, "nonce": found.nonce, "code_verifier": found.code_verifier,
         "state": found.state });
     let cookie = signed(&cipher, PROVIDER_COOKIE, &kept);
-    let mut response = ApiResponse::json(&ConsoleRedirect { url: found.redirect_uri });
+    let prompt = if is_reauthentication { "&prompt=login&max_age=0" } else { "" };
+    let mut response = ApiResponse::json(&ConsoleRedirect { url: found.redirect_uri + prompt });
     let cookie = set_cookie(&cipher, PROVIDER_COOKIE, &cookie, PROVIDER_SECONDS);
     response.headers.extend(cookie.map(|cookie| (SET_COOKIE, cookie)));
     Ok(response)

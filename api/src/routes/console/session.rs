@@ -1,5 +1,8 @@
 //! `GET /ui/session` says who is logged in, or how one may log in.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use conclave_api_core::console::session::{Session, is_from_page};
 use conclave_api_core::console::ways::{OIDC, PASSWORD, ways_in};
 use conclave_api_core::credentials::access_token::VerifiedToken;
@@ -8,12 +11,18 @@ use conclave_api_core::request::authorize::require_cluster_read;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_api_types::console::{ConsoleLoginMethods, ConsoleSession, LoginMethod, VisiblePages};
+use conclave_api_core::settings::Settings;
+use conclave_api_types::console::{
+    ConsoleLoginMethods, ConsoleSession, ConsoleSessionDetails, LoginMethod, VisiblePages,
+};
 use conclave_authn::Registry;
 use conclave_authn::oidc::code_flow::OidcCodeConfig;
+use conclave_domain::cluster_ca::ROOT_CA;
 use conclave_domain::id::{AccountName, ResourceId, ResourceKind};
+use conclave_domain::issuer::ISSUERS_POLICY;
 use conclave_domain::rbac;
 use conclave_domain::state::State;
+use conclave_policy::dynamic::DYNAMIC_PREFIX;
 
 /// Refuses requests of other sites.
 pub(super) fn require_page(call: &RequestContext) -> Result<(), ApiError> {
@@ -77,21 +86,34 @@ fn way_documents(
     documents
 }
 
+/// Checks that a session is still valid, and returns its user.
+pub(super) async fn verify(
+    call: &mut RequestContext,
+    logins: &Registry,
+    session: &Session,
+) -> Result<Arc<VerifiedToken>, ApiError> {
+    let verdict = logins.verifier.verify(call, &Credential::Session(session.clone())).await;
+    let (caller, _) = verdict.map_err(|denied| {
+        call.audit_reason = Some(denied.reason);
+        denied.refusal
+    })?;
+    Ok(caller)
+}
+
 /// What a page needs to know about a session.
 pub(super) async fn document(
     call: &mut RequestContext,
     logins: &Registry,
     session: &Session,
 ) -> Result<ConsoleSession, ApiError> {
-    let verdict = logins.verifier.verify(call, &Credential::Session(session.clone())).await;
-    let (caller, _) = verdict.map_err(|denied| {
-        call.audit_reason = Some(denied.reason);
-        denied.refusal
-    })?;
+    let caller = verify(call, logins, session).await?;
     let ways = ways(call, logins, &caller.account)?;
-    let cluster_accounts = call.services.settings().cluster_accounts.clone();
-    let sees =
-        call.with_unauthenticated_view(|view| Ok(sight(view.state, &caller, &cluster_accounts)))?;
+    let settings = call.services.settings();
+    let sees = call.with_unauthenticated_view(|view| Ok(sight(view.state, &caller, &settings)))?;
+    let wants_details = call.query.has("details");
+    let details = call.with_unauthenticated_view(|view| {
+        Ok(wants_details.then(|| details(view.state, &caller)))
+    })?;
     Ok(ConsoleSession {
         account: caller.account.to_string(),
         login: caller.role.to_login(),
@@ -100,29 +122,75 @@ pub(super) async fn document(
         ends_in: session.seconds_left(call.now),
         ways: way_documents(call, &caller.account, &ways),
         sees,
+        details,
         takes_writes: call.services.check_takes_writes().is_ok(),
         leader_url: call.services.proposer.status().leader_url,
     })
 }
 
+fn details(state: &State, caller: &VerifiedToken) -> ConsoleSessionDetails {
+    let roots = state.certificates().filter(|(key, _)| key.name == ROOT_CA);
+    ConsoleSessionDetails {
+        ca_certificates: roots.map(|(_, root)| root.certificate.chain_pem.as_str()).collect(),
+        groups: groups(state, caller),
+    }
+}
+
+/// The caller's groups, including those from the identity provider. Owning a group is not membership.
+fn groups(state: &State, caller: &VerifiedToken) -> Vec<String> {
+    let mut pending = caller.groups.clone();
+    pending.push(caller.role.clone());
+    let mut roles = BTreeSet::new();
+    while let Some(role) = pending.pop() {
+        if state.role(&role).is_some() && roles.insert(role.clone()) {
+            let grants = state.memberships(&role).into_iter().filter(|(key, _)| !key.ownership);
+            pending.extend(grants.map(|(key, _)| key.role));
+        }
+    }
+    let groups = roles.iter().filter(|role| role.kind() == ResourceKind::Group);
+    groups.map(ToString::to_string).collect()
+}
+
 /// Which pages have something for a caller, so that the console offers no others. Their routes check for
 /// themselves.
-fn sight(state: &State, caller: &VerifiedToken, cluster_accounts: &[AccountName]) -> VisiblePages {
+fn sight(state: &State, caller: &VerifiedToken, settings: &Settings) -> VisiblePages {
     let (subject, account) = (caller.as_subject(), &caller.account);
     let services = state.resources_with_prefix(account, "conjur/").map(|(id, _)| id);
-    let services: Vec<&str> = services
+    let services: Vec<&ResourceId> = services
         .filter(|id| id.kind() == ResourceKind::Webservice && rbac::is_visible(state, subject, id))
-        .map(ResourceId::identifier)
         .collect();
     let may_declare = rbac::is_allowed(state, subject, "create", &rbac::root_policy(account));
-    let sees = |is_wanted: fn(&str) -> bool| may_declare || services.iter().copied().any(is_wanted);
-    let cluster = require_cluster_read(state, subject, cluster_accounts).is_ok();
+    let sees = |is_wanted: fn(&str) -> bool| {
+        may_declare || services.iter().any(|id| is_wanted(id.identifier()))
+    };
+    // An authenticator is also visible to everyone who only logs in with it.
+    let operates_authenticator = services.iter().any(|id| {
+        let name = id.identifier();
+        name.starts_with("conjur/authn-")
+            && (name.ends_with("/status") || rbac::is_allowed(state, subject, "update", id))
+    });
+    let cluster = require_cluster_read(state, subject, &settings.cluster_accounts).is_ok();
+    let visible = |kind| rbac::visible_resources(state, subject, Some(account), Some(kind));
+    let sees_kind = |kind| may_declare || visible(kind).next().is_some();
+    let creates = may_declare
+        || visible(ResourceKind::Policy)
+            .any(|(id, _)| rbac::is_allowed(state, subject, "create", id));
+    let roles = [ResourceKind::Group, ResourceKind::Layer, ResourceKind::User, ResourceKind::Host];
+    let sees_below = |prefix| {
+        let mut resources = state.resources_with_prefix(account, prefix);
+        may_declare || resources.any(|(id, _)| rbac::is_visible(state, subject, id))
+    };
     VisiblePages {
+        leases: settings.dynamic_secrets_enabled
+            && (sees_below(ISSUERS_POLICY) || sees_below(DYNAMIC_PREFIX)),
+        creates,
+        identities: creates || roles.into_iter().any(sees_kind),
+        policies: creates || sees_kind(ResourceKind::Policy),
         audit: rbac::is_allowed(state, subject, "read", &rbac::audit_resource(account)),
         cluster,
         root_policy: rbac::is_visible(state, subject, &rbac::root_policy(account)),
         certificates: cluster || sees(|id| id.split('/').any(|segment| segment == "ca")),
-        authenticators: sees(|id| id.starts_with("conjur/authn-")),
+        authenticators: may_declare || operates_authenticator,
         ldap_sync: sees(|id| id.starts_with("conjur/ldap-sync/")),
     }
 }

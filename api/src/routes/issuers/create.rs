@@ -12,8 +12,7 @@ use http::StatusCode;
 
 use super::body::{read_issuer_request, require_field};
 use super::{
-    FORBIDDEN, add_audit_event, bad_request, document, find_issuer, issuer_policy,
-    seal_credentials, variables_of_issuer,
+    FORBIDDEN, add_audit_event, aws_issuer, bad_request, document, issuer_policy, seal_credentials,
 };
 use crate::routes::v2::{PlannedChange, plan_and_commit};
 
@@ -42,15 +41,8 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     plan_and_commit(call, &account, &digest, |view, caller| {
         let state = view.state;
         let needed = policy_to_create_in(state, caller.as_subject(), &account)?;
-        if find_issuer(state, &key).is_some() {
+        if aws_issuer(state, &key).is_some() {
             return Err(ApiError::Conflict { what: "issuer".to_owned(), id: key.issuer.clone() });
-        }
-        // Otherwise existing variables would get values from an issuer that nobody granted to them.
-        if variables_of_issuer(state, &key).next().is_some() {
-            return Err(ApiError::Unprocessable(format!(
-                "Issuer '{}' cannot be created: variables refer to an issuer of that name",
-                key.issuer
-            )));
         }
         let mut changes = Vec::new();
         // Remove what is left of an earlier issuer whose policy was deleted.
@@ -68,7 +60,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     })
     .await?;
     let created = call.with_unauthenticated_view(|view| {
-        let issuer = find_issuer(view.state, &key).ok_or_else(|| super::not_found(&key))?;
+        let issuer = aws_issuer(view.state, &key).ok_or_else(|| super::not_found(&key))?;
         document(&cipher, &key, issuer)
     })?;
     Ok(ApiResponse::json(&created).status(StatusCode::CREATED))

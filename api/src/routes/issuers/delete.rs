@@ -5,12 +5,12 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::event::Event;
+use conclave_domain::lease::is_dynamic;
 use conclave_domain::rbac;
-use conclave_policy::dynamic;
 use http::StatusCode;
 
 use super::{
-    FORBIDDEN, add_audit_event, find_issuer, issuer_key_in_path, issuer_policy, not_found,
+    FORBIDDEN, add_audit_event, aws_issuer, issuer_key_in_path, issuer_policy, not_found,
     variables_of_issuer,
 };
 use crate::routes::v2::{PlannedChange, plan_and_commit};
@@ -26,7 +26,7 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
         if !rbac::is_allowed(state, caller.as_subject(), "update", &base) {
             return Err(FORBIDDEN);
         }
-        if find_issuer(state, &key).is_none() {
+        if aws_issuer(state, &key).is_none() {
             return Err(not_found(&key));
         }
         let mut changes = vec![
@@ -34,8 +34,7 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
             Event::ResourceRemoved { resource: own.clone() },
         ];
         if !keep {
-            let filled = variables_of_issuer(state, &key)
-                .filter(|id| id.identifier().starts_with(dynamic::DYNAMIC_PREFIX));
+            let filled = variables_of_issuer(state, &key).filter(|id| is_dynamic(state, id));
             changes.extend(filled.map(|id| Event::ResourceRemoved { resource: id.clone() }));
         }
         Ok(PlannedChange::new("update", &base, changes))

@@ -7,7 +7,7 @@ use conclave_api_types::issuers::Issuers;
 use conclave_domain::rbac;
 use conclave_domain::records::IssuerKey;
 
-use super::{FORBIDDEN, add_audit_event, bad_request, document, find_issuer, issuer_policy};
+use super::{FORBIDDEN, add_audit_event, aws_issuer, bad_request, document, issuer_policy};
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let account = call.account()?.clone();
@@ -21,7 +21,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             return Err(FORBIDDEN);
         }
         let keys = view.state.issuers(&account).map(|(key, _)| key);
-        let found = keys.filter_map(|key| Some((key, find_issuer(view.state, key)?)));
+        let found = keys.filter_map(|key| Some((key, aws_issuer(view.state, key)?)));
         found.map(|(key, one)| document(&cipher, key, one)).collect::<Result<Vec<_>, _>>()
     })?;
     match sort.as_deref() {

@@ -21,7 +21,7 @@ use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind};
 use conclave_domain::issuer::ISSUERS_POLICY;
 use conclave_domain::records::{Issuer, IssuerKey};
 use conclave_domain::state::State;
-use conclave_policy::dynamic;
+use conclave_policy::dynamic::{self, aws_issuer};
 use http::StatusCode;
 use serde_json::Value;
 use zeroize::Zeroize;
@@ -76,13 +76,6 @@ fn issuer_policy(account: &AccountName, below: Option<&str>) -> Result<ResourceI
         below.map_or_else(|| ISSUERS_POLICY.to_owned(), |name| format!("{ISSUERS_POLICY}/{name}"));
     Id::new(account.clone(), ResourceKind::Policy, &identifier)
         .map_err(|_too_long| ApiError::NOT_FOUND)
-}
-
-/// An existing issuer. It exists only as long as its policy, though the state may still have its
-/// data.
-fn find_issuer<'a>(state: &'a State, key: &IssuerKey) -> Option<&'a Issuer> {
-    let own = issuer_policy(&key.account, Some(&key.issuer)).ok()?;
-    state.resource(&own).and_then(|_| state.issuer(key))
 }
 
 /// The issuer in the path.

@@ -6,7 +6,7 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::issuers::MaxTtl;
 use conclave_domain::rbac;
 
-use super::{add_audit_event, document, find_issuer, issuer_key_in_path, issuer_policy, not_found};
+use super::{add_audit_event, aws_issuer, document, issuer_key_in_path, issuer_policy, not_found};
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let key = issuer_key_in_path(call)?;
@@ -26,8 +26,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     call.with_view(|view, caller| {
         // Same response for an issuer that is missing and one that the caller may not read.
         let may = rbac::is_allowed(view.state, caller.as_subject(), "read", &own);
-        let issuer =
-            find_issuer(view.state, &key).filter(|_| may).ok_or_else(|| not_found(&key))?;
+        let issuer = aws_issuer(view.state, &key).filter(|_| may).ok_or_else(|| not_found(&key))?;
         if minimal {
             Ok(ApiResponse::json(&MaxTtl { max_ttl: issuer.max_ttl }))
         } else {

@@ -8,7 +8,7 @@ use conclave_domain::rbac;
 
 use super::body::read_issuer_request;
 use super::{
-    FORBIDDEN, add_audit_event, bad_request, document, find_issuer, issuer_key_in_path,
+    FORBIDDEN, add_audit_event, aws_issuer, bad_request, document, issuer_key_in_path,
     issuer_policy, not_found, seal_credentials,
 };
 use crate::routes::v2::{PlannedChange, plan_and_commit};
@@ -35,7 +35,7 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
         if !rbac::is_allowed(view.state, caller.as_subject(), "update", &base) {
             return Err(FORBIDDEN);
         }
-        let before = find_issuer(view.state, &key).ok_or_else(|| not_found(&key))?;
+        let before = aws_issuer(view.state, &key).ok_or_else(|| not_found(&key))?;
         let max_ttl = request.max_ttl.unwrap_or(before.max_ttl);
         if max_ttl < before.max_ttl {
             return Err(bad_request(
@@ -54,7 +54,7 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
     })
     .await?;
     let updated = call.with_unauthenticated_view(|view| {
-        let issuer = find_issuer(view.state, &key).ok_or_else(|| not_found(&key))?;
+        let issuer = aws_issuer(view.state, &key).ok_or_else(|| not_found(&key))?;
         document(&cipher, &key, issuer)
     })?;
     Ok(ApiResponse::json(&updated))

@@ -21,11 +21,12 @@ use conclave_domain::state::State;
 use conclave_policy::{Plan, PolicyError};
 use serde_json::{Value, json};
 
-/// The body of the response to a dry run.
+/// The body of the response to a dry run. `parent_branch` is set if the text belongs in that branch.
 pub(super) fn response(
     before: &State,
     mut plan: Plan,
     wants_access: bool,
+    parent_branch: Option<&str>,
     actor: &VerifiedToken,
     budget: Budget<'_>,
 ) -> Result<Vec<u8>, ApiError> {
@@ -68,6 +69,10 @@ pub(super) fn response(
     section(r#"},"status":"Valid YAML","updated":{"after":{"items":"#, after, (true, true))?;
     section(r#"},"before":{"items":"#, before, (true, true))?;
     body.extend_from_slice(b"}}");
+    if let Some(branch) = parent_branch {
+        body.extend_from_slice(b",\"parent_branch\":");
+        json::write(&mut body, &branch);
+    }
     if !warnings.is_empty() {
         body.extend_from_slice(b",\"warnings\":");
         json::write(&mut body, &warnings);
@@ -76,7 +81,7 @@ pub(super) fn response(
     Ok(body)
 }
 
-fn access_document(found: &AccessChanges) -> Value {
+pub(crate) fn access_document(found: &AccessChanges) -> Value {
     let changes = found.changes.iter().map(|change| {
         json!({
             "role": change.role.to_string(),
@@ -172,6 +177,10 @@ fn add_affected(before: &State, change: &Event, touched: &mut BTreeSet<ResourceI
         | Event::ClusterRefounded { .. }
         | Event::LevelRaised { .. }
         | Event::Keys(_)
+        | Event::Journal(_)
+        | Event::Kv(_)
+        | Event::Lease(_)
+        | Event::Sites(_)
         | Event::ServiceCa(_) => {}
     }
 }

@@ -26,7 +26,7 @@ use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-use super::dry_run;
+use super::{dry_run, undo_header};
 use crate::policy_load::audit_events;
 use crate::policy_load::complete::{FreshKey, complete_plan};
 use crate::policy_load::plan::{PlanError, plan_load};
@@ -54,19 +54,7 @@ pub(crate) async fn replace(call: &mut RequestContext) -> Result<ApiResponse, Ap
 
 async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, ApiError> {
     let target = call.id()?;
-    let dry = match call
-        .query
-        .value("dryRun")
-        .map(|value| value.trim().to_ascii_lowercase())
-        .as_deref()
-    {
-        Some("true") => true,
-        Some("false" | "") | None => false,
-        Some(other) => {
-            let text = format!("'dryRun' must be true or false, got {other:?}");
-            return Err(ApiError::InvalidArgument(text));
-        }
-    };
+    let dry = call.boolean("dryRun")?;
     let operation = match (dry, mode) {
         (true, _) => "validate",
         (false, LoadMode::Append) => "create",
@@ -113,7 +101,9 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
         let wants_access = call.query.is_true("access");
         let body = call.scan(|view, caller, budget| {
             let plan = plan(view.state, caller, budget)?;
-            dry_run::response(view.state, plan, wants_access, caller, budget)
+            let parent = wants_access
+                .then(|| conclave_policy::parent_branch(target.identifier(), text.as_bytes()));
+            dry_run::response(view.state, plan, wants_access, parent.flatten(), caller, budget)
         });
         let body = body.await?.into();
         return Ok(ApiResponse::json_bytes(call.services.capacity.hold_response(body)?));
@@ -140,7 +130,8 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
                 event.policy = Some((target.to_string(), version));
             }
             let active_keys = active_keys_of_load(call, &cipher, &target, version)?;
-            return Ok(response(call, &active_keys, version, &[]));
+            let answer = response(call, &active_keys, version, &[]);
+            return Ok(undo_header::add(call, &command_id, answer).await);
         }
         let planning = |view: &View<'_>, caller: &VerifiedToken, budget: Budget<'_>| {
             let versions = view.state.policy_versions(&target);
@@ -159,6 +150,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
         let based_on = plan.based_on;
         let (changes, keys) = complete_plan(&call.services, &cipher, plan).await?;
         let events = audit_events::events_for_changes(&user, &target, &changes);
+        let removes = changes.iter().any(undo_header::is_removal);
         let command = Command::LoadPolicy {
             policy: target.clone(),
             mode,
@@ -182,7 +174,10 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
                         active_keys = active_keys_of_load(call, &cipher, &target, version)?;
                     }
                 }
-                let answer = response(call, &active_keys, version, &warnings);
+                let mut answer = response(call, &active_keys, version, &warnings);
+                if removes {
+                    answer = undo_header::add(call, &command_id, answer).await;
+                }
                 let shown = call.services.settings().ignored_changes_header && !ignored.is_empty();
                 return Ok(if shown {
                     answer.header(IGNORED_CHANGES_HEADER, ignored_changes_value(&ignored))
@@ -197,6 +192,12 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
             }
             Err(Rejection::Stale { planned, current }) => {
                 tracing::debug!(?planned, ?current, %target, "policy.load retrying after a concurrent change");
+            }
+            Err(in_use @ Rejection::IssuerInUse { .. }) => {
+                return Err(ApiError::InvalidPolicy {
+                    message: in_use.to_string(),
+                    position: None,
+                });
             }
             Err(Rejection::Invalid(message)) => {
                 return Err(ApiError::InvalidPolicy { message, position: None });
@@ -305,7 +306,7 @@ fn check_load_permission(
     Ok(())
 }
 
-/// The response to a load, wiped after sending. A browser gets no API keys.
+/// The response to a load, wiped after sending. A session cookie alone gets no API keys.
 fn response(
     call: &RequestContext,
     keys: &[FreshKey],
@@ -314,7 +315,7 @@ fn response(
 ) -> ApiResponse {
     let roles = keys.iter().map(|(role, key)| CreatedRole {
         id: role.to_string(),
-        api_key: (!call.is_from_console()).then(|| key.as_str().to_owned().into()),
+        api_key: (!call.needs_reauthentication()).then(|| key.as_str().to_owned().into()),
     });
     let loaded =
         PolicyLoaded { created_roles: roles.collect(), version, warnings: warnings.to_vec() };

@@ -1,5 +1,8 @@
 //! `/policies…`: loads and shows policies.
 
-mod dry_run;
+pub(crate) mod dry_run;
+mod editable;
+pub(crate) mod generate;
 pub(crate) mod load;
 pub(crate) mod show;
+mod undo_header;

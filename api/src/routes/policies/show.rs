@@ -12,6 +12,8 @@ use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use serde::ser::{Serialize, Serializer};
 
+use super::editable;
+
 /// The media type of policies.
 const YAML: HeaderValue = HeaderValue::from_static("application/x-yaml");
 
@@ -41,7 +43,8 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let wants_json = call.header(CONTENT_TYPE.as_str()) == Some("application/json");
     let query = call.query.clone();
     let most = call.services.settings().effective_policy_max;
-    let nodes = call.with_view(|view, caller| {
+    let cipher = call.services.cipher();
+    let nodes = call.scan(|view, caller, _budget| {
         let state = view.state;
         authorize::require_visible(state, caller.as_subject(), &target)?;
         let owner = state.resource(&target).map(|resource| &resource.owner);
@@ -49,9 +52,13 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             return Err(ApiError::FORBIDDEN);
         }
         let bounds = bounds(&query, most)?;
+        if query.is_true("editable") {
+            return editable::render(view, &*cipher?, caller.as_subject(), &target, bounds);
+        }
         render_policy(state, &target, bounds)
             .map_err(|exceeded| ApiError::Unprocessable(exceeded.to_string()))
-    })?;
+    });
+    let nodes = nodes.await?;
     Ok(if wants_json {
         ApiResponse::json(&nodes.iter().map(PolicyJson).collect::<Vec<_>>())
     } else {

@@ -1,5 +1,5 @@
 //! `GET /resources[/{account}[/{kind}]]`: lists the resources that the caller may see, filtered,
-//! sorted by id, in pages.
+//! sorted, in pages.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,10 +14,12 @@ use conclave_api_core::wire::{documents, json};
 use conclave_api_types::resources::{BranchCount, BranchCounts, Count};
 use conclave_domain::budget::Budget;
 use conclave_domain::id::{Id, IdError, ResourceId, ResourceKind, RoleId};
-use conclave_domain::rbac;
+use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 
+use super::order::Order;
+use super::show::privileges;
 use super::stem::stem;
 use super::words::{Words, distinct_words};
 
@@ -43,6 +45,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     );
     let page =
         Page::from_query(&call.query, call.services.settings().resource_list_limit_max, call.now)?;
+    let order = Order::from_query(&call.query)?;
     let account = call.params.account.clone();
     let kind = match (call.params.kind, call.query.non_blank("kind")) {
         (Some(kind), _) => Some(Ok(kind)),
@@ -83,8 +86,12 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             .map(|(id, _)| id);
         let body = if page.count && query.is_true("branches") {
             count_by_branch(found, &prefix)
+        } else if let Some(order) = order {
+            let mut ids: Vec<_> = found.collect();
+            order.sort(state, &mut ids);
+            page.write(state, role.subject(), ids.into_iter(), budget)?
         } else {
-            page.write(state, found, budget)?
+            page.write(state, role.subject(), found, budget)?
         };
         // An exhausted budget has ended the search early.
         budget.check()?;
@@ -96,6 +103,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 /// The requested part of the list.
 struct Page {
     count: bool,
+    details: bool,
     limit: Option<usize>,
     offset: usize,
     /// The time of the request.
@@ -140,7 +148,13 @@ impl Page {
             // The maximum applies to documents, not to counts.
             (None, None) => (limit_max > 0 && !count).then_some(limit_max),
         };
-        Ok(Self { count, limit, offset: offset.unwrap_or(0), at })
+        Ok(Self {
+            count,
+            details: query.is_true("details"),
+            limit,
+            offset: offset.unwrap_or(0),
+            at,
+        })
     }
 
     fn empty(&self) -> Vec<u8> {
@@ -150,6 +164,7 @@ impl Page {
     fn write<'a>(
         &self,
         state: &State,
+        subject: Subject<'_>,
         found: impl Iterator<Item = &'a ResourceId>,
         budget: Budget<'_>,
     ) -> Result<Vec<u8>, ApiError> {
@@ -157,12 +172,15 @@ impl Page {
         if self.count {
             return Ok(json::to_vec(&Count { count: found.count() }));
         }
+        let listed = found.filter_map(|id| {
+            let mut document = documents::resource(state, id, self.at)?;
+            if self.details {
+                document.add_details(state, privileges(state, subject, id));
+            }
+            Some(document)
+        });
         let mut body = Vec::new();
-        write_array(
-            &mut body,
-            found.filter_map(|id| documents::resource(state, id, self.at)),
-            budget,
-        )?;
+        write_array(&mut body, listed, budget)?;
         Ok(body)
     }
 }

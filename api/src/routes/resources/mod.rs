@@ -2,6 +2,7 @@
 
 pub(crate) mod check;
 pub(crate) mod list;
+mod order;
 pub(crate) mod permitted_roles;
 pub(crate) mod show;
 mod stem;

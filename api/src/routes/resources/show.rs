@@ -1,12 +1,17 @@
 //! `GET /resources/{account}/{kind}/{id}`: shows one resource.
 
+use std::collections::BTreeMap;
+
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_api_core::request::secret_value::open_host_factory_token;
 use conclave_api_core::wire::{documents, json};
-use conclave_domain::rbac;
+use conclave_domain::id::ResourceId;
+use conclave_domain::rbac::{self, Subject};
+use conclave_domain::state::State;
+use conclave_policy::edit::{Edit, enclosing_policies};
 use zeroize::Zeroizing;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
@@ -29,8 +34,6 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             .ok_or_else(|| ApiError::not_found(&resource))?;
         // A valid token lets anybody enrol hosts, so seeing the factory is not enough to see
         // its tokens.
-        let is_entitled =
-            |privilege| rbac::is_allowed(state, caller.as_subject(), privilege, &resource);
         let permit = ["update", "execute"].into_iter().find_map(|privilege| {
             rbac::authorize(state, caller.as_subject(), privilege, &resource).ok()
         });
@@ -38,10 +41,35 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             document.show_tokens(|digest| open_host_factory_token(view, &cipher, &permit, digest));
         }
         if wants_details {
-            let privileges = ["read", "execute", "update", "create"].into_iter();
-            document.add_details(state, privileges.filter(|name| is_entitled(*name)).collect());
+            document.add_details(state, privileges(state, caller.as_subject(), &resource));
+            document.policy_privileges =
+                Some(policy_privileges(state, caller.as_subject(), &resource));
         }
         Ok(Zeroizing::new(json::to_vec(&document)))
     })?;
     Ok(ApiResponse::json_bytes(into_wiped_bytes(body)))
+}
+
+/// Omits policies on which the subject has no privilege, so that their existence stays hidden.
+fn policy_privileges(
+    state: &State,
+    subject: Subject<'_>,
+    id: &ResourceId,
+) -> BTreeMap<String, Vec<&'static str>> {
+    enclosing_policies(&[Edit::Delete(id.clone())])
+        .into_iter()
+        .chain([rbac::root_policy(id.account())])
+        .map(|policy| (policy.to_string(), privileges(state, subject, &policy)))
+        .filter(|(_, held)| !held.is_empty())
+        .collect()
+}
+
+/// The standard privileges that the subject has on a resource.
+pub(super) fn privileges(
+    state: &State,
+    subject: Subject<'_>,
+    id: &ResourceId,
+) -> Vec<&'static str> {
+    let standard = ["read", "execute", "update", "create"].into_iter();
+    standard.filter(|privilege| rbac::is_allowed(state, subject, privilege, id)).collect()
 }

@@ -5,23 +5,33 @@
 //!
 //! Permissions are checked first: if one of the existing ids is forbidden, the response is 403,
 //! even if the caller may not see it. Clients rely on this.
+//!
+//! A batch of static variables has an `ETag`. With `If-None-Match` and `wait`, the request waits until it changes.
 
 use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
 
-use conclave_api_core::credentials::access_token::VerifiedToken;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::{Cipher, Secret, View};
+use conclave_api_core::request::budget::off_runtime;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_api_core::request::secret_value::open_value;
 use conclave_api_core::wire::{base64, json};
+use conclave_domain::digest::{hex, sha256};
 use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::rbac;
-use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue};
+use conclave_domain::rbac::{self, Permit, Subject};
+use conclave_domain::state::State;
+use http::StatusCode;
+use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, ETAG, HeaderValue, IF_NONE_MATCH};
 use serde::{Serialize, Serializer};
+use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use super::{NO_ENGINE, is_dynamic};
+use crate::dynamic::issue_all;
+use crate::dynamic::variable::is_dynamic;
+use crate::events::reader::Hub;
 
 /// Most ids in one request.
 const IDS_MAX: usize = 1000;
@@ -30,94 +40,216 @@ const VALUE_BYTES_MAX: usize = 32 << 20;
 const SMALL_BYTES_MAX: usize = 1 << 20;
 /// Most dynamic secrets in one request, since each would be issued for it.
 const DYNAMIC_MAX: usize = 10;
+const WAIT_SECONDS_MAX: u32 = 25;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let requested = requested_ids(call)?;
+    let batch = Batch::parse(call)?;
     let user = call.user();
-    for text in &requested {
+    for text in &batch.requested {
         let (did, tried) =
             (format!("{user} fetched {text}"), format!("{user} tried to fetch {text}"));
         call.add_audit_event("fetch", "fetch", vec![("resource".into(), text.clone())], did, tried);
     }
-    let as_base64 = call
-        .header(ACCEPT_ENCODING.as_str())
-        .is_some_and(|value| value.trim().eq_ignore_ascii_case("base64"));
-    let ids: Vec<Option<ResourceId>> = requested
-        .iter()
-        .map(|text| text.parse().ok().filter(|id: &ResourceId| id.kind() == ResourceKind::Variable))
-        .collect();
+    let wait = call.number("wait", 0..=WAIT_SECONDS_MAX)?.unwrap_or(0);
     let settings = call.services.settings();
-    let dynamic = ids.iter().flatten().filter(|id| is_dynamic(&settings, id)).count();
+    let (permits, dynamic, tag) = call.with_view(|view, caller| {
+        let permits = batch.authorize(view.state, caller.as_subject())?;
+        let dynamic = batch.variables().filter(|id| is_dynamic(&settings, view.state, id));
+        Ok((permits, dynamic.cloned().collect::<Vec<_>>(), batch.entity_tag(view.state)))
+    })?;
     drop(settings);
-    if dynamic > DYNAMIC_MAX {
-        return Err(ApiError::Unprocessable(format!(
-            "A request cannot contain more than {DYNAMIC_MAX} dynamic secrets"
+    check_dynamic(dynamic.len(), wait)?;
+    let response = match &tag {
+        Some(tag) if client_has(call, tag) => {
+            if wait > 0 && call.may_wait() {
+                Box::pin(wait_for_change(call, &batch, tag, wait)).await?;
+            }
+            not_modified(call)
+        }
+        Some(_) | None => fetch(call, &batch, &permits, &dynamic).await?,
+    };
+    Ok(match tag {
+        Some(tag) => response.header(ETAG, tag),
+        None => response,
+    })
+}
+
+fn check_dynamic(count: usize, wait: u32) -> Result<(), ApiError> {
+    let text = if count > DYNAMIC_MAX {
+        format!("A request cannot contain more than {DYNAMIC_MAX} dynamic secrets")
+    } else if count > 0 && wait > 0 {
+        "The parameter 'wait' cannot be used with dynamic secrets; request them separately"
+            .to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::Unprocessable(text))
+}
+
+/// The comparison is weak, since a proxy that compresses responses adds `W/` to their tags.
+fn client_has(call: &RequestContext, tag: &HeaderValue) -> bool {
+    let known = call.header(IF_NONE_MATCH.as_str()).unwrap_or_default().split(',');
+    known
+        .map(|known| known.trim().trim_start_matches("W/"))
+        .any(|known| known == "*" || known == tag)
+}
+
+/// The pipeline then verifies the caller again and repeats the handler, which decides the response.
+async fn wait_for_change(
+    call: &mut RequestContext,
+    batch: &Batch,
+    tag: &HeaderValue,
+    seconds: u32,
+) -> Result<(), ApiError> {
+    let hub = call.extensions.remove::<Arc<Hub>>();
+    let hub = hub.ok_or_else(|| ApiError::Internal("the request has no event hub".into()))?;
+    let deadline = Instant::now() + Duration::from_secs(seconds.into());
+    call.begin_waiting()?;
+    call.audit_events.clear();
+    while Instant::now() < deadline && !call.services.ends_waits() {
+        let unchanged = call.with_view(|view, caller| {
+            batch.authorize(view.state, caller.as_subject())?;
+            Ok((batch.entity_tag(view.state).as_ref() == Some(tag)).then_some(view.applied))
+        });
+        let Ok(Some(index)) = unchanged else { break };
+        hub.wait_for_variables(&call.services, batch.variables().collect(), index, deadline).await;
+    }
+    Ok(())
+}
+
+fn not_modified(call: &mut RequestContext) -> ApiResponse {
+    let user = call.user();
+    let (did, tried) = (
+        format!("{user} checked secrets for changes"),
+        format!("{user} failed to check secrets for changes"),
+    );
+    call.audit_events.clear();
+    call.add_audit_event("audit", "watch", Vec::new(), did, tried);
+    ApiResponse::empty(StatusCode::NOT_MODIFIED)
+}
+
+/// Reads the static values first, so that nothing is issued for a request that one of them would fail.
+async fn fetch(
+    call: &mut RequestContext,
+    batch: &Batch,
+    permits: &[Permit],
+    dynamic: &[ResourceId],
+) -> Result<ApiResponse, ApiError> {
+    let cipher = call.services.cipher()?;
+    let read = |view: &View<'_>, bytes_max| batch.read(view, &cipher, permits, dynamic, bytes_max);
+    // Sizes are unknown until the values are read, so a large batch is read again as a scan.
+    let mut document = call.with_view(|view, _| read(view, SMALL_BYTES_MAX))?;
+    let is_large = document.is_none();
+    if is_large && !dynamic.is_empty() {
+        return Err(ApiError::InvalidArgument(format!(
+            "a request with dynamic secrets can contain at most {} MiB of static values; request them separately",
+            SMALL_BYTES_MAX >> 20
         )));
     }
-    let batch = Batch { requested: &requested, ids: &ids, has_dynamic: dynamic > 0, as_base64 };
-    let cipher = call.services.cipher()?;
-    // Sizes are unknown until the values are read, so a large batch is read again as a scan.
-    let mut body =
-        call.with_view(|view, caller| batch.read(view, caller, &cipher, SMALL_BYTES_MAX))?;
-    if body.is_none() {
-        body =
-            call.scan(|view, caller, _| batch.read(view, caller, &cipher, VALUE_BYTES_MAX)).await?;
+    // The turn also limits how many large documents are in memory.
+    let _turn = if is_large { Some(call.scan_turn().await?) } else { None };
+    if is_large {
+        document = off_runtime(|| call.with_view(|view, _| read(view, VALUE_BYTES_MAX)))?;
     }
-    let body = body.ok_or_else(|| {
+    let mut document = document.ok_or_else(|| {
         ApiError::InvalidArgument(format!(
             "the values of variable_ids exceed the limit of {} MiB; split them over several requests",
             VALUE_BYTES_MAX >> 20
         ))
     })?;
-    let answer = ApiResponse::json_bytes(into_wiped_bytes(body));
-    Ok(if as_base64 {
-        answer.header(CONTENT_ENCODING, HeaderValue::from_static("base64"))
+    let Some(issued) = issue_all(call, dynamic).await? else {
+        // The request has waited, so the pipeline discards this response.
+        return Ok(ApiResponse::empty(StatusCode::ACCEPTED));
+    };
+    for ((_, text), issued) in document.0.iter_mut().filter(|(_, text)| text.is_none()).zip(issued)
+    {
+        *text = Some(batch.text_of(&issued.to_value())?);
+    }
+    let serialize = || into_wiped_bytes(json::to_zeroizing_vec(&document));
+    let response =
+        ApiResponse::json_bytes(if is_large { off_runtime(serialize) } else { serialize() });
+    Ok(if batch.as_base64 {
+        response.header(CONTENT_ENCODING, HeaderValue::from_static("base64"))
     } else {
-        answer
+        response
     })
 }
 
-struct Batch<'a> {
-    requested: &'a [String],
+struct Batch {
+    requested: Vec<String>,
     /// For each requested text, the variable that it names.
-    ids: &'a [Option<ResourceId>],
-    has_dynamic: bool,
+    ids: Vec<Option<ResourceId>>,
     as_base64: bool,
 }
 
-impl Batch<'_> {
-    /// The response body; `None` if the values have more than `bytes_max` bytes together.
+impl Batch {
+    fn parse(call: &RequestContext) -> Result<Self, ApiError> {
+        let requested = requested_ids(call)?;
+        let is_variable = |id: &ResourceId| id.kind() == ResourceKind::Variable;
+        let ids = requested.iter().map(|text| text.parse().ok().filter(is_variable)).collect();
+        let as_base64 = call
+            .header(ACCEPT_ENCODING.as_str())
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case("base64"));
+        Ok(Self { requested, ids, as_base64 })
+    }
+
+    fn variables(&self) -> impl Iterator<Item = &ResourceId> {
+        self.ids.iter().flatten()
+    }
+
+    /// A permit for each requested text.
+    fn authorize(&self, state: &State, caller: Subject<'_>) -> Result<Vec<Permit>, ApiError> {
+        let permits = self.ids.iter().map(|id| {
+            let id = id.as_ref().filter(|id| state.resource(id).is_some());
+            id.map(|id| rbac::authorize(state, caller, "execute", id)).transpose()
+        });
+        let permits: Vec<_> = permits.collect::<Result<_, _>>().map_err(|_| ApiError::FORBIDDEN)?;
+        self.requested
+            .iter()
+            .zip(permits)
+            .map(|(text, permit)| permit.ok_or_else(|| missing(text)))
+            .collect()
+    }
+
+    /// A digest of the current versions, which reveals nothing about the values; `None` if a variable has no value.
+    fn entity_tag(&self, state: &State) -> Option<HeaderValue> {
+        let mut versions = vec![u8::from(self.as_base64)];
+        for id in self.variables() {
+            let current = state.secret(id)?.versions.last_key_value();
+            let (version, record) = current.filter(|(_, record)| record.has_value())?;
+            versions.extend(id.identifier().as_bytes());
+            versions.extend(version.0.to_be_bytes());
+            // A number is used again if the variable is recreated or a backup is restored.
+            versions.extend(record.created_at.0.to_be_bytes());
+        }
+        format!("\"{}\"", hex(&sha256(&versions)[..16])).try_into().ok()
+    }
+
+    /// The static values; `None` if they have more than `bytes_max` bytes together.
     fn read(
         &self,
         view: &View<'_>,
-        caller: &VerifiedToken,
         cipher: &Cipher,
+        permits: &[Permit],
+        dynamic: &[ResourceId],
         bytes_max: usize,
-    ) -> Result<Option<Zeroizing<Vec<u8>>>, ApiError> {
-        let permits = self.ids.iter().map(|id| {
-            let id = id.as_ref().filter(|id| view.state.resource(id).is_some());
-            id.map(|id| rbac::authorize(view.state, caller.as_subject(), "execute", id)).transpose()
-        });
-        let permits: Vec<_> = permits.collect::<Result<_, _>>().map_err(|_| ApiError::FORBIDDEN)?;
-        let missing = |text: &String| ApiError::SecretMissing { id: text.clone() };
-        let named = self.requested.iter().zip(permits);
-        let named = named.map(|(text, permit)| Ok((text, permit.ok_or_else(|| missing(text))?)));
-        let named: Vec<_> = named.collect::<Result<_, ApiError>>()?;
-        if self.has_dynamic {
-            return Err(ApiError::Unprocessable(NO_ENGINE.to_owned()));
-        }
-        let (mut values, mut bytes) = (Vec::with_capacity(named.len()), 0);
-        for (text, permit) in named {
-            let value = open_value(view, cipher, &permit, None)?.ok_or_else(|| missing(text))?;
-            bytes += value.expose_secret().len();
+    ) -> Result<Option<Document<'_>>, ApiError> {
+        let (mut values, mut bytes) = (Vec::with_capacity(permits.len()), 0);
+        for (text, permit) in self.requested.iter().zip(permits) {
+            let value = open_value(view, cipher, permit, None)?;
+            if value.is_none() && !dynamic.contains(permit.resource()) {
+                return Err(missing(text));
+            }
+            bytes += value.as_ref().map_or(0, |value| value.expose_secret().len());
             if bytes > bytes_max {
                 return Ok(None);
             }
             values.push((text, value));
         }
-        let texts = values.iter().map(|(id, value)| Ok((*id, self.text_of(value)?)));
-        let texts: Vec<_> = texts.collect::<Result<_, ApiError>>()?;
-        Ok(Some(json::to_zeroizing_vec(&Document(texts))))
+        let texts = values
+            .into_iter()
+            .map(|(id, value)| Ok((id, value.map(|value| self.text_of(&value)).transpose()?)));
+        Ok(Some(Document(texts.collect::<Result<_, ApiError>>()?)))
     }
 
     fn text_of(&self, value: &Secret) -> Result<Zeroizing<String>, ApiError> {
@@ -132,12 +264,16 @@ impl Batch<'_> {
     }
 }
 
-/// The values by id, in the order of the request.
-struct Document<'a>(Vec<(&'a String, Zeroizing<String>)>);
+fn missing(id: &str) -> ApiError {
+    ApiError::SecretMissing { id: id.to_owned() }
+}
+
+/// The values by id, in the order of the request. That of a dynamic variable is `None` until it is issued.
+struct Document<'a>(Vec<(&'a String, Option<Zeroizing<String>>)>);
 
 impl Serialize for Document<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.0.iter().map(|(id, text)| (id, text.as_str())))
+        serializer.collect_map(self.0.iter().map(|(id, text)| (id, text.as_deref())))
     }
 }
 

@@ -1,4 +1,5 @@
-//! `GET /secrets/{account}/variable/{id}[?version=N]`: returns one value, exactly as it was stored.
+//! `GET /secrets/{account}/variable/{id}[?version=N]`: returns one value, exactly as it was stored, or
+//! new credentials for a dynamic variable.
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
@@ -9,7 +10,9 @@ use conclave_domain::rbac;
 use conclave_domain::records::Version;
 use http::header::{CONTENT_DISPOSITION, HeaderValue};
 
-use super::{NO_ENGINE, is_dynamic, require_execute};
+use super::require_execute;
+use crate::dynamic::issue_one;
+use crate::dynamic::variable::is_dynamic;
 
 /// The annotation with a value's media type.
 const MIME_TYPE: &str = "conjur/mime_type";
@@ -20,14 +23,13 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     add_audit_event(call, &resource, version.as_deref());
     let version = version.as_deref().map(parse_version).transpose()?;
     let mut unseen = false;
-    let is_dynamic = is_dynamic(&call.services.settings(), &resource);
     let services = call.services.clone();
     let found = call.with_view(|view, caller| {
         let permit = require_execute(view, caller.as_subject(), &resource).inspect_err(|_| {
             unseen = !rbac::is_visible(view.state, caller.as_subject(), &resource);
         })?;
-        if is_dynamic {
-            return Err(ApiError::Unprocessable(NO_ENGINE.to_owned()));
+        if is_dynamic(&services.settings(), view.state, &resource) {
+            return Ok(None);
         }
         let value = open_value(view, &*services.cipher()?, &permit, version)?
             .ok_or_else(|| ApiError::secret_missing(&resource))?;
@@ -36,18 +38,33 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             .annotations(&resource)
             .find(|(name, _)| *name == MIME_TYPE)
             .map(|(_, annotation)| annotation.value.clone());
-        Ok((value, mime_type))
+        Ok(Some((value, mime_type)))
     });
     if unseen && matches!(found, Err(ApiError::SecretMissing { .. })) {
         call.audit_reason = Some("Forbidden".into());
     }
-    let (value, mime_type) = found?;
+    let Some((value, mime_type)) = found? else {
+        return Box::pin(issue(call, &resource, version)).await;
+    };
     let mut answer = ApiResponse::text(secret_into_bytes(value))
         .header(CONTENT_DISPOSITION, HeaderValue::from_static("attachment"));
     answer.content_type = mime_type
         .and_then(|text| HeaderValue::from_bytes(text.as_bytes()).ok())
         .or(Some(HeaderValue::from_static("application/octet-stream")));
     Ok(answer)
+}
+
+async fn issue(
+    call: &mut RequestContext,
+    variable: &ResourceId,
+    version: Option<Version>,
+) -> Result<ApiResponse, ApiError> {
+    if version.is_some() {
+        let text = "a dynamic secret has no versions; omit the parameter 'version'";
+        return Err(ApiError::InvalidArgument(text.to_owned()));
+    }
+    let body = issue_one(call, variable).await?.map(|issued| secret_into_bytes(issued.to_value()));
+    Ok(ApiResponse::json_bytes(body.unwrap_or_default()))
 }
 
 fn parse_version(text: &str) -> Result<Version, ApiError> {
@@ -59,7 +76,11 @@ fn parse_version(text: &str) -> Result<Version, ApiError> {
     Ok(Version(text.parse().unwrap_or(0)))
 }
 
-fn add_audit_event(call: &mut RequestContext, resource: &ResourceId, version: Option<&str>) {
+pub(crate) fn add_audit_event(
+    call: &mut RequestContext,
+    resource: &ResourceId,
+    version: Option<&str>,
+) {
     let user = call.user();
     let id = resource.to_text();
     let what = version.map(|version| format!("version {version} of {id}"));

@@ -14,10 +14,10 @@ use conclave_domain::records::Version;
 use http::StatusCode;
 use zeroize::Zeroizing;
 
-use super::is_dynamic;
+use crate::dynamic::variable::is_dynamic;
 
 /// Leaves room for later versions, also in clients that use signed 32-bit numbers.
-const IMPORTED_VERSION_MAX: u32 = 1_000_000_000;
+pub(crate) const IMPORTED_VERSION_MAX: u32 = 1_000_000_000;
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let resource = call.id()?;
@@ -34,7 +34,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let bytes_max = call.services.settings().body_bytes_max;
     let mut value = call.take_body(bytes_max).await?;
     check_value(resource.kind(), &value)?;
-    if is_dynamic(&call.services.settings(), &resource) {
+    if is_dynamic(&call.services.settings(), call.version().view().state, &resource) {
         return Err(ApiError::MethodNotAllowed(
             "Adding a static secret to a dynamic secret variable is not allowed".to_owned(),
         ));

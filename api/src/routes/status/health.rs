@@ -29,6 +29,8 @@ const fn health_status(ok: bool) -> (StatusCode, HeaderValue) {
 }
 
 const CONJUR_HEALTH_HEADER: HeaderName = HeaderName::from_static("conjur-health");
+/// Tells a load balancer to prefer nodes that do not send it.
+const FALLBACK_HEADER: HeaderName = HeaderName::from_static("x-conclave-fallback");
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let mut report = HealthReport::of(&call.services);
@@ -74,16 +76,19 @@ pub(crate) async fn live(_call: &mut RequestContext) -> Result<ApiResponse, ApiE
 /// A draining node still serves connected clients. Some load balancers, such as HAProxy with
 /// `disable-on-404`, recognise this by the status 404 and keep existing connections.
 pub(crate) async fn ready(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let obstacle = HealthReport::of(&call.services).not_ready_reason();
+    let report = HealthReport::of(&call.services);
+    let obstacle = report.not_ready_reason();
     let status = match obstacle {
         Some(DRAINING) => StatusCode::NOT_FOUND,
         obstacle => ready_status(obstacle.is_none()),
     };
-    Ok(ApiResponse::json(&Readiness {
-        ready: obstacle.is_none(),
-        reason: obstacle.map(str::to_owned),
+    let readiness = Readiness { ready: obstacle.is_none(), reason: obstacle.map(str::to_owned) };
+    let response = ApiResponse::json(&readiness).status(status);
+    Ok(if report.status.role == RaftRole::Passive {
+        response.header(FALLBACK_HEADER, HeaderValue::from_static("passive"))
+    } else {
+        response
     })
-    .status(status))
 }
 
 pub(crate) async fn leader(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {

@@ -22,9 +22,11 @@ pub(crate) async fn show(
     let part = services.proposer.role();
     let role = match part {
         RaftRole::Leader => "master",
-        RaftRole::Standby | RaftRole::Candidate | RaftRole::Joining | RaftRole::Stopped => {
-            "standby"
-        }
+        RaftRole::Standby
+        | RaftRole::Passive
+        | RaftRole::Candidate
+        | RaftRole::Joining
+        | RaftRole::Stopped => "standby",
         RaftRole::Follower => "follower",
     };
     Ok(ApiResponse::json(&json!({

@@ -1,12 +1,12 @@
-//! `GET /`: shows the version, as HTML or JSON. Clients poll `OPTIONS /` to see whether the server
-//! is alive.
+//! `GET /`: shows the version, as HTML or JSON, or redirects a browser to the console. Clients poll `OPTIONS /` to
+//! see whether the server is alive.
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::status::Version;
 use http::StatusCode;
-use http::header::{ACCEPT, ALLOW, HeaderValue};
+use http::header::{ACCEPT, ALLOW, HeaderValue, LOCATION};
 
 /// The version of Conjur's API that this server implements.
 const API_VERSION: &str = "5.3.1";
@@ -17,6 +17,12 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         return Ok(ApiResponse::json(&Version { version: version.clone() }));
     }
     let has_console = call.services.settings().console.enabled;
+    // `Accept` does not identify a browser: Java's HTTP client also asks for HTML.
+    if has_console && call.header("sec-fetch-dest") == Some("document") {
+        // Relative, because a proxy may have removed a path prefix.
+        let console = HeaderValue::from_static("ui/");
+        return Ok(ApiResponse::empty(StatusCode::FOUND).header(LOCATION, console));
+    }
     let console =
         if has_console { "<p><a href=\"/ui/\">Open the web console</a></p>\n" } else { "" };
     let page = format!(

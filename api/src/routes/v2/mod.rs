@@ -274,6 +274,9 @@ pub(crate) async fn plan_and_commit(
         let (planned, based_on) = call.with_view(|view, caller| {
             let planned = plan(view, caller)?;
             check_group_depth(view.state, &planned.changes, depth_max)?;
+            conclave_policy::Review::new(view.state, caller.as_subject(), &planned.changes)
+                .check()
+                .map_err(|error| ApiError::Unprocessable(error.to_string()))?;
             let record = view.state.account(account).ok_or(ApiError::FORBIDDEN)?;
             Ok((planned, record.revision))
         })?;

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::json;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::unread::UnreadFields;
 use conclave_domain::duration;
 use http::header::CONTENT_TYPE;
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -22,6 +23,12 @@ const WRAP_HEADER: &str = "X-Vault-Wrap-TTL";
 pub(super) struct Fields {
     values: Map<String, Value>,
     unread: UnreadFields,
+}
+
+impl Drop for Fields {
+    fn drop(&mut self) {
+        self.values.values_mut().for_each(json::zeroize_strings);
+    }
 }
 
 impl Fields {
@@ -47,9 +54,7 @@ impl Fields {
         for (name, value) in &values {
             unread.add_json(name, value);
         }
-        if call.header(WRAP_HEADER).is_some_and(|ttl| !ttl.is_empty()) {
-            unread.add(WRAP_HEADER);
-        }
+        note_wrapping(call);
         Ok(Self { values, unread })
     }
 
@@ -63,6 +68,13 @@ impl Fields {
         };
         self.unread.mark_read(name);
         (!text.is_empty()).then(|| Zeroizing::new(text))
+    }
+
+    /// A string in which surrounding whitespace counts.
+    pub(super) fn password(&mut self, name: &str) -> Option<Zeroizing<Vec<u8>>> {
+        self.unread.mark_read(name);
+        let Value::String(text) = self.values.remove(name)? else { return None };
+        (!text.is_empty()).then(|| Zeroizing::new(text.into_bytes()))
     }
 
     /// A list, or a text with commas.
@@ -117,31 +129,50 @@ pub(super) fn refused(text: impl Into<String>) -> ApiError {
     ApiError::Plain(http::StatusCode::BAD_REQUEST, text.into())
 }
 
-/// An answer with data, which may have secrets.
+/// Records a request for response wrapping, so that it is refused as an ignored protection.
+pub(super) fn note_wrapping(call: &RequestContext) {
+    if call.header(WRAP_HEADER).is_some_and(|ttl| !ttl.is_empty()) {
+        call.unread.add(WRAP_HEADER);
+    }
+}
+
+/// An answer of the PKI engine with data, which may have secrets.
 pub(super) fn answer(call: &RequestContext, data: &Value) -> ApiResponse {
-    framed(call, data, &Value::Null)
+    Frame { mount_type: "pki", ..Frame::default() }.around(call, data)
 }
 
 /// An answer to a login.
 pub(super) fn login_answer(call: &RequestContext, auth: &Value) -> ApiResponse {
-    framed(call, &Value::Null, auth)
+    Frame { auth: Some(auth), ..Frame::default() }.around(call, &())
 }
 
-fn framed(call: &RequestContext, data: &Value, auth: &Value) -> ApiResponse {
-    let warnings = call.warnings();
-    let document = json!({
-        "request_id": call.request_id,
-        "lease_id": "",
-        "renewable": false,
-        "lease_duration": 0,
-        "data": data,
-        "wrap_info": null,
-        "warnings": if warnings.is_empty() { Value::Null } else { json!(warnings) },
-        "auth": auth,
-        "mount_type": if auth.is_null() { "pki" } else { "" },
-    });
-    let bytes = json::to_zeroizing_vec(&document);
-    let mut response = ApiResponse::json_bytes(into_wiped_bytes(bytes));
-    response.content_type = Some(http::HeaderValue::from_static("application/json"));
-    response
+/// What a response says besides its data.
+#[derive(Default, Serialize)]
+pub(super) struct Frame<'a> {
+    pub(super) lease_id: &'a str,
+    pub(super) renewable: bool,
+    pub(super) lease_duration: u64,
+    pub(super) auth: Option<&'a Value>,
+    pub(super) mount_type: &'a str,
+}
+
+#[derive(Serialize)]
+struct Framed<'a, T> {
+    request_id: &'a str,
+    #[serde(flatten)]
+    frame: &'a Frame<'a>,
+    data: &'a T,
+    wrap_info: (),
+    warnings: Option<Vec<String>>,
+}
+
+impl Frame<'_> {
+    /// The response. The data is copied only into memory that is wiped.
+    pub(super) fn around(&self, call: &RequestContext, data: &impl Serialize) -> ApiResponse {
+        let warnings = Some(call.warnings()).filter(|warnings| !warnings.is_empty());
+        let framed =
+            Framed { request_id: &call.request_id, frame: self, data, wrap_info: (), warnings };
+        let content_type = Some(http::HeaderValue::from_static("application/json"));
+        ApiResponse { content_type, ..ApiResponse::secret_json(&framed) }
+    }
 }

@@ -2,25 +2,36 @@
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::settings::Settings;
 use conclave_domain::id::AccountName;
 use conclave_domain::pki::records::CaId;
-use http::StatusCode;
+use conclave_domain::state::State;
+use http::{HeaderMap, StatusCode};
 
 /// The account: that of the header, of the settings, or the only one.
 pub(crate) fn account(call: &mut RequestContext) -> Result<AccountName, ApiError> {
-    let named = call.header("x-vault-namespace").map(|name| name.trim_matches('/').to_owned());
+    let version = call.version();
+    account_in(version.view().state, &call.headers, &call.services.settings())
+}
+
+/// As [`account`], for a request that has no route yet.
+pub(crate) fn account_in(
+    state: &State,
+    headers: &HeaderMap,
+    settings: &Settings,
+) -> Result<AccountName, ApiError> {
+    let named = headers.get("x-vault-namespace").and_then(|name| name.to_str().ok());
+    let named = named.map(|name| name.trim_matches('/'));
     if let Some(name) = named.filter(|name| !name.is_empty()) {
-        let known = AccountName::new(&name).ok();
+        let known = AccountName::new(name).ok();
         return known.ok_or_else(|| denied("no such namespace"));
     }
-    if let Some(account) = call.services.settings().vault_account.clone() {
+    if let Some(account) = settings.vault_account.clone() {
         return Ok(account);
     }
-    let only = call.with_unauthenticated_view(|view| {
-        let mut accounts = view.state.accounts().filter(|(name, _)| !name.is_internal());
-        let first = accounts.next().map(|(name, _)| name.clone());
-        Ok(first.filter(|_| accounts.next().is_none()))
-    })?;
+    let mut accounts = state.accounts().filter(|(name, _)| !name.is_internal());
+    let first = accounts.next().map(|(name, _)| name.clone());
+    let only = first.filter(|_| accounts.next().is_none());
     only.ok_or_else(|| {
         super::body::refused(
             "multiple accounts exist; specify one as the namespace, or set vault.account",

@@ -1,25 +1,29 @@
 //! `POST /v1/auth/{mount}/login`: `approle` takes a login and its API key; other mounts are services of
 //! `authn-jwt`, with a token, or of `authn-cert`, with a client certificate.
+//!
+//! `POST /v1/auth/{mount}/login/{name}`: `userpass` takes a user's password; other mounts are services of
+//! `authn-ldap`.
 
 use axum::body::Body;
+use conclave_api_core::authenticator_names::{DEFAULT, LDAP};
+use conclave_api_core::credentials::access_token::TokenRestrictions;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_api_core::request::response::ApiResponse;
-use conclave_authn::{Attempt, Registry};
+use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
+use conclave_authn::{Attempt, Registry, explain_directory_error};
 use conclave_domain::id::{Id, ResourceKind, RoleId};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::json;
 
-use super::body::{Fields, login_answer, refused};
+use super::body::{Fields, refused};
 use super::caller::{account, is_for_now};
-use crate::routes::authn::authenticate::{authenticate_attempt, issue_token};
+use super::new_token;
+use crate::routes::authn::authenticate::authenticate_attempt;
+use crate::routes::authn::{attempted_role, authn_event, set_audit_user_if_known, verify_password};
 
 /// The mount of logins with an API key.
 const APPROLE: &str = "approle";
-/// Lifetime of a token.
-pub(super) const TOKEN_SECONDS: u32 = 3600;
-/// Tokens of these logins count for `/v1` alone.
-pub(crate) const AUDIENCE: &str = "/v1";
+/// The mount of logins with a password that Conclave stores.
+const USERPASS: &str = "userpass";
 
 pub(crate) async fn create(
     call: &mut RequestContext,
@@ -55,25 +59,39 @@ pub(crate) async fn create(
         call.audit_reason = Some("the role does not match the host identified by the token".into());
         return Err(refused("invalid role or secret ID"));
     }
-    call.token_lifetime_seconds = Some(TOKEN_SECONDS);
-    let token = issue_token(call, &found, Some(AUDIENCE)).await?;
-    let login = found.to_login();
-    let auth = json!({
-        "client_token": token.compact,
-        "accessor": call.request_id,
-        "policies": [login],
-        "token_policies": [login],
-        "identity_policies": null,
-        "metadata": { "role": login },
-        "lease_duration": TOKEN_SECONDS,
-        "renewable": true,
-        "entity_id": found.to_string(),
-        "token_type": "batch",
-        "orphan": true,
-        "mfa_requirement": null,
-        "num_uses": 0,
-    });
-    Ok(login_answer(call, &auth))
+    issue_token(call, &found).await
+}
+
+pub(crate) async fn create_with_password(
+    call: &mut RequestContext,
+    logins: &Registry,
+) -> Result<ApiResponse, ApiError> {
+    let account = account(call)?;
+    let mount = call.params.service.take().unwrap_or_default();
+    let login = call.params.login.take().unwrap_or_default();
+    let password = Fields::take(call).await?.password("password");
+    let password = password.ok_or_else(|| refused("missing password"))?;
+    let found = if mount == USERPASS {
+        let who = attempted_role(Some(&account), &login);
+        call.audit_events.push(authn_event("login", DEFAULT, None, &who, ("logged in", "login")));
+        set_audit_user_if_known(call, &who);
+        verify_password(call, logins, &account, login, password).await.map(|found| found.role)
+    } else {
+        call.body = Some(Body::from(into_wiped_bytes(password)));
+        let (service, account, login) = (Some(mount), Some(account), Some(login));
+        let attempt = Attempt { authenticator: LDAP.to_owned(), service, account, login };
+        authenticate_attempt(call, logins, &attempt).await.map_err(explain_directory_error)
+    };
+    let role = found.map_err(|error| {
+        if is_for_now(&error) { error } else { refused("invalid username or password") }
+    })?;
+    issue_token(call, &role).await
+}
+
+async fn issue_token(call: &mut RequestContext, role: &RoleId) -> Result<ApiResponse, ApiError> {
+    let (groups, seconds) = (std::mem::take(&mut call.token_groups), new_token::ttl_seconds(call));
+    let restrictions = TokenRestrictions { groups: &groups, ..Default::default() };
+    new_token::issue(call, role, seconds, restrictions).await
 }
 
 /// Hosts may be named without their kind.

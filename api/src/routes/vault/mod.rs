@@ -1,12 +1,18 @@
-//! `/v1/…` as clients of Vault expect it: logins, certificates by profile, revocation, and the state of the
-//! server. A profile is a role, a CA a mount, an account a namespace.
+//! `/v1/…` as clients of Vault expect it: logins, secrets, leases, certificates, and the state of the
+//! server. A profile is a role, a CA or a policy a mount, an account a namespace.
 
 mod body;
 pub(crate) mod caller;
 pub(crate) mod certificates;
+pub(crate) mod credentials;
 mod issued;
+pub(crate) mod kv;
+pub(crate) mod leases;
 pub(crate) mod login;
+pub(crate) mod mounts;
+mod new_token;
 pub(crate) mod read;
+pub(crate) mod resolve;
 pub(crate) mod revoke;
 pub(crate) mod system;
 pub(crate) mod token;

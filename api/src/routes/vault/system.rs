@@ -1,6 +1,7 @@
-//! `/v1/sys/…`: whether the server can sign, as load balancers and clients of Vault ask.
+//! `/v1/sys/…`: whether the server can sign or serve reads, as load balancers and clients of Vault ask.
 
 use conclave_api_core::error::ApiError;
+use conclave_api_core::health::HealthReport;
 use conclave_api_core::ports::RaftRole;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
@@ -9,8 +10,6 @@ use conclave_domain::feature_level;
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
 use serde_json::{Value, json};
-
-use super::body::answer;
 
 /// A version of Vault whose API this is; clients choose by it.
 const VERSION: &str = "1.17.0";
@@ -28,7 +27,7 @@ fn state(call: &RequestContext) -> State {
     let sealed = services.ciphers.cipher().is_none();
     let can_write = match status.role {
         RaftRole::Follower => forwards && status.leader.is_some(),
-        RaftRole::Leader | RaftRole::Standby => status.leader.is_some(),
+        RaftRole::Leader | RaftRole::Standby | RaftRole::Passive => status.leader.is_some(),
         RaftRole::Candidate | RaftRole::Joining | RaftRole::Stopped => false,
     };
     let has_cas = services.state.read(|view| view.state.feature_level())
@@ -86,10 +85,19 @@ pub(crate) fn seal_document(sealed: bool) -> Value {
     })
 }
 
-/// 200 on every node that can have things signed. Query parameters may replace the codes.
+/// 200 on every node that can have things signed, and with `standbyok` on every node that can serve reads.
+/// Query parameters may replace the codes.
 pub(crate) async fn health(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let State { sealed, can_sign, standby } = state(call);
-    let (name, code) = match (can_sign, sealed) {
+    // As in Vault, the parameter alone means true.
+    let is_set = |name| {
+        call.query.value(name).is_some_and(|value| {
+            ["", "1", "t", "true"].iter().any(|yes| value.eq_ignore_ascii_case(yes))
+        })
+    };
+    let accepts_standby = ["standbyok", "perfstandbyok"].map(is_set).contains(&true);
+    let can_read = || HealthReport::of(&call.services).not_ready_reason().is_none();
+    let (name, code) = match (can_sign || accepts_standby && can_read(), sealed) {
         (true, _) => ("activecode", StatusCode::OK),
         (false, true) => ("sealedcode", StatusCode::SERVICE_UNAVAILABLE),
         (false, false) => ("standbycode", StatusCode::SERVICE_UNAVAILABLE),
@@ -118,21 +126,4 @@ pub(crate) async fn leader(_call: &mut RequestContext) -> Result<ApiResponse, Ap
 pub(crate) async fn seal_status(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let State { sealed, .. } = state(call);
     Ok(ApiResponse::json(&seal_document(sealed)))
-}
-
-/// Which engine is behind a path, as consul-template asks before it writes.
-pub(crate) async fn mount(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let path = call.params.identifier.clone().unwrap_or_default();
-    let above = ["/issuer/", "/issue/", "/sign/", "/cert/", "/revoke", "/certs", "/ca", "/crl"];
-    let end = above.iter().filter_map(|part| path.find(part)).min().unwrap_or(path.len());
-    let data = json!({
-        "path": format!("{}/", path[..end].trim_end_matches('/')),
-        "type": "pki",
-        "options": Value::Null,
-        "local": false,
-        "seal_wrap": false,
-        "description": "",
-        "config": { "default_lease_ttl": 0, "max_lease_ttl": 0 },
-    });
-    Ok(answer(call, &data))
 }

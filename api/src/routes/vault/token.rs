@@ -1,11 +1,13 @@
-//! `/v1/auth/token/…-self`: what a token is, and giving it back. Its life cannot be made longer.
+//! `/v1/auth/token/…`: looks up, renews and revokes the caller's token, and creates child tokens.
 
-use conclave_api_core::credentials::access_token::VerifiedToken;
+use conclave_api_core::credentials::access_token::{TokenRestrictions, VerifiedToken};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::settings::TOKEN_SECONDS_MAX;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
+use conclave_domain::lease_types::LeaseCommand;
 use conclave_domain::pki::acme::command::AcmeCommand;
 use conclave_domain::pki::command::CaCommand;
 use conclave_domain::time::Timestamp;
@@ -14,7 +16,10 @@ use serde_json::json;
 
 use super::body::{Fields, answer, login_answer, refused};
 use super::caller::token;
-use super::login::TOKEN_SECONDS;
+use super::new_token::{self, describe, ttl_seconds};
+
+/// Most tokens that a child descends from. It contains the id of each.
+const PARENTS_MAX: usize = 8;
 
 /// When the token expires, in seconds; `None` for one with an API key, which does not.
 fn expires_at(caller: &VerifiedToken) -> Option<i64> {
@@ -30,7 +35,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let data = json!({
         "accessor": "",
         "creation_time": caller.issued_at,
-        "creation_ttl": ends.map_or(0, |ends| ends - caller.issued_at),
+        "creation_ttl": ends.map_or(0, |_| caller.signed_expires_at - caller.issued_at),
         "display_name": login,
         "entity_id": caller.role.to_string(),
         "expire_time": ends.map(|ends| conclave_api_core::wire::time::whole_seconds(Timestamp(ends * 1000))),
@@ -38,42 +43,90 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         "id": token,
         "meta": { "role": login },
         "num_uses": 0,
-        "orphan": true,
+        "orphan": caller.parents.is_none(),
         "path": "auth/approle/login",
         "policies": [login],
-        "renewable": ends.is_some(),
+        "renewable": ends.is_some() && caller.parents.is_none(),
         "ttl": left,
         "type": "batch",
     });
     Ok(answer(call, &data))
 }
 
-/// Answers what is left of the token's life.
+/// Creates a child token, which has the caller's role, groups and address restriction. Nothing is stored.
+pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let fields = Fields::take(call).await?;
+    if !fields.list("policies").is_empty() {
+        return Err(refused(
+            "policies is not supported, because a token has all privileges of its role; remove \
+             the field, or log in as a role with fewer privileges",
+        ));
+    }
+    let parent = call.caller()?.clone();
+    let parents: Vec<_> = parent.revocation_ids().cloned().collect();
+    if parents.len() > PARENTS_MAX {
+        return Err(refused(format!(
+            "child tokens can be nested at most {PARENTS_MAX} levels deep; use the token that the \
+             login returned"
+        )));
+    }
+    let seconds_max = ttl_seconds(call).min(parent.expires_at - call.now.seconds());
+    let limits = [fields.duration("ttl")?, fields.duration("explicit_max_ttl")?];
+    let requested = limits.into_iter().flatten().min();
+    let seconds = requested.map_or(seconds_max, |ttl| ttl.as_secs().try_into().unwrap_or(i64::MAX));
+    if seconds > seconds_max {
+        call.warn(format!("the requested TTL was capped at {seconds_max} seconds"));
+    }
+    let restrictions = TokenRestrictions {
+        cidr: &parent.cidr,
+        groups: &parent.groups,
+        audience: None,
+        parents: Some(&parents),
+    };
+    new_token::issue(call, &parent.role, seconds.max(1).min(seconds_max), restrictions).await
+}
+
+/// Extends the token if its leases need it, and returns the time that is left.
 pub(crate) async fn renew(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     // No field is read, so `increment` is reported as ignored.
     Fields::take(call).await?;
     let caller = call.caller()?.clone();
-    let token = token(call).unwrap_or_default();
+    extend(call, &caller).await?;
+    let extended = call.with_view(|view, caller| Ok(caller.extended_until(view.state)))?;
     // Agents look again after the time that they are told, also at a token that does not end.
-    let ends = expires_at(&caller);
-    let left = ends.map_or(i64::from(TOKEN_SECONDS), |ends| (ends - call.now.seconds()).max(0));
-    let login = caller.role.to_login();
-    let auth = json!({
-        "client_token": token,
-        "accessor": "",
-        "policies": [login],
-        "token_policies": [login],
-        "metadata": { "role": login },
-        "lease_duration": left,
-        "renewable": left > 0,
-        "entity_id": caller.role.to_string(),
-        "token_type": "batch",
-        "orphan": true,
-    });
-    Ok(login_answer(call, &auth))
+    let ends = extended.or(expires_at(&caller));
+    let left = ends.map_or(ttl_seconds(call), |ends| ends - call.now.seconds());
+    let token = token(call).unwrap_or_default();
+    Ok(login_answer(call, &describe(token, &caller.role, left, caller.parents.is_some())))
 }
 
-/// Makes the token invalid on all nodes. That is impossible for a token that contains an API key.
+/// Writes to the log only if an extension is due, so that other renewals need no leader.
+async fn extend(call: &mut RequestContext, caller: &VerifiedToken) -> Result<(), ApiError> {
+    let (now, ttl) = (call.now, ttl_seconds(call));
+    let Some(token) = caller.extension_id() else { return Ok(()) };
+    let is_due = (caller.expires_at * 1000 - now.0) * 2 < ttl * 1000;
+    if !is_due
+        || !call.with_view(|view, _| Ok(view.state.leases().sustains(token, &caller.role, now)))?
+    {
+        return Ok(());
+    }
+    if call.services.check_takes_writes().is_err() {
+        call.warn("the token was not extended because this node is read-only; use a voter");
+        return Ok(());
+    }
+    // The log does not see the credential, so it is checked on a confirmed view, as for any write.
+    call.write_barrier().await?;
+    call.with_view(|_, _| Ok(()))?;
+    let until = Timestamp((now.seconds() + ttl) * 1000);
+    let command = LeaseCommand::ExtendToken { token, until };
+    let command = Command::Lease { now: call.services.lease_port()?.now(), command };
+    let request_id = call.command_id(&sha256(&token.0))?;
+    // If the last lease has ended meanwhile, the token keeps its expiry.
+    let _reply = call.propose(request_id, Actor::Role(caller.role.clone()), command).await?;
+    call.wait_for_index(call.log_index).await
+}
+
+/// Invalidates the token and its children. That is impossible for a token that contains an API key.
 pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let caller = call.caller()?.clone();
     let id = caller.revocation_id.clone().ok_or_else(|| {
@@ -83,7 +136,10 @@ pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, Api
         )
     })?;
     let request_id = call.command_id(&sha256(&id.value))?;
-    let command = AcmeCommand::SpendToken { id, expires_at: Timestamp(caller.expires_at * 1000) };
+    // The revocation must outlast an extension that is committed after this request's view was taken.
+    let margin = caller.extension_id().map_or(0, |_| i64::from(TOKEN_SECONDS_MAX));
+    let expires_at = Timestamp((caller.expires_at + margin) * 1000);
+    let command = AcmeCommand::SpendToken { id, expires_at };
     let command = Command::ServiceCa(CaCommand::Acme(Box::new(command)));
     call.propose(request_id, Actor::Role(caller.role.clone()), command).await??;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))

@@ -49,7 +49,9 @@ impl Kind {
             Self::Session => is_offered_to_console(route) || is(&["console.session"]),
             Self::VaultToken | Self::KeyToken => is_of(&["consul", "vault"]),
             Self::Basic => is(&["authn.login", "authn.password", "authn.rotate", "authn.key_age"]),
-            Self::ApiKey => is(&["authn.authenticate", "vault.login", "console.log_in"]),
+            Self::ApiKey => {
+                is(&["authn.authenticate", "vault.login", "vault.login_password", "console.log_in"])
+            }
             Self::AcmeAccount => is_of(&["acme"]),
             Self::HostFactoryToken => is(&["host_factories.enrol"]),
             Self::Jwt => is(&[
@@ -287,6 +289,7 @@ impl Presented {
         draft.body = match route.name {
             "authn.authenticate" => secret.clone(),
             "vault.login" => json!({ "role_id": "alice", "secret_id": secret }).to_string(),
+            "vault.login_password" => json!({ "password": secret }).to_string(),
             "console.log_in" => json!({ "login": "alice", "password": secret }).to_string(),
             "authn.authenticate_oidc" => format!("id_token={secret}"),
             "authn.authenticate_oidc_code" => {

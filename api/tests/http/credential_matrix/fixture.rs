@@ -51,6 +51,10 @@ const CALLERS: &str = "
 const RESOURCES: &str = "
 - &all
   - !variable x
+  - !variable data/dynamic/database/app
+  - !policy {id: secret, annotations: {kv/version: '2'}}
+  - !variable secret/app/a
+  - !variable secret/new/a
   - !user bob
   - !group g
   - !webservice conjur/audit
@@ -153,6 +157,7 @@ impl<'a> Fixture<'a> {
         server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
         server.load_policy("demo", &[CALLERS, RESOURCES].concat()).await;
         server.set_variable("x", CANARY).await;
+        server.set_variable("secret/app/a", CANARY).await;
         let factory: Id = "demo:host_factory:hf".parse().unwrap();
         let token = seal_api_key(&server.cipher.load_full().unwrap(), &factory, FACTORY_TOKEN);
         let create = Command::CreateHostFactoryTokens {

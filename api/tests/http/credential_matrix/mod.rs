@@ -67,6 +67,8 @@ fn expected(kind: Kind, case: Case, route: &Route) -> Option<Expected> {
         }
         // As in Conjur, an access token was checked when it was issued. It must not yield an API key.
         Case::WrongAddress => refused_if(!is_access_token || route.name == "authn.rotate"),
+        // A silent stream would tell its client that nothing has changed.
+        Case::StaleFollower if route.name == "events.watch" => Some(Unavailable),
         Case::StaleFollower if is_access_token && route.access != Access::Write => Some(Served),
         Case::StaleFollower => Some(Unavailable),
     }
@@ -86,7 +88,7 @@ impl Observed {
             // The page shows its login form.
             ("console.session", _) => status == 200 && self.reply.json()["role"].is_null(),
             // Like Vault and Conjur, these answer 400 to some wrong logins.
-            ("vault.login", _) => status == 400,
+            ("vault.login" | "vault.login_password", _) => status == 400,
             ("authn.authenticate_oidc_code", _) => matches!(status, 400 | 401),
             (_, "acme") => {
                 let kinds = [":unauthorized", ":accountDoesNotExist", ":badSignature"];

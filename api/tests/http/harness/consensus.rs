@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use conclave_api_core::outage::Outage;
 use conclave_api_core::ports::{
     Clock, ClusterStatus, Committed, FollowerSeedRequest, HealthError, Leadership, NodeHealth,
     ProposeError, Proposer, RaftRole, ReadError, SeedError, SeedIssuer, StateStore,
@@ -13,6 +14,7 @@ use conclave_domain::records::{JoinToken, MemberRole, RequestId};
 use conclave_domain::time::Timestamp;
 use conclave_storage::state::{CommittedEntry, EntryKind};
 use futures::future::BoxFuture;
+use tokio::sync::watch;
 use zeroize::Zeroizing;
 
 use crate::harness::NOW;
@@ -40,7 +42,8 @@ impl Clock for TestClock {
 /// Consensus with a single node.
 pub(crate) struct SingleNodeConsensus {
     state: StateStore,
-    last_index: Mutex<u64>,
+    committing: Mutex<()>,
+    pub(crate) applied: watch::Sender<u64>,
     pub(crate) role: Mutex<RaftRole>,
     pub(crate) age: Mutex<Option<Duration>>,
     /// This many of the next proposals find no leader.
@@ -54,6 +57,8 @@ pub(crate) struct SingleNodeConsensus {
     /// The last proposal.
     pub(crate) last_proposal: Mutex<Vec<u8>>,
     pub(crate) read_barrier_fails: Mutex<bool>,
+    pub(crate) outage: Mutex<Option<Outage>>,
+    pub(crate) are_writes_suspended: Mutex<bool>,
 }
 
 fn take_one(count: &AtomicU32) -> bool {
@@ -64,7 +69,8 @@ impl SingleNodeConsensus {
     pub(super) fn new(state: StateStore) -> Self {
         Self {
             state,
-            last_index: Mutex::new(0),
+            committing: Mutex::default(),
+            applied: watch::Sender::default(),
             role: Mutex::new(RaftRole::Leader),
             age: Mutex::new(Some(Duration::ZERO)),
             leaderless_proposals: AtomicU32::new(0),
@@ -73,19 +79,22 @@ impl SingleNodeConsensus {
             commit_at_barrier: Mutex::default(),
             last_proposal: Mutex::default(),
             read_barrier_fails: Mutex::new(false),
+            outage: Mutex::default(),
+            are_writes_suspended: Mutex::default(),
         }
     }
 
     pub(crate) fn commit(&self, command: Vec<u8>) -> Committed {
-        let mut last = self.last_index.lock().unwrap();
-        *last += 1;
+        let _turn = self.committing.lock().unwrap();
+        let index = self.state.applied_index() + 1;
         let entry = CommittedEntry {
-            index: *last,
+            index,
             log_id: bytes::Bytes::new(),
             kind: EntryKind::Command(command.into()),
         };
         let reply = self.state.apply(&[entry]).unwrap().remove(0);
-        Committed { index: *last, reply }
+        self.applied.send_replace(index);
+        Committed { index, reply }
     }
 }
 
@@ -112,6 +121,9 @@ impl Proposer for SingleNodeConsensus {
         Box::pin(async move {
             if take_one(&self.leaderless_proposals) {
                 return Err(ProposeError::NoLeader);
+            }
+            if *self.are_writes_suspended.lock().unwrap() {
+                return Err(ProposeError::WritesSuspended);
             }
             self.last_proposal.lock().unwrap().clone_from(&command);
             let first = self.commit_first.lock().unwrap().pop();
@@ -151,8 +163,9 @@ impl Proposer for SingleNodeConsensus {
             if self.state.applied_index() >= index {
                 return Ok(());
             }
-            tokio::time::sleep(within).await;
-            Err(ReadError::NotCaughtUp)
+            let mut applied = self.applied.subscribe();
+            let reached = tokio::time::timeout(within, applied.wait_for(|last| *last >= index));
+            reached.await.map(drop).map_err(|_elapsed| ReadError::NotCaughtUp)
         })
     }
 
@@ -164,8 +177,8 @@ impl Proposer for SingleNodeConsensus {
         *self.age.lock().unwrap()
     }
 
-    fn is_removed(&self) -> bool {
-        false
+    fn outage(&self) -> Option<Outage> {
+        *self.outage.lock().unwrap()
     }
 
     fn status(&self) -> ClusterStatus {
@@ -176,6 +189,7 @@ impl Proposer for SingleNodeConsensus {
             term: 1,
             leader: (self.role() != RaftRole::Candidate).then_some(1),
             is_isolated: self.staleness().is_none_or(|age| age > Duration::from_secs(3)),
+            are_writes_suspended: *self.are_writes_suspended.lock().unwrap(),
             leader_url: Some("https://leader.example".into()),
             last_log: applied,
             committed: applied,

@@ -5,8 +5,10 @@ pub(crate) mod authenticators;
 mod consensus;
 pub(crate) mod console;
 pub(crate) mod example;
+mod lease_port;
 pub(crate) mod pki;
 pub(crate) mod request_text;
+mod sites;
 pub(crate) mod tls_client;
 
 use std::collections::HashMap;
@@ -139,7 +141,7 @@ impl TestServer {
             ..Settings::default()
         };
         adjust(&mut settings);
-        let app = App::new(Dependencies {
+        let parts = Dependencies {
             state: state.clone(),
             proposer: consensus.clone(),
             ciphers: cipher.clone(),
@@ -147,12 +149,14 @@ impl TestServer {
             spool: Arc::new(spool),
             metrics_text: Some(Arc::new(|| "# metrics\n".to_owned())),
             settings,
-        })
-        .unwrap();
+        };
+        let app = App::new(parts, "0123456789abcdef").unwrap();
         app.set_seed_issuer(Arc::new(TestSeedService {
             consensus: consensus.clone(),
             clock: clock.clone(),
         }));
+        let job = lease_port::IdleLeaseJob { state: state.clone(), clock: clock.clone() };
+        app.set_lease_port(Arc::new(job));
         let server = Self {
             health_service: health_service(&app),
             service: api_service(app.clone()),

@@ -6,7 +6,7 @@ use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::LdapFixture;
-use crate::harness::console::{ask, cookie, log_in};
+use crate::harness::console::{PAGE, ask, cookie, log_in, send};
 
 const MINUTE: Duration = Duration::from_mins(1);
 
@@ -30,6 +30,13 @@ async fn people_log_in_by_ldap_alone_where_that_is_enabled() {
     assert_eq!((reply.status, &reply.json()["way"]), (StatusCode::OK, &json!("authn-ldap/corp")));
     let cookie = cookie(&reply);
     assert_eq!(ask(server, &cookie, "/ui/api/whoami").await.status, StatusCode::OK);
+    alice["reauthenticate"] = true.into();
+    let headers = [PAGE[0], ("cookie", &cookie)];
+    let reply = send(server, &Method::POST, "/ui/session", &headers, &alice).await;
+    assert!(reply.json()["proof"].is_string(), "{}", server.last_record());
+    alice["password"] = server.api_key("demo/alice").into();
+    let reply = send(server, &Method::POST, "/ui/session", &headers, &alice).await;
+    assert_eq!(reply.status, StatusCode::UNAUTHORIZED);
     let path = "/authn-ldap/corp/demo";
     server.send_as("demo/admin", &Method::PATCH, path, "enabled=false").await;
     assert_eq!(ask(server, &cookie, "/ui/api/whoami").await.status, StatusCode::UNAUTHORIZED);

@@ -34,6 +34,7 @@ const POLICY: &str = "\
 - !variable x
 - !host-factory {id: hf, layers: [!layer l]}
 - !policy sandbox
+- !policy {id: secret, annotations: {kv/version: '2'}, body: [!variable app/a]}
 - !policy conjur/authn-jwt
 - !policy conjur/issuers
 - !webservice conjur/audit
@@ -90,6 +91,7 @@ impl Fixture {
         let policy = [POLICY, &wide_policy(), &deep_policy()].concat();
         send(Method::POST, "/policies/chaos/policy/root", policy).await?;
         send(Method::POST, "/secrets/chaos/variable/x", "value".into()).await?;
+        send(Method::POST, "/secrets/chaos/variable/secret/app/a", "value".into()).await?;
         send(Method::POST, "/secrets/chaos/variable/large", "v".repeat(1 << 20)).await?;
         // A load that is retried returns no API keys, but a rotation always does.
         let login = async |name, role: &str| {

@@ -39,6 +39,7 @@ fn costly_reads() -> Vec<(&'static str, String)> {
         ("audit.history", "/history?about=missing".into()),
         ("access.show", "/access/chaos/variable/deep/v?limit=1000".into()),
         ("roles.graph", "/roles/chaos/group/deep/g50?graph".into()),
+        ("vault.kv_read", "/v1/conjur?list=true".into()),
         ("roles.all", "/roles/chaos/user/admin?all".into()),
         ("policies.show", "/policies/chaos/policy/root?depth=64&limit=100000".into()),
         ("certificates.list", "/certificates/chaos?limit=1000&details=true".into()),
@@ -56,6 +57,7 @@ fn costly_writes() -> Vec<(&'static str, String, String)> {
     let aliased = |at| format!("- !variable {{id: v{at}, annotations: *long}}");
     let doubled = |at: usize| format!("- &a{} [*a{at}, *a{at}]", at + 1);
     let grant = "- !grant {role: !group readers, member: !group staff}";
+    let keys = joined(VARIABLES, ",", |at| format!("\"k{at}\":{at}"));
     let tokens = "host_factory=chaos:host_factory:hf&expiration=2050-12-31&count=1000";
     vec![
         dry_run(variables(5_000)),
@@ -73,6 +75,7 @@ fn costly_writes() -> Vec<(&'static str, String, String)> {
         ("policies.replace", root("deep"), "- !variable v".into()),
         ("policies.replace", SANDBOX.into(), variables(1_000)),
         ("policies.replace", SANDBOX.into(), nested_groups(95)),
+        ("vault.kv_write", "/v1/secret/data/wide".into(), format!("{{\"data\":{{{keys}}}}}")),
         ("secrets.set", "/secrets/chaos/variable/large".into(), "w".repeat(BODY_BYTES_MAX)),
         ("host_factories.create_tokens", format!("/host_factory_tokens?{tokens}"), String::new()),
     ]
@@ -86,6 +89,7 @@ pub(super) fn waiting() -> Result<Vec<RouteRequest>, HarnessError> {
         ("connect.agent_roots", blocking("/v1/agent/connect/ca/roots")),
         ("connect.leaf", blocking("/v1/agent/connect/ca/leaf/web")),
         ("connect.configuration", blocking("/v1/connect/ca/configuration")),
+        ("events.watch", "/events?until=0".to_owned()),
         ("changes.show", "/changes?after=0.0.0.0&wait=2".to_owned()),
     ];
     requests.into_iter().map(|(name, target)| RouteRequest::new(name, target, "")).collect()

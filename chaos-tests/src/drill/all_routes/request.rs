@@ -41,7 +41,9 @@ impl RouteRequest {
     /// The request with the headers that its protocol needs, and without a credential.
     pub(super) fn to_asked(&self) -> Asked {
         let mut asked = Asked::new(self.route.method.clone(), &*self.target, self.body.clone());
-        if self.body.starts_with(b"{") {
+        if self.route.name == "vault.kv_patch" {
+            asked = asked.with_header("content-type", "application/merge-patch+json");
+        } else if self.body.starts_with(b"{") {
             asked = asked.with_header("content-type", "application/json");
         }
         match self.route.name.split('.').next() {

@@ -45,6 +45,7 @@ fn adapt_target(name: &str, target: &str, fixture: &Fixture) -> String {
             "/policies/chaos/policy/sandbox".to_owned()
         }
         "authn.authenticate" => "/authn/chaos/admin/authenticate".to_owned(),
+        "vault.login_password" => "/v1/auth/userpass/login/admin".to_owned(),
         "certificates.show" => format!("/certificates/chaos/{}", fixture.serial),
         "certificates.revoke" => format!("/certificates/chaos/{}/revoke", fixture.serial),
         _ => target.to_owned(),
@@ -62,6 +63,7 @@ fn body(name: &str, fixture: &Fixture) -> Option<String> {
             return Some(format!("- !variable {name}\n- !host h\n"));
         }
         "vault.login" => json!({ "role_id": "admin", "secret_id": key }),
+        "vault.login_password" => json!({ "password": key }),
         "console.log_in" => json!({ "login": "admin", "password": key }),
         "vault.issue" => json!({ "common_name": "web.corp.example" }),
         "vault.sign" => json!({ "csr": CSR }),

@@ -7,7 +7,7 @@ mod policy_files;
 mod remote;
 mod send;
 mod values;
-mod yaml;
+pub(crate) mod yaml;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -104,8 +104,9 @@ pub async fn import(args: ImportArgs, output: OutputFormat) -> Result<(), Failur
     }
     load_texts(&mut session, &texts, Some(&mut journal), &args.keys_file, &mut tally).await?;
     let values_name = args.values.clone().unwrap_or_default();
+    let entries = entries.iter().collect();
     let ended =
-        set_values(&mut session, &values_name, &entries, Some(&mut journal), &mut tally).await;
+        set_values(&mut session, &values_name, entries, Some(&mut journal), &mut tally).await;
     journal.sync()?;
     tally.print_notes(&args.keys_file);
     output.show(&tally.to_json(), || tally.to_text())?;
@@ -153,7 +154,7 @@ fn read_texts(args: &ImportArgs) -> Result<Vec<PolicySource>, Failure> {
             return Err(values::error_at(&step.file, 1, "the policy file is empty"));
         }
         let bytes = Zeroizing::new(text.as_bytes().to_vec());
-        let above = policies::parent_branch(&step.branch, &bytes);
+        let above = conclave_policy::parent_branch(&step.branch, &bytes);
         if let Some(above) = above.filter(|_| step.mode == ImportMode::Replace && !args.force) {
             let reason = policies::own_branch_error(&step.name, &step.branch, above);
             return Err(Failure::new(

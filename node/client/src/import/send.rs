@@ -32,8 +32,8 @@ pub(super) const CHUNK_SIZE: usize = 256;
 pub(super) struct ImportSummary {
     policies_loaded: usize,
     policies_done_before: usize,
-    values_set: usize,
-    values_equal: usize,
+    pub(super) values_set: usize,
+    pub(super) values_equal: usize,
     values_done_before: usize,
     keys: usize,
     pub(super) refused: Vec<String>,
@@ -179,12 +179,11 @@ enum ValueOutcome {
 pub(super) async fn set_values(
     session: &mut Session,
     file: &Path,
-    entries: &[ValueEntry],
+    mut left: Vec<&ValueEntry>,
     mut journal: Option<&mut Journal>,
     tally: &mut ImportSummary,
 ) -> Result<(), Failure> {
-    let before = entries.len();
-    let mut left: Vec<&ValueEntry> = entries.iter().collect();
+    let before = left.len();
     if let Some(journal) = &journal {
         left.retain(|entry| !journal.has_value(&entry.id.identifier));
     }

@@ -103,7 +103,7 @@ fn yaml_pair(key: &YamlNode, value: &YamlNode) -> Result<RawEntry, (usize, Strin
     let wrong = |reason: &str| (line, format!("{id}: {reason}"));
     let bytes = match &value.value {
         YamlValue::Scalar { is_null: true, .. } => return Err(wrong("has no value")),
-        YamlValue::Scalar { text, is_binary: true, .. } => {
+        YamlValue::Scalar { text, tag, .. } if tag == "binary" => {
             from_base64(text).map_err(|error| wrong(&error))?
         }
         YamlValue::Scalar { text, .. } => Zeroizing::new(text.as_bytes().to_vec()),

@@ -4,27 +4,29 @@
 use saphyr_parser::{Event, Parser, ScalarStyle};
 use zeroize::Zeroizing;
 
-/// Maximum nesting; valid files need three levels.
+/// Maximum nesting; valid files need five levels.
 const DEPTH_MAX: usize = 16;
 
 /// A node of the tree.
-pub(super) struct YamlNode {
+pub(crate) struct YamlNode {
     /// Line of its first character, from 1.
-    pub(super) line: usize,
+    pub(crate) line: usize,
     /// Its value.
-    pub(super) value: YamlValue,
+    pub(crate) value: YamlValue,
 }
 
 /// The value of a node.
-pub(super) enum YamlValue {
+pub(crate) enum YamlValue {
     /// Text.
     Scalar {
         /// The unescaped text.
         text: Zeroizing<String>,
         /// Whether it is null: empty, `~` or `null` without quotes.
         is_null: bool,
-        /// Whether it is tagged `!!binary`.
-        is_binary: bool,
+        /// Its tag without the leading `!` or `!!`, or an empty string.
+        tag: String,
+        /// Whether the text begins on the next line, after `|` or `>`.
+        is_block: bool,
     },
     /// A list.
     List(Vec<YamlNode>),
@@ -33,11 +35,11 @@ pub(super) enum YamlValue {
 }
 
 /// A syntax error: its line and a message.
-pub(super) type YamlError = (usize, String);
+pub(crate) type YamlError = (usize, String);
 
 impl YamlNode {
     /// The text of a scalar that is not null.
-    pub(super) fn text(&self) -> Option<&str> {
+    pub(crate) fn text(&self) -> Option<&str> {
         match &self.value {
             YamlValue::Scalar { text, is_null: false, .. } => Some(text),
             YamlValue::Scalar { .. } | YamlValue::List(_) | YamlValue::Map(_) => None,
@@ -53,7 +55,7 @@ struct OpenCollection {
 }
 
 /// Parses a document; returns `None` for an empty text.
-pub(super) fn parse(text: &str) -> Result<Option<YamlNode>, YamlError> {
+pub(crate) fn parse(text: &str) -> Result<Option<YamlNode>, YamlError> {
     let mut open: Vec<OpenCollection> = Vec::new();
     let mut root = None;
     let mut documents = 0_u32;
@@ -65,9 +67,10 @@ pub(super) fn parse(text: &str) -> Result<Option<YamlNode>, YamlError> {
             Event::Scalar(value, style, _, tag) => {
                 let plain = style == ScalarStyle::Plain && tag.is_none();
                 let is_null = plain && matches!(value.as_ref(), "" | "~" | "null");
-                let is_binary = tag.is_some_and(|tag| tag.suffix == "binary");
+                let tag = tag.map(|tag| tag.suffix.clone()).unwrap_or_default();
+                let is_block = matches!(style, ScalarStyle::Literal | ScalarStyle::Folded);
                 let text = Zeroizing::new(value.into_owned());
-                YamlNode { line, value: YamlValue::Scalar { text, is_null, is_binary } }
+                YamlNode { line, value: YamlValue::Scalar { text, is_null, tag, is_block } }
             }
             Event::SequenceStart(..) | Event::MappingStart(..) => {
                 if open.len() >= DEPTH_MAX {

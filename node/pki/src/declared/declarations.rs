@@ -152,7 +152,8 @@ fn due(
     let is_revoked = cas.certificate(&current.id).is_none_or(|found| found.revocation.is_some());
     let newest = |name: &str| {
         let secret = view.state.secret(&variable(policy, name).ok()?)?;
-        secret.versions.last_key_value().map(|(version, _)| version.0)
+        let (version, record) = secret.versions.last_key_value()?;
+        record.has_value().then_some(version.0)
     };
     let is_changed = [CERTIFICATE, KEY].iter().any(|name| newest(name) != Some(current.version));
     if current.settings != spec.settings

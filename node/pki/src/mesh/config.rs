@@ -3,7 +3,9 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_api_core::pki::port::CaError;
+use conclave_api_core::timeline;
 use conclave_domain::pki::records::{CaGeneration, CaId, GenerationId, ServiceCa};
+use conclave_domain::site_types::Promotion;
 
 use super::settings::{BUILT_IN, CaSettings, RawSettings, secret, stored};
 use super::vault::VaultProvider;
@@ -13,6 +15,7 @@ use crate::port::Node;
 
 /// The configuration and the active generation.
 pub(crate) struct MeshConfig {
+    promotion: Option<Promotion>,
     pub(super) id: GenerationId,
     pub(super) ca: ServiceCa,
     pub(super) generation: CaGeneration,
@@ -43,8 +46,10 @@ impl ConfigCache {
             found.ok_or_else(|| failed("CA has not finished initializing"))?;
         let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let changes = |ca: &ServiceCa| (ca.modified, ca.generations_modified);
+        let promotion = timeline::promotion(version.view().state);
         if let Some(known) =
             lock().as_ref().filter(|known| known.id.ca == *id && changes(&known.ca) == changes(ca))
+            && known.promotion == promotion
         {
             return Ok(Arc::clone(known));
         }
@@ -56,6 +61,7 @@ impl ConfigCache {
         let raw = stored(raw);
         let is_in_vault = generation.material.key.0.is_empty();
         let config = Arc::new(MeshConfig {
+            promotion,
             id: GenerationId { ca: id.clone(), number },
             ca: ca.clone(),
             generation: generation.clone(),

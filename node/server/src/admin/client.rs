@@ -4,12 +4,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use conclave_common::exit::{Exit, Failure};
+use conclave_domain::site_types::SITE_LEASE_S;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 use super::protocol::{
     AdminStatus, AuditPage, HistoryFilter, HistoryPage, Request, Response, StateHash,
 };
+use super::sites::{COMPLETION_DEADLINE, SiteSurvey};
 use super::socket_path;
 use crate::membership::seed::Seed;
 
@@ -21,7 +23,8 @@ const DEADLINE: Duration = Duration::from_mins(1);
 /// # Errors
 /// When no node answers, or it refuses the request.
 pub async fn send(data: &Path, request: &Request) -> Result<Response, Failure> {
-    match tokio::time::timeout(DEADLINE, exchange(data, request)).await {
+    let deadline = deadline(request);
+    match tokio::time::timeout(deadline, exchange(data, request)).await {
         Ok(Ok(Response::Refused { exit, message })) => {
             Err(Response::Refused { exit, message }.into_failure())
         }
@@ -29,8 +32,18 @@ pub async fn send(data: &Path, request: &Request) -> Result<Response, Failure> {
         Ok(Err(error)) => Err(no_answer(data, &error)),
         Err(_) => Err(Failure::new(
             Exit::Unavailable,
-            format!("the node in {} did not respond within {DEADLINE:?}", data.display()),
+            format!("the node in {} did not respond within {deadline:?}", data.display()),
         )),
+    }
+}
+
+fn deadline(request: &Request) -> Duration {
+    if matches!(request, Request::AwaitPromotion) {
+        DEADLINE + COMPLETION_DEADLINE + Duration::from_secs(u64::from(*SITE_LEASE_S.end()))
+    } else if matches!(request, Request::SwitchSite { .. }) {
+        DEADLINE + COMPLETION_DEADLINE
+    } else {
+        DEADLINE
     }
 }
 
@@ -80,6 +93,30 @@ pub async fn status(data: &Path) -> Result<AdminStatus, Failure> {
         return Ok(*status);
     }
     Err(response.into_failure())
+}
+
+/// The position of each site.
+///
+/// # Errors
+/// As [`send`]; [`Exit::NotFound`] if the cluster has no sites.
+pub async fn sites(data: &Path) -> Result<SiteSurvey, Failure> {
+    let response = send(data, &Request::Sites).await?;
+    if let Response::Sites(survey) = response {
+        return Ok(survey);
+    }
+    Err(response.into_failure())
+}
+
+/// As [`sites`], but returns `None` if the cluster has no sites.
+///
+/// # Errors
+/// As [`send`].
+pub async fn sites_if_any(data: &Path) -> Result<Option<SiteSurvey>, Failure> {
+    match sites(data).await {
+        // A node of an earlier version does not know the request.
+        Err(Failure { exit: Exit::NotFound | Exit::Usage, .. }) => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 /// Hash of the state that the node has applied.

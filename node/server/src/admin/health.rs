@@ -38,6 +38,9 @@ pub struct Problem {
     pub message: String,
     /// What to do.
     pub remedy: String,
+    /// The name of the affected member, if the problem is specific to one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<String>,
 }
 
 impl Problem {
@@ -47,7 +50,12 @@ impl Problem {
             code: code.to_owned(),
             message: message.into(),
             remedy: remedy.to_owned(),
+            member: None,
         }
+    }
+
+    pub(crate) fn on_member(self, name: &str) -> Self {
+        Self { member: Some(name.to_owned()), ..self }
     }
 
     pub(crate) fn critical(code: &str, message: impl Into<String>, remedy: &str) -> Self {

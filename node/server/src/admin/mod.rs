@@ -6,8 +6,10 @@ pub mod client;
 pub mod cluster_history;
 pub mod exposure;
 pub mod health;
+pub mod lost;
 pub mod protocol;
 mod results;
+pub mod sites;
 pub(crate) mod socket;
 
 use std::fs::File;

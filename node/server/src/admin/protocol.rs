@@ -20,6 +20,8 @@ use conclave_common::text::Text;
 
 use super::cluster_history::ClusterHistory;
 use super::exposure;
+use super::lost::LostReport;
+use super::sites::{SitePromotion, SiteSurvey};
 use crate::audit::keys::{AuditKeys, PreviousAuditKey};
 use crate::config::ReloadResult;
 use crate::membership::seed::{Seed, SeedRole};
@@ -49,7 +51,35 @@ pub enum Request {
         /// Addresses from which the node may join; empty for any.
         #[serde(default)]
         cidr: Vec<String>,
+        /// The site of a voter, if the cluster has sites.
+        #[serde(default)]
+        site: Option<String>,
     },
+    /// The position of each site. It needs no leader.
+    Sites,
+    /// Names the site of the existing voters.
+    NameSite {
+        /// Its name.
+        name: String,
+    },
+    /// Makes a site the active one, and waits until it has all votes.
+    SwitchSite {
+        /// Its name.
+        site: String,
+    },
+    /// Sets the site lease.
+    SetSiteLease {
+        /// Its duration; 0 disables it.
+        seconds: u32,
+    },
+    /// What a promotion of this node's site would keep.
+    PlanPromotion,
+    /// Promotes this node's site, unless the result would be worse than the plan that the operator has confirmed.
+    PromoteSite(SitePromotion),
+    /// Waits until this node's site accepts writes after its promotion.
+    AwaitPromotion,
+    /// The changes that promotions have lost, from all members.
+    SiteLost,
     /// Removes a member.
     Remove {
         /// Its name or id.
@@ -222,6 +252,12 @@ pub enum Response {
     ClusterHistory(ClusterHistory),
     /// To [`Request::Seed`].
     Seed(Box<Seed>),
+    /// To [`Request::Sites`].
+    Sites(SiteSurvey),
+    /// To [`Request::SiteLost`].
+    SiteLost(LostReport),
+    /// To [`Request::PlanPromotion`] and [`Request::PromoteSite`].
+    Promotion(SitePromotion),
     /// To [`Request::CreateAccount`].
     Account(CreatedAccount),
     /// To [`Request::Accounts`].
@@ -335,6 +371,9 @@ impl Response {
             Self::Status(_)
             | Self::ClusterHistory(_)
             | Self::Seed(_)
+            | Self::Sites(_)
+            | Self::SiteLost(_)
+            | Self::Promotion(_)
             | Self::Account(_)
             | Self::Accounts { .. }
             | Self::StateHash(_)

@@ -1,7 +1,9 @@
 //! What a node tells its operator: its status, keys, certificates, backups and history. Only data;
 //! other modules fill it in.
 
+pub use conclave_api::events::HistoryEvent;
 use conclave_api_core::disk_space::DiskSpace;
+use conclave_api_types::issuer_status::IssuerStatus;
 use serde::{Deserialize, Serialize};
 
 use super::health::Health;
@@ -17,6 +19,7 @@ pub struct AdminStatus {
     /// Its name.
     pub name: String,
     /// Its state: `leader`, `standby`, `candidate`, `follower`, `joining` or `removed`; `sealed` without a master key.
+    /// With sites, also `passive` or `fenced`.
     pub part: String,
     /// The Raft term.
     pub term: u64,
@@ -52,6 +55,9 @@ pub struct AdminStatus {
     /// Status of secret rotations; empty except on the leader.
     #[serde(default)]
     pub rotations: Vec<RotationStatus>,
+    /// Status of database issuers; empty if the leader does not respond.
+    #[serde(default)]
+    pub issuers: Vec<IssuerStatus>,
     /// Whether the operator has taken this node out of service.
     #[serde(default)]
     pub draining: bool,
@@ -67,6 +73,9 @@ pub struct AdminStatus {
     /// Why the cluster refuses client writes; `None` if it accepts them.
     #[serde(default)]
     pub writes_refused: Option<String>,
+    /// The active site, if the cluster has sites.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub active_site: Option<String>,
     /// The verdict and its reasons; older versions do not send it.
     #[serde(default)]
     pub health: Option<Health>,
@@ -81,6 +90,9 @@ pub struct MemberStatus {
     pub name: String,
     /// `voter` or `follower`, as it was admitted.
     pub role: SeedRole,
+    /// Its site, if it is a voter in a cluster with sites.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
     /// Whether it is a voter now.
     pub votes: bool,
     /// Log entries that it is behind the leader; `None` without a leader.
@@ -344,16 +356,6 @@ pub struct HistoryItem {
     pub request_id: String,
     /// What happened, in order.
     pub events: Vec<HistoryEvent>,
-}
-
-/// One event.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HistoryEvent {
-    /// The type of the event.
-    pub event: String,
-    /// Its details.
-    #[serde(flatten)]
-    pub fields: serde_json::Map<String, serde_json::Value>,
 }
 
 /// A new account.

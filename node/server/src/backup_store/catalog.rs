@@ -10,7 +10,7 @@ use conclave_storage::seal::MasterKey;
 use serde::Serialize;
 
 use super::directory::DirectoryStore;
-use super::name::{BackupName, DATA, MANIFEST};
+use super::name::{BackupName, DATA, MANIFEST, latest};
 use super::s3::S3Store;
 use super::store::Store;
 use crate::backup::{BackupInfo, OpenBackup};
@@ -62,7 +62,8 @@ impl Catalog {
         Ok(names.iter().map(describe).collect())
     }
 
-    /// Opens the newest verified backup that was created in or before the second `before`.
+    /// Opens the newest verified backup that was created in or before the second `before`, in the latest timeline
+    /// that has one.
     ///
     /// # Errors
     /// When there is none, the cluster is ambiguous, or the key does not match.
@@ -82,7 +83,8 @@ impl Catalog {
             );
             return Err(Failure::new(Exit::Usage, text));
         }
-        let newest = names.iter().rfind(|name| name.at.seconds() <= before.seconds()).ok_or_else(|| {
+        names.retain(|name| name.at.seconds() <= before.seconds());
+        let newest = latest(&names).ok_or_else(|| {
             let (cluster, before) = (cluster.map(|id| format!(" of cluster {id}")).unwrap_or_default(), format_time(before));
             let text = format!("{location} has no verified backup{cluster} from {before} or earlier; see `conclave backup list`");
             Failure::new(Exit::NotFound, text)
@@ -99,7 +101,8 @@ impl Catalog {
         let input = self.store.get(&object).map_err(|error| self.failure("read", &error))?;
         let backup = OpenBackup::new(object.clone().into(), input, key)?;
         // The name is not authenticated, so an old backup could be passed off as a new one.
-        if (&backup.info.cluster_id, backup.reader.header().made_at) != (&name.cluster, name.at) {
+        let found = (&backup.info.cluster_id, backup.reader.header().made_at, backup.info.index);
+        if found != (&name.cluster, name.at, name.index) {
             return Err(Failure::new(
                 Exit::Failed,
                 format!("{object} contains a different backup than its name indicates"),
@@ -121,12 +124,13 @@ impl Catalog {
     pub(super) fn verified_of(
         &self,
         cluster: &str,
+        timeline: &str,
         now: Timestamp,
     ) -> Result<Vec<BackupName>, Failure> {
         Ok(self
             .verified()?
             .into_iter()
-            .filter(|name| name.cluster == cluster && name.at <= now)
+            .filter(|name| name.cluster == cluster && name.timeline == timeline && name.at <= now)
             .collect())
     }
 

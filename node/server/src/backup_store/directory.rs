@@ -56,7 +56,7 @@ impl Store for DirectoryStore {
 
 /// Fails unless `bytes` fit into `directory`. If it shares a file system with the data directory, the node's disk
 /// reserve must remain free as well, so that a backup never causes writes to be refused.
-pub(super) fn ensure_space(
+pub(crate) fn ensure_space(
     directory: &Path,
     bytes: u64,
     data: &Path,

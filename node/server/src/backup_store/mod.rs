@@ -16,6 +16,7 @@ mod upload;
 mod verify;
 
 pub use catalog::{Catalog, StoredBackup};
+pub(crate) use directory::ensure_space;
 pub use key::load_key;
 pub use schedule::run;
 pub use upload::back_up_now;

@@ -2,17 +2,20 @@
 
 use std::fmt;
 
+use conclave_api::events::timeline_id;
+use conclave_api_core::timeline;
 use conclave_domain::digest::unhex;
 use conclave_domain::time::Timestamp;
 use time::OffsetDateTime;
 use time::format_description::well_known::Iso8601;
+
+use crate::running_node::RunningNode;
 
 /// The extension of the backup itself.
 pub(super) const DATA: &str = ".backup";
 /// The extension of its description, which is written only after the backup has been verified.
 pub(super) const MANIFEST: &str = ".json";
 
-const TIMELINE_DIGITS: usize = 8;
 const DAY_MS: i64 = 86_400_000;
 
 /// Names are ordered by time.
@@ -21,20 +24,23 @@ pub(super) struct BackupName {
     pub(super) at: Timestamp,
     pub(super) index: u64,
     pub(super) cluster: String,
+    pub(super) timeline: String,
 }
 
 impl BackupName {
     /// Accepts only names exactly as they are written, so that no other file is ever deleted.
     pub(super) fn parse(object: &str, extension: &str) -> Option<Self> {
         let stem = object.strip_suffix(extension)?;
-        let [cluster, _timeline, time, index] = stem.split('-').collect::<Vec<_>>()[..] else {
+        let [cluster, timeline, time, index] = stem.split('-').collect::<Vec<_>>()[..] else {
             return None;
         };
         unhex::<16>(cluster)?;
+        unhex::<4>(timeline)?;
         // The parser computes the fraction in floating point, so it is rounded.
         let nanos = OffsetDateTime::parse(time, &Iso8601::PARSING).ok()?.unix_timestamp_nanos();
         let at = Timestamp(i64::try_from((nanos + 500_000) / 1_000_000).ok()?);
-        let name = Self { at, index: index.parse().ok()?, cluster: cluster.to_owned() };
+        let (cluster, timeline) = (cluster.to_owned(), timeline.to_owned());
+        let name = Self { at, index: index.parse().ok()?, cluster, timeline };
         (name.to_string() == stem).then_some(name)
     }
 
@@ -50,8 +56,9 @@ impl fmt::Display for BackupName {
         let (hour, minute, second) = at.to_hms();
         write!(
             f,
-            "{}{:04}{:02}{:02}",
+            "{}{}-{:04}{:02}{:02}",
             prefix(&self.cluster),
+            self.timeline,
             at.year(),
             u8::from(at.month()),
             at.day()
@@ -60,9 +67,21 @@ impl fmt::Display for BackupName {
     }
 }
 
-/// How the names of a cluster begin. A cluster has a single timeline, whose ID is the start of the cluster ID.
+/// How the names of a cluster begin.
 pub(super) fn prefix(cluster: &str) -> String {
-    format!("{cluster}-{cluster:.TIMELINE_DIGITS$}-")
+    format!("{cluster}-")
+}
+
+/// The timeline in the names of the backups that a node creates now.
+pub(super) fn timeline_of(node: &RunningNode) -> String {
+    timeline_id(&node.core.state.read(|view| timeline::id(&node.identity.cluster_id, view.state)))
+}
+
+/// The newest backup of the latest timeline. A replaced site continues its backups until it is fenced, but a promotion
+/// raises the index above all of them.
+pub(super) fn latest(names: &[BackupName]) -> Option<&BackupName> {
+    let timeline = &names.iter().max_by_key(|name| name.index)?.timeline;
+    names.iter().filter(|name| name.timeline == *timeline).max()
 }
 
 /// The number of the day in UTC.
@@ -75,8 +94,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn promoted_timeline_is_preferred_to_later_backups_of_the_replaced_one() {
+        let names = [(1, 5, "old"), (2, 1_000, "new"), (3, 1_000, "new"), (4, 9, "old")].map(
+            |(at, index, timeline)| BackupName {
+                at: Timestamp(at),
+                index,
+                cluster: String::new(),
+                timeline: timeline.to_owned(),
+            },
+        );
+        assert_eq!(latest(&names), Some(&names[2]));
+    }
+
+    #[test]
     fn names_are_stable_and_parse_back_for_every_millisecond() {
-        let name = |ms| BackupName { at: Timestamp(ms), index: 7, cluster: "ab".repeat(16) };
+        let name = |ms| BackupName {
+            at: Timestamp(ms),
+            index: 7,
+            cluster: "ab".repeat(16),
+            timeline: "ab".repeat(4),
+        };
         let expected = format!("{}-abababab-20231114T221320.005Z-7.json", "ab".repeat(16));
         assert_eq!(name(1_700_000_000_005).object(MANIFEST), expected);
         for name in (1_700_000_000_000..1_700_000_001_000).map(name) {

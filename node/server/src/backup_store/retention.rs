@@ -11,15 +11,15 @@ use crate::config::BackupConfig;
 
 const UNFINISHED_TTL: Duration = Duration::from_hours(24);
 
-/// Runs after `newest` has been verified. Only backups with the same key count or are deleted, so that a member
-/// with the wrong key cannot displace the backups that the operator can open.
+/// Runs after `newest` has been verified. Only backups with the same timeline and key count or are deleted, so that
+/// neither a replaced site nor a member with the wrong key can displace the backups that the operator needs.
 pub(super) fn prune(
     catalog: &Catalog,
     config: &BackupConfig,
     newest: &BackupName,
     key_id: &str,
 ) -> Result<(), Failure> {
-    let mut own = catalog.verified_of(&newest.cluster, newest.at)?;
+    let mut own = catalog.verified_of(&newest.cluster, &newest.timeline, newest.at)?;
     own.retain(|name| catalog.describe(name).is_some_and(|info| info.master_key == key_id));
     let (store, mut days, mut results) = (&catalog.store, BTreeSet::new(), Vec::new());
     for (position, name) in own.iter().rev().enumerate() {
@@ -87,6 +87,7 @@ mod tests {
             at: Timestamp((50_000 + n) * 34_560_000),
             index: 1,
             cluster: "ab".repeat(16),
+            timeline: "ab".repeat(4),
         };
         let mut expected = BTreeSet::new();
         for n in 0..100 {
@@ -98,6 +99,7 @@ mod tests {
         expected.extend(add(&nth(200), "key"));
         expected.extend(add(&nth(-1), "another key"));
         expected.extend(add(&BackupName { cluster: "cd".repeat(16), ..nth(0) }, "key"));
+        expected.extend(add(&BackupName { timeline: "cd".repeat(4), ..nth(0) }, "key"));
         let uploading = BackupName { index: 2, ..nth(98) }.object(DATA);
         for name in ["notes.json".to_owned(), nth(0).object("-copy.backup"), uploading] {
             expected.insert(write(name, ""));

@@ -12,11 +12,13 @@ use tokio::time::{sleep, timeout};
 
 use super::catalog::Catalog;
 use super::key::load_key;
+use super::name::timeline_of;
 use super::upload::{back_up, blocking, record_failure};
 use crate::admin::protocol::BackupStatus;
 use crate::config::BackupConfig;
 use crate::process::metrics::{BACKUP_AGE, BACKUP_FAILING, BACKUP_INTERVAL};
 use crate::running_node::RunningNode;
+use crate::timeline;
 
 const FIRST_RETRY: Duration = Duration::from_secs(2);
 /// The store is checked at least this often, so that a problem is reported before the next backup is due.
@@ -33,7 +35,7 @@ struct Progress {
     key_warning: Option<String>,
 }
 
-/// Runs as long as the node. A reload of the configuration causes an immediate check.
+/// Runs as long as the node. A reload of the configuration or a promotion causes an immediate check.
 pub async fn run(node: Arc<RunningNode>) {
     let mut reloads = node.watch_config();
     loop {
@@ -49,7 +51,7 @@ pub async fn run(node: Arc<RunningNode>) {
             tokio::join!(schedule.keep(), schedule.publish());
         };
         tokio::select! {
-            () = scheduled => {}
+            _ = timeline::during(&node.core.state, Box::pin(scheduled)) => {}
             _ = reloads.wait_for(|reloaded| reloaded.backup != config) => {}
         }
     }
@@ -106,9 +108,10 @@ impl Schedule<'_> {
 
     async fn is_due(&self) -> Result<bool, Failure> {
         let (config, cluster) = (self.config.clone(), self.node.identity.cluster_id.clone());
+        let timeline = timeline_of(self.node);
         let (newest, key_warning) = blocking(move || {
             let (key, catalog) = (load_key(&config.key_file)?.id(), Catalog::open(&config.store)?);
-            let newest = catalog.verified_of(&cluster, SystemClock.now())?.pop();
+            let newest = catalog.verified_of(&cluster, &timeline, SystemClock.now())?.pop();
             let used = newest.as_ref().and_then(|name| Some(catalog.describe(name)?.master_key));
             let warning = used.filter(|used| *used != key).map(|used| {
                 format!(

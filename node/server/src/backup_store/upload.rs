@@ -1,7 +1,7 @@
 //! Creates one backup in the store: uploads it, reads it back, and only then deletes older ones.
 
 use std::fs;
-use std::io::{self, Cursor, Read};
+use std::io;
 use std::sync::{Mutex, PoisonError};
 
 use conclave_common::exit::{Context, Exit, Failure};
@@ -11,12 +11,12 @@ use conclave_storage::seal::MasterKey;
 use super::catalog::Catalog;
 use super::directory::ensure_space;
 use super::key::load_key;
-use super::name::{BackupName, DATA, day_of};
+use super::name::{BackupName, DATA, day_of, timeline_of};
 use super::retention::prune;
 use super::verify::verify_deeply;
 use crate::admin::protocol::Response;
 use crate::audit::events::{self, ClusterAuditEvent};
-use crate::backup::{self, BackupInfo};
+use crate::backup::{self, BackupInfo, Blocks};
 use crate::config::{BackupConfig, NodeConfig, StoreConfig};
 use crate::running_node::RunningNode;
 
@@ -66,8 +66,15 @@ pub(super) async fn back_up(
 ) -> Result<Uploaded, Failure> {
     let key_file = config.key_file.clone();
     let key = blocking(move || load_key(&key_file)).await?;
+    let timeline = timeline_of(node);
     let (at, info, writer) = backup::begin(node, Some(&key)).await?;
-    let name = BackupName { at, index: info.index, cluster: info.cluster_id.clone() };
+    if timeline_of(node) != timeline {
+        return Err(Failure::new(
+            Exit::Unavailable,
+            "a site was promoted during the backup; try again",
+        ));
+    }
+    let name = BackupName { at, index: info.index, cluster: info.cluster_id.clone(), timeline };
     let (config, node) = (config.clone(), node.config().node.clone());
     blocking(move || {
         Upload { catalog: Catalog::open(&config.store)?, config, node, key, name, info }.run(writer)
@@ -108,7 +115,7 @@ impl Upload {
         if let StoreConfig::Directory(path) = &self.config.store {
             ensure_space(path, self.info.bytes, &self.node.data, self.node.disk_reserve)?;
         }
-        let mut content = Blocks { writer, current: Cursor::default() };
+        let mut content = Blocks::new(writer);
         self.catalog.store.put(&self.name.object(DATA), self.info.bytes, &mut content)
     }
 
@@ -116,7 +123,7 @@ impl Upload {
     fn verify(&self) -> Result<Option<String>, Failure> {
         let (catalog, name, data) = (&self.catalog, &self.name, &self.node.data);
         catalog.open_backup(name, &self.key)?.verify(|_, _| ())?;
-        let previous = catalog.verified_of(&name.cluster, name.at)?.pop();
+        let previous = catalog.verified_of(&name.cluster, &name.timeline, name.at)?.pop();
         if previous.is_some_and(|previous| day_of(previous.at) == day_of(name.at)) {
             return Ok(None);
         }
@@ -130,21 +137,5 @@ impl Upload {
         }
         fs::create_dir_all(&scratch).context(Exit::Fault, scratch.display())?;
         verify_deeply(catalog.open_backup(name, &self.key)?, &scratch).map(|()| None)
-    }
-}
-
-/// Reads a backup as it is being encrypted.
-struct Blocks {
-    writer: BackupWriter,
-    current: Cursor<Vec<u8>>,
-}
-
-impl Read for Blocks {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.current.position() == self.current.get_ref().len() as u64 {
-            let next = self.writer.next_block().map_err(io::Error::other)?;
-            self.current = Cursor::new(next.unwrap_or_default());
-        }
-        self.current.read(buffer)
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! A report would be outdated by the time it was committed, and a new leader hears from all members within seconds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -53,6 +53,21 @@ impl MemberMonitor {
         healthy_since.is_some_and(|since| since.elapsed() >= STABILIZATION_TIME)
     }
 
+    /// Whether a member's last response shows no reason why it would give up the leadership.
+    pub fn can_lead(&self, member: u64) -> bool {
+        let health = self.member(member).filter(|health| health.healthy_since.is_some());
+        health
+            .and_then(|health| health.status)
+            .is_some_and(|status| !status.is_witness && status.disk.is_none_or(|disk| !disk.is_low))
+    }
+
+    /// The members that have `cluster.leads = false`.
+    pub fn witnesses(&self) -> BTreeSet<u64> {
+        let is_witness =
+            |health: &MemberHealth| health.status.as_ref().is_some_and(|status| status.is_witness);
+        self.lock().iter().filter(|(_, health)| is_witness(health)).map(|(id, _)| *id).collect()
+    }
+
     /// Forgets all reports, when this node stops leading.
     pub fn clear(&self) {
         self.lock().clear();
@@ -84,6 +99,19 @@ impl MemberMonitor {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_healthy_member_that_is_not_a_witness_can_lead() {
+        let (monitor, healthy) = (MemberMonitor::default(), PeerStatus::default);
+        let witness = PeerStatus { is_witness: true, ..healthy() };
+        let drained = PeerStatus { unhealthy_reason: Some("draining".to_owned()), ..healthy() };
+        monitor.update(vec![(5, Some(healthy()))], Instant::now());
+        let responses =
+            vec![(2, Some(healthy())), (3, Some(witness)), (4, Some(drained)), (5, None)];
+        monitor.update(responses, Instant::now());
+        assert_eq!([2, 3, 4, 5].map(|id| monitor.can_lead(id)), [true, false, false, false]);
+        assert_eq!(monitor.witnesses(), BTreeSet::from([3]));
+    }
 
     #[test]
     fn member_is_stable_only_after_continuous_healthy_reports() {

@@ -6,3 +6,6 @@ pub mod member_monitor;
 pub mod monitor;
 pub mod peer_service;
 pub mod propose;
+pub(crate) mod retirement;
+mod scrubber;
+pub(crate) mod site_health;

@@ -7,6 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use conclave_api_core::disk_space::DiskSpace;
 use conclave_api_core::metrics::RequestCounts;
 use conclave_common::clock::format_time;
+use conclave_domain::site_types::Sites;
 use conclave_domain::time::Timestamp;
 use conclave_raft::status::NodeStatus;
 use serde::{Deserialize, Serialize};
@@ -63,6 +64,8 @@ pub struct ClusterMembers {
     node: String,
     leader: Option<String>,
     term: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    active_site: Option<String>,
     members: Vec<Member>,
 }
 
@@ -71,6 +74,8 @@ struct Member {
     id: u64,
     name: String,
     role: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    site: Option<String>,
     api_url: String,
     contact: Contact,
     last_heard: Option<String>,
@@ -125,6 +130,12 @@ impl ClusterMonitor {
         let (cluster, history) = &*self.lock();
         let mut hasher = DefaultHasher::new();
         (cluster.term, history.samples.back().map(|sample| &sample.at)).hash(&mut hasher);
+        if let Some(site) = &cluster.active_site {
+            site.hash(&mut hasher);
+            for problem in cluster.members.iter().flat_map(|one| &one.observation.problems) {
+                problem.code.hash(&mut hasher);
+            }
+        }
         for member in &cluster.members {
             (member.id, member.role, member.contact, &member.observation.unhealthy_reason)
                 .hash(&mut hasher);
@@ -141,6 +152,7 @@ impl ClusterMonitor {
     pub fn record(
         &self,
         status: &NodeStatus,
+        sites: Option<&Sites>,
         observations: &Observations,
         counts: RequestCounts,
         now: Timestamp,
@@ -162,14 +174,17 @@ impl ClusterMonitor {
             }
             let heard_at =
                 observation.silent_ms.map(|ms| format_time(Timestamp(now.0 - i64::from(ms))));
+            let site = sites.and_then(|sites| sites.site_of(member.id));
             cluster.members.push(Member {
                 id: member.id,
                 name: member.info.name.clone(),
                 role: match (leader == Some(member.id), member.voter) {
                     (true, _) => "leader",
                     (false, true) => "standby",
+                    (false, false) if site.is_some() => "passive",
                     (false, false) => "follower",
                 },
+                site: site.map(str::to_owned),
                 api_url: member.info.api_url.clone(),
                 contact: if observation.is_reachable() {
                     Contact::Heard
@@ -184,6 +199,7 @@ impl ClusterMonitor {
         }
         let members = || cluster.members.iter();
         cluster.term = status.term;
+        cluster.active_site = sites.map(|sites| sites.active.clone());
         cluster.leader = members().find(|one| Some(one.id) == leader).map(|one| one.name.clone());
         let is_silent = |one: &&Member| {
             one.contact == Contact::Silent || leader.is_none() && one.contact == Contact::Unknown

@@ -13,6 +13,7 @@ use conclave_api_core::ports::SERVICE_HEALTH;
 use conclave_common::clock::SystemClock;
 use conclave_domain::command::{Command, codec};
 use conclave_domain::time::Clock;
+use conclave_raft::service::SERVICE_RETIRE;
 use conclave_raft::status::NodeState;
 use conclave_raft::{
     PeerIdentity, PeerKind, RaftHandle, RefusedPeer, SERVICE_JOIN, Service, ServiceError,
@@ -26,6 +27,8 @@ use tokio::time::Instant;
 use super::join::JoinService;
 use super::monitor::Observations;
 use super::propose::propose_audit;
+use super::retirement::{RetirementService, Verdict};
+use super::scrubber::Scrubber;
 use crate::admin::protocol::BackupStatus;
 use crate::audit::refusals::{Refusal, RefusalRecorder};
 use crate::cluster_ca::inventory::{
@@ -56,6 +59,16 @@ pub(crate) const SERVICE_STATUS: u8 = 6;
 /// of a version without this call refuses it.
 pub(crate) const SERVICE_MEMBERS: u8 = 7;
 
+/// Asks a member to remove destroyed values from its files. Body: a log index (u64, big-endian). Response: one byte,
+/// which is 1 if that is done.
+pub(crate) const SERVICE_SCRUB: u8 = 8;
+
+/// Asks the leader about issuers, or for a sweep. Body and response are JSON, as the lease job defines them.
+pub(crate) const SERVICE_LEASES: u8 = 9;
+
+/// Asks a member for its lists of lost changes, as [`crate::lost`] defines it.
+pub(crate) const SERVICE_LOST: u8 = 12;
+
 /// Tells what this node knows about the members, if it leads.
 type Observe = Box<dyn Fn() -> Option<Observations> + Send + Sync>;
 
@@ -78,21 +91,28 @@ pub struct PeerStatus {
     /// Its scheduled backups, if it has any.
     #[serde(default)]
     pub backup: Option<BackupStatus>,
+    /// Whether it has `cluster.leads = false`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_witness: bool,
 }
 
 /// Handles calls of other nodes.
 pub struct PeerService {
     raft: RaftHandle,
     join_service: JoinService,
+    retirement: RetirementService,
     refusals: Option<RefusalRecorder>,
     /// The HTTP API, with the feature level that this node offers; set once the node serves. It is
     /// weak because the API holds Raft, which holds this service.
     app: OnceLock<(Weak<App>, u32)>,
     observe: OnceLock<Observe>,
+    leases: OnceLock<Arc<dyn Service>>,
+    lost: OnceLock<Arc<dyn Service>>,
     certificate_reports: Arc<CertificateReports>,
     /// The disk space of all members as the leader last sent it, and when.
     disk_space: Mutex<Option<(ClusterDiskSpace, Instant)>>,
     pub(crate) backup_status: Arc<ArcSwapOption<BackupStatus>>,
+    pub(crate) scrubber: Scrubber,
 }
 
 impl PeerService {
@@ -107,17 +127,23 @@ impl PeerService {
     ) -> Arc<Self> {
         let refusals =
             spool.clone().map(|spool| RefusalRecorder::new(raft.clone(), state.clone(), spool));
+        let scrubber = Scrubber::new(state.clone());
+        let retirement = RetirementService { raft: raft.clone(), state: state.clone() };
         let join_service = JoinService::new(raft.clone(), state, keys, spool);
         let disks = Mutex::default();
         Arc::new(Self {
             join_service,
+            retirement,
             raft,
             refusals,
             app: OnceLock::new(),
             observe: OnceLock::new(),
+            leases: OnceLock::new(),
+            lost: OnceLock::new(),
             certificate_reports: reports,
             disk_space: disks,
             backup_status: Arc::default(),
+            scrubber,
         })
     }
 
@@ -145,6 +171,14 @@ impl PeerService {
         let last = propose_audit(&self.raft, command).await;
         let last = last.map_err(|failure| ServiceError(failure.message))?;
         Ok(last.to_be_bytes().to_vec())
+    }
+
+    async fn retire(&self, from: PeerIdentity, body: &[u8]) -> Result<Vec<u8>, ServiceError> {
+        let verdict = self.retirement.judge(from.who, body).await?;
+        if let (Verdict::Rejected(objection), PeerKind::Joiner(_)) = (verdict, from.who) {
+            self.refuse(from, "fence", objection.to_string());
+        }
+        serde_json::to_vec(&verdict).map_err(|error| ServiceError(error.to_string()))
     }
 
     /// Refuses a call and records that.
@@ -188,6 +222,16 @@ impl PeerService {
         drop(self.observe.set(observe));
     }
 
+    /// Passes calls about leases to this service from now on.
+    pub(crate) fn serve_leases(&self, service: Arc<dyn Service>) {
+        drop(self.leases.set(service));
+    }
+
+    /// Passes calls about lost changes to this service from now on.
+    pub(crate) fn serve_lost(&self, service: Arc<dyn Service>) {
+        drop(self.lost.set(service));
+    }
+
     fn observations(&self) -> Result<Vec<u8>, ServiceError> {
         let found = self.observe.get().and_then(|observe| observe());
         let found = found.ok_or_else(|| ServiceError("this node is not the leader".to_owned()))?;
@@ -226,7 +270,9 @@ impl PeerService {
     /// What this node reports about itself.
     pub(crate) fn own_status(&self) -> Result<PeerStatus, ServiceError> {
         let (app, level) = self.app()?;
+        let config = self.join_service.config.get();
         Ok(PeerStatus {
+            is_witness: config.is_some_and(|config| !config.borrow().cluster.leads),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             level,
             unhealthy_reason: app.unhealthy_reason().map(str::to_owned),
@@ -286,6 +332,18 @@ impl Service for PeerService {
                     Err(self.refuse(from, "transfer-leader", reason.to_owned()))
                 }
                 (SERVICE_TRANSFER, PeerKind::Member(_)) => self.transfer(&body).await,
+                (SERVICE_SCRUB, PeerKind::Member(_)) => Ok(vec![
+                    decode_u64(&body).is_some_and(|index| self.scrubber.request(index)).into(),
+                ]),
+                (SERVICE_LEASES, PeerKind::Member(_)) => match self.leases.get() {
+                    Some(service) => service.call(from, kind, body).await,
+                    None => Err(ServiceError("this node is not serving requests yet".to_owned())),
+                },
+                (SERVICE_RETIRE, _) => self.retire(from, &body).await,
+                (SERVICE_LOST, PeerKind::Member(_)) => match self.lost.get() {
+                    Some(service) => service.call(from, kind, body).await,
+                    None => Err(ServiceError("this node is not serving requests yet".to_owned())),
+                },
                 (SERVICE_HEALTH, PeerKind::Member(_)) => self.health(),
                 (SERVICE_MEMBERS, PeerKind::Member(_)) => self.observations(),
                 (SERVICE_STATUS, PeerKind::Member(caller)) => self.status(caller, &body),

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use conclave_api_core::outage::Outage;
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::command::{Actor, Command, Envelope, codec};
@@ -119,7 +120,11 @@ impl From<ProposalFailure> for Failure {
     }
 }
 
-fn envelope(actor: Actor, client_ip: String, body: Command) -> Result<Envelope, Failure> {
+pub(crate) fn envelope(
+    actor: Actor,
+    client_ip: String,
+    body: Command,
+) -> Result<Envelope, Failure> {
     let mut id = [0; 16];
     aws_lc_rs::rand::fill(&mut id).context(Exit::Fault, "randomness")?;
     let (request_id, at) = (RequestId(id), SystemClock.now());
@@ -132,7 +137,14 @@ async fn propose_until_committed(
 ) -> Result<(u64, Outcome), ProposalFailure> {
     let bytes = codec::encode(envelope);
     let deadline = Instant::now() + PROPOSE_DEADLINE;
+    let mut is_in_doubt = false;
+    let timeline = || (raft.timeline_report().timeline.id, raft.timeline_phase().is_fenced());
+    let prepared_in = timeline();
     loop {
+        // The command may be encrypted with a data key that a new timeline does not have.
+        if timeline() != prepared_in {
+            return Err(Failure::new(Exit::Unavailable, ProposeError::Unknown).into());
+        }
         let error = match raft.propose(bytes.clone()).await {
             Ok(committed) => {
                 let reply = outcome::codec::decode(&committed.reply)
@@ -141,8 +153,11 @@ async fn propose_until_committed(
                     reply.map_err(|stored| ProposalFailure::Rejected(stored.reworded()))?;
                 return Ok((committed.index, outcome));
             }
+            // Its text says that the command was not applied, which an earlier attempt may have been.
+            Err(ProposeError::WritesSuspended) if is_in_doubt => ProposeError::Unknown,
             Err(error) => error,
         };
+        is_in_doubt |= error == ProposeError::Unknown;
         let again = matches!(
             error,
             ProposeError::NoLeader { .. } | ProposeError::Unknown | ProposeError::Overloaded { .. }
@@ -151,7 +166,9 @@ async fn propose_until_committed(
             return Err(Failure::new(Exit::Refused, error).into());
         }
         if !again || Instant::now() >= deadline {
-            return Err(Failure::new(Exit::Unavailable, error).into());
+            let outage = Outage::of(raft).map(|outage| outage.reason().to_owned());
+            let reason = outage.unwrap_or_else(|| error.to_string());
+            return Err(Failure::new(Exit::Unavailable, reason).into());
         }
         sleep(PROPOSE_PAUSE).await;
     }

@@ -388,6 +388,17 @@ impl ClusterIssuer<'_> {
         self.leaf(key.clone(), requirements, Vec::new()).map(|certificate| certificate.issued)
     }
 
+    /// Issues a certificate with which a recovered node can connect to the members of its former cluster, whose ID is
+    /// `self.cluster_id`. It is not stored.
+    pub(crate) fn for_former_cluster(
+        &self,
+        peer_name: &str,
+    ) -> Result<CertificateWithKey, CertificateError> {
+        let (_, authority, life) = self.leaf_signer()?;
+        let (cluster_id, role) = (self.cluster_id, LeafRole::Follower);
+        authority.make_leaf(&LeafNames { cluster_id, role, hosts: &[], peer_name }, life)
+    }
+
     /// Creates a new root. All members must trust it before it signs anything.
     ///
     /// # Errors
@@ -465,12 +476,7 @@ impl ClusterIssuer<'_> {
         requirements: LeafRequirements,
         nodes: Vec<String>,
     ) -> Result<NewCertificate, CertificateError> {
-        let (signer, _) =
-            self.state.newest_certificate(CLUSTER_CA).ok_or_else(|| not_found(CLUSTER_CA))?;
-        let authority =
-            Authority::new(&self.open(signer)?, &plan::roots_pem(self.state), self.now)?;
-        let life = Validity::of_leaf(self.now);
-        let life = Validity { not_after: life.not_after.min(authority.path().not_after()), ..life };
+        let (signer, authority, life) = self.leaf_signer()?;
         let issued = self.sign_leaf(&authority, requirements.role, &requirements.names, life)?;
         Ok(NewCertificate {
             key,
@@ -483,6 +489,17 @@ impl ClusterIssuer<'_> {
             nodes,
             holders: requirements.holders,
         })
+    }
+
+    /// The CA that signs the certificates of nodes, and the validity of one that it signs now.
+    fn leaf_signer(&self) -> Result<(&CertificateKey, Authority, Validity), CertificateError> {
+        let (signer, _) =
+            self.state.newest_certificate(CLUSTER_CA).ok_or_else(|| not_found(CLUSTER_CA))?;
+        let authority =
+            Authority::new(&self.open(signer)?, &plan::roots_pem(self.state), self.now)?;
+        let life = Validity::of_leaf(self.now);
+        let life = Validity { not_after: life.not_after.min(authority.path().not_after()), ..life };
+        Ok((signer, authority, life))
     }
 
     /// The root that signed the current intermediates.

@@ -29,11 +29,17 @@ pub fn peer_material(
 ) -> Result<TlsMaterial, Failure> {
     let (chain, key) = chain_and_key(issued)?;
     let roots = parse_certificates(roots_pem)?;
+    Ok(TlsMaterial { chain, key, roots, names: vec![own_peer_name(cluster_id, issued)?] })
+}
+
+/// The name that a node with this certificate expects in the certificates of its peers.
+pub(crate) fn own_peer_name(
+    cluster_id: &str,
+    issued: &CertificateWithKey,
+) -> Result<String, Failure> {
     let own = peer_name_in(&parse_chain(&issued.certificate_pem).context(Exit::Fault, DAMAGED)?[0]);
-    let name = own
-        .filter(|name| is_peer_name_of(cluster_id, name))
-        .unwrap_or_else(|| peer_name(cluster_id));
-    Ok(TlsMaterial { chain, key, roots, names: vec![name] })
+    let own = own.filter(|name| is_peer_name_of(cluster_id, name));
+    Ok(own.unwrap_or_else(|| peer_name(cluster_id)))
 }
 
 /// TLS towards clients: `own` by default, and each of `others` for the server names listed with it.

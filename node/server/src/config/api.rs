@@ -197,7 +197,7 @@ pub(super) fn validate_api(
         account: given(raw.account)
             .and_then(|name| checker.check(parse_account("api.account", &name))),
         host_factories_enabled: raw.host_factories_enabled.unwrap_or(true),
-        dynamic_secrets_enabled: raw.dynamic_secrets_enabled.unwrap_or(false),
+        dynamic_secrets_enabled: raw.dynamic_secrets_enabled.unwrap_or(true),
         cluster_accounts: checker.check_all(
             raw.cluster_accounts.iter().map(|name| parse_account("api.cluster_accounts", name)),
         ),
@@ -321,7 +321,7 @@ fn apply_environment(
     }
 }
 
-fn parse_token_ttl(key: &'static str, text: &str) -> Result<u32, InvalidValue> {
+pub(super) fn parse_token_ttl(key: &'static str, text: &str) -> Result<u32, InvalidValue> {
     let seconds =
         text.trim().parse().ok().filter(|seconds| (1..=TOKEN_SECONDS_MAX).contains(seconds));
     seconds.ok_or_else(|| {
@@ -360,21 +360,22 @@ fn resolve_socket_path(checker: &Checker<'_>, text: &str) -> Result<PathBuf, Inv
 
 fn parse_health_roles(names: &[String], checker: &mut Checker<'_>) -> HealthyRoles {
     const KEY: &str = "api.health_ok_for";
-    let mut roles = HealthyRoles { leader: false, standby: false, follower: false };
+    let mut roles = HealthyRoles { leader: false, standby: false, follower: false, passive: false };
     for name in names {
         match name.as_str() {
             "leader" => roles.leader = true,
             "standby" => roles.standby = true,
             "follower" => roles.follower = true,
+            "passive" => roles.passive = true,
             other => {
-                let fix = "specify \"leader\", \"standby\" or \"follower\"";
+                let fix = "specify \"leader\", \"standby\", \"follower\" or \"passive\"";
                 checker.refuse(&invalid(KEY, other, fix));
             }
         }
     }
     if names.is_empty() {
-        let fix = "specify at least one of \"leader\", \"standby\" and \"follower\"; otherwise load \
-         balancers would never use this node";
+        let fix = "specify at least one of \"leader\", \"standby\", \"follower\" and \"passive\"; \
+         otherwise load balancers would never use this node";
         checker.refuse(&invalid(KEY, "[]", fix));
     }
     roles
@@ -396,7 +397,7 @@ fn validate_proxy_url(key: &'static str, url: &str) -> Result<Zeroizing<String>,
 fn validate_cloud_uri(key: &'static str, uri: String) -> Result<String, InvalidValue> {
     let host = uri.strip_prefix("https://").unwrap_or_default();
     if host.is_empty() || host.contains(['?', '#', '@']) || host.chars().any(char::is_whitespace) {
-        return Err(invalid(key, uri, "specify a URL such as \"https://sts.example.com\""));
+        return Err(invalid(key, uri, "specify an HTTPS URL such as \"https://sts.example.com\""));
     }
     let clouds = Clouds { sts_uri: Some(uri.clone()), ..Clouds::default() };
     check_setting(key, &uri, &Settings { clouds, ..Settings::default() })?;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use conclave_api_core::settings::ConsoleSettings;
+use conclave_domain::journal_types::UNDO_DAYS_DEFAULT;
 use conclave_domain::{feature_level, text};
 use conclave_policy::PolicyRules;
 use conclave_policy::effective::RenderLimits;
@@ -127,6 +128,8 @@ pub struct ClusterConfig {
     pub remove_dead_after: Option<Duration>,
     /// Number of voters below which none is removed automatically.
     pub voters_min: usize,
+    /// False for a witness, which leads only while no other voter can.
+    pub leads: bool,
     /// The highest feature level that this node supports. The level of the cluster never decreases, so set a lower
     /// maximum to keep a downgrade possible after an upgrade.
     pub level_max: u32,
@@ -184,6 +187,8 @@ pub struct HistoryConfig {
     pub retention: Duration,
     /// Maximum number of entries.
     pub entries_max: usize,
+    /// For how many days a policy change can be undone.
+    pub undo_days: u32,
 }
 
 /// Rules and limits for policies.
@@ -420,7 +425,7 @@ fn validate_cluster(raw: &RawCluster, checker: &mut Checker<'_>) -> ClusterConfi
         let fix = format!("this version supports at most {}", feature_level::NEWEST);
         checker.refuse(&invalid("cluster.feature_level_max", level_max, fix));
     }
-    ClusterConfig { remove_dead_after, voters_min, level_max }
+    ClusterConfig { remove_dead_after, voters_min, leads: raw.leads.unwrap_or(true), level_max }
 }
 
 /// Merges the settings with the defaults, and validates them like Raft does.
@@ -488,7 +493,12 @@ fn validate_history(raw: &RawHistory, checker: &mut Checker<'_>) -> HistoryConfi
         let fix = "specify a number of entries, at least 1";
         checker.refuse(&invalid("history.entries_max", 0, fix));
     }
-    HistoryConfig { retention: Duration::from_hours(24) * days, entries_max }
+    let undo_days = raw.undo_days.unwrap_or(UNDO_DAYS_DEFAULT.min(days));
+    if undo_days > days {
+        let fix = "specify a number of days that does not exceed history.retention_days";
+        checker.refuse(&invalid("history.undo_days", undo_days, fix));
+    }
+    HistoryConfig { retention: Duration::from_hours(24) * days, entries_max, undo_days }
 }
 
 fn validate_policy(raw: &RawPolicy, checker: &mut Checker<'_>) -> PolicyConfig {

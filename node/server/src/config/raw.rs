@@ -100,6 +100,7 @@ pub(super) struct RawTls {
 pub(super) struct RawCluster {
     pub(super) remove_dead_after_s: Option<u64>,
     pub(super) voters_min: Option<usize>,
+    pub(super) leads: Option<bool>,
     pub(super) feature_level_max: Option<u32>,
 }
 
@@ -134,6 +135,7 @@ pub(super) struct RawAudit {
 pub(super) struct RawHistory {
     pub(super) retention_days: Option<u32>,
     pub(super) entries_max: Option<usize>,
+    pub(super) undo_days: Option<u32>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -189,6 +191,7 @@ pub(super) struct RawConnect {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct RawVault {
+    pub(super) token_ttl: Option<u32>,
     pub(super) account: Option<String>,
 }
 

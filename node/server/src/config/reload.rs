@@ -164,6 +164,7 @@ pub(super) fn keys(config: &Config) -> Vec<ConfigKey> {
         live("tls.names", list(&tls.names)),
         live("cluster.remove_dead_after_s", seconds(cluster.remove_dead_after)),
         live("cluster.voters_min", cluster.voters_min.to_string()),
+        live("cluster.leads", cluster.leads.to_string()),
         fixed("cluster.feature_level_max", cluster.level_max.to_string()),
         fixed("raft.heartbeat_ms", millis(raft.heartbeat)),
         fixed("raft.election_min_ms", millis(raft.election_min)),
@@ -178,6 +179,7 @@ pub(super) fn keys(config: &Config) -> Vec<ConfigKey> {
         live("audit.output", list(&audit.outputs.iter().map(output).collect::<Vec<_>>())),
         live("history.retention_days", days(Some(history.retention))),
         live("history.entries_max", history.entries_max.to_string()),
+        live("history.undo_days", history.undo_days.to_string()),
         live("policy.users_in_root_only", policy.rules.users_in_root_only.to_string()),
         live(
             "policy.authn_api_key_default",
@@ -196,6 +198,7 @@ pub(super) fn keys(config: &Config) -> Vec<ConfigKey> {
         live("connect.ca_provider", text(connect.ca_provider)),
         live("connect.ca_config", connect.ca_config.names()),
         live("vault.account", optional(certificates.vault_account.as_ref())),
+        live("vault.token_ttl", certificates.vault_token_seconds.to_string()),
         live("acme.dns_server", optional(certificates.dns_server)),
         live("console.enabled", console.enabled.to_string()),
         live("console.account", optional(console.account.as_ref())),
@@ -258,8 +261,12 @@ fn days(retention: Option<Duration>) -> String {
 
 fn health_roles_text(api: &ApiConfig) -> String {
     let roles = api.health_ok_for;
-    let parts =
-        [("leader", roles.leader), ("standby", roles.standby), ("follower", roles.follower)];
+    let parts = [
+        ("leader", roles.leader),
+        ("standby", roles.standby),
+        ("follower", roles.follower),
+        ("passive", roles.passive),
+    ];
     let named: Vec<&str> = parts.iter().filter(|(_, is)| *is).map(|(name, _)| *name).collect();
     list(&named)
 }

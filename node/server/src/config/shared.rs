@@ -9,7 +9,7 @@ use super::checked::{Config, default_tls};
 use super::reload::{keys, list};
 
 /// Sections and keys that describe one machine. All others are compared, including future ones.
-const LOCAL: [&str; 10] = [
+const LOCAL: [&str; 11] = [
     "node",
     "unseal",
     "peer",
@@ -19,6 +19,7 @@ const LOCAL: [&str; 10] = [
     "api.url",
     "api.local_socket",
     "api.health_listen",
+    "cluster.leads",
     // Its default depends on the version.
     "cluster.feature_level_max",
 ];

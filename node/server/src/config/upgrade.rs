@@ -98,6 +98,15 @@ fn notes_of_0_1_0(raw: &RawConfig, config: &Config) -> Vec<UpgradeNote> {
             ),
         ),
         (
+            "history.undo_days",
+            raw.history.undo_days.is_none(),
+            format!(
+                "not set, so deleted secret values and credentials can be restored for {} days; \
+                 set it to 0 to disable undo",
+                config.history.undo_days
+            ),
+        ),
+        (
             "LDAP_BINDPW",
             ldap.bind_password.is_some(),
             "not used for authn-ldap services whose policy specifies a server; set their \

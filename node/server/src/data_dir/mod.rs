@@ -6,6 +6,7 @@
 //! unfinished         only during setup: everything here may be deleted
 //! addresses          known addresses of voters, one per line, for when no current one answers
 //! recovering         only while the node becomes the first of a new cluster: its cluster id
+//! former-cluster.json  after a recovery: the old members that have yet to be fenced
 //! node.key           Ed25519 key, sealed          root.key            cluster's root key, sealed
 //! unseal.json        how the master key is unsealed; if missing, it is in a file
 //! rewrap, rewrapped  only while all sealed files are being sealed with a new master key
@@ -30,6 +31,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::cluster_ca::CertificateWithKey;
+use crate::membership::former_cluster::FormerCluster;
 use crate::membership::members::KnownMemberRecord;
 use crate::membership::seed::SeedRole;
 use crate::unseal::sealing::{SealConfig, SealConfigError};
@@ -49,6 +51,7 @@ const CLUSTER_KEY_LABEL: &str = "cluster certificate and key";
 const SEAL_CONFIG_FILE: &str = "unseal.json";
 /// Addresses of voters.
 const ADDRESSES_FILE: &str = "addresses";
+const FORMER_CLUSTER_FILE: &str = "former-cluster.json";
 /// Where the certificates begin in the sealed file.
 const CERTIFICATE_HEADER: &str = "-----BEGIN CERTIFICATE-----";
 
@@ -264,6 +267,30 @@ impl NodeDir {
     pub fn clear_recovery_marker(&self) -> Result<(), Failure> {
         let path = self.root.join(RECOVERY_MARKER);
         std::fs::remove_file(&path).context(Exit::Fault, path.display())?;
+        sync_dir(&self.root)
+    }
+
+    /// The cluster that this node was recovered from, while some of its members have yet to be fenced.
+    pub(crate) fn former_cluster(&self) -> Result<Option<FormerCluster>, Failure> {
+        let path = self.root.join(FORMER_CLUSTER_FILE);
+        match std::fs::read(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            read => serde_json::from_slice(&read.context(Exit::Fault, path.display())?)
+                .context(Exit::Fault, path.display()),
+        }
+    }
+
+    /// Saves the former cluster, or removes its file if no member is left.
+    pub(crate) fn save_former_cluster(&self, former: &FormerCluster) -> Result<(), Failure> {
+        let path = self.root.join(FORMER_CLUSTER_FILE);
+        if !former.members.is_empty() {
+            replace_file(
+                &path,
+                &serde_json::to_vec_pretty(former).context(Exit::Failed, FORMER_CLUSTER_FILE)?,
+            )?;
+        } else if path.exists() {
+            std::fs::remove_file(&path).context(Exit::Fault, path.display())?;
+        }
         sync_dir(&self.root)
     }
 

@@ -21,6 +21,7 @@ use crate::cluster::propose::{propose, propose_audit};
 use crate::config::AuditDurability;
 use crate::running_node::RunningNode;
 use crate::running_node::peer_client::send_audit;
+use crate::timeline;
 
 /// Pause between two batches, so that records accumulate. There is none if requests wait for the
 /// chain: then records accumulate while a batch is on its way.
@@ -44,8 +45,13 @@ const CHECKPOINT_EVERY: Duration = Duration::from_mins(1);
 const OLD_RECORDS_MAX: usize = 4096;
 const OLD_BYTES_MAX: usize = 8 << 20;
 
-/// Ships records as long as the node runs.
+/// Ships records as long as the node runs. Those that a new timeline lacks are shipped again if the spool still has
+/// them, and become a gap record otherwise.
 pub async fn ship_audit(node: Arc<RunningNode>) {
+    while timeline::during(&node.core.state, ship_in_timeline(&node)).await.is_none() {}
+}
+
+async fn ship_in_timeline(node: &Arc<RunningNode>) {
     let id = node.identity.node_id;
     let mut synced = node.spool.synced();
     let mut reader = Some(SpoolReader::new(node.audit_dir.clone()));
@@ -60,7 +66,7 @@ pub async fn ship_audit(node: Arc<RunningNode>) {
         };
         let is_urgent = node.config().audit.durability == AuditDurability::Quorum
             || through - chained > BACKLOG_RECORDS;
-        match ship_once(&node, &mut reader, chained + 1, through).await {
+        match ship_once(node, &mut reader, chained + 1, through).await {
             Ok(last) => {
                 pause = AFTER_FAILURE;
                 if last > through {

@@ -9,7 +9,7 @@
 //! Syslog has no acknowledgements. A record counts as delivered [`SETTLE_TIME`] after it was sent,
 //! if the connection is still open: the kernel closes one whose peer has not acknowledged data for ten
 //! seconds. After an interruption the rest is sent again, so a collector may receive a record twice,
-//! but never misses one.
+//! but never misses one. The same holds when a promotion replaces the end of the chain.
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,11 +18,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api_core::audit::{syslog_gap_line, syslog_line};
+use conclave_api_core::timeline::promotion;
+use conclave_domain::audit::AuditHead;
+use conclave_domain::site_types::Promotion;
 use conclave_storage::{StateStore, StorageError};
 use futures::future::join_all;
 use metrics::gauge;
 use tokio::time::{Instant, sleep};
 
+use super::audit_marks::ChainMarks;
 use super::audit_sink::Sink;
 use crate::config::AuditOutput;
 use crate::process::metrics::AUDIT_OUTPUT_LAG;
@@ -127,11 +131,12 @@ async fn copy_records(
     name: &str,
     position: &mut OutputPosition,
 ) -> Result<std::convert::Infallible, io::Error> {
+    position.follow(&source.state).await?;
     let mut sink = Sink::open(output).await?;
     let lag = gauge!(AUDIT_OUTPUT_LAG, "output" => name.to_owned());
-    let mut next = position.delivered;
     loop {
-        let head = source.state.read(|view| view.state.audit_head());
+        let head = position.follow(&source.state).await?;
+        let mut next = position.sent.back().map_or(position.delivered, |(_, next)| *next);
         #[expect(clippy::cast_precision_loss, reason = "gauges are floats; far below 2^53")]
         lag.set((head.last + 1).saturating_sub(position.delivered) as f64);
         let mut lines = Vec::new();
@@ -182,16 +187,20 @@ struct OutputPosition {
     /// When records were sent, and the number that follows them.
     sent: VecDeque<(Instant, u64)>,
     settle_time: Duration,
+    /// Empty in a cluster without sites.
+    marks: ChainMarks,
+    /// The timeline against which the marks were last verified.
+    timeline: Option<Promotion>,
 }
 
 impl OutputPosition {
     /// Reads the position from the file; `begin` if there is no file.
     async fn open(file: PathBuf, begin: u64, is_remote: bool) -> io::Result<Self> {
-        let stored = match tokio::fs::read_to_string(&file).await {
-            Ok(text) => text.trim().parse().map_err(|_no_number| {
+        let (stored, marks) = match tokio::fs::read_to_string(&file).await {
+            Ok(text) => Self::parse(&text).ok_or_else(|| {
                 io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged", file.display()))
             })?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => begin,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => (begin, ChainMarks::default()),
             Err(error) => return Err(error),
         };
         let settle = if is_remote { SETTLE_TIME } else { Duration::ZERO };
@@ -203,9 +212,35 @@ impl OutputPosition {
             saved_at: Instant::now(),
             sent,
             settle_time: settle,
+            marks,
+            timeline: None,
         };
         position.save().await?;
         Ok(position)
+    }
+
+    /// The file has the position, and then the marks if there are any.
+    fn parse(text: &str) -> Option<(u64, ChainMarks)> {
+        let (number, marks) = text.trim().split_once('\n').unwrap_or((text, "[]"));
+        Some((number.trim().parse().ok()?, serde_json::from_str(marks).ok()?))
+    }
+
+    /// Returns the head of the chain, after moving back over any records that a promotion has replaced.
+    async fn follow(&mut self, state: &StateStore) -> io::Result<AuditHead> {
+        let (head, timeline) = state.read(|view| (view.state.audit_head(), promotion(view.state)));
+        if timeline != self.timeline && !self.marks.is_empty() {
+            let (mut marks, state) = (self.marks.clone(), state.clone());
+            let verify = move || marks.verify(&state).map(|replaced| (replaced, marks));
+            let (replaced, marks) =
+                tokio::task::spawn_blocking(verify).await?.map_err(io::Error::other)?;
+            (self.delivered, self.marks) = (self.delivered.min(replaced), marks);
+            self.sent.clear();
+        }
+        self.timeline = timeline;
+        if state.sites().is_some() {
+            self.marks.add(head.last, &head.hash.0);
+        }
+        Ok(head)
     }
 
     /// Records that everything before `next` has been sent.
@@ -226,7 +261,9 @@ impl OutputPosition {
 
     async fn save(&mut self) -> io::Result<()> {
         let fresh = self.file.with_extension("new");
-        tokio::fs::write(&fresh, format!("{}\n", self.delivered)).await?;
+        let marks =
+            if self.marks.is_empty() { String::new() } else { serde_json::to_string(&self.marks)? };
+        tokio::fs::write(&fresh, format!("{}\n{marks}", self.delivered)).await?;
         tokio::fs::rename(&fresh, &self.file).await?;
         (self.saved, self.saved_at) = (self.delivered, Instant::now());
         Ok(())

@@ -2,13 +2,15 @@
 //! cluster's feature level once all support the next one, and removes dead members if that is
 //! configured. Their health is in [`crate::cluster::member_monitor`].
 //!
-//! Removing a member changes what a majority is, so it is off by default.
+//! Removing a member changes what a majority is, so it is off by default. The passive site is never removed,
+//! because its voters could then neither be promoted nor report their lost writes.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_domain::command::Command;
 use conclave_domain::records::MemberRole;
+use conclave_domain::state::State;
 use conclave_raft::CallError;
 use conclave_raft::status::NodeState;
 use futures::future::join_all;
@@ -44,15 +46,24 @@ pub async fn autopilot(node: Arc<RunningNode>) {
             rest = 0;
             continue;
         }
+        let is_witness = !node.config().cluster.leads;
         // Whether a change is pending.
-        let is_busy =
-            has_pending_voter(&node) || feature_level(&node) < node.config().cluster.level_max;
+        let is_busy = is_witness
+            || has_pending_voter(&node)
+            || feature_level(&node) < node.config().cluster.level_max;
         if rest > 0 && !is_busy {
             rest -= 1;
             continue;
         }
         rest = IDLE_ROUNDS;
         poll_members(&node).await;
+        node.core.raft.set_witnesses(node.member_monitor.witnesses());
+        if is_witness && let Some(target) = successor(&node) {
+            node.transfer_leadership(Some(target), "this node is a witness").await;
+            if !node.core.raft.is_leader() {
+                continue;
+            }
+        }
         raise_feature_level(&node).await;
         remove_dead(&node).await;
     }
@@ -62,6 +73,20 @@ fn feature_level(node: &RunningNode) -> u32 {
     node.core.state.read(|view| view.state.feature_level())
 }
 
+fn is_passive(state: &State, id: u64) -> bool {
+    state.sites().is_some_and(|sites| sites.is_passive(id))
+}
+
+/// The most up-to-date voter that would keep the leadership. Without one, a witness continues to lead.
+fn successor(node: &RunningNode) -> Option<u64> {
+    let candidates = node.core.raft.status().members.into_iter().filter(|member| {
+        member.voter
+            && node.member_monitor.can_lead(member.id)
+            && !node.core.state.read(|view| is_passive(view.state, member.id))
+    });
+    candidates.max_by_key(|member| member.matched).map(|member| member.id)
+}
+
 /// Whether a member that should vote has no vote yet.
 fn has_pending_voter(node: &RunningNode) -> bool {
     let status = node.core.raft.status();
@@ -69,6 +94,7 @@ fn has_pending_voter(node: &RunningNode) -> bool {
         let mut voters = view.state.cluster_members().iter();
         voters.any(|(id, member)| {
             member.role == MemberRole::Voter
+                && !is_passive(view.state, *id)
                 && !status.members.iter().any(|known| known.id == *id && known.voter)
         })
     })
@@ -135,12 +161,14 @@ async fn raise_feature_level(node: &RunningNode) {
 
 async fn remove_dead(node: &RunningNode) {
     let status = node.core.raft.status();
-    if status.state != NodeState::Leader {
+    // During a switch, the votes do not show which voters the cluster needs.
+    if status.state != NodeState::Leader || node.core.raft.is_switching_sites() {
         return;
     }
     let mut members: Vec<RemovalCandidate> = node.core.state.read(|view| {
         let members = view.state.cluster_members().iter();
         members
+            .filter(|(id, _)| !is_passive(view.state, **id))
             .map(|(id, member)| RemovalCandidate {
                 id: *id,
                 name: member.name.clone(),
@@ -204,7 +232,7 @@ mod tests {
     const AFTER: Duration = Duration::from_mins(10);
 
     fn settings(voters_min: usize) -> ClusterConfig {
-        ClusterConfig { remove_dead_after: Some(AFTER), voters_min, level_max: 0 }
+        ClusterConfig { remove_dead_after: Some(AFTER), voters_min, level_max: 0, leads: true }
     }
 
     /// Voters, then followers, by how many minutes they have been silent.

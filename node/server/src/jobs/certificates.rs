@@ -36,6 +36,7 @@ use crate::process::metrics::{
 };
 use crate::running_node::RunningNode;
 use crate::running_node::peer_client::report_certificates;
+use crate::timeline;
 
 /// How often a node checks for new certificates.
 const EVERY: Duration = Duration::from_millis(200);
@@ -66,9 +67,12 @@ pub async fn load(node: Arc<RunningNode>) {
     let mut measured = BTreeSet::new();
     let mut schedule = ReportSchedule::default();
     let start = Instant::now();
+    let mut loaded_in = None;
     loop {
         sleep(EVERY).await;
-        if is_stale(&node)
+        // A new timeline may have other certificates with the same generations.
+        let timeline = timeline::current(&node.core.state);
+        if (timeline != loaded_in || is_stale(&node))
             // It writes files and opens keys, and would block other tasks of this thread.
             && let Err(failure) = tokio::task::block_in_place(|| load_once(&node))
         {
@@ -76,6 +80,7 @@ pub async fn load(node: Arc<RunningNode>) {
             sleep(AFTER_FAILURE).await;
             continue;
         }
+        loaded_in = timeline;
         let Some(report) = node.loaded_certificates.load().as_deref().map(CertificateReport::from)
         else {
             continue;

@@ -34,6 +34,7 @@ struct VoterDisk {
     is_reachable: bool,
     /// Whether it can become leader.
     can_lead: bool,
+    is_witness: bool,
 }
 
 impl VoterDisk {
@@ -119,7 +120,8 @@ fn voters(node: &RunningNode, status: &NodeStatus, own: DiskSpace) -> Vec<VoterD
     let voters = voters.map(|member| {
         let (id, name) = (member.id, member.info.name.clone());
         if id == status.node_id {
-            return VoterDisk { id, name, disk: Some(own), is_reachable: true, can_lead: true };
+            let (disk, is_witness) = (Some(own), !node.config().cluster.leads);
+            return VoterDisk { id, name, disk, is_reachable: true, can_lead: true, is_witness };
         }
         let health = node.member_monitor.member(id);
         let is_there = health.as_ref().is_none_or(|known| known.silent_for() < SILENT_MAX);
@@ -129,6 +131,7 @@ fn voters(node: &RunningNode, status: &NodeStatus, own: DiskSpace) -> Vec<VoterD
         VoterDisk {
             id,
             name,
+            is_witness: about.as_ref().is_some_and(|about| about.is_witness),
             disk: about.and_then(|about| about.disk),
             is_reachable: is_there,
             can_lead: is_fit,
@@ -166,9 +169,9 @@ fn transfer_target(voters: &[VoterDisk], leader: u64) -> Option<u64> {
     }
     let with_room = voters.iter().filter(|voter| voter.can_lead).filter_map(|voter| {
         let disk = voter.disk.filter(|disk| !disk.is_low)?;
-        Some((disk.free_bytes, voter.id))
+        Some((!voter.is_witness, disk.free_bytes, voter.id))
     });
-    with_room.max().map(|(_, id)| id)
+    with_room.max().map(|(_, _, id)| id)
 }
 
 #[cfg(test)]
@@ -188,6 +191,7 @@ mod tests {
             }),
             is_reachable: true,
             can_lead: true,
+            is_witness: false,
         };
         (1..).zip(free).map(voter).collect()
     }

@@ -37,7 +37,7 @@ pub async fn ldap_sync(node: Arc<RunningNode>) {
         if work.is_empty() {
             in_work.clear();
         }
-        if !node.core.raft.is_leader() {
+        if !node.is_writing_leader() {
             // Only one node runs them. This cancels runs that still read from a directory; later
             // steps finish by themselves.
             work.shutdown().await;

@@ -6,16 +6,23 @@
 //! admitted, unknown to Raft    → add as learner   (receives entries)
 //! admitted as voter, no vote   → promote once it has caught up and was healthy for a while
 //! known to Raft, removed       → remove           (its connections are refused from then on)
+//! passive, but has a vote      → take the next step of the site switch
 //! ```
+//!
+//! A voter of the passive site stays a learner.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_domain::records::{FIRST_NODE_ID, MemberRole};
+use conclave_domain::command::Command;
+use conclave_domain::records::MemberRole;
+use conclave_domain::site_types::SiteCommand;
 use conclave_raft::status::NodeState;
 use conclave_raft::{ChangeError, NodeInfo};
 use tokio::time::sleep;
 
+use crate::audit::events::{self, ClusterAuditEvent};
+use crate::cluster::propose::propose;
 use crate::membership::members::node_info;
 use crate::running_node::RunningNode;
 
@@ -44,29 +51,59 @@ pub async fn membership(node: Arc<RunningNode>) {
         if status.state != NodeState::Leader {
             continue;
         }
-        let Some(step) = next_step(&node, &status) else { continue };
-        let raft = &node.core.raft;
-        // A new leader's state may be far behind its log and lack admitted members, so check again
-        // once all committed entries are applied.
-        if raft.read_barrier().await.is_err()
-            || next_step(&node, &raft.status()).as_ref() != Some(&step)
-        {
-            continue;
+        // Each gets a turn in every round, so that one that keeps failing does not block the others.
+        if let Some(step) = next_step(&node, &status) {
+            take_step(&node, &step).await;
         }
-        let result = match &step {
-            MembershipStep::Add(id, info) => raft.add_follower(*id, info.clone()).await,
-            MembershipStep::Promote(id) => raft.promote(*id, CATCH_UP).await,
-            MembershipStep::Remove(id) => raft.remove_member(*id).await,
-        };
-        match result {
-            Ok(index) => tracing::info!(?step, index, "membership.step"),
-            Err(ChangeError::NotLeader { .. }) => {}
-            Err(error) => {
-                tracing::debug!(?step, %error, "membership.step failed; will retry");
-                sleep(AFTER_FAILURE).await;
-            }
+        if node.core.raft.is_switching_sites()
+            && let Err(error) = node.core.raft.advance_site_switch().await
+        {
+            tracing::info!(%error, "site.switch failed; will retry");
+            sleep(AFTER_FAILURE).await;
+        }
+        if node.core.raft.can_resume_site_lease() {
+            resume_site_lease(&node).await;
         }
     }
+}
+
+async fn take_step(node: &RunningNode, step: &MembershipStep) {
+    let raft = &node.core.raft;
+    // A new leader's state may be far behind its log and lack admitted members, so check again
+    // once all committed entries are applied.
+    if raft.read_barrier().await.is_err() || next_step(node, &raft.status()).as_ref() != Some(step)
+    {
+        return;
+    }
+    let result = match step {
+        MembershipStep::Add(id, info) => raft.add_follower(*id, info.clone()).await,
+        MembershipStep::Promote(id) => raft.promote(*id, CATCH_UP).await,
+        MembershipStep::Remove(id) => raft.remove_member(*id).await,
+    };
+    match result {
+        Ok(index) => tracing::info!(?step, index, "membership.step"),
+        Err(ChangeError::NotLeader { .. }) => {}
+        Err(error) => {
+            tracing::debug!(?step, %error, "membership.step failed; will retry");
+            sleep(AFTER_FAILURE).await;
+        }
+    }
+}
+
+async fn resume_site_lease(node: &RunningNode) {
+    if let Err(failure) = propose(&node.core.raft, Command::Sites(SiteCommand::ResumeLease)).await {
+        tracing::debug!(%failure, "site.lease_resume failed; will retry");
+        sleep(AFTER_FAILURE).await;
+        return;
+    }
+    let event = ClusterAuditEvent {
+        operation: "resume-site-lease",
+        subject: Vec::new(),
+        client_ip: String::new(),
+        message: "the site lease is enforced again because both sites are in sync".to_owned(),
+        error: None,
+    };
+    events::record(&node.spool, event).await;
 }
 
 fn next_step(
@@ -79,6 +116,10 @@ fn next_step(
         if admitted.is_empty() {
             return None;
         }
+        let sites = view.state.sites();
+        let is_passive = |id| sites.is_some_and(|sites| sites.is_passive(id));
+        // A switch moves all votes at once; single promotions would make writes wait for both sites.
+        let is_switching = status.members.iter().any(|known| known.voter && is_passive(known.id));
         for (id, member) in admitted {
             let known = status.members.iter().find(|known| known.id == *id);
             match known {
@@ -86,6 +127,8 @@ fn next_step(
                 Some(known)
                     if member.role == MemberRole::Voter
                         && !known.voter
+                        && !is_passive(*id)
+                        && !is_switching
                         && known.lag.is_some_and(|lag| lag <= LAG_MAX)
                         && node.member_monitor.is_stable(*id) =>
                 {
@@ -94,12 +137,10 @@ fn next_step(
                 Some(_) => {}
             }
         }
-        let struck = |id: u64| !admitted.contains_key(&id) && id != FIRST_NODE_ID;
-        let founder_struck = !admitted.contains_key(&FIRST_NODE_ID) && admitted.len() > 1;
         status
             .members
             .iter()
-            .find(|known| struck(known.id) || (known.id == FIRST_NODE_ID && founder_struck))
+            .find(|known| !admitted.contains_key(&known.id))
             .map(|known| MembershipStep::Remove(known.id))
     })
 }

@@ -3,11 +3,13 @@
 //! ([`ship_audit`]) and from there to collectors ([`audit_outputs`]), and saves the addresses
 //! of voters ([`remember_addresses`]). The leader also watches the members ([`autopilot`]), updates
 //! Raft's membership ([`membership`]), deletes what has expired ([`sweep`]), rotates secrets
-//! (`rotation`), runs LDAP Sync (`ldap_sync`), signs the audit chain ([`maintain_audit_chain`]) and
+//! (`rotation`), manages database users (`leases`),
+//! runs LDAP Sync (`ldap_sync`), signs the audit chain ([`maintain_audit_chain`]) and
 //! reseals old values ([`reseal`]).
 
 mod addresses;
 mod audit;
+mod audit_marks;
 mod audit_outputs;
 mod audit_sink;
 mod autopilot;
@@ -15,7 +17,10 @@ mod certificates;
 mod cipher;
 mod disk_space;
 mod exposure;
+mod fencing;
+mod journal_expiry;
 mod ldap_sync;
+pub(crate) mod leases;
 mod membership;
 pub mod monitor;
 mod reseal;
@@ -33,6 +38,8 @@ pub use certificates::{
 pub use cipher::open_cipher;
 pub use disk_space::{cluster_disk_space, watch_disk_space};
 pub use exposure::count_exposed_secrets;
+pub use fencing::fence_former_members;
+pub use journal_expiry::expire_journal;
 pub use ldap_sync::ldap_sync;
 pub use membership::membership;
 pub(crate) use reseal::open_all_values;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use conclave_common::clock::{SystemClock, format_time};
 use conclave_domain::time::Clock;
 use conclave_raft::status::{NodeState, NodeStatus};
+use conclave_raft::timeline::Phase;
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
 use tokio::time::{sleep, timeout};
@@ -15,6 +16,7 @@ use crate::admin::cluster_history::Election;
 use crate::admin::health::Problem;
 use crate::cluster::monitor::{Observation, Observations};
 use crate::cluster::peer_service::{PeerStatus, SERVICE_MEMBERS, SERVICE_STATUS};
+use crate::cluster::site_health;
 use crate::cluster_ca::inventory::REPORT_TTL;
 use crate::running_node::RunningNode;
 
@@ -23,6 +25,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_millis(750);
 /// Time for a new leader to hear from the members, which would all count as silent before.
 const NEW_LEADER_DELAY: Duration = Duration::from_millis(500);
+/// A smaller offset between clocks may be no more than the delay of a report.
+const CLOCK_NOISE_MS: u64 = 1000;
 
 /// Keeps the monitor of a node up to date, and lets other members ask it.
 pub(crate) fn monitor_cluster(node: Arc<RunningNode>) -> impl Future<Output = ()> {
@@ -72,7 +76,26 @@ async fn record_elections(node: &RunningNode) {
 pub(crate) async fn refresh(node: &RunningNode) {
     let observations = ask_leader(node).await;
     let (counts, now) = (node.app.take_request_counts(), SystemClock.now());
-    node.cluster_monitor.record(&node.core.raft.status(), &observations, counts, now);
+    let status = node.core.raft.status();
+    if let Some(ahead) = own_clock_ahead(&status, &observations) {
+        node.clock_ahead_ms.store(ahead, Ordering::Relaxed);
+    }
+    let sites = node.core.state.sites();
+    node.cluster_monitor.record(&status, sites.as_deref(), &observations, counts, now);
+}
+
+/// `None` until all reachable voters, and a majority, have reported: a new leader at first knows only its own clock.
+fn own_clock_ahead(status: &NodeStatus, observations: &Observations) -> Option<i64> {
+    let voters = || status.members.iter().filter(|member| member.voter);
+    let reachable =
+        voters().filter_map(|voter| observations.get(&voter.id)).filter(|one| one.is_reachable());
+    let clocks: Vec<_> = reachable.map(|one| one.clock_ahead_ms).collect::<Option<_>>()?;
+    let ahead = observations.get(&status.node_id)?.clock_ahead_ms?;
+    (2 * clocks.len() > voters().count()).then_some(if ahead.unsigned_abs() < CLOCK_NOISE_MS {
+        0
+    } else {
+        ahead
+    })
 }
 
 /// What can be found out about the members now. Those about which nothing is known are missing.
@@ -80,6 +103,7 @@ pub(crate) async fn survey(node: &RunningNode, status: &NodeStatus) -> Observati
     let mut observations = match status.reachable_leader() {
         Some(_) => ask_leader(node).await,
         None if node.core.raft.is_removed() => Observations::new(),
+        None if node.core.raft.timeline_phase() != Phase::Current => Observations::new(),
         None => ask_voters(node, status).await,
     };
     // The leader's copy of this node's status may be seconds old.
@@ -98,9 +122,14 @@ async fn ask_leader(node: &RunningNode) -> Observations {
     observations.unwrap_or_default()
 }
 
-/// Shows which voters are missing for a majority.
+/// Shows which voters are missing for a majority, or for a promotion.
 async fn ask_voters(node: &RunningNode, status: &NodeStatus) -> Observations {
-    let voters = status.members.iter().filter(|one| one.voter && one.id != status.node_id);
+    let sites = node.core.state.sites();
+    let has_site = |id| sites.as_ref().is_some_and(|sites| sites.site_of(id).is_some());
+    let voters = status
+        .members
+        .iter()
+        .filter(|one| (one.voter || has_site(one.id)) && one.id != status.node_id);
     let calls = voters
         .map(|one| async move { (one.id, from_response(ask(node, one.id, SERVICE_STATUS).await)) });
     join_all(calls).await.into_iter().collect()
@@ -112,7 +141,7 @@ async fn ask<T: DeserializeOwned>(node: &RunningNode, member: u64, service: u8) 
 }
 
 fn from_response(response: Option<PeerStatus>) -> Observation {
-    let Some(PeerStatus { version, level, unhealthy_reason, disk, backup }) = response else {
+    let Some(PeerStatus { version, level, unhealthy_reason, disk, backup, .. }) = response else {
         return Observation::default();
     };
     Observation {
@@ -126,9 +155,12 @@ fn from_response(response: Option<PeerStatus>) -> Observation {
     }
 }
 
-/// The problems of the jobs that run only on the leader.
-fn leader_problems(node: &RunningNode) -> Vec<Problem> {
+/// The problems of the sites, and of the jobs that run only on the leader.
+fn leader_problems(node: &RunningNode, observations: &Observations) -> Vec<Problem> {
     let mut problems = Vec::new();
+    if let Some(sites) = node.core.state.sites() {
+        problems.extend(site_health::leader_problems(&node.core.raft, &sites, observations));
+    }
     if node.exposed_secrets.load(Ordering::Relaxed) > 0 {
         problems.push(Problem::warning(
             "exposed-secrets",
@@ -141,6 +173,20 @@ fn leader_problems(node: &RunningNode) -> Vec<Problem> {
             "rotation-failing",
             "The rotation of at least one secret is failing.",
             "Run `conclave cluster status` on the leader to see the variables and their errors.",
+        ));
+    }
+    if node.issuers.any(|findings| findings.is_failing) {
+        problems.push(Problem::warning(
+            "issuer-failing",
+            "At least one issuer cannot manage the users in its database.",
+            "Run `conclave cluster status` to see the issuers and their errors.",
+        ));
+    }
+    if node.issuers.any(|findings| !findings.leftovers.is_empty()) {
+        problems.push(Problem::warning(
+            "leftover-users",
+            "At least one database user has no lease and could not be dropped.",
+            "Run `conclave cluster status` to see the users and the reasons.",
         ));
     }
     problems
@@ -165,7 +211,6 @@ fn observe(node: &RunningNode) -> Option<Observations> {
             silent_ms: silent_for.and_then(|time| u32::try_from(time.as_millis()).ok()),
             lag_entries: member.matched.and(member.lag),
             report_age_ms: report_age.and_then(|ms| u64::try_from(ms).ok()),
-            problems: if is_self { leader_problems(node) } else { Vec::new() },
             clock_ahead_ms: clocks
                 .members
                 .get(&member.id)
@@ -174,5 +219,8 @@ fn observe(node: &RunningNode) -> Option<Observations> {
         };
         (member.id, observation)
     });
-    Some(observations.collect())
+    let mut observations: Observations = observations.collect();
+    let problems = leader_problems(node, &observations);
+    observations.entry(status.node_id).and_modify(|own| own.problems = problems);
+    Some(observations)
 }

@@ -1,14 +1,18 @@
 //! Seals old values again with the newest data key after a key rotation: on the leader, in the
 //! background, at a limited rate.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api_core::credentials::resealing::reseal_value;
+use conclave_api_core::credentials::resealing::{reseal_trashed, reseal_value};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::command::Command;
 use conclave_domain::decide::RESEAL_VALUES_MAX;
+use conclave_domain::effect::RowKey;
 use conclave_domain::id::ResourceId;
+use conclave_domain::journal::rows::{attachment, ciphertext};
+use conclave_domain::journal_types::{JournalCommand, TrashedValue};
 use conclave_domain::keys::KeyCommand;
 use conclave_domain::records::{ResealedValue, Sealed, SealedLocation};
 use conclave_domain::state::State;
@@ -21,6 +25,8 @@ use crate::cluster::propose::propose;
 use crate::cluster_ca::inventory::REPORT_TTL;
 use crate::cluster_ca::plan;
 use crate::running_node::RunningNode;
+use crate::running_node::reseal_progress::ResealState;
+use crate::timeline;
 
 /// How often the leader checks whether there is something to do.
 const EVERY: Duration = Duration::from_secs(1);
@@ -28,9 +34,18 @@ const EVERY: Duration = Duration::from_secs(1);
 /// no command is applied.
 const PAGE_RESOURCES: usize = 32;
 const PAUSE: Duration = Duration::from_millis(5);
+/// A page of the trash ends at this size, so that it fits into one command.
+const TRASH_PAGE_BYTES: usize = 1 << 20;
 
 /// Reseals old values while this node leads.
 pub async fn reseal(node: Arc<RunningNode>) {
+    loop {
+        timeline::during(&node.core.state, reseal_in_timeline(node.clone())).await;
+        *node.reseal_progress.lock() = ResealState::default();
+    }
+}
+
+async fn reseal_in_timeline(node: Arc<RunningNode>) {
     loop {
         sleep(EVERY).await;
         let Some(cipher) = node.core.keys.cipher() else { continue };
@@ -67,13 +82,35 @@ fn recovery_awaiting_last_pass(node: &RunningNode, generation: u32) -> Option<Lo
     })
 }
 
-/// Checks all sealed values once.
+/// Checks all sealed values. The trash comes last, so that a deletion cannot hide a value from the pass. An undo
+/// can, so the pass is then repeated.
 async fn run_pass(node: &RunningNode, cipher: &Arc<Cipher>) -> Result<(), Failure> {
+    let last_undo = || {
+        node.core
+            .state
+            .read(|view| view.state.retention().map(|kept| kept.last_undo).unwrap_or_default())
+    };
+    loop {
+        let before = last_undo();
+        reseal_live_values(node, cipher).await?;
+        reseal_trash(node, cipher).await?;
+        if last_undo() == before {
+            return Ok(());
+        }
+    }
+}
+
+fn require_leader(node: &RunningNode) -> Result<(), Failure> {
+    if !node.core.raft.is_leader() {
+        return Err(Failure::new(Exit::Unavailable, "this node is no longer the leader"));
+    }
+    Ok(())
+}
+
+async fn reseal_live_values(node: &RunningNode, cipher: &Arc<Cipher>) -> Result<(), Failure> {
     let mut after: Option<ResourceId> = None;
     loop {
-        if !node.core.raft.is_leader() {
-            return Err(Failure::new(Exit::Unavailable, "this node is no longer the leader"));
-        }
+        require_leader(node)?;
         let (state, cipher) = (node.core.state.clone(), Arc::clone(cipher));
         let from = after.take();
         let page =
@@ -93,13 +130,73 @@ async fn run_pass(node: &RunningNode, cipher: &Arc<Cipher>) -> Result<(), Failur
     }
 }
 
+async fn reseal_trash(node: &RunningNode, cipher: &Arc<Cipher>) -> Result<(), Failure> {
+    let mut after = None;
+    loop {
+        require_leader(node)?;
+        let (state, cipher) = (node.core.state.clone(), Arc::clone(cipher));
+        let page = tokio::task::spawn_blocking(move || {
+            read_trash_page(&state, &cipher, after.as_ref(), is_old)
+        });
+        let TrashPage { values, last } =
+            page.await.context(Exit::Failed, "keys")?.context(Exit::Fault, "keys")?;
+        if let count @ 1.. = values.len() as u64 {
+            propose(&node.core.raft, Command::Journal(JournalCommand::Reseal(values))).await?;
+            node.reseal_progress.lock().resealed += count;
+        }
+        after = last;
+        if after.is_none() {
+            return Ok(());
+        }
+        sleep(PAUSE).await;
+    }
+}
+
 /// Checks that every sealed value can be decrypted, by a pass whose results are discarded.
 pub(crate) fn open_all_values(state: &StateStore, cipher: &Cipher) -> Result<(), StorageError> {
     let mut after = None;
     while let Some(last) = read_page(state, cipher, after.as_ref(), |_, _| true)?.last {
         after = Some(last);
     }
+    let mut after = None;
+    while let Some(last) = read_trash_page(state, cipher, after.as_ref(), |_, _| true)?.last {
+        after = Some(last);
+    }
     Ok(())
+}
+
+/// As [`ResealPage`], for the trash.
+#[derive(Default)]
+struct TrashPage {
+    values: Vec<TrashedValue>,
+    last: Option<(LogIndex, RowKey)>,
+}
+
+fn read_trash_page(
+    state: &StateStore,
+    cipher: &Cipher,
+    after: Option<&(LogIndex, RowKey)>,
+    is_wanted: fn(&Cipher, &Sealed) -> bool,
+) -> Result<TrashPage, StorageError> {
+    let (mut page, mut rows, mut bytes) = (TrashPage::default(), 0, 0);
+    state.read(|view| {
+        view.journal().all_trash(after, |entry, mut row| {
+            if ciphertext(&mut row).is_some_and(|sealed| is_wanted(cipher, sealed))
+                && let Some(attachment) = attachment(&row.key())
+                && let Some(sealed) = reseal_trashed(cipher, &row)?
+            {
+                bytes += sealed.0.len();
+                page.values.push(TrashedValue { entry, attachment, sealed });
+            }
+            rows += 1;
+            if rows < RESEAL_VALUES_MAX && bytes < TRASH_PAGE_BYTES {
+                return Ok(ControlFlow::Continue(()));
+            }
+            page.last = Some((entry, row.key()));
+            Ok(ControlFlow::Break(()))
+        })
+    })?;
+    Ok(page)
 }
 
 /// A part of the sealed values.

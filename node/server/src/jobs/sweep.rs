@@ -54,7 +54,7 @@ async fn forget_history(node: &RunningNode) -> Result<(), Failure> {
     if node.core.state.read(|view| view.state.feature_level()) < feature_level::HISTORY_RETENTION {
         return Ok(());
     }
-    let HistoryConfig { retention, entries_max } = node.config().history.clone();
+    let HistoryConfig { retention, entries_max, .. } = node.config().history.clone();
     let retention = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
     let at = Timestamp(SystemClock.now().0.saturating_sub(retention));
     let state = node.core.state.clone();

@@ -5,7 +5,9 @@ use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwapOption;
 use conclave_api_core::ports::CipherSource;
+use conclave_api_core::timeline::promotion;
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::site_types::Promotion;
 use conclave_domain::state::State;
 use conclave_raft::NodeKey;
 use conclave_storage::seal::{Cipher, Keyring, RootKey};
@@ -19,7 +21,8 @@ pub struct KeyProvider {
     state: StateStore,
     initial_root: Arc<RootKey>,
     node_key: NodeKey,
-    cipher: ArcSwapOption<Cipher>,
+    /// With its timeline, because the next one reuses the generations that it has lost.
+    cipher: ArcSwapOption<(Option<Promotion>, Arc<Cipher>)>,
 }
 
 impl KeyProvider {
@@ -44,8 +47,13 @@ impl KeyProvider {
         self.state.read(|view| {
             // A new root key always comes with a new generation.
             let generation = view.state.keyring()?.generation;
-            let cached = self.cipher.load_full().filter(|cipher| cipher.generation() >= generation);
-            cached.or_else(|| self.replace_cipher(view.state))
+            if let Some((opened_in, cipher)) = self.cipher.load().as_deref()
+                && cipher.generation() >= generation
+                && *opened_in == promotion(view.state)
+            {
+                return Some(cipher.clone());
+            }
+            self.replace_cipher(view.state)
         })
     }
 
@@ -54,7 +62,7 @@ impl KeyProvider {
         let newest = move || -> Option<Keyring> { Some(this.upgrade()?.current().ok()?.keyring) };
         let cipher =
             Arc::new(self.open(state).ok()?.cipher().with_keyring_source(Box::new(newest)));
-        self.cipher.store(Some(cipher.clone()));
+        self.cipher.store(Some(Arc::new((promotion(state), cipher.clone()))));
         tracing::info!(generation = cipher.generation(), "vault.open");
         Some(cipher)
     }

@@ -24,7 +24,7 @@ use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL, sealed_failure};
 use super::reload::reload;
 use super::seeds::{self, SeedRequest};
 use super::status::status;
-use super::{exposure, history, keys, rewrap};
+use super::{exposure, history, keys, rewrap, sites};
 use crate::admin::protocol::{self, Request, Response};
 use crate::admin::socket::{listen, reply};
 use crate::audit::events::{self, ClusterAuditEvent};
@@ -32,7 +32,7 @@ use crate::cluster::propose::propose;
 use crate::cluster_ca::plan;
 use crate::running_node::{RunningNode, peer_client};
 use crate::setup::bootstrap::create_account;
-use crate::{backup, backup_store};
+use crate::{backup, backup_store, lost};
 
 /// Handles requests until the node stops.
 ///
@@ -56,9 +56,13 @@ async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failur
     match request {
         Request::Status => Ok(Response::Status(Box::new(status(node).await))),
         Request::ClusterHistory => Ok(Response::ClusterHistory(node.cluster_monitor.history())),
-        Request::Seed { name, role, life_s, group, names, cidr } => {
+        Request::Seed { name, role, life_s, group, names, cidr, site } => {
             let mut subject = vec![("name", name.clone()), ("role", role.as_str().to_owned())];
             let mut text = format!("the operator issued a seed for the {} {name}", role.as_str());
+            if let Some(site) = &site {
+                subject.push(("site", site.clone()));
+                text.extend([format!(" in site {site}")]);
+            }
             if !cidr.is_empty() {
                 subject.push(("cidr", cidr.join(", ")));
                 text.extend([format!(" at {}", cidr.join(", "))]);
@@ -68,11 +72,37 @@ async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failur
             let life = Duration::from_secs(u64::from(life_s));
             let groups = Vec::new();
             let seed_request =
-                SeedRequest { name, role, valid_for: life, group, names, cidr, groups };
+                SeedRequest { name, role, valid_for: life, group, names, cidr, groups, site };
             let done = seeds::issue(node, Actor::Node, String::new(), seed_request).await;
             let done = done.map(|seed| Response::Seed(Box::new(seed))).map_err(Failure::from);
             record_operation(node, "issue-seed", subject, text, done).await
         }
+        Request::Sites => sites::survey(node).await.map(Response::Sites),
+        Request::SiteLost => lost::report(node).await.map(Response::SiteLost),
+        Request::NameSite { name } => {
+            let subject = vec![("site", name.clone())];
+            let text = format!("the operator named the site {name}");
+            record_operation(node, "name-site", subject, text, sites::name(node, name).await).await
+        }
+        Request::SwitchSite { site } => {
+            let done = sites::switch(node, &site).await;
+            let text = format!("the operator requested a switch to site {site}");
+            record_operation(node, "switch-site", vec![("site", site)], text, done).await
+        }
+        Request::SetSiteLease { seconds } => {
+            let subject = vec![("seconds", seconds.to_string())];
+            let text = format!("the operator set the site lease to {seconds} seconds");
+            let done = sites::set_lease(node, seconds).await;
+            record_operation(node, "set-site-lease", subject, text, done).await
+        }
+        Request::PlanPromotion => match sites::plan_promotion(node).await {
+            Ok(plan) => Ok(plan),
+            Err(refusal) => record_promotion(node, Err(refusal)).await,
+        },
+        Request::PromoteSite(plan) => {
+            record_promotion(node, sites::promote(node, &plan).await).await
+        }
+        Request::AwaitPromotion => sites::await_promotion(node).await,
         Request::Remove { member } => {
             let subject = vec![("name", member.clone())];
             let text = format!("the operator removed {member}");
@@ -222,6 +252,22 @@ async fn record_operation(
     outcome
 }
 
+async fn record_promotion(
+    node: &RunningNode,
+    outcome: Result<Response, Failure>,
+) -> Result<Response, Failure> {
+    let (subject, text) = if let Ok(Response::Promotion(promotion)) = &outcome {
+        let (site, index) = (&promotion.site, promotion.kept_index);
+        let text =
+            format!("the operator promoted site {site}, keeping all writes up to index {index}");
+        (vec![("site", site.clone()), ("index", index.to_string())], text)
+    } else {
+        let name = &node.identity.name;
+        (vec![("name", name.clone())], format!("the operator tried to promote the site of {name}"))
+    };
+    record_operation(node, "promote-site", subject, text, outcome).await
+}
+
 async fn audit_page(node: &RunningNode, from: u64) -> Result<protocol::AuditPage, Failure> {
     // Read the head first, so that all records up to it exist when they are read.
     let head = node.core.state.read(|view| view.state.audit_head());
@@ -265,6 +311,7 @@ async fn remove_member(node: &RunningNode, member: &str) -> Result<Response, Fai
             format!("{member} is the leader; run `conclave cluster transfer-leader` first"),
         ));
     }
+    sites::check_removal(node, id).await?;
     propose(&node.core.raft, Command::RemoveMemberNode { node: id }).await?;
     // A removed member gets no more messages, so it cannot wait for its own removal.
     if id == node.identity.node_id {
@@ -312,8 +359,20 @@ async fn drain(node: &RunningNode, undo: bool) -> Result<Response, Failure> {
     Ok(Response::Done)
 }
 
+fn find_successor(node: &RunningNode, member: &str) -> Result<u64, Failure> {
+    let id = find_member(node, member)?;
+    if node.core.state.sites().is_some_and(|sites| sites.is_passive(id)) {
+        let text = format!(
+            "{member} belongs to the passive site and cannot become the leader; use `conclave site \
+             switch` to activate its site"
+        );
+        return Err(Failure::new(Exit::Refused, text));
+    }
+    Ok(id)
+}
+
 async fn transfer_leadership(node: &RunningNode, to: Option<&str>) -> Result<Response, Failure> {
-    let to = to.map(|member| find_member(node, member)).transpose()?;
+    let to = to.map(|member| find_successor(node, member)).transpose()?;
     let raft = &node.core.raft;
     let leader = match raft.transfer_leader(to).await {
         Ok(leader) => leader,

@@ -1,15 +1,25 @@
 //! Finds the problems behind the verdict of `cluster status`. Those that only the leader can know come from
 //! `jobs::monitor::leader_problems`. Several accounts may read the texts, so they name nothing in an account.
 
+use std::time::Duration;
+
+use conclave_api_core::outage::Outage;
+use conclave_common::clock::{SystemClock, format_time};
 use conclave_common::exit::Failure;
 use conclave_domain::state::State;
+use conclave_domain::time::{Clock, Timestamp};
 
+use crate::admin::cluster_history::ClusterHistory;
 use crate::admin::health::Problem;
 use crate::admin::protocol::{AdminStatus, BackupStatus, ClusterCertificates, MemberStatus};
+use crate::cluster::site_health;
 use crate::running_node::RunningNode;
 
 /// Well above the entries that are in flight on a busy cluster.
 const LAG_MAX: u64 = 10_000;
+/// A rolling restart of five voters can cause this many elections.
+const ELECTIONS_MAX: usize = 5;
+const ELECTION_WINDOW_MINUTES: u64 = 15;
 
 pub(super) fn problems(
     node: &RunningNode,
@@ -17,14 +27,18 @@ pub(super) fn problems(
     inventory: Result<ClusterCertificates, Failure>,
 ) -> Vec<Problem> {
     // Everything else that a removed node knows is outdated.
-    if node.core.raft.is_removed() {
+    if Outage::of(&node.core.raft) == Some(Outage::Removed) {
         return vec![Problem::critical(
             "removed",
             "This node has been removed from the cluster.",
             "Stop the node, or delete its data directory and join with a new seed.",
         )];
     }
-    let mut problems = Vec::new();
+    let mut problems = Vec::from_iter(site_health::conflict(&node.core.raft));
+    if let Some(problem) = site_health::phase_problem(node.core.raft.timeline_phase()) {
+        problems.push(problem);
+        return problems;
+    }
     problems.extend(status.sealed_reason.as_deref().map(Problem::sealed));
     problems.extend(leadership(status));
     problems.extend(status.writes_refused.as_deref().map(writes_refused));
@@ -34,19 +48,26 @@ pub(super) fn problems(
     problems.extend(
         reachable.filter_map(|one| Some(backups(&one.name, one.backup.as_ref()?))).flatten(),
     );
+    problems.extend(frequent_elections(&node.cluster_monitor.history(), SystemClock.now()));
     problems.extend(certificates_and_clocks(inventory));
+    problems.extend(node.core.state.read(|view| issuance(view.state)));
     problems.extend(node.core.state.read(|view| key_rotation(view.state)));
     problems
 }
 
 fn leadership(status: &AdminStatus) -> Option<Problem> {
     if status.leader.is_none() {
+        let has_passive_site =
+            status.members.iter().any(|one| one.site.is_some() && one.site != status.active_site);
+        let command = if has_passive_site { "site promote" } else { "cluster recover" };
         return Some(Problem::critical(
             "no-leader",
             "The cluster has no leader, or this node cannot reach it.",
-            "Start and unseal a majority of the voters, and check the network. If the other members \
-             have a leader, check that they still list this node as a member. If the majority is \
-             permanently lost, see `conclave cluster recover --help`.",
+            &format!(
+                "Start and unseal a majority of the voters, and check the network. If the other \
+                 members have a leader, check that they still list this node as a member. If the \
+                 majority is permanently lost, see `conclave {command} --help`."
+            ),
         ));
     }
     status.members.iter().any(|member| member.reachable.is_none()).then(|| {
@@ -54,6 +75,21 @@ fn leadership(status: &AdminStatus) -> Option<Problem> {
             "members-unknown",
             "The leader did not report the state of every member.",
             "Try again, or run `conclave cluster status` on the leader.",
+        )
+    })
+}
+
+fn frequent_elections(history: &ClusterHistory, now: Timestamp) -> Option<Problem> {
+    let since = format_time(now.before(Duration::from_mins(ELECTION_WINDOW_MINUTES)));
+    let count = history.elections.iter().filter(|election| election.at >= since).count();
+    (count > ELECTIONS_MAX).then(|| {
+        Problem::warning(
+            "frequent-elections",
+            format!(
+                "{count} leader elections occurred in the last {ELECTION_WINDOW_MINUTES} minutes."
+            ),
+            "Check the voters for restarts, CPU overload, slow disks and packet loss. Run \
+             `conclave cluster history` to list the elections.",
         )
     })
 }
@@ -92,7 +128,8 @@ fn member(member: &MemberStatus, has_leader: bool) -> Option<Problem> {
             "If the lag does not decrease, check the node's disk and network connection.",
         )
     };
-    Some(Problem::warning(code, format!("Member {} is {condition}.", member.name), remedy))
+    let message = format!("Member {} is {condition}.", member.name);
+    Some(Problem::warning(code, message, remedy).on_member(&member.name))
 }
 
 fn backups(member: &str, status: &BackupStatus) -> Vec<Problem> {
@@ -118,7 +155,7 @@ fn backups(member: &str, status: &BackupStatus) -> Vec<Problem> {
              that the member has enough disk space.",
         )
     });
-    [failing, overdue, other].into_iter().flatten().collect()
+    [failing, overdue, other].into_iter().flatten().map(|one| one.on_member(member)).collect()
 }
 
 fn certificates_and_clocks(inventory: Result<ClusterCertificates, Failure>) -> Vec<Problem> {
@@ -145,8 +182,19 @@ fn certificates_and_clocks(inventory: Result<ClusterCertificates, Failure>) -> V
             format!("The clock of member {} is off by {seconds} seconds.", clock.node),
             "Check time synchronization on the node.",
         )
+        .on_member(&clock.node)
     });
     certificates.chain(clocks).collect()
+}
+
+fn issuance(state: &State) -> Option<Problem> {
+    state.service_cas().declarations().any(|(_, one)| one.failure.is_some()).then(|| {
+        Problem::warning(
+            "issuance-failing",
+            "At least one policy-managed certificate cannot be issued.",
+            "Run `conclave cert issued --state Failed` to see the affected certificates.",
+        )
+    })
 }
 
 fn key_rotation(state: &State) -> Option<Problem> {
@@ -162,6 +210,20 @@ fn key_rotation(state: &State) -> Option<Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admin::cluster_history::Election;
+
+    #[test]
+    fn six_elections_are_a_warning_until_the_first_leaves_the_window() {
+        let minute = |count| Timestamp(0).after(Duration::from_mins(60 + count));
+        let mut history = ClusterHistory::default();
+        for term in 0..6 {
+            assert_eq!(frequent_elections(&history, minute(term)), None);
+            let at = format_time(minute(term));
+            history.add_election(Election { at, term, leader: "n1".to_owned() });
+        }
+        assert_eq!(frequent_elections(&history, minute(15)).unwrap().code, "frequent-elections");
+        assert_eq!(frequent_elections(&history, minute(16)), None);
+    }
 
     #[test]
     fn each_backup_condition_has_its_own_code() {

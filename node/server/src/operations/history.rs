@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use conclave_api::events::{account_of, describe_event};
 use conclave_api_core::audit::event_types::EVENT_TYPES;
 use conclave_api_core::audit::filter::{is_within, matches_id};
 use conclave_api_core::wire::time::milliseconds;
@@ -10,8 +11,6 @@ use conclave_domain::digest::hex;
 use conclave_domain::id::AccountName;
 use conclave_storage::{HistoryEntry, StateStore, StorageError};
 
-use super::history_account::account_of;
-use super::history_event::describe_event;
 pub use crate::admin::protocol::{HistoryEvent, HistoryFilter, HistoryItem, HistoryPage};
 
 /// Most events in a page.

@@ -3,14 +3,15 @@
 use std::sync::{Arc, Weak};
 
 use conclave_api_core::audit::filter::HistoryFilter;
-use conclave_api_core::ports::{ClusterReporter, ReportError};
+use conclave_api_core::ports::{ClusterReporter, ReportError, ScrubStatus};
 use conclave_domain::id::AccountName;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use serde_json::{Value, json};
 
 use super::certificates::read_inventory;
 use super::history::read_page;
 use super::status::status;
+use crate::cluster::peer_service::SERVICE_SCRUB;
 use crate::jobs::monitor::{CALL_TIMEOUT, refresh};
 use crate::running_node::RunningNode;
 
@@ -37,6 +38,7 @@ impl ClusterReporter for Reporter {
             let mut status = status(&*self.node()?).await;
             let prefix = format!("{account}:");
             status.rotations.retain(|rotation| rotation.resource.starts_with(&prefix));
+            status.issuers.retain(|issuer| issuer.account == account.as_str());
             Ok(json!(status))
         })
     }
@@ -55,6 +57,35 @@ impl ClusterReporter for Reporter {
             let node = self.node()?;
             let inventory = read_inventory(&node, CALL_TIMEOUT).await;
             Ok(json!(inventory.map_err(|failure| ReportError(failure.message))?))
+        })
+    }
+
+    fn scrub(&self, index: u64) -> BoxFuture<'_, Result<ScrubStatus, ReportError>> {
+        Box::pin(async move {
+            let node = &self.node()?;
+            let (raft, members) = (
+                &node.core.raft,
+                node.core.state.read(|view| view.state.cluster_members().clone()),
+            );
+            let own_id = raft.status().node_id;
+            let replies = join_all(members.keys().map(|&id| async move {
+                if id == own_id {
+                    return Some(node.core.peer_service.scrubber.request(index));
+                }
+                let reply =
+                    raft.call(id, SERVICE_SCRUB, index.to_be_bytes().to_vec(), CALL_TIMEOUT).await;
+                reply.ok().map(|reply| reply == [1])
+            }));
+            let mut status = ScrubStatus { index, ..ScrubStatus::default() };
+            for (reply, member) in replies.await.into_iter().zip(members.values()) {
+                let names = match reply {
+                    Some(true) => &mut status.done,
+                    Some(false) => &mut status.pending,
+                    None => &mut status.unreachable,
+                };
+                names.push(member.name.clone());
+            }
+            Ok(status)
         })
     }
 

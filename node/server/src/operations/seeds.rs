@@ -45,6 +45,8 @@ pub struct SeedRequest {
     pub cidr: Vec<IpNet>,
     /// Groups of the caller, as asserted by an identity provider.
     pub groups: Vec<RoleId>,
+    /// The site of a voter, if the cluster has sites.
+    pub site: Option<String>,
 }
 
 /// Issues a seed for one use.
@@ -57,7 +59,7 @@ pub async fn issue(
     client_ip: String,
     request: SeedRequest,
 ) -> Result<Seed, ProposalFailure> {
-    let SeedRequest { name, role, valid_for: life, group, names, cidr, groups } = request;
+    let SeedRequest { name, role, valid_for: life, group, names, cidr, groups, site } = request;
     if let Actor::Role(caller) = &actor {
         node.core
             .state
@@ -69,7 +71,11 @@ pub async fn issue(
     let life = i64::try_from(life.as_millis()).unwrap_or(i64::MAX);
     let expires_at = Timestamp(SystemClock.now().0.saturating_add(life));
     let grant = JoinToken { name: name.clone(), role: role.into(), expires_at, cidr };
-    let command = Command::IssueJoinToken { digest: token_digest(&token), token: grant };
+    let digest = token_digest(&token);
+    let command = match site {
+        Some(site) => Command::IssueSiteJoinToken { digest, token: grant, site },
+        None => Command::IssueJoinToken { digest, token: grant },
+    };
     let command = if groups.is_empty() {
         command
     } else {
@@ -83,9 +89,12 @@ pub async fn issue(
         );
     };
     let status = node.core.raft.status();
+    // The passive site may be the only one left when the seed is used.
+    let is_passive = |id| node.core.state.sites().is_some_and(|sites| sites.is_passive(id));
+    let mut voters: Vec<_> =
+        status.members.iter().filter(|member| member.voter || is_passive(member.id)).collect();
     // The leader first: it does not have to forward the request.
-    let mut voters: Vec<_> = status.members.iter().filter(|member| member.voter).collect();
-    voters.sort_by_key(|member| status.leader != Some(member.id));
+    voters.sort_by_key(|member| (status.leader != Some(member.id), !member.voter));
     Ok(Seed {
         version: Seed::VERSION,
         cluster_id: node.identity.cluster_id.clone(),
@@ -188,6 +197,7 @@ impl SeedIssuer for SeedService {
                 names: order.names,
                 cidr: order.cidr,
                 groups: order.groups,
+                site: None,
             };
             let actor = Actor::Role(order.role);
             match issue(&node, actor, order.client_ip, request).await {

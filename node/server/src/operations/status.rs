@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use conclave_api_core::outage::Outage;
 use conclave_raft::status::{NodeState, NodeStatus};
 
 use super::certificates::read_inventory;
@@ -11,17 +12,29 @@ use crate::admin::health::Health;
 use crate::admin::protocol;
 use crate::cluster::monitor::{Observation, Observations};
 use crate::jobs;
+use crate::jobs::leases::issuer_statuses;
 use crate::jobs::monitor::{CALL_TIMEOUT, survey};
 use crate::running_node::RunningNode;
 
 pub(super) async fn status(node: &RunningNode) -> protocol::AdminStatus {
     let raft = node.core.raft.status();
-    let (observations, inventory) =
-        tokio::join!(survey(node, &raft), read_inventory(node, CALL_TIMEOUT));
+    let (observations, inventory, issuers) = tokio::join!(
+        survey(node, &raft),
+        read_inventory(node, CALL_TIMEOUT),
+        issuer_statuses(node, None, CALL_TIMEOUT)
+    );
     let status = describe(node, raft, &observations);
     let mut problems = health::problems(node, &status, inventory);
-    problems.extend(observations.into_values().flat_map(|observation| observation.problems));
-    protocol::AdminStatus { health: Some(Health::of(problems)), ..status }
+    for problem in observations.into_values().flat_map(|observation| observation.problems) {
+        if !problems.contains(&problem) {
+            problems.push(problem);
+        }
+    }
+    protocol::AdminStatus {
+        health: Some(Health::of(problems)),
+        issuers: issuers.unwrap_or_default(),
+        ..status
+    }
 }
 
 fn describe(
@@ -38,13 +51,18 @@ fn describe(
         node.core.peer_service.cluster_disk_space().members
     };
     disks.insert(status.node_id, node.app.storage_status().disk);
+    let sites = node.core.state.sites();
+    let state = match Outage::of(&node.core.raft) {
+        Some(Outage::Removed) => "removed",
+        Some(Outage::Fenced | Outage::Retired) => "fenced",
+        Some(Outage::Checking) | None => status.state.as_str(),
+    };
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     protocol::AdminStatus {
         cluster_id: node.identity.cluster_id.clone(),
         node_id: status.node_id,
         name: node.identity.name.clone(),
-        part: if node.core.raft.is_removed() { "removed" } else { status.state.as_str() }
-            .to_owned(),
+        part: state.to_owned(),
         term: status.term,
         leader: status.reachable_leader(),
         last_log: status.last_log.unwrap_or(0),
@@ -60,11 +78,13 @@ fn describe(
         api_url: node.config().api.url.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         rotations: node.rotations.status(),
+        issuers: Vec::new(),
         draining: node.app.is_draining(),
         level: node.core.state.read(|view| view.state.feature_level()),
         level_max: node.config().cluster.level_max,
         writes_refused: node.app.storage_status().writes_refused.clone(),
         remove_dead_after_s: node.config().cluster.remove_dead_after.map(|after| after.as_secs()),
+        active_site: sites.as_ref().map(|sites| sites.active.clone()),
         health: None,
         members: status
             .members
@@ -79,8 +99,14 @@ fn describe(
                 id: member.id,
                 name: member.info.name,
                 role: member.info.role.into(),
+                site: sites.as_ref().and_then(|sites| sites.voters.get(&member.id).cloned()),
                 votes: member.voter,
-                lag: if leads { member.lag } else { observed.and_then(|one| one.lag_entries) },
+                // After a promotion, a member whose position is unknown would seem a billion entries behind.
+                lag: if leads && sites.is_none() {
+                    member.lag
+                } else {
+                    observed.and_then(|one| one.lag_entries)
+                },
                 peer_address: member.info.peer_address,
                 api_url: member.info.api_url,
             })

@@ -19,6 +19,17 @@ pub const EXPOSED_SECRETS: &str = "conclave_exposed_secrets";
 /// Rotations tried, by outcome; on the leader.
 pub const ROTATIONS: &str = "conclave_rotations_total";
 
+/// Leases, by issuer and state; on the leader, like the next four.
+pub const LEASES: &str = "conclave_leases";
+/// Steps of the lease job, by the operation and outcome of their audit records.
+pub const LEASE_OPERATIONS: &str = "conclave_lease_operations_total";
+/// Age of an issuer's oldest pending revocation, or 0.
+pub const LEASE_REVOCATION_AGE: &str = "conclave_lease_revocation_age_seconds";
+/// 1 while operations on an issuer's database fail, else 0.
+pub const ISSUER_FAILING: &str = "conclave_issuer_failing";
+/// Users without a lease that could not be dropped, by issuer.
+pub const ISSUER_LEFTOVER_USERS: &str = "conclave_issuer_leftover_users";
+
 /// Seconds until a certificate expires, by its name.
 pub const CERTIFICATE_SECONDS_LEFT: &str = "conclave_certificate_seconds_left";
 /// Generation of the active certificate, by its name.
@@ -110,6 +121,33 @@ fn describe() {
     describe_gauge!(BACKUP_AGE, Unit::Seconds, "Age of the newest verified backup in the store");
     describe_gauge!(BACKUP_INTERVAL, Unit::Seconds, "Configured time between scheduled backups");
     describe_gauge!(BACKUP_FAILING, Unit::Count, "1 if the last backup failed, 0 otherwise");
+    describe_gauge!(LEASES, Unit::Count, "Leases, by issuer and state (leader only)");
+    describe_counter!(
+        LEASE_OPERATIONS,
+        Unit::Count,
+        "Operations on leases and their users (leader only)"
+    );
+    for operation in ["create-user", "expire", "withdraw", "lock-user", "drop-user"] {
+        counter!(LEASE_OPERATIONS, "operation" => operation, "outcome" => "success").increment(0);
+    }
+    for operation in ["create-user", "lost"] {
+        counter!(LEASE_OPERATIONS, "operation" => operation, "outcome" => "failure").increment(0);
+    }
+    describe_gauge!(
+        LEASE_REVOCATION_AGE,
+        Unit::Seconds,
+        "Age of the oldest pending revocation (leader only)"
+    );
+    describe_gauge!(
+        ISSUER_FAILING,
+        Unit::Count,
+        "1 if database operations are failing, 0 otherwise (leader only)"
+    );
+    describe_gauge!(
+        ISSUER_LEFTOVER_USERS,
+        Unit::Count,
+        "Database users that could not be dropped (leader only)"
+    );
     conclave_pki::metrics::describe();
     describe_gauge!(AUDIT_OUTPUT_LAG, Unit::Count, "Audit records not yet delivered, by output");
 }

@@ -4,5 +4,6 @@ pub mod host;
 pub mod metrics;
 pub mod raft_runtime;
 pub mod shutdown;
+pub(crate) mod site_metrics;
 pub mod systemd;
 pub mod telemetry;

@@ -1,22 +1,26 @@
 //! A running node: what its jobs and the handlers of requests work with. [`crate::startup::compose`] builds it.
 
 pub(crate) mod exposure;
+pub(crate) mod issuers;
 pub mod peer_client;
 pub mod pki;
 pub mod reseal_progress;
 pub mod rotations;
 
 use std::path::PathBuf;
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwapOption;
 use conclave_api::App;
 use conclave_api_core::audit::Spool;
 use conclave_api_core::http::server::ServerTls;
+use conclave_common::clock::SystemClock;
 use conclave_common::exit::Failure;
+use conclave_domain::time::{Clock, Timestamp};
 use conclave_raft::RaftHandle;
 use conclave_raft::status::NodeState;
+use conclave_raft::timeline::Phase;
 use conclave_raft::transport::Tls;
 use conclave_storage::seal::MasterKey;
 use conclave_storage::{LogStore, StateStore};
@@ -32,6 +36,7 @@ use crate::config::Config;
 use crate::data_dir::disk_space::DiskReserve;
 use crate::data_dir::{NodeDir, NodeFile};
 use crate::keys::KeyProvider;
+use crate::running_node::issuers::Issuers;
 use crate::running_node::reseal_progress::ResealProgress;
 use crate::running_node::rotations::Rotations;
 
@@ -85,6 +90,10 @@ pub struct RunningNode {
     pub audit_dir: PathBuf,
     /// State of rotations while this node leads.
     pub rotations: Rotations,
+    /// State of database issuers while this node leads.
+    pub(crate) issuers: Issuers,
+    /// Milliseconds that this node's clock is ahead of the median clock, as a leader last measured it.
+    pub(crate) clock_ahead_ms: AtomicI64,
     /// Progress of resealing old values while this node leads.
     pub reseal_progress: ResealProgress,
     /// The number of exposed secrets at the last scan.
@@ -121,6 +130,18 @@ impl RunningNode {
             Ok(leader) => tracing::info!(leader, reason, "leader.handed_over"),
             Err(error) => tracing::warn!(%error, target, reason, "leader.hand_over"),
         }
+    }
+
+    /// Whether this node leads and accepts writes. Only then may its jobs change another system, because they could not
+    /// record the change otherwise, and a promoted site may be running the same jobs.
+    pub(crate) fn is_writing_leader(&self) -> bool {
+        let raft = &self.core.raft;
+        raft.is_leader() && raft.timeline_phase() == Phase::Current && !raft.are_writes_suspended()
+    }
+
+    /// The time by the median of the members' clocks. Every member knows it, also during an election.
+    pub(crate) fn cluster_time(&self) -> Timestamp {
+        Timestamp(SystemClock.now().0.saturating_sub(self.clock_ahead_ms.load(Ordering::Relaxed)))
     }
 
     /// Its current configuration.

@@ -57,7 +57,7 @@ impl NodePort for RunningNode {
     }
 
     fn is_leader(&self) -> bool {
-        self.core.raft.is_leader()
+        self.is_writing_leader()
     }
 
     fn propose(

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use conclave_databases::{DatabaseError, ErrorKind};
 use conclave_domain::id::ResourceId;
 use conclave_domain::records::Version;
 use conclave_domain::time::Timestamp;
@@ -26,10 +27,11 @@ impl RotationError {
     pub(crate) fn new(text: impl std::fmt::Display) -> Self {
         Self { text: text.to_string(), was_undone: false }
     }
+}
 
-    /// The new value was set and then rolled back.
-    pub(crate) fn undone(text: impl std::fmt::Display) -> Self {
-        Self { text: text.to_string(), was_undone: true }
+impl From<DatabaseError> for RotationError {
+    fn from(error: DatabaseError) -> Self {
+        Self { text: error.to_string(), was_undone: error.kind() == ErrorKind::Undone }
     }
 }
 
@@ -40,7 +42,7 @@ const PAUSE_MAX: Duration = Duration::from_mins(10);
 /// Pause after a new value was rolled back: every such attempt can make logins fail for a moment.
 const PAUSE_UNDONE: Duration = Duration::from_hours(1);
 /// Names of all variables that rotators read besides the rotated one.
-pub const SIBLINGS: [&str; 3] = ["url", "username", "ca-cert"];
+pub const SIBLINGS: [&str; 5] = ["url", "username", "ca-cert", "spare-username", "spare-password"];
 
 /// The state of all rotations since this node became the leader.
 #[derive(Default)]

@@ -19,6 +19,7 @@ use super::watchdog::{CHECK_INTERVAL, Watchdog, exit_process};
 use crate::config::Config;
 use crate::data_dir::NodeDir;
 use crate::jobs;
+use crate::jobs::leases::{LeaseService, manage_leases};
 use crate::jobs::monitor::monitor_cluster;
 use crate::operations::dispatch;
 use crate::operations::reload::reload;
@@ -74,6 +75,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     let service_cas = CaService::new(Arc::<RunningNode>::downgrade(&node));
     node.app.set_certificate_issuer(service_cas.clone());
     node.app.set_cluster_reporter(Arc::new(Reporter(Arc::downgrade(&node))));
+    LeaseService::install(&node);
     let (stop, stopped) = watch::channel(false);
     let http = tokio::spawn(serve_https(node.clone(), stopped.clone()));
     if let Some(listener) = node.take_health_listener() {
@@ -92,11 +94,16 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     // Stopped when the node begins to drain.
     let mut jobs = JoinSet::new();
     jobs.spawn(jobs::remember_addresses(node.clone()));
+    jobs.spawn(jobs::fence_former_members(node.clone()));
     jobs.spawn(jobs::membership(node.clone()));
     jobs.spawn(jobs::autopilot(node.clone()));
     jobs.spawn(monitor_cluster(node.clone()));
     jobs.spawn(crate::backup_store::run(node.clone()));
+    jobs.spawn(crate::lost::run(node.clone()));
     jobs.spawn(jobs::sweep(node.clone()));
+    jobs.spawn(jobs::expire_journal(node.clone()));
+    let scrubbed = node.clone();
+    jobs.spawn(async move { scrubbed.core.peer_service.scrubber.run(&scrubbed.core.raft).await });
     jobs.spawn(jobs::rotation(node.clone()));
     jobs.spawn(jobs::ldap_sync(node.clone()));
     jobs.spawn(jobs::reseal(node.clone()));
@@ -106,8 +113,9 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     jobs.spawn(jobs::load_certificates(node.clone()));
     jobs.spawn(jobs::renew_certificates(node.clone()));
     jobs.spawn(reload_on(hang_ups, node.clone()));
-    // Needed until the last request is answered: it may still have audit records to ship.
+    // Needed until the last request is answered: it may wait for a lease, or have audit records to ship.
     let mut last_jobs = JoinSet::new();
+    last_jobs.spawn(manage_leases(node.clone()));
     last_jobs.spawn(jobs::ship_audit(node.clone()));
     last_jobs.spawn(jobs::audit_outputs(node.clone()));
     last_jobs.spawn(jobs::watch_disk_space(node.clone()));

@@ -4,3 +4,4 @@ pub mod bootstrap;
 pub mod recover;
 pub mod reinitialize;
 pub mod restore;
+pub mod survivor_status;

@@ -4,24 +4,30 @@
 //! ```text
 //! write `recovering` ─▶ apply the log ─▶ become the only member ─▶ node.json, delete `recovering`
 //! ```
-//! The node does not run until the last step is done. Each step can be repeated.
+//! The node does not run until the last step is done. Each step can be repeated. Once it runs, it fences the other
+//! members ([`crate::jobs::fence_former_members`]).
 
 use std::net::{TcpStream, ToSocketAddrs};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_common::text::Text;
 use conclave_domain::records::MemberRole;
-use conclave_raft::{apply_committed, reinitialize as refound_disk};
+use conclave_domain::state::State;
+use conclave_domain::time::Clock;
+use conclave_raft::{apply_committed, reinitialize as refound_disk, retired_by};
 use conclave_storage::seal::{MasterKey, Secret};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use serde::Serialize;
 
 use super::reinitialize::{ensure_certificate_can_be_issued, new_cluster_id, reinitialize_cluster};
+use super::survivor_status::{OtherMember, SurvivorStatus};
 use crate::audit::events::ClusterAuditEvent;
+use crate::cluster_ca::tls::own_peer_name;
 use crate::config::Config;
 use crate::data_dir::{NodeDir, NodeFile};
+use crate::membership::former_cluster::{FormerCluster, FormerMember};
 use crate::membership::members::voter_info;
 use crate::membership::seed::SeedRole;
 use crate::process::systemd::start_command;
@@ -36,42 +42,9 @@ pub struct Survivor {
     datadir: Datadir,
     master: MasterKey,
     node: NodeFile,
+    former_members: Vec<FormerMember>,
     /// Its condition.
     pub status: SurvivorStatus,
-}
-
-/// The condition of a survivor.
-#[derive(Debug, Clone, Serialize)]
-pub struct SurvivorStatus {
-    /// Id of the old cluster.
-    pub cluster_id: String,
-    /// Its id.
-    pub node_id: u64,
-    /// Its name.
-    pub name: String,
-    /// Its role.
-    pub role: SeedRole,
-    /// Index of the last entry that it has applied; a majority has stored it.
-    pub applied: u64,
-    /// Index of the last entry on its disk; perhaps no majority has stored it.
-    pub last: u64,
-    /// The other members that it knows.
-    pub others: Vec<OtherMember>,
-    /// Whether an earlier recovery was interrupted here.
-    pub begun: bool,
-}
-
-/// Another member of the old cluster.
-#[derive(Debug, Clone, Serialize)]
-pub struct OtherMember {
-    /// Its name.
-    pub name: String,
-    /// Whether it votes.
-    pub votes: bool,
-    /// URL of its API.
-    pub api_url: String,
-    /// Whether its API port accepts connections.
-    pub answers: bool,
 }
 
 /// The result of `cluster recover`.
@@ -87,58 +60,6 @@ pub struct Recovered {
     pub root_certificate: PathBuf,
     /// Its condition before the recovery.
     pub survivor: SurvivorStatus,
-}
-
-impl SurvivorStatus {
-    /// As text for people: its condition, and what a recovery may lose.
-    pub fn to_text(&self) -> Text {
-        let Self { name, node_id, cluster_id, applied, last, .. } = self;
-        let role = self.role.as_str();
-        let condition = Text::lines([
-            format!("This is {role} {name} (node {node_id}) of cluster {cluster_id}."),
-            format!(
-                "It has applied all entries up to {applied}; its disk has entries up to {last}."
-            ),
-        ]);
-        let others = self.others.iter().map(|other| {
-            let part = if other.votes { "voter" } else { "follower" };
-            let answers = if other.answers { "ACCEPTS CONNECTIONS" } else { "is unreachable" };
-            format!("  {part} {} at {} {answers}", other.name, other.api_url)
-        });
-        condition.then(Text::lines(others)).then(Text::document(
-            "First remove all other nodes from the load balancer, and make sure that they cannot start\n\
-             again. Otherwise, they can form a second cluster that serves outdated secrets.\n\
-             Recovery makes this node the only member of a new cluster, with the data on its disk:\n\
-             - committed writes that were not replicated to this node are LOST, even if\n\
-             \x20 clients were told that they succeeded;\n\
-             - entries that only this node has are kept, even if clients were told that they\n\
-             \x20 failed, or received no response;\n\
-             - other members and seeds of the old cluster can no longer be used: delete the\n\
-             \x20 members' data directories and join them with new seeds. This cannot be undone.\n\n",
-        ))
-    }
-
-    /// Refuses if the cluster still has its majority: then no recovery is needed.
-    fn ensure_majority_lost(&self, start: &str) -> Result<(), Failure> {
-        let me = usize::from(self.role == SeedRole::Voter);
-        let others = || self.others.iter().filter(|other| other.votes);
-        let reachable: Vec<&str> =
-            others().filter(|other| other.answers).map(|other| other.name.as_str()).collect();
-        if (reachable.len() + me) * 2 <= others().count() + me {
-            return Ok(());
-        }
-        let text = if reachable.is_empty() {
-            format!("{} forms a majority by itself: start it with `{start}`", self.name)
-        } else {
-            format!(
-                "the majority is not lost: the addresses of {} still accept connections. Run \
-                 `{start}` on this node instead. If those voters are permanently lost, \
-                 stop the processes that listen on their addresses",
-                reachable.join(", ")
-            )
-        };
-        Err(Failure::new(Exit::Refused, text))
-    }
 }
 
 /// Inspects the stopped node in the configured data directory, and whether the other members
@@ -172,33 +93,26 @@ pub fn inspect(config: &Config, passphrase: Option<&Secret>) -> Result<Survivor,
             format!("{} does not have the cluster's state yet; recover another node", node.name);
         return Err(Failure::new(Exit::Refused, text));
     }
-    let others = state.read(|view| {
-        let members = view.state.cluster_members().iter().filter(|(id, _)| **id != node.node_id);
-        let other = |(_, member): (_, &conclave_domain::records::ClusterMember)| OtherMember {
-            name: member.name.clone(),
-            votes: member.role == MemberRole::Voter,
-            api_url: member.api_url.clone(),
-            answers: accepts_connections(&member.api_url),
-        };
-        members.map(other).collect()
-    });
+    let (others, former_members) = state.read(|view| other_members(view.state, node.node_id));
+    let sites = state.sites();
     let applied = state.applied_index();
     let account = SurvivorStatus {
         cluster_id: node.cluster_id.clone(),
         node_id: node.node_id,
         name: node.name.clone(),
         role: node.role,
+        site: sites.as_ref().and_then(|sites| sites.voters.get(&node.node_id).cloned()),
+        active_site: sites.map(|sites| sites.active.clone()),
         applied,
         last: log.last().map_or(applied, |(index, _)| index.max(applied)),
         others,
         begun,
+        replaced_by: retired_by(&log).context(Exit::Fault, "storage")?,
     };
-    if !begun {
-        account.ensure_majority_lost(start)?;
-    }
+    account.ensure_majority_lost(start)?;
     state.read(|view| ensure_certificate_can_be_issued(config, view.state))?;
     let config = config.clone();
-    Ok(Survivor { config, folder, datadir, master, node, status: account })
+    Ok(Survivor { config, folder, datadir, master, node, former_members, status: account })
 }
 
 /// Makes the survivor the first node of a new cluster.
@@ -206,7 +120,18 @@ pub fn inspect(config: &Config, passphrase: Option<&Secret>) -> Result<Survivor,
 /// # Errors
 /// When a step fails; then run it again. The node cannot run before it has succeeded.
 pub async fn recover(survivor: Survivor) -> Result<Recovered, Failure> {
-    let Survivor { config, folder, datadir, master, node: old, status: account } = survivor;
+    let Survivor { config, folder, datadir, master, node: old, former_members, status: account } =
+        survivor;
+    // An interrupted attempt may already have replaced the members and the certificate.
+    let is_saved = |former: FormerCluster| former.cluster_id == old.cluster_id;
+    if !(account.begun && folder.former_cluster()?.is_some_and(is_saved)) {
+        folder.save_former_cluster(&FormerCluster {
+            cluster_id: old.cluster_id.clone(),
+            peer_name: own_peer_name(&old.cluster_id, &folder.cluster_certificate(&master)?)?,
+            recovered_at: SystemClock.now(),
+            members: former_members,
+        })?;
+    }
     let cluster_id = folder.begin_recovery(&new_cluster_id()?)?;
     let me = voter_info(&config, folder.node_key(&master)?.public_key());
     // It reads the state, and may have to apply many entries.
@@ -236,6 +161,30 @@ pub async fn recover(survivor: Survivor) -> Result<Recovered, Failure> {
     folder.finish_recovery(&node)?;
     let root_certificate = folder.root_certificate();
     Ok(Recovered { cluster_id, node_id, name, root_certificate, survivor: account })
+}
+
+fn other_members(state: &State, me: u64) -> (Vec<OtherMember>, Vec<FormerMember>) {
+    let sites = state.sites();
+    let members = state.cluster_members().iter().filter(|(id, _)| **id != me);
+    let described = members.map(|(&id, member)| {
+        let other = OtherMember {
+            name: member.name.clone(),
+            votes: member.role == MemberRole::Voter
+                && !sites.is_some_and(|sites| sites.is_passive(id)),
+            site: sites.and_then(|sites| sites.voters.get(&id).cloned()),
+            api_url: member.api_url.clone(),
+            answers: accepts_connections(&member.api_url),
+        };
+        (
+            other,
+            FormerMember {
+                id,
+                name: member.name.clone(),
+                peer_address: member.peer_address.clone(),
+            },
+        )
+    });
+    described.unzip()
 }
 
 fn open_storage(datadir: &Datadir) -> Result<(LogStore, StateStore), Failure> {

@@ -53,6 +53,7 @@ pub fn settings(config: &Config, node_name: &str) -> Result<Settings, Failure> {
         ),
         connect: config.connect.settings(),
         vault_account: config.certificates.vault_account.clone(),
+        vault_token_seconds: config.certificates.vault_token_seconds,
         console: config.console.clone(),
         dns_server: config.certificates.dns_server,
         ..Settings::default()

@@ -44,6 +44,8 @@ use crate::membership::members::KnownMemberRecord;
 use crate::membership::seed::SeedRole;
 use crate::process::host::SystemHost;
 use crate::process::raft_runtime::raft_runtime;
+use crate::process::site_metrics;
+use crate::running_node::issuers::Issuers;
 use crate::running_node::reseal_progress::ResealProgress;
 use crate::running_node::rotations::Rotations;
 use crate::running_node::{Core, RunningNode};
@@ -233,6 +235,7 @@ impl RunningNode {
             let (raft, meters) = (core.raft.clone(), RaftMetrics::new());
             let with_raft = move || {
                 meters.publish(&raft.status(), raft.fsync_wait());
+                site_metrics::publish(&raft);
                 render()
             };
             Arc::new(with_raft) as Arc<MetricsText>
@@ -246,7 +249,7 @@ impl RunningNode {
             metrics_text,
             settings: settings(config, &identity.name)?,
         };
-        let app = App::new(parts).context(Exit::Configuration, "api")?;
+        let app = App::new(parts, &identity.cluster_id).context(Exit::Configuration, "api")?;
         core.peer_service.serve_health_of(&app, config.cluster.level_max);
         let config = watch::Sender::new(Arc::new(config.clone()));
         core.peer_service.serve_settings_of(config.subscribe());
@@ -267,6 +270,8 @@ impl RunningNode {
             spool,
             audit_dir: audit_folder,
             rotations,
+            issuers: Issuers::default(),
+            clock_ahead_ms: 0.into(),
             reseal_progress: resealing,
             exposed_secrets: 0.into(),
             backup_status,

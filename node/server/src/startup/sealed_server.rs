@@ -181,10 +181,12 @@ fn status(identity: &NodeFile, api_url: &str, reason: &str) -> AdminStatus {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         members: Vec::new(),
         rotations: Vec::new(),
+        issuers: Vec::new(),
         draining: false,
         level: 0,
         level_max: 0,
         remove_dead_after_s: None,
+        active_site: None,
         health: Some(Health::of(vec![Problem::sealed(reason)])),
         writes_refused: None,
     }

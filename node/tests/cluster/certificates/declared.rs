@@ -44,6 +44,11 @@ async fn certificate_is_issued_into_variables_reissued_and_replaced_after_revoca
     verifier.assert_valid_server(&replacement, NAME);
     // Reissuing does not revoke the previous certificate, so consumers can switch at their own pace.
     verifier.assert_valid_server(&first, NAME);
+
+    let destroy = ["variable", "destroy", "gateway/tls.key", "--yes"];
+    ca.cluster.admin_cli(&destroy).await.assert_success();
+    let rekeyed = next_certificate(&consumer, Some(&replacement)).await;
+    assert_ne!(rekeyed.leaf().public_key(), replacement.leaf().public_key());
 }
 
 #[tokio::test]
@@ -97,6 +102,14 @@ async fn reader_of_a_profile_sees_how_many_consumers_there_are_but_not_who() {
     let inventory = for_auditor.json();
     let mut entries = inventory["certificates"].as_array().unwrap().iter();
     assert!(entries.any(|entry| entry["consumer_count"].as_u64() > Some(0)), "{inventory}");
+
+    // The filter does not reveal a hidden policy, and a visible policy reveals its certificate.
+    let permit = "- !permit {role: !host shop, privileges: [read], resource: !policy gateway}";
+    ca.admin.load_policy(permit).await;
+    for (login, count) in [("host/auditor", 0), ("host/shop", 1)] {
+        let found = ca.login(login).await.get(&format!("{path}?policy=gateway")).send().await;
+        assert_eq!(found.json()["certificates"].as_array().unwrap().len(), count, "{login}");
+    }
 }
 
 /// Waits until the variables hold a certificate with another serial number than `previous`. Certificate and key are

@@ -1,6 +1,8 @@
 //! Finds the tools that `.ci/install-tools` provides for tests, drills and benchmarks. This crate installs nothing and
 //! knows nothing about Conclave.
 
+pub mod postgres;
+
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::{env, fmt};

@@ -115,7 +115,7 @@ impl QuicEndpoint {
     }
 
     /// Dials a peer at the addresses of its name.
-    async fn dial(&self, peer: &Peer, lane: Lane) -> Result<Connection, String> {
+    pub(super) async fn dial(&self, peer: &Peer, lane: Lane) -> Result<Connection, String> {
         let resolve = || self.resolve(&peer.address);
         let dial = |address| self.dial_address(address, peer, lane);
         let dial = dial_in_turn(self.settings.dial_timeout, resolve, dial);
@@ -222,8 +222,9 @@ impl QuicEndpoint {
     }
 }
 
-/// Dials the addresses of one peer in turn, two in each `interval`. Each attempt resolves the name
-/// again, since the peer may come back at another address. Earlier attempts continue in parallel.
+/// Dials the addresses of one peer in turn, at first two in each `interval`. Each attempt resolves the name
+/// again, since the peer may come back at another address. Earlier attempts continue in parallel, so the pauses grow:
+/// otherwise slow handshakes would cause more handshakes, and keep both nodes from sending heartbeats.
 /// Returns the first connection, or an error when every address has failed.
 async fn dial_in_turn<T, R, D>(
     interval: Duration,
@@ -237,7 +238,7 @@ where
     let mut next_attempt = tokio::time::interval(interval / 2);
     let mut attempts = FuturesUnordered::new();
     let mut failed = BTreeSet::new();
-    let mut turn = 0;
+    let (mut turn, mut pause) = (0, interval / 2);
     loop {
         tokio::select! {
             biased;
@@ -254,6 +255,10 @@ where
             _ = next_attempt.tick() => {
                 let (addresses, dial, this_turn) = (resolve(), &dial, turn);
                 turn += 1;
+                next_attempt.reset_after(pause);
+                if turn > 1 {
+                    pause = interval * 2;
+                }
                 attempts.push(async move {
                     let addresses = addresses.await.map_err(|reason| (reason, None, 0))?;
                     let address = addresses[this_turn % addresses.len()];
@@ -302,6 +307,20 @@ mod tests {
         assert_eq!(dial_in_turn(INTERVAL, first_and_second, refused).await, Ok(SECOND));
         let only_first = || async { Ok(vec![FIRST]) };
         assert_eq!(dial_in_turn(INTERVAL, only_first, refused).await, Err("refused".to_owned()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_handshake_causes_few_further_attempts() {
+        let attempts = std::cell::Cell::new(0);
+        let slow = |address| {
+            attempts.set(attempts.get() + 1);
+            async move {
+                tokio::time::sleep(INTERVAL * 4).await;
+                Ok(address)
+            }
+        };
+        assert_eq!(dial_in_turn(INTERVAL, first_and_second, slow).await, Ok(FIRST));
+        assert_eq!(attempts.get(), 4);
     }
 
     #[tokio::test(start_paused = true)]

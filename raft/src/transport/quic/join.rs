@@ -28,12 +28,9 @@ pub async fn join_call(
     within: Duration,
 ) -> Result<Vec<u8>, CallError> {
     let listen = SocketAddr::from(([0, 0, 0, 0], 0));
-    let mut secret = [0; 32];
-    aws_lc_rs::rand::fill(&mut secret)
-        .map_err(|_| CallError::NoPeer("the system's random generator failed".to_owned()))?;
     let settings = QuicSettings {
         dial_timeout: within.min(Duration::from_secs(3)),
-        ..QuicSettings::new(listen, secret)
+        ..QuicSettings::temporary(listen)?
     };
     let endpoint = QuicEndpoint::bind(settings, tls, identity)
         .map_err(|error| CallError::NoPeer(error.to_string()))?;

@@ -14,6 +14,7 @@ mod dial;
 mod endpoint;
 mod frames;
 mod join;
+mod notice;
 mod probe;
 mod settings;
 mod slot;
@@ -37,6 +38,7 @@ use slot::SlotState;
 
 pub use endpoint::QuicError;
 pub use join::join_call;
+pub use notice::retire_call;
 pub use settings::QuicSettings;
 
 /// The QUIC transport. Clones share the endpoint.

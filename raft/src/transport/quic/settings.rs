@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quinn::VarInt;
 
+use crate::error::CallError;
 use crate::wire::{SEND_BUFFER_BYTES, Versions};
 
 /// Maximum payload of a datagram; path MTU discovery (RFC 8899) finds the size that a path supports.
@@ -45,6 +46,14 @@ impl QuicSettings {
             initial_rtt: Duration::from_millis(10),
             versions: Versions::OURS,
         }
+    }
+
+    /// The default settings for an endpoint that is closed after one call.
+    pub(super) fn temporary(listen: SocketAddr) -> Result<Self, CallError> {
+        let mut secret = [0; 32];
+        aws_lc_rs::rand::fill(&mut secret)
+            .map_err(|_| CallError::NoPeer("the system's random generator failed".to_owned()))?;
+        Ok(Self::new(listen, secret))
     }
 }
 

@@ -7,18 +7,25 @@
 pub mod codec;
 mod v1;
 
+use std::collections::BTreeMap;
+
 use ipnet::IpNet;
 
 use crate::audit::{AuditCheckpoint, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateKey, RenewalStatus};
 use crate::event::Event;
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::journal_types::JournalCommand;
 use crate::keys::KeyCommand;
+use crate::kv_types::KvCommand;
+use crate::lease_types::LeaseCommand;
 use crate::pki::command::CaCommand;
+use crate::rbac::Subject;
 use crate::records::{
     ClusterMember, Digest, Fingerprint, JoinToken, NewApiKey, RequestId, ResealedValue, Revision,
-    Sealed, SigningKey, Version, WrappedKeyring,
+    RotatedValue, Sealed, SigningKey, Version, WrappedKeyring,
 };
+use crate::site_types::SiteCommand;
 use crate::time::Timestamp;
 
 /// Who sent the command.
@@ -352,4 +359,66 @@ pub enum Command {
         /// Fingerprint of the plain value.
         fingerprint: Fingerprint,
     },
+    /// Undoes a change, destroys values, or maintains the trash.
+    Journal(JournalCommand),
+    /// Changes the keys or the metadata of a KV path.
+    Kv(KvCommand),
+    /// Changes leases.
+    Lease {
+        /// The median of the members' clocks, so that one wrong clock neither ends nor prolongs a lease.
+        now: Timestamp,
+        /// The change.
+        command: LeaseCommand,
+    },
+    /// As [`Command::RotateSecret`], for several variables: all of them are set, or none.
+    RotateSecrets(BTreeMap<ResourceId, RotatedValue>),
+    /// Changes the sites.
+    Sites(SiteCommand),
+    /// As [`Command::IssueJoinToken`], for a voter of a cluster with sites.
+    IssueSiteJoinToken {
+        /// The digest of the token.
+        digest: Digest,
+        /// What it allows.
+        token: JoinToken,
+        /// The voter's site.
+        site: String,
+    },
+}
+
+impl Envelope {
+    /// Whether the command is refused while the other site may be accepting writes. The audit trail continues, and
+    /// so does what is needed to repair the cluster.
+    pub fn needs_site_lease(&self) -> bool {
+        !matches!(
+            self.unwrapped().1,
+            Command::AppendAudit { .. }
+                | Command::ChainAudit { .. }
+                | Command::CheckpointAudit { .. }
+                | Command::Sites(_)
+                | Command::RefoundCluster { .. }
+                | Command::IssueJoinToken { .. }
+                | Command::IssueSiteJoinToken { .. }
+                | Command::AdmitMember { .. }
+                | Command::RemoveMemberNode { .. }
+                | Command::InstallCertificates { .. }
+                | Command::MarkCertificate { .. }
+        )
+    }
+
+    /// The actor with its groups, for permission checks; `None` for a node.
+    pub fn subject(&self) -> Option<Subject<'_>> {
+        let Actor::Role(role) = &self.actor else { return None };
+        Some(Subject { role, groups: self.unwrapped().0 })
+    }
+
+    /// The groups that an identity provider has assigned to the actor, and the command without its wrapper.
+    pub fn unwrapped(&self) -> (&[RoleId], &Command) {
+        if let Command::AsMember { groups, command } = &self.body {
+            (groups, command)
+        } else if let Command::WithAudit { command, .. } = &self.body {
+            (&[], command)
+        } else {
+            (&[], &self.body)
+        }
+    }
 }

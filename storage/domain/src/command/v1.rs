@@ -1,5 +1,7 @@
 //! Version 1 of the binary format of commands. Never change it; add a new version module instead.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Actor, Command, Envelope, LoadMode, Proof, RequiredPrivilege};
@@ -11,9 +13,13 @@ use crate::event::v1::{
     parse_ranges,
 };
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::journal_types::JournalCommand;
 use crate::keys::KeyCommand;
+use crate::kv_types::KvCommand;
+use crate::lease_types::LeaseCommand;
 use crate::pki::command::CaCommand;
-use crate::records::{Digest, Fingerprint, RequestId, Revision, Sealed, Version};
+use crate::records::{Digest, Fingerprint, RequestId, Revision, RotatedValue, Sealed, Version};
+use crate::site_types::SiteCommand;
 use crate::time::Timestamp;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -206,6 +212,17 @@ enum CommandV1 {
         value: Bytes,
         fingerprint: [u8; 16],
     },
+    Journal(JournalCommand),
+    Kv(KvCommand),
+    Lease(Timestamp, LeaseCommand),
+    RotateSecrets(BTreeMap<ResourceId, RotatedValue>),
+    Sites(SiteCommand),
+    IssueSiteJoinToken {
+        digest: [u8; 32],
+        token: JoinTokenV1,
+        cidr: Vec<String>,
+        site: String,
+    },
 }
 
 impl From<&Envelope> for EnvelopeV1 {
@@ -381,6 +398,17 @@ impl From<&Command> for CommandV1 {
                 records: records.iter().map(|texts| Bytes(texts.as_bytes().to_vec())).collect(),
                 command: Bytes(codec::encode_body(&Self::from(&**command))),
             },
+            Command::Journal(command) => Self::Journal(command.clone()),
+            Command::Sites(command) => Self::Sites(command.clone()),
+            Command::IssueSiteJoinToken { digest, token, site } => Self::IssueSiteJoinToken {
+                digest: digest.0,
+                token: token.into(),
+                cidr: format_ranges(&token.cidr),
+                site: site.clone(),
+            },
+            Command::Kv(command) => Self::Kv(command.clone()),
+            Command::Lease { now, command } => Self::Lease(*now, command.clone()),
+            Command::RotateSecrets(values) => Self::RotateSecrets(values.clone()),
             Command::Keys(command) => Self::Keys(command.clone()),
             Command::ImportSecret { resource, version, value, fingerprint } => Self::ImportSecret {
                 resource: resource.clone(),
@@ -527,6 +555,18 @@ impl TryFrom<CommandV1> for Command {
                 records: records.into_iter().map(audit_texts).collect::<Result<_, _>>()?,
                 command: Box::new(inner_command(&command)?),
             },
+            CommandV1::Journal(command) => Self::Journal(command),
+            CommandV1::Sites(command) => Self::Sites(command),
+            CommandV1::IssueSiteJoinToken { digest, token, cidr, site } => {
+                Self::IssueSiteJoinToken {
+                    digest: Digest(digest),
+                    token: token.with_cidr(parse_ranges(&cidr)?),
+                    site,
+                }
+            }
+            CommandV1::Kv(command) => Self::Kv(command),
+            CommandV1::Lease(now, command) => Self::Lease { now, command },
+            CommandV1::RotateSecrets(values) => Self::RotateSecrets(values),
             CommandV1::Keys(command) => Self::Keys(command),
             CommandV1::ImportSecret { resource, version, value, fingerprint } => {
                 Self::ImportSecret {

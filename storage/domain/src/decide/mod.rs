@@ -11,8 +11,9 @@
 mod cluster_ca;
 mod keys;
 mod pki;
+mod sites;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -37,11 +38,12 @@ use crate::rbac::{
 };
 use crate::records::{
     ClusterMember, Credential, Digest, FIRST_NODE_ID, Fingerprint, JoinToken, MemberRole,
-    MembershipKey, NewApiKey, ResealedValue, Revision, Sealed, SealedLocation, SigningKey, Version,
-    WrappedKeyring,
+    MembershipKey, NewApiKey, ResealedValue, Revision, RotatedValue, Sealed, SealedLocation,
+    SigningKey, Version, WrappedKeyring,
 };
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
+use crate::{kv, lease};
 
 /// Decides a command: the events that it causes, and its outcome.
 ///
@@ -55,13 +57,7 @@ pub fn decide(
     index: LogIndex,
     envelope: &Envelope,
 ) -> Result<(Vec<Event>, Outcome), Rejection> {
-    let (groups, command) = if let Command::AsMember { groups, command } = &envelope.body {
-        (groups.as_slice(), &**command)
-    } else if let Command::WithAudit { command, .. } = &envelope.body {
-        (&[][..], &**command)
-    } else {
-        (&[][..], &envelope.body)
-    };
+    let (groups, command) = envelope.unwrapped();
     let context = DecisionContext { state, index, at: envelope.at, actor: &envelope.actor, groups };
     let (mut events, outcome) = context.decide(envelope, command)?;
     if let Command::WithAudit { node, records, .. } = &envelope.body {
@@ -94,7 +90,16 @@ impl DecisionContext<'_> {
             }
             Command::AddMember { role, member } => self.add_member(role, member),
             Command::RemoveMember { role, member } => self.remove_member(role, member),
-            Command::IssueJoinToken { digest, token } => self.issue_join_token(*digest, token),
+            Command::IssueJoinToken { digest, token } => {
+                self.issue_join_token(*digest, token, None)
+            }
+            Command::IssueSiteJoinToken { digest, token, site } => {
+                self.issue_join_token(*digest, token, Some(site))
+            }
+            Command::Sites(command) => {
+                self.require_node("change the sites")?;
+                single_event(sites::decide(self.state, self.index, self.at, command)?)
+            }
             Command::AdmitMember { token, member } => {
                 self.admit_member(*token, &envelope.client_ip, member)
             }
@@ -122,7 +127,7 @@ impl DecisionContext<'_> {
                 value,
                 fingerprint,
                 expires_at,
-            } => self.rotate_secret(resource, *after, value, *fingerprint, *expires_at),
+            } => self.rotate_secret(resource, *after, value, *fingerprint, Some(*expires_at)),
             Command::AppendAudit { node, first, lost, records } => {
                 self.append_audit_records(*node, *first, *lost, records)
             }
@@ -142,7 +147,18 @@ impl DecisionContext<'_> {
             Command::RefoundCluster { node, member } => self.refound_cluster(*node, member),
             Command::RaiseLevel { level } => self.raise_level(*level),
             Command::ForgetHistory { before } => self.forget_history(*before),
+            Command::Journal(_) => Err(Rejection::Invalid("the cluster has no journal yet".into())),
             Command::Keys(command) => self.change_keys(command),
+            Command::RotateSecrets(values) => self.rotate_secrets(values),
+            Command::Kv(command) => kv::decide(
+                self.state,
+                envelope.subject().ok_or(Rejection::Unauthenticated)?,
+                command,
+            ),
+            Command::Lease { now, command } => {
+                let events = lease::decide(self.state, envelope.subject(), *now, command)?;
+                Ok((events.into_iter().map(Event::Lease).collect(), Outcome::Done))
+            }
             Command::ServiceCa(command) => {
                 let authorize =
                     |privilege: &str, resource: &ResourceId| self.authorize(privilege, resource);
@@ -372,7 +388,7 @@ impl DecisionContext<'_> {
         let (version, same) = if added_resources.contains(resource) {
             (Version(1), false)
         } else {
-            self.next_version(resource, *fingerprint)
+            self.state.next_secret_version(resource, *fingerprint)
         };
         (!same).then(|| Event::SecretVersionAdded {
             resource: resource.clone(),
@@ -422,7 +438,7 @@ impl DecisionContext<'_> {
         if !matches!(resource.kind(), ResourceKind::Variable | ResourceKind::PublicKey) {
             return Err(Rejection::Invalid(format!("{resource} cannot hold a secret")));
         }
-        let (next, same) = self.next_version(resource, fingerprint);
+        let (next, same) = self.state.next_secret_version(resource, fingerprint);
         let version = requested.unwrap_or(next);
         if version < next {
             return Err(Rejection::Invalid(format!(
@@ -442,16 +458,6 @@ impl DecisionContext<'_> {
         Ok((vec![event], Outcome::SecretSet { version, added: true }))
     }
 
-    /// The version number for a value with this fingerprint, and whether it equals the current
-    /// value.
-    fn next_version(&self, resource: &ResourceId, fingerprint: Fingerprint) -> (Version, bool) {
-        match self.state.secret(resource).and_then(|secret| secret.versions.last_key_value()) {
-            Some((current, record)) if record.fingerprint == fingerprint => (*current, true),
-            Some((current, _)) => (Version(current.0 + 1), false),
-            None => (Version(1), false),
-        }
-    }
-
     /// Only nodes rotate secrets. A value that was set by hand in the meantime is kept.
     fn rotate_secret(
         &self,
@@ -459,7 +465,7 @@ impl DecisionContext<'_> {
         after: Version,
         value: &Sealed,
         fingerprint: Fingerprint,
-        expires_at: Timestamp,
+        expires_at: Option<Timestamp>,
     ) -> Decision {
         self.require_node("rotate a secret")?;
         keys::ensure_current_key(self.state, value)?;
@@ -471,18 +477,33 @@ impl DecisionContext<'_> {
         if current != Some(after) {
             return Err(Rejection::Invalid(format!("{resource} has been set since")));
         }
-        let (version, _) = self.next_version(resource, fingerprint);
+        let (version, _) = self.state.next_secret_version(resource, fingerprint);
         if version == after {
             return Err(Rejection::Invalid(format!("{resource} has that value already")));
         }
-        let event = Event::SecretRotated {
-            resource: resource.clone(),
-            version,
-            fingerprint,
-            value: Some(value.clone()),
-            expires_at,
+        let (resource, value) = (resource.clone(), Some(value.clone()));
+        let event = match expires_at {
+            Some(expires_at) => {
+                Event::SecretRotated { resource, version, fingerprint, value, expires_at }
+            }
+            None => Event::SecretVersionAdded { resource, version, fingerprint, value },
         };
         Ok((vec![event], Outcome::SecretSet { version, added: true }))
+    }
+
+    fn rotate_secrets(&self, values: &BTreeMap<ResourceId, RotatedValue>) -> Decision {
+        let mut events = Vec::new();
+        for (id, RotatedValue { expected_version, value, expires_at }) in values {
+            let (rotated, _) = self.rotate_secret(
+                id,
+                *expected_version,
+                &value.sealed,
+                value.fingerprint,
+                *expires_at,
+            )?;
+            events.extend(rotated);
+        }
+        Ok((events, Outcome::Done))
     }
 
     fn expire_secret(&self, resource: &ResourceId) -> Decision {
@@ -758,7 +779,7 @@ impl DecisionContext<'_> {
 
     /// The operator may issue any join token. A role may issue tokens for followers if it has
     /// `execute` on its account's seed service.
-    fn issue_join_token(&self, digest: Digest, token: &JoinToken) -> Decision {
+    fn issue_join_token(&self, digest: Digest, token: &JoinToken, site: Option<&str>) -> Decision {
         match self.actor {
             Actor::Role(role)
                 if self.state.feature_level() >= feature_level::SEED_SERVICE_JOIN_TOKENS =>
@@ -785,7 +806,9 @@ impl DecisionContext<'_> {
             return Err(Rejection::Invalid(reason));
         }
         self.require_unused_member_name(&token.name)?;
-        single_event(Event::JoinTokenIssued { digest, token: token.clone() })
+        let mut events = vec![Event::JoinTokenIssued { digest, token: token.clone() }];
+        events.extend(sites::add_seed(self.state, self.at, (digest, token), site)?);
+        Ok((events, Outcome::Done))
     }
 
     fn admit_member(
@@ -819,8 +842,9 @@ impl DecisionContext<'_> {
         if self.state.cluster_members().contains_key(&node) {
             return Err(already_exists("member", node));
         }
-        let event = Event::MemberAdmitted { node, member: member.clone(), token };
-        Ok((vec![event], Outcome::MemberAdmitted { node }))
+        let mut events = vec![Event::MemberAdmitted { node, member: member.clone(), token }];
+        events.extend(sites::add_member(self.state, node, member.role, token)?);
+        Ok((events, Outcome::MemberAdmitted { node }))
     }
 
     fn check_join_token(
@@ -878,7 +902,9 @@ impl DecisionContext<'_> {
             let reason = format!("node {node} is the last voter and cannot be removed");
             return Err(Rejection::Invalid(reason));
         }
-        single_event(Event::MemberRemoved { node })
+        let mut events = vec![Event::MemberRemoved { node }];
+        events.extend(sites::remove_member(self.state, node)?);
+        Ok((events, Outcome::Done))
     }
 
     fn refound_cluster(&self, node: u64, member: &ClusterMember) -> Decision {
@@ -1121,6 +1147,10 @@ fn check_policy_change(
         | Event::ClusterRefounded { .. }
         | Event::LevelRaised { .. }
         | Event::Keys(_)
+        | Event::Journal(_)
+        | Event::Kv(_)
+        | Event::Lease(_)
+        | Event::Sites(_)
         | Event::ServiceCa(_) => {
             return Err("not a change that a load makes".to_owned());
         }
@@ -1189,6 +1219,10 @@ fn check_api_change(account: &AccountName, change: &Event) -> Result<(), String>
         | Event::ClusterRefounded { .. }
         | Event::LevelRaised { .. }
         | Event::Keys(_)
+        | Event::Journal(_)
+        | Event::Kv(_)
+        | Event::Lease(_)
+        | Event::Sites(_)
         | Event::ServiceCa(_) => {
             return Err("not a change that the API makes".to_owned());
         }

@@ -11,12 +11,16 @@ use ipnet::IpNet;
 use crate::audit::{AuditCheckpoint, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateKey, RenewalStatus};
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::journal_types::JournalEvent;
 use crate::keys::KeyEvent;
+use crate::kv_types::KvEvent;
+use crate::lease_types::LeaseEvent;
 use crate::pki::command::CaEvent;
 use crate::records::{
     Annotation, ClusterMember, Digest, Fingerprint, IssuerKey, JoinToken, MembershipKey, NewApiKey,
     PermissionKey, ResealedValue, Sealed, SigningKey, Version, WrappedKeyring,
 };
+use crate::site_types::SiteEvent;
 use crate::time::Timestamp;
 
 /// A change to the state. `policy` is the policy whose load caused it.
@@ -140,11 +144,25 @@ pub enum Event {
     ServiceCa(Box<CaEvent>),
     /// The root key or a token-signing key was rotated.
     Keys(KeyEvent),
+    /// A change was undone, or a value was destroyed. [`crate::journal`] computes the writes.
+    Journal(JournalEvent),
+    /// A KV path was written. [`crate::kv`] computes the writes at the end of the entry.
+    Kv(KvEvent),
+    /// A lease or the expiry of a token changed.
+    Lease(LeaseEvent),
+    /// The sites changed.
+    Sites(Box<SiteEvent>),
 }
 
 impl Event {
+    /// Whether a restore, recovery or promotion continues the log here, so that later changes may have been lost.
+    pub fn starts_timeline(&self) -> bool {
+        matches!(self, Self::ClusterRefounded { .. })
+            || matches!(self, Self::Sites(event) if event.is_promotion())
+    }
+
     /// Whether the event is left out of history: the audit chain has its own records, and resealing
-    /// does not change any value.
+    /// does not change any value. KV writes appear as changes of their variables, and leases in the audit chain.
     pub fn is_excluded_from_history(&self) -> bool {
         matches!(
             self,
@@ -152,6 +170,8 @@ impl Event {
                 | Self::AuditCheckpointed { .. }
                 | Self::AuditTrimmed { .. }
                 | Self::Resealed { .. }
+                | Self::Kv(_)
+                | Self::Lease(_)
         )
     }
 }

@@ -8,7 +8,10 @@ use crate::audit::{AuditCheckpoint, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateKey, CertificateOrigin, RenewalStatus};
 use crate::codec::{Bytes, DecodeError};
 use crate::id::{AccountName, ResourceId, RoleId};
+use crate::journal_types::JournalEvent;
 use crate::keys::KeyEvent;
+use crate::kv_types::KvEvent;
+use crate::lease_types::LeaseEvent;
 use crate::pki::command::CaEvent;
 use crate::pki::rows::CaSecret;
 use crate::records::{
@@ -16,6 +19,7 @@ use crate::records::{
     MembershipKey, NewApiKey, PermissionKey, ResealedValue, Sealed, SealedLocation, SigningKey,
     Version, WrappedKeyring,
 };
+use crate::site_types::SiteEvent;
 use crate::time::Timestamp;
 
 /// Whether an encoded event includes its ciphertext.
@@ -225,6 +229,10 @@ pub(crate) enum EventV1 {
     },
     ServiceCa(Box<CaEvent>),
     Keys(KeyEvent),
+    Journal(JournalEvent),
+    Kv(KvEvent),
+    Lease(LeaseEvent),
+    Sites(Box<SiteEvent>),
 }
 
 impl EventV1 {
@@ -397,6 +405,10 @@ impl EventV1 {
                 Self::ClusterRefounded { node: *node, member: member.into() }
             }
             Event::LevelRaised { level } => Self::LevelRaised { level: *level },
+            Event::Journal(event) => Self::Journal(event.clone()),
+            Event::Kv(event) => Self::Kv(event.clone()),
+            Event::Lease(event) => Self::Lease(event.clone()),
+            Event::Sites(event) => Self::Sites(event.clone()),
             Event::Keys(event) => Self::Keys(match ciphertext {
                 CiphertextMode::Include => event.clone(),
                 CiphertextMode::Omit => event.without_ciphertext(),
@@ -550,6 +562,10 @@ impl TryFrom<EventV1> for Event {
                 Self::ClusterRefounded { node, member: member.into() }
             }
             EventV1::LevelRaised { level } => Self::LevelRaised { level },
+            EventV1::Journal(event) => Self::Journal(event),
+            EventV1::Kv(event) => Self::Kv(event),
+            EventV1::Lease(event) => Self::Lease(event),
+            EventV1::Sites(event) => Self::Sites(event),
             EventV1::Keys(event) => Self::Keys(event),
             EventV1::ServiceCa(event) => Self::ServiceCa(event),
         })

@@ -15,6 +15,7 @@
 
 mod keys;
 mod pki;
+mod removal;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,10 +26,11 @@ use crate::decide::decide;
 use crate::effect::{Effect, Row, RowKey};
 use crate::event::Event;
 use crate::evolve::pki::writer::{CaEffect, CaWriter};
+use crate::evolve::removal::CascadingRemoval;
 use crate::feature_level;
-use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
-use crate::issuer::issuer_key;
-use crate::outcome::{self, Rejection, Reply};
+use crate::id::{AccountName, ResourceId, RoleId};
+use crate::journal_types::JournalEvent;
+use crate::outcome::{self, Outcome, Rejection, Reply};
 use crate::rbac::{accounts_resource, admin_role, root_policy};
 use crate::records::{
     Account, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint, HostFactoryToken,
@@ -38,6 +40,7 @@ use crate::records::{
 };
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
+use crate::{kv, lease};
 
 /// How many replies are stored for retries.
 pub const STORED_REPLIES_MAX: usize = 65_536;
@@ -76,6 +79,7 @@ pub fn execute(state: &mut State, index: LogIndex, envelope: &Envelope) -> Execu
     for event in &events {
         apply(state, evolve(state, index, envelope.at, event), &mut effects);
     }
+    apply_consequences(state, envelope.at, &events, &mut effects);
     let is_batch =
         matches!(envelope.body, Command::AppendAudit { .. } | Command::ChainAudit { .. });
     if !is_batch && !matches!(reply, Err(Rejection::Stale { .. })) {
@@ -83,6 +87,60 @@ pub fn execute(state: &mut State, index: LogIndex, envelope: &Envelope) -> Execu
         apply(state, store_reply(state, index, envelope.request_id, bytes), &mut effects);
     }
     Execution { reply, events, effects, replayed: false }
+}
+
+/// Executes a command that has been decided elsewhere, down to its effects.
+pub(crate) fn execute_planned(
+    state: &mut State,
+    index: LogIndex,
+    envelope: &Envelope,
+    decision: Result<(Vec<Event>, Vec<Effect>), Rejection>,
+) -> Execution {
+    let reply = decision.as_ref().map(|_| Outcome::Done).map_err(Clone::clone);
+    let (events, effects) = decision.unwrap_or_default();
+    let mut writer = EffectWriter { state, index, at: envelope.at, effects };
+    writer.update_revisions();
+    let mut effects = writer.effects;
+    effects.extend(store_reply(state, index, envelope.request_id, outcome::codec::encode(&reply)));
+    for effect in &effects {
+        state.apply(effect);
+    }
+    apply_consequences(state, envelope.at, &events, &mut effects);
+    Execution { reply, events, effects, replayed: false }
+}
+
+/// The writes that remove these records and everything that depends on them.
+pub(crate) fn removal_effects(state: &State, ids: impl Iterator<Item = ResourceId>) -> Vec<Effect> {
+    let mut writer =
+        EffectWriter { state, index: LogIndex(0), at: Timestamp(0), effects: Vec::new() };
+    writer.apply_removal(CascadingRemoval::collect(state, ids, None));
+    writer.effects
+}
+
+/// The versions of KV paths and the leases follow from an entry as a whole.
+fn apply_consequences(
+    state: &mut State,
+    at: Timestamp,
+    events: &[Event],
+    effects: &mut Vec<Effect>,
+) {
+    if state.feature_level() >= feature_level::SECRET_DELIVERY {
+        apply(state, kv::effects_of_entry(state, at, events, effects), effects);
+        apply(state, lease::effects_of_entry(state, at, events, effects), effects);
+    }
+}
+
+/// The writes that leave only the number of a version.
+pub(crate) fn destruction_effects(
+    id: &ResourceId,
+    version: Version,
+    record: &SecretVersion,
+) -> [Effect; 2] {
+    let tombstone = SecretVersion { fingerprint: Fingerprint::DESTROYED, ..record.clone() };
+    [
+        Effect::put(Row::SecretVersion(id.clone(), version, tombstone)),
+        Effect::Delete(RowKey::SecretValue(id.clone(), version)),
+    ]
 }
 
 fn apply(state: &mut State, new: Vec<Effect>, effects: &mut Vec<Effect>) {
@@ -321,6 +379,16 @@ impl EffectWriter<'_> {
             Event::CertificateRetired { key } => self.delete(RowKey::Certificate(key.clone())),
             Event::Resealed { values } => values.iter().for_each(|value| self.reseal(value)),
             Event::LevelRaised { level } => self.put(Row::Level(*level)),
+            Event::Journal(JournalEvent::Destroyed(id, version)) => {
+                if let Some(record) =
+                    self.state.secret(id).and_then(|secret| secret.versions.get(version))
+                {
+                    self.effects.extend(destruction_effects(id, *version, record));
+                }
+            }
+            Event::Journal(_) | Event::Kv(_) => {}
+            Event::Sites(event) => self.put(Row::Sites(Box::new(event.sites.clone()))),
+            Event::Lease(event) => self.effects.push(lease::effect_of(event.clone())),
             Event::Keys(event) => {
                 self.effects.extend(keys::evolve(self.state, self.index, self.at, event));
             }
@@ -396,7 +464,8 @@ impl EffectWriter<'_> {
             .filter(|(key, _)| key.name.starts_with(FOLLOWER_PREFIX))
             .map(|(key, _)| RowKey::Certificate(key.clone()));
         let removed = others.map(|other| RowKey::Member(*other)).chain(tokens).chain(of_followers);
-        self.effects.extend(removed.map(Effect::Delete));
+        self.effects
+            .extend(removed.chain(state.sites().map(|_| RowKey::Sites)).map(Effect::Delete));
         self.put(Row::Member(node, member.clone()));
     }
 
@@ -635,6 +704,11 @@ fn accounts_of_row(row: &Row) -> [Option<&AccountName>; 2] {
         | Row::AuditSource(..)
         | Row::Certificate(..)
         | Row::RootKeys(_)
+        | Row::Retention(_)
+        | Row::Sites(_)
+        | Row::KvHistory(..)
+        | Row::Lease(..)
+        | Row::TokenExtension(..)
         | Row::Level(_)
         | Row::ServiceCa(_) => [None, None],
     }
@@ -665,124 +739,12 @@ fn accounts_of_key(key: &RowKey) -> [Option<&AccountName>; 2] {
         | RowKey::AuditSource(_)
         | RowKey::Certificate(_)
         | RowKey::RootKeys
+        | RowKey::Retention
+        | RowKey::Sites
+        | RowKey::KvHistory(_)
+        | RowKey::Lease(_)
+        | RowKey::TokenExtension(_)
         | RowKey::Level
         | RowKey::ServiceCa(_) => [None, None],
-    }
-}
-
-/// Everything that is removed together with a role or resource.
-struct CascadingRemoval<'a> {
-    state: &'a State,
-    /// Sorted, so that the effects do not depend on the order in memory.
-    keys: BTreeSet<RowKey>,
-    visited: BTreeSet<ResourceId>,
-    pending: Vec<ResourceId>,
-    /// The account that is deleted as a whole.
-    account: Option<&'a AccountName>,
-    /// `admin` users of other accounts whose owner is removed. Accounts survive their creator, so
-    /// these users own themselves from then on.
-    orphaned_admins: BTreeSet<ResourceId>,
-}
-
-impl<'a> CascadingRemoval<'a> {
-    fn collect(
-        state: &'a State,
-        ids: impl IntoIterator<Item = ResourceId>,
-        account: Option<&'a AccountName>,
-    ) -> Self {
-        let mut removal = Self {
-            state,
-            keys: BTreeSet::new(),
-            visited: BTreeSet::new(),
-            pending: Vec::new(),
-            account,
-            orphaned_admins: BTreeSet::new(),
-        };
-        for id in ids {
-            removal.enqueue(id);
-        }
-        while let Some(id) = removal.pending.pop() {
-            removal.collect_role(&id);
-            removal.collect_resource(&id);
-            removal.collect_declared(&id);
-        }
-        removal
-    }
-
-    fn enqueue(&mut self, id: ResourceId) {
-        if self.visited.insert(id.clone()) {
-            self.pending.push(id);
-        }
-    }
-
-    fn collect_role(&mut self, id: &RoleId) {
-        let state = self.state;
-        if state.role(id).is_some() {
-            self.keys.insert(RowKey::Role(id.clone()));
-        }
-        if state.credential(id).is_some() {
-            self.keys.insert(RowKey::Credential(id.clone()));
-        }
-        let memberships = state.members(id).into_iter().chain(state.memberships(id));
-        self.keys.extend(memberships.map(|(key, _)| RowKey::Membership(key)));
-        let permissions = state.permissions_of_role(id).into_iter();
-        self.keys.extend(permissions.map(|(key, _)| RowKey::Permission(key)));
-        let loaded = state.policy_versions_loaded_by(id).into_iter();
-        self.keys.extend(loaded.map(|(policy, version)| RowKey::PolicyVersion(policy, version)));
-        let of_clients = state.service_cas().acme().keys_of_host(id).into_iter();
-        self.keys.extend(of_clients.map(RowKey::ServiceCa));
-        for owned in state.owned_resources(id) {
-            let is_elsewhere =
-                owned.account() != id.account() && Some(owned.account()) != self.account;
-            if is_elsewhere && owned == admin_role(owned.account()) {
-                self.orphaned_admins.insert(owned);
-            } else {
-                self.enqueue(owned);
-            }
-        }
-    }
-
-    fn collect_resource(&mut self, id: &ResourceId) {
-        let state = self.state;
-        if state.resource(id).is_some() {
-            self.keys.insert(RowKey::Resource(id.clone()));
-        }
-        let permissions = state.permissions(id).into_iter();
-        self.keys.extend(permissions.map(|(key, _)| RowKey::Permission(key)));
-        let annotations = state.annotations(id);
-        self.keys
-            .extend(annotations.map(|(name, _)| RowKey::Annotation(id.clone(), name.to_owned())));
-        for version in state.secret(id).into_iter().flat_map(|secret| secret.versions.keys()) {
-            self.keys.insert(RowKey::SecretVersion(id.clone(), *version));
-            self.keys.insert(RowKey::SecretValue(id.clone(), *version));
-        }
-        let tokens = state.host_factory_tokens(id);
-        self.keys.extend(tokens.map(|(digest, _)| RowKey::HostFactoryToken(*digest)));
-        if state.authenticator_config(id).is_some() {
-            self.keys.insert(RowKey::AuthenticatorConfig(id.clone()));
-        }
-        // When a whole account is deleted, its issuers are removed separately.
-        if state.feature_level() >= feature_level::ISSUERS_DELETED_WITH_POLICIES
-            && self.account.is_none()
-        {
-            let issuer = issuer_key(id).filter(|key| state.issuer(key).is_some());
-            self.keys.extend(issuer.map(RowKey::Issuer));
-        }
-        let texts = state.policy_versions(id).into_iter().flat_map(BTreeMap::keys);
-        self.keys.extend(texts.map(|version| RowKey::PolicyVersion(id.clone(), *version)));
-    }
-
-    fn collect_declared(&mut self, id: &ResourceId) {
-        if id.kind() != ResourceKind::Policy {
-            return;
-        }
-        let declared = self.state.declared_by(id);
-        self.keys.extend(declared.memberships.into_iter().map(RowKey::Membership));
-        self.keys.extend(declared.permissions.into_iter().map(RowKey::Permission));
-        let annotations = declared.annotations.into_iter();
-        self.keys.extend(annotations.map(|(id, name)| RowKey::Annotation(id, name)));
-        for id in declared.roles.into_iter().chain(declared.resources) {
-            self.enqueue(id);
-        }
     }
 }

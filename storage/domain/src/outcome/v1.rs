@@ -22,6 +22,12 @@ pub(super) enum ReplyV1 {
     JoinTokenRefused(String),
     HostFactoryTokensIssued { digests: Vec<[u8; 32]> },
     AuditAppended { last: u64 },
+    UndoConflict,
+    UndoExpired,
+    VersionMismatch,
+    LeaseNotFound,
+    LeaseLimit { limit: u32 },
+    IssuerInUse { issuer: String },
 }
 
 impl From<&Reply> for ReplyV1 {
@@ -51,6 +57,12 @@ impl From<&Reply> for ReplyV1 {
             Err(Rejection::Exists { what, id }) => {
                 Self::Exists { what: what.clone(), id: id.clone() }
             }
+            Err(Rejection::UndoConflict) => Self::UndoConflict,
+            Err(Rejection::UndoExpired) => Self::UndoExpired,
+            Err(Rejection::VersionMismatch) => Self::VersionMismatch,
+            Err(Rejection::LeaseNotFound) => Self::LeaseNotFound,
+            Err(Rejection::LeaseLimit { limit }) => Self::LeaseLimit { limit: *limit },
+            Err(Rejection::IssuerInUse { issuer }) => Self::IssuerInUse { issuer: issuer.clone() },
             Err(Rejection::Invalid(why)) => Self::Invalid(why.clone()),
             Err(Rejection::JoinTokenRefused(why)) => Self::JoinTokenRefused(why.clone()),
         }
@@ -81,6 +93,12 @@ impl From<ReplyV1> for Reply {
                 Err(Rejection::Stale { planned: Revision(planned), current: Revision(current) })
             }
             ReplyV1::Exists { what, id } => Err(Rejection::Exists { what, id }),
+            ReplyV1::UndoConflict => Err(Rejection::UndoConflict),
+            ReplyV1::UndoExpired => Err(Rejection::UndoExpired),
+            ReplyV1::VersionMismatch => Err(Rejection::VersionMismatch),
+            ReplyV1::LeaseNotFound => Err(Rejection::LeaseNotFound),
+            ReplyV1::LeaseLimit { limit } => Err(Rejection::LeaseLimit { limit }),
+            ReplyV1::IssuerInUse { issuer } => Err(Rejection::IssuerInUse { issuer }),
             ReplyV1::Invalid(why) => Err(Rejection::Invalid(why)),
             ReplyV1::JoinTokenRefused(why) => Err(Rejection::JoinTokenRefused(why)),
         }

@@ -90,6 +90,12 @@ impl Rejection {
             Self::JoinTokenRefused(text) => Self::JoinTokenRefused(reword(text)),
             Self::NotFound { .. }
             | Self::Forbidden { .. }
+            | Self::UndoConflict
+            | Self::UndoExpired
+            | Self::VersionMismatch
+            | Self::LeaseNotFound
+            | Self::LeaseLimit { .. }
+            | Self::IssuerInUse { .. }
             | Self::Unauthenticated
             | Self::NoCredentials { .. }
             | Self::Stale { .. }

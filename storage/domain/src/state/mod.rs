@@ -10,6 +10,8 @@
 
 mod closure;
 mod handle;
+mod kv;
+mod leases;
 mod replies;
 mod slots;
 mod write;
@@ -22,18 +24,23 @@ use crate::audit::AuditHead;
 use crate::cluster_ca::{CertificateKey, CertificateRecord};
 use crate::effect::Row;
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
+use crate::journal_types::Retention;
 use crate::keys::{Compromise, RetiredRootKey, RootKeys};
+use crate::kv_types::{KvHistory, KvPath};
 use crate::persistent::{InlineMap, Map, Set};
 use crate::pki::state::CaState;
 use crate::records::{
-    Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, HostFactoryToken,
-    Issuer, IssuerKey, JoinToken, Membership, MembershipKey, Permission, PermissionKey,
-    PolicyVersion, RequestId, Resource, Role, Secret, StoredReply, WrappedKeyring,
+    Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
+    HostFactoryToken, Issuer, IssuerKey, JoinToken, Membership, MembershipKey, Permission,
+    PermissionKey, PolicyVersion, RequestId, Resource, Role, Secret, StoredReply, Version,
+    WrappedKeyring,
 };
+use crate::site_types::Sites;
 use crate::time::{LogIndex, Timestamp};
 use closure::ClosureCache;
 pub(crate) use closure::RoleClosure;
 pub(crate) use handle::Handle;
+pub use leases::Leases;
 use replies::StoredReplies;
 pub(crate) use slots::Slot;
 use slots::{MembershipEntry, PermissionEntry, Privilege, Slots};
@@ -42,6 +49,8 @@ use slots::{MembershipEntry, PermissionEntry, Privilege, Slots};
 pub const ROTATOR_ANNOTATION: &str = "rotation/rotator";
 /// The annotation by which a policy declares a certificate.
 pub const CERTIFICATE_ANNOTATION: &str = "certificate/profile";
+/// The annotation that makes a policy a KV mount.
+pub const KV_ANNOTATION: &str = "kv/version";
 
 /// All rows except secret values and audit records.
 ///
@@ -79,7 +88,13 @@ pub struct State {
     last_audit_sequences: Arc<BTreeMap<u64, u64>>,
     certificates: Map<CertificateKey, CertificateRecord>,
     feature_level: Option<u32>,
+    retention: Option<Arc<Retention>>,
     service_cas: CaState,
+    /// Policies with a [`KV_ANNOTATION`].
+    kv_mounts: Set<ResourceId>,
+    kv_histories: Map<KvPath, KvHistory>,
+    leases: Leases,
+    sites: Option<Arc<Sites>>,
 }
 
 /// The rows that one policy declared, each list sorted.
@@ -155,6 +170,19 @@ impl State {
     /// The versions of a secret; `None` if it has never had a value.
     pub fn secret(&self, resource: &ResourceId) -> Option<&Secret> {
         self.slots.secret(self.slots.find(resource)?)
+    }
+
+    /// The version number for a value with this fingerprint, and whether it equals the current value.
+    pub(crate) fn next_secret_version(
+        &self,
+        resource: &ResourceId,
+        fingerprint: Fingerprint,
+    ) -> (Version, bool) {
+        match self.secret(resource).and_then(|secret| secret.versions.last_key_value()) {
+            Some((current, record)) if record.fingerprint == fingerprint => (*current, true),
+            Some((current, _)) => (Version(current.0 + 1), false),
+            None => (Version(1), false),
+        }
     }
 
     /// Annotations, by name.
@@ -498,6 +526,16 @@ impl State {
         &self.service_cas
     }
 
+    /// The leases of database users, and the tokens that they keep valid.
+    pub fn leases(&self) -> &Leases {
+        &self.leases
+    }
+
+    /// The sites; `None` until the first one is named.
+    pub fn sites(&self) -> Option<&Arc<Sites>> {
+        self.sites.as_ref()
+    }
+
     /// All certificates of the cluster, by name and generation.
     pub fn certificates(&self) -> impl Iterator<Item = (&CertificateKey, &CertificateRecord)> {
         self.certificates.iter()
@@ -512,6 +550,11 @@ impl State {
     pub fn newest_certificate(&self, name: &str) -> Option<(&CertificateKey, &CertificateRecord)> {
         let key = |generation| CertificateKey { name: name.to_owned(), generation };
         self.certificates.range(key(0)..=key(u32::MAX)).next_back()
+    }
+
+    /// How far the journal reaches back; `None` until the cluster has one.
+    pub fn retention(&self) -> Option<&Retention> {
+        self.retention.as_deref()
     }
 
     /// All rows, sorted by key. Copies the whole state, so use it only to compare states.
@@ -540,8 +583,13 @@ impl State {
         let certificates = self.certificates.iter();
         rows.extend(certificates.map(|(key, one)| Row::Certificate(key.clone(), one.clone())));
         rows.extend(self.feature_level.map(Row::Level));
+        rows.extend(self.retention().cloned().map(Box::new).map(Row::Retention));
         rows.extend(self.root_keys().cloned().map(Row::RootKeys));
         rows.extend(self.service_cas.rows().map(Row::ServiceCa));
+        let histories = self.kv_histories.iter();
+        rows.extend(histories.map(|(path, one)| Row::KvHistory(path.clone(), one.clone())));
+        rows.extend(self.leases.rows());
+        rows.extend(self.sites.as_deref().cloned().map(Box::new).map(Row::Sites));
         rows.sort_by_cached_key(Row::key);
         rows
     }

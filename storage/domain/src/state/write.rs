@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::handle::Handle;
 use super::slots::{MembershipEntry, PermissionEntry, Privilege};
-use super::{CERTIFICATE_ANNOTATION, ROTATOR_ANNOTATION, State, annotation_position};
+use super::{
+    CERTIFICATE_ANNOTATION, KV_ANNOTATION, ROTATOR_ANNOTATION, State, annotation_position,
+};
 use crate::effect::{Effect, Row, RowKey};
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::persistent::InlineMap;
@@ -73,8 +75,15 @@ impl State {
                 self.certificates.insert(key.clone(), record.clone());
             }
             Row::RootKeys(keys) => self.root_keys = Some(Arc::new(keys.clone())),
+            Row::Sites(sites) => self.sites = Some(sites.clone().into()),
+            Row::Retention(retention) => self.retention = Some(retention.clone().into()),
             Row::Level(level) => self.feature_level = Some(*level),
             Row::ServiceCa(row) => self.service_cas.put(row),
+            Row::KvHistory(path, history) => {
+                self.kv_histories.insert(path.clone(), history.clone());
+            }
+            Row::Lease(id, lease) => self.leases.put(*id, (**lease).clone()),
+            Row::TokenExtension(token, until) => self.leases.put_extension(*token, *until),
         }
     }
 
@@ -113,8 +122,15 @@ impl State {
                 self.certificates.remove(key);
             }
             RowKey::RootKeys => self.root_keys = None,
+            RowKey::Sites => self.sites = None,
+            RowKey::Retention => self.retention = None,
             RowKey::Level => self.feature_level = None,
             RowKey::ServiceCa(key) => self.service_cas.delete(key),
+            RowKey::KvHistory(path) => {
+                self.kv_histories.remove(path);
+            }
+            RowKey::Lease(id) => self.leases.delete(*id),
+            RowKey::TokenExtension(token) => self.leases.delete_extension(*token),
         }
     }
 
@@ -300,6 +316,9 @@ impl State {
         if name == CERTIFICATE_ANNOTATION && id.kind() == ResourceKind::Policy {
             self.with_certificate.insert(id.clone());
         }
+        if name == KV_ANNOTATION && id.kind() == ResourceKind::Policy {
+            self.kv_mounts.insert(id.clone());
+        }
         let policy = self.acquire_policy(annotation.policy.as_ref());
         let handle = self.slots.acquire(id);
         let record = Annotation { value: annotation.value.clone(), policy: self.id_of(policy) };
@@ -323,6 +342,9 @@ impl State {
         }
         if &*name == CERTIFICATE_ANNOTATION {
             self.with_certificate.remove(id);
+        }
+        if &*name == KV_ANNOTATION {
+            self.kv_mounts.remove(id);
         }
         if let Some(policy) = record.policy.and_then(|policy| self.slots.find(&policy)) {
             self.slots[policy].policy_data_mut().annotations.remove(&(handle, name));

@@ -8,7 +8,10 @@ use conclave_domain::cluster_ca::{
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode, Proof, RequiredPrivilege};
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, Id, ResourceKind};
+use conclave_domain::journal_types::{JournalCommand, JournalEvent};
 use conclave_domain::keys::{KeyCommand, KeyEvent};
+use conclave_domain::kv_types::{KvCommand, KvEvent};
+use conclave_domain::lease_types::{LeaseCommand, LeaseEvent};
 use conclave_domain::outcome::{Outcome, Rejection, Reply};
 use conclave_domain::pki::acme::command::{AcmeCommand, AcmeEvent};
 use conclave_domain::pki::certificate_command::{CertificateCommand, CertificateEvent};
@@ -20,12 +23,16 @@ use conclave_domain::records::{
     MembershipKey, NewApiKey, PermissionKey, RequestId, ResealedValue, Revision, Sealed,
     SealedLocation, SigningKey, Version, WrappedKeyring,
 };
+use conclave_domain::site_types::SiteCommand;
 use conclave_domain::time::Timestamp;
 
 pub(crate) mod acme;
 pub(crate) mod certificates;
+mod delivery;
+mod journal;
 mod keys;
 pub(crate) mod service_ca;
+mod sites;
 
 use service_ca::{ca_commands, ca_events, ca_id};
 
@@ -53,7 +60,7 @@ variants!(COMMANDS, command_name, Command:
     ToggleAuthenticator, ChangeAccount, RotateSecret, ImportSecret, AppendAudit, CheckpointAudit, TrimAudit,
     InstallCertificates, MarkCertificate, RetireCertificate,
     Reseal, ChainAudit, RefoundCluster, RaiseLevel, ForgetHistory, AsMember, WithAudit, ServiceCa,
-    Keys,
+    Keys, Journal, Kv, Lease, RotateSecrets, Sites, IssueSiteJoinToken,
 );
 variants!(EVENTS, event_name, Event:
     KeyringInstalled, AccountCreated, RoleAdded, RoleRemoved, ResourceAdded, OwnerChanged,
@@ -65,7 +72,24 @@ variants!(EVENTS, event_name, Event:
     HostFactoryTokensExpired, AuthenticatorToggled, IssuerSet, IssuerRemoved,
     SecretRotated, AuditAppended, AuditCheckpointed, AuditTrimmed,
     CertificatesInstalled, CertificateMarked, CertificateRetired,
-    Resealed, ClusterRefounded, LevelRaised, ServiceCa, Keys,
+    Resealed, ClusterRefounded, LevelRaised, ServiceCa, Keys, Journal, Kv, Lease, Sites,
+);
+variants!(SITE_COMMANDS, site_command_name, SiteCommand, "Sites":
+    Name, Switch, SetLease, ResumeLease, Promote,
+);
+variants!(JOURNAL_COMMANDS, journal_command_name, JournalCommand, "Journal":
+    Undo, Destroy, DestroyDeleted, Expire, Reseal,
+);
+variants!(JOURNAL_EVENTS, journal_event_name, JournalEvent, "Journal":
+    Undone, Restored, Destroyed, DeletedDestroyed,
+);
+variants!(KV_COMMANDS, kv_command_name, KvCommand, "Kv": Write, SetMetadata, Purge,);
+variants!(KV_EVENTS, kv_event_name, KvEvent, "Kv": Written, MetadataSet, Purged,);
+variants!(LEASE_COMMANDS, lease_command_name, LeaseCommand, "Lease":
+    Create, Renew, Revoke, Forget, Advance, ExtendToken,
+);
+variants!(LEASE_EVENTS, lease_event_name, LeaseEvent, "Lease":
+    Changed, Removed, TokenExtended, TokenExpired,
 );
 variants!(KEY_COMMANDS, key_command_name, KeyCommand, "Keys":
     RotateRoot, RotateSigningKeys, RotateAll, CompleteRecovery, Dismiss, RemovePassword, ResetAdmin,
@@ -101,6 +125,7 @@ variants!(OUTCOMES, outcome_name, Outcome:
 );
 variants!(REJECTIONS, rejection_name, Rejection:
     NotFound, Forbidden, Unauthenticated, NoCredentials, Stale, Exists, Invalid, JoinTokenRefused,
+    UndoConflict, UndoExpired, VersionMismatch, LeaseNotFound, LeaseLimit, IssuerInUse,
 );
 
 /// The variant name of a reply's outcome or rejection.
@@ -380,6 +405,9 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
             value: Sealed(vec![0, 255, 1]),
             fingerprint: Fingerprint([8; 16]),
         }])
+        .chain(journal::commands().map(Command::Journal))
+        .chain(delivery::commands())
+        .chain(sites::commands())
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {
@@ -504,6 +532,9 @@ pub(crate) fn events() -> Vec<Event> {
     ];
     events.extend(ca_events().into_iter().map(|event| Event::ServiceCa(Box::new(event))));
     events.extend(keys::events().map(Event::Keys));
+    events.extend(journal::events().map(Event::Journal));
+    events.extend(delivery::events());
+    events.push(sites::event());
     events
 }
 
@@ -601,6 +632,10 @@ pub(crate) fn without_ciphertext(event: &Event) -> Event {
         | Event::CertificateMarked { .. }
         | Event::CertificateRetired { .. }
         | Event::ClusterRefounded { .. }
+        | Event::Journal(_)
+        | Event::Kv(_)
+        | Event::Lease(_)
+        | Event::Sites(_)
         | Event::LevelRaised { .. } => {}
     }
     event
@@ -628,5 +663,11 @@ pub(crate) fn replies() -> Vec<Reply> {
         Err(Rejection::Exists { what: "account".to_owned(), id: "demo".to_owned() }),
         Err(Rejection::Invalid("why".to_owned())),
         Err(Rejection::JoinTokenRefused("expired".to_owned())),
+        Err(Rejection::UndoConflict),
+        Err(Rejection::UndoExpired),
+        Err(Rejection::VersionMismatch),
+        Err(Rejection::LeaseNotFound),
+        Err(Rejection::LeaseLimit { limit: 500 }),
+        Err(Rejection::IssuerInUse { issuer: "shop".to_owned() }),
     ]
 }

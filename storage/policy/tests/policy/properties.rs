@@ -7,7 +7,7 @@ use conclave_domain::command::LoadMode;
 use conclave_domain::effect::Row;
 use conclave_domain::id::Id;
 use conclave_domain::state::State;
-use conclave_policy::effective::{RenderLimits, render_policy, to_yaml};
+use conclave_policy::effective::{RenderLimits, render_body, render_policy, to_yaml};
 use conclave_policy::{ParseRejection, PolicyError, ResolveRejection, limits};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -321,6 +321,27 @@ proptest! {
                 if fresh.load(&parent, LoadMode::Append, &text).is_ok() {
                     let again = render_policy(&fresh.state, &policy, RenderLimits::default()).unwrap();
                     prop_assert_eq!(to_yaml(&again), text);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn loading_the_body_of_a_policy_into_itself_changes_nothing(
+        loads in vec((select(POLICIES.as_slice()), select(MODES.as_slice()), text(true)), 1..6),
+    ) {
+        let mut fixture = fixture_with_policies();
+        for (policy, mode, text) in loads {
+            load_accepted_lines(&mut fixture, policy, mode, &text);
+        }
+        let policies = POLICIES.map(|policy| id(&format!("policy:{policy}")));
+        for policy in policies.iter().filter(|policy| fixture.state.resource(policy).is_some()) {
+            let text = to_yaml(&render_body(&fixture.state, policy, [], RenderLimits::default()).unwrap());
+            for mode in MODES {
+                match fixture.plan(policy, mode, &text) {
+                    // Two loads can make roles own each other, which a single text cannot express.
+                    Err(PolicyError::Resolve { rejection: ResolveRejection::Cycle(..), .. }) => {}
+                    plan => prop_assert_eq!(plan.map(|plan| plan.changes), Ok(vec![]), "{:?} {}\n{}", mode, policy, text),
                 }
             }
         }

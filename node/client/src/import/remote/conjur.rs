@@ -18,6 +18,7 @@ use crate::session::Session;
 pub(super) const NEVER_COPIED: &str =
     "API keys, passwords, host factory tokens, and the list of enabled authenticators";
 const DELETED: &str = "it was deleted during the import";
+const NO_VALUE: &str = "it was destroyed, or it was deleted during the import";
 const ROLE_KINDS: [&str; 6] = ["user", "host", "group", "layer", "policy", "host_factory"];
 
 type Body = Zeroizing<Vec<u8>>;
@@ -187,6 +188,7 @@ pub(super) async fn read_versions(
             format!("/{route}/{}{query}", id.in_account(session.api.account()).path())
         })
         .collect();
+    let missing = if route == "secrets" { NO_VALUE } else { DELETED };
     let mut progress = Progress::new(route, paths.len());
     let mut bodies = Vec::with_capacity(paths.len());
     for chunk in paths.chunks(CHUNK_SIZE) {
@@ -195,7 +197,7 @@ pub(super) async fn read_versions(
         while let Some(answer) = answers.next().await {
             bodies.push(match answer {
                 Err(failure) if failure.exit == Exit::Forbidden => Err("permission denied"),
-                Err(failure) if failure.exit == Exit::NotFound => Err(DELETED),
+                Err(failure) if failure.exit == Exit::NotFound => Err(missing),
                 answer => Ok(answer?),
             });
             progress.advance(1);

@@ -27,6 +27,28 @@ pub(super) struct Contents {
     pub(super) versions: BTreeMap<LocalId, Versions>,
     /// What has no counterpart in the copy, and why.
     pub(super) not_copied: Vec<String>,
+    /// Roles that only the target has, and that relations may refer to.
+    pub(super) target_roles: BTreeSet<LocalId>,
+    /// The same values with their types, if the source is Vault.
+    pub(super) mount: Option<KvMount>,
+}
+
+/// A key-value mount.
+pub(super) struct KvMount {
+    pub(super) name: String,
+    pub(super) is_versioned: bool,
+    pub(super) secrets: Vec<KvSecret>,
+}
+
+pub(super) type Fields = BTreeMap<String, serde_json::Value>;
+
+#[derive(Default)]
+pub(super) struct KvSecret {
+    /// Without the mount.
+    pub(super) path: String,
+    pub(super) fields: Fields,
+    /// Includes the current one. Empty if the mount has no versions.
+    pub(super) versions: BTreeMap<u32, Fields>,
 }
 
 /// A resource, which may also be a role.

@@ -5,6 +5,7 @@ mod admin;
 mod compare;
 mod conjur;
 mod contents;
+mod kv;
 mod listing;
 mod plan;
 mod policy_text;
@@ -93,6 +94,7 @@ pub(super) async fn import(
     let target = conjur::read_without_values(&mut session).await?;
     let mut paused = schedules::pause(&mut contents, &target);
     let admin = admin::take_restriction(&session, &mut contents).await?;
+    let mount = kv::declare_mount(&mut contents, &target);
     let mut policies = plan::plan(&mut contents);
     policies.extend(plan::amend("restricted_to of admin", admin.as_slice()));
     paused.retain(|id| contents.records.contains_key(id));
@@ -108,6 +110,9 @@ pub(super) async fn import(
         only_here: compare::check_target(&target, &contents)?,
         paused: paused.iter().map(ToString::to_string).collect(),
     };
+    report
+        .only_here
+        .extend(mount.iter().flat_map(|mount| kv::only_in_target(mount, &contents, &target)));
     let conflicts = compare::version_conflicts(&mut session, &target, &values, Stage::BeforeImport);
     report.not_copied.extend(conflicts.await?);
     report.print_notes();
@@ -128,10 +133,17 @@ pub(super) async fn import(
 
     ensure_appendable(keys_file)?;
     let mut summary = ImportSummary::default();
-    let mut sent = load_texts(&mut session, &policies, None, keys_file, &mut summary).await;
-    if sent.is_ok() {
-        sent = set_values(&mut session, Path::new(url), &values, None, &mut summary).await;
-    }
+    let sent = async {
+        load_texts(&mut session, &policies, None, keys_file, &mut summary).await?;
+        let plain = match mount {
+            Some(mount) => {
+                kv::write_secrets(&mut session, mount, &values, &target, &mut summary).await?
+            }
+            None => values.iter().collect(),
+        };
+        set_values(&mut session, Path::new(url), plain, None, &mut summary).await
+    };
+    let sent = Box::pin(sent).await;
     summary.print_notes(keys_file);
     sent?;
 

@@ -19,6 +19,7 @@ type Statements = BTreeMap<LocalId, Vec<String>>;
 pub(super) fn plan(contents: &mut Contents) -> Vec<PolicySource> {
     let mut existing = BTreeSet::from([LocalId::root(), LocalId::admin()]);
     adapt_records(contents, &existing);
+    existing.append(&mut contents.target_roles);
     let Contents { records, relations, not_copied, .. } = contents;
     let mut loads = Vec::new();
     // In rounds, because the owner of a record can be in any other policy.
@@ -75,7 +76,7 @@ fn adapt_records(contents: &mut Contents, built_in: &BTreeSet<LocalId>) {
     let is_dynamic =
         |id: &LocalId| id.kind == "variable" && id.identifier.starts_with(DYNAMIC_PREFIX);
     for (id, _) in records.extract_if(.., |id, _| is_dynamic(id)) {
-        not_copied.push(format!("{id}: dynamic secrets are not supported"));
+        not_copied.push(format!("{id}: dynamic secrets are not imported; declare it again"));
     }
     let loses_constraint =
         |(name, value): (&String, &String)| name.starts_with("authn") && has_parent_segment(value);

@@ -10,20 +10,20 @@ use serde::Deserialize as _;
 use serde_json::Value;
 use zeroize::Zeroizing;
 
-use super::contents::{Contents, LocalId, Record};
+use super::contents::{Contents, Fields, KvMount, KvSecret, LocalId, Record};
 use crate::api::{Caller, ClientRequest, HttpsClient, escape_segment, parse_response};
 use crate::import::send::IN_FLIGHT;
 use crate::progress::Progress;
 
-pub(super) const NEVER_COPIED: &str =
-    "Vault's access policies, AppRoles and other authentication methods";
+pub(super) const NEVER_COPIED: &str = "Vault's access policies, AppRoles and other authentication methods, and the \
+    settings cas_required, max_versions and delete_version_after";
 
 #[derive(Default)]
 struct Secret {
-    fields: Value,
+    data: KvSecret,
     custom_metadata: Value,
-    /// The fields of each version, including the current one.
-    versions: Vec<(u32, Value)>,
+    /// When Vault will delete the current version; empty for never.
+    deletion_time: String,
     forbidden_versions: Vec<u32>,
 }
 
@@ -49,12 +49,17 @@ pub(super) async fn read(
 
     let paths = mount.list(list_prefix, &mut contents.not_copied).await?;
     let mut progress = Progress::new("secrets", paths.len());
-    let mut answers = stream::iter(&paths)
+    let mut secrets = Vec::new();
+    // Deeper paths come first, so that the field `c` of `a/b` gets its variable before the field `b/c` of `a`.
+    let mut answers = stream::iter(paths.iter().rev())
         .map(async |path| (path, mount.secret(path, is_versioned).await))
         .buffered(IN_FLIGHT);
     while let Some((path, answer)) = answers.next().await {
         match answer {
-            Ok(secret) => add_fields(&mut contents, &policy, path, secret),
+            Ok(secret) => {
+                add_fields(&mut contents, &policy, &secret);
+                secrets.push(secret.data);
+            }
             Err(failure) if failure.exit == Exit::NotFound => {
                 contents.not_copied.push(format!("{name}/{path}: the secret is deleted"));
             }
@@ -68,6 +73,7 @@ pub(super) async fn read(
     progress.finish();
     // A token that has expired meanwhile is refused like one that lacks a right.
     mount.is_versioned().await?;
+    contents.mount = Some(KvMount { name: name.to_owned(), is_versioned, secrets });
     Ok(contents)
 }
 
@@ -117,20 +123,20 @@ impl Mount<'_> {
     }
 
     async fn secret(&self, path: &str, is_versioned: bool) -> Result<Secret, Failure> {
+        let mut secret = Secret::default();
+        path.clone_into(&mut secret.data.path);
         if !is_versioned {
-            let fields = self.get(&format!("{}/{path}", self.name), "").await?;
-            return Ok(Secret { fields, ..Secret::default() });
+            secret.data.fields = fields_of(self.get(&format!("{}/{path}", self.name), "").await?);
+            return Ok(secret);
         }
         let path = format!("{}/data/{path}", self.name);
         let response = self.get(&path, "").await?;
         let metadata = &response["metadata"];
         let current = u32::deserialize(&metadata["version"])
             .context(Exit::Failed, format!("invalid version number of {path}"))?;
-        let mut secret = Secret {
-            custom_metadata: metadata["custom_metadata"].clone(),
-            fields: data_of(response),
-            ..Secret::default()
-        };
+        secret.custom_metadata = metadata["custom_metadata"].clone();
+        secret.deletion_time = String::deserialize(&metadata["deletion_time"]).unwrap_or_default();
+        secret.data.fields = fields_of(data_of(response));
         // One version more than Conclave keeps, so that the report shows whether any are left behind.
         for number in Version(current).evicted().map_or(1, |oldest| oldest.0)..current {
             match self.get(&path, &format!("?version={number}")).await {
@@ -138,10 +144,12 @@ impl Mount<'_> {
                 Err(failure) if failure.exit == Exit::Forbidden => {
                     secret.forbidden_versions.push(number);
                 }
-                response => secret.versions.push((number, data_of(response?))),
+                response => {
+                    secret.data.versions.insert(number, fields_of(data_of(response?)));
+                }
             }
         }
-        secret.versions.push((current, secret.fields.clone()));
+        secret.data.versions.insert(current, secret.data.fields.clone());
         Ok(secret)
     }
 
@@ -161,14 +169,23 @@ fn data_of(mut response: Value) -> Value {
     response.get_mut("data").map(Value::take).unwrap_or_default()
 }
 
-fn add_fields(contents: &mut Contents, policy: &LocalId, path: &str, mut secret: Secret) {
-    let Value::Object(fields) = secret.fields else { return };
+fn fields_of(data: Value) -> Fields {
+    Fields::deserialize(data).unwrap_or_default()
+}
+
+fn add_fields(contents: &mut Contents, policy: &LocalId, secret: &Secret) {
+    let KvSecret { path, fields, versions } = &secret.data;
     let path = format!("{}/{path}", policy.identifier);
-    for number in secret.forbidden_versions {
+    if !secret.deletion_time.is_empty() {
+        let time = &secret.deletion_time;
+        contents.not_copied.push(format!(
+            "expiry of {path} at {time}: Conclave keeps the secret until you delete it"
+        ));
+    }
+    for number in &secret.forbidden_versions {
         contents.not_copied.push(format!("version {number} of {path}: read permission denied"));
     }
-    let all_fields = secret.versions.iter().filter_map(|(_, fields)| fields.as_object()).flatten();
-    let names: BTreeSet<_> = all_fields.map(|(name, _)| name).collect();
+    let names: BTreeSet<_> = versions.values().flat_map(Fields::keys).collect();
     for field in names.into_iter().filter(|name| !fields.contains_key(*name)) {
         contents
             .not_copied
@@ -182,34 +199,26 @@ fn add_fields(contents: &mut Contents, policy: &LocalId, path: &str, mut secret:
                 .push(format!("field {field} of {path}: another field already maps to {id}"));
             continue;
         }
-        if let Some(value) = unless_empty(value) {
-            contents.values.insert(id.clone(), value);
-            let versions = contents.versions.entry(id.clone()).or_default();
-            for (number, fields) in &mut secret.versions {
-                let Some(value) = fields.get_mut(&field).map(Value::take) else { continue };
-                if let Some(value) = unless_empty(value) {
-                    versions.insert(*number, value);
-                } else {
-                    contents.not_copied.push(format!("version {number} of {id}: it is empty"));
-                }
-            }
-        } else {
-            contents.not_copied.push(format!("value of {id}: it is empty"));
+        if field.contains('/') {
+            contents.not_copied.push(format!(
+                "name of field {field} of {path}: a key cannot contain `/`; read the value from {id}"
+            ));
         }
+        let bytes = |value| Zeroizing::new(text_of(value).into_bytes());
+        contents.values.insert(id.clone(), bytes(value));
+        let old =
+            versions.iter().filter_map(|(number, old)| Some((*number, bytes(old.get(field)?))));
+        contents.versions.insert(id.clone(), old.collect());
         let mut record = Record::new(policy.clone(), policy.clone());
         // With a prefix, because annotations such as rotation/rotator have an effect.
         for (name, value) in secret.custom_metadata.as_object().into_iter().flatten() {
-            record.annotations.insert(format!("vault/{name}"), text_of(value.clone()));
+            record.annotations.insert(format!("vault/{name}"), text_of(value));
         }
         contents.records.insert(id, record);
     }
 }
 
-fn unless_empty(value: Value) -> Option<Zeroizing<Vec<u8>>> {
-    Some(Zeroizing::new(text_of(value).into_bytes())).filter(|bytes| !bytes.trim_ascii().is_empty())
-}
-
 /// A string as it is, anything else as JSON.
-fn text_of(value: Value) -> String {
-    if let Value::String(text) = value { text } else { value.to_string() }
+fn text_of(value: &Value) -> String {
+    if let Value::String(text) = value { text.clone() } else { value.to_string() }
 }

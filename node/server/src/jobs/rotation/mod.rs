@@ -10,10 +10,13 @@
 //! current version: the next leader derives the same value, finds that it works, and commits it.
 //! The new version is rejected if the secret has changed meanwhile, so a value set by hand wins.
 //!
+//! With two alternating users, the password of the spare one changes, and the commit swaps them. So
+//! the pair that clients have read keeps working until the next rotation.
+//!
 //! A failed rotation is retried with growing pauses. It shows up in the log, the audit trail, a
 //! metric and `conclave cluster status`.
 
-mod postgresql;
+mod plan;
 mod rotator;
 
 use std::collections::BTreeMap;
@@ -23,59 +26,36 @@ use std::time::Duration;
 
 use conclave_api_core::audit::{Outcome, Record, Severity, with_audit};
 use conclave_common::clock::SystemClock;
-use conclave_domain::command::Command;
-use conclave_domain::duration;
 use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::records::{Sealed, Version};
-use conclave_domain::state::ROTATOR_ANNOTATION;
 use conclave_domain::time::{Clock, Timestamp};
-use conclave_raft::status::NodeState;
 use conclave_storage::View;
-use conclave_storage::seal::{Cipher, Secret};
 use futures::FutureExt as _;
 use metrics::counter;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use zeroize::Zeroizing;
 
-use self::rotator::{RotationTarget, Rotator};
+use self::plan::{Plan, sibling};
 use crate::cluster::propose::propose;
 use crate::process::metrics::ROTATIONS;
 use crate::running_node::RunningNode;
-use crate::running_node::rotations::{RotationError, RotationTrigger, SIBLINGS, millis};
+use crate::running_node::rotations::{RotationError, RotationTrigger, SIBLINGS};
 
-/// The annotation that says how long a value is valid.
-const TTL: &str = "rotation/ttl";
 /// How often the leader checks for due variables.
 const EVERY: Duration = Duration::from_secs(1);
 /// How long one rotation may take.
 const DEADLINE: Duration = Duration::from_secs(30);
 /// Maximum number of rotations at a time.
 const CONCURRENT_ROTATIONS_MAX: usize = 8;
-/// Minimum and maximum validity of a value.
-const TTL_BOUNDS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_hours(24 * 3660));
 /// The largest difference between the clocks of members that is taken into account.
 const CLOCK_TOLERANCE: Duration = Duration::from_hours(24);
 
-/// A variable that is due, with what its rotation needs.
-struct DueVariable {
-    version: Version,
-    created_at: Timestamp,
-    fingerprint: conclave_domain::records::Fingerprint,
-    annotations: BTreeMap<String, String>,
-    current: Sealed,
-    /// Values of the variables next to it, by name.
-    siblings: BTreeMap<String, (ResourceId, Sealed)>,
-}
-
 /// Rotates due variables while this node leads.
 pub async fn rotation(node: Arc<RunningNode>) {
-    let rotators: Arc<[Box<dyn Rotator>]> = Arc::new([Box::new(postgresql::PasswordRotator)]);
     let mut work = JoinSet::new();
     loop {
         sleep(EVERY).await;
         while work.try_join_next().is_some() {}
-        if node.core.raft.status().state != NodeState::Leader {
+        if !node.is_writing_leader() {
             // Only one node rotates. The new leader repeats what is cancelled here.
             work.shutdown().await;
             node.rotations.clear();
@@ -91,7 +71,10 @@ pub async fn rotation(node: Arc<RunningNode>) {
             .into_iter()
             .filter_map(|(resource, trigger)| Some((resource, trigger?)))
             .collect();
-        if due.is_empty() || node.core.raft.read_barrier().await.is_err() {
+        if due.is_empty()
+            || node.core.raft.read_barrier().await.is_err()
+            || !node.is_writing_leader()
+        {
             continue;
         }
         for (resource, trigger) in due {
@@ -99,8 +82,14 @@ pub async fn rotation(node: Arc<RunningNode>) {
                 break;
             }
             if node.rotations.start(&resource, trigger, now) {
-                let (node, rotators) = (node.clone(), rotators.clone());
-                work.spawn(async move { run_rotation(&node, &rotators, &resource).await });
+                // An earlier attempt may have been committed during the barrier. A second rotation
+                // would invalidate what clients have just read.
+                if node.core.state.read(|view| trigger_for(view, &resource, now)).is_none() {
+                    node.rotations.finish(&resource, None, now);
+                    continue;
+                }
+                let node = node.clone();
+                work.spawn(async move { run_rotation(&node, &resource).await });
             }
         }
     }
@@ -128,19 +117,9 @@ fn trigger_for(view: &View<'_>, resource: &ResourceId, now: Timestamp) -> Option
     })
 }
 
-/// The variable of that name in the same policy path.
-fn sibling(resource: &ResourceId, name: &str) -> Result<ResourceId, RotationError> {
-    let identifier = match resource.identifier().rsplit_once('/') {
-        Some((folder, _)) => format!("{folder}/{name}"),
-        None => name.to_owned(),
-    };
-    ResourceId::new(resource.account().clone(), ResourceKind::Variable, &identifier)
-        .map_err(RotationError::new)
-}
-
-async fn run_rotation(node: &RunningNode, rotators: &[Box<dyn Rotator>], resource: &ResourceId) {
+async fn run_rotation(node: &RunningNode, resource: &ResourceId) {
     // A panic counts as a failure, so that the variable does not stay in progress for ever.
-    let trial = AssertUnwindSafe(rotate(node, rotators, resource)).catch_unwind();
+    let trial = AssertUnwindSafe(rotate(node, resource)).catch_unwind();
     let result = match timeout(DEADLINE, trial).await {
         Ok(Ok(result)) => result,
         Ok(Err(_panic)) => Err(RotationError::new("the rotator panicked; see the log")),
@@ -191,153 +170,21 @@ fn record(resource: &ResourceId, failed: Option<&RotationError>, at: Timestamp) 
 }
 
 /// Returns whether the audit record is in the log with the new value.
-async fn rotate(
-    node: &RunningNode,
-    rotators: &[Box<dyn Rotator>],
-    resource: &ResourceId,
-) -> Result<bool, RotationError> {
-    let due = read_due_variable(node, resource)?;
-    let rotator_name =
-        due.annotations.get(ROTATOR_ANNOTATION).map(String::as_str).unwrap_or_default();
-    let rotator = rotators.iter().find(|one| one.name() == rotator_name).ok_or_else(|| {
-        let known: Vec<_> = rotators.iter().map(|one| one.name()).collect();
-        RotationError::new(format!(
-            "unknown rotator {rotator_name:?}; available: {}",
-            known.join(", ")
-        ))
-    })?;
-    let ttl = ttl(&due.annotations)?;
+async fn rotate(node: &RunningNode, resource: &ResourceId) -> Result<bool, RotationError> {
     let keys = node.core.keys.current().map_err(RotationError::new)?;
     let cipher = keys.cipher();
-    let open = |resource: &ResourceId, sealed: &Sealed| open(&cipher, resource, sealed);
-    let mut siblings = BTreeMap::new();
-    let (needed, useful) = rotator.siblings();
-    for name in needed.iter().chain(useful) {
-        match due.siblings.get(*name) {
-            Some((id, sealed)) => {
-                siblings.insert(*name, open(id, sealed)?);
-            }
-            None if needed.contains(name) => {
-                return Err(RotationError::new(format!(
-                    "the sibling variable {name} has no value"
-                )));
-            }
-            None => {}
-        }
-    }
-    let mut seed = due.created_at.0.to_be_bytes().to_vec();
-    seed.extend_from_slice(&due.fingerprint.0);
-    let derive = |cipher: &Cipher| {
-        rotator.next_value(&due.annotations, cipher.rotation_bytes(resource, due.version, &seed))
-    };
-    let retired = keys.retired_ciphers(due.created_at.before(CLOCK_TOLERANCE));
-    let abandoned = retired.map(|cipher| derive(&cipher)).collect::<Result<_, _>>()?;
-    let (current, next) = (open(resource, &due.current)?, derive(&cipher)?);
-    let target = RotationTarget { current, next, abandoned, siblings };
-    rotator.rotate(&target).await?;
-    let secret = Secret::new(target.next.as_bytes().to_vec());
-    let value = cipher.seal(resource, &secret).map_err(RotationError::new)?;
-    let fingerprint = cipher.fingerprint(resource, &secret);
+    let plan = node.core.state.read(|view| Plan::read(view, &cipher, resource))?;
+    let next = plan.next_password(&cipher);
+    // An interrupted attempt may have set a password that was derived from an earlier root key.
+    let retired = keys.retired_ciphers(plan.possible_since().before(CLOCK_TOLERANCE));
+    let abandoned: Vec<_> = retired.map(|cipher| plan.next_password(&cipher)).collect();
+    let database = conclave_databases::open(plan.rotator.engine, &plan.settings()).await?;
+    database.change_password(&next, &abandoned).await.map_err(|error| plan.explain(error))?;
     let now = SystemClock.now();
-    let expires_at = Timestamp(now.0.saturating_add(millis(ttl)));
-    let command = Command::RotateSecret {
-        resource: resource.clone(),
-        expected_version: due.version,
-        value,
-        fingerprint,
-        expires_at,
-    };
+    let command = plan.command(&cipher, &next, now)?;
     let records = [record(resource, None, now)];
     let (command, is_recorded) =
         with_audit(&node.core.state, node.identity.node_id, &records, command);
     propose(&node.core.raft, command).await.map_err(RotationError::new)?;
     Ok(is_recorded)
-}
-
-fn open(
-    cipher: &Cipher,
-    resource: &ResourceId,
-    sealed: &Sealed,
-) -> Result<Zeroizing<String>, RotationError> {
-    let secret = cipher.open(resource, sealed).map_err(RotationError::new)?;
-    match std::str::from_utf8(secret.expose_secret()) {
-        Ok(text) => Ok(Zeroizing::new(text.to_owned())),
-        Err(_) => Err(RotationError::new(format!("the value of {resource} is not valid UTF-8"))),
-    }
-}
-
-fn ttl(annotations: &BTreeMap<String, String>) -> Result<Duration, RotationError> {
-    let text = annotations
-        .get(TTL)
-        .ok_or_else(|| RotationError::new(format!("the annotation {TTL} is missing")))?;
-    let ttl = duration::parse(text)
-        .filter(|ttl| (TTL_BOUNDS.0..=TTL_BOUNDS.1).contains(ttl))
-        .ok_or_else(|| {
-            RotationError::new(format!(
-                "{TTL} = {text:?} is not a valid duration; use a value such as P1D"
-            ))
-        })?;
-    Ok(ttl)
-}
-
-/// Reads everything that a rotation needs, from one consistent view.
-fn read_due_variable(
-    node: &RunningNode,
-    resource: &ResourceId,
-) -> Result<DueVariable, RotationError> {
-    node.core.state.read(|view| {
-        let no_value = || RotationError::new("the variable no longer has a value");
-        let secret = view.state.secret(resource).ok_or_else(no_value)?;
-        let (version, record) = secret.versions.last_key_value().ok_or_else(no_value)?;
-        let value = |id: &ResourceId, version: Version| {
-            view.secret_value(id, version).map_err(RotationError::new)
-        };
-        let annotations = view
-            .state
-            .annotations(resource)
-            .map(|(name, annotation)| (name.to_owned(), annotation.value.clone()))
-            .collect();
-        let mut siblings = BTreeMap::new();
-        for name in SIBLINGS {
-            let id = sibling(resource, name)?;
-            let newest = view.state.secret(&id).and_then(|secret| secret.versions.last_key_value());
-            if let Some((version, _)) = newest
-                && let Some(sealed) = value(&id, *version)?
-            {
-                siblings.insert(name.to_owned(), (id, sealed));
-            }
-        }
-        Ok(DueVariable {
-            version: *version,
-            created_at: record.created_at,
-            fingerprint: record.fingerprint,
-            annotations,
-            current: value(resource, *version)?.ok_or_else(no_value)?,
-            siblings,
-        })
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sibling_is_in_the_same_policy_path() {
-        let beside = |text: &str| sibling(&text.parse().unwrap(), "url").unwrap().to_string();
-        assert_eq!(beside("demo:variable:a/b/password"), "demo:variable:a/b/url");
-        assert_eq!(beside("demo:variable:password"), "demo:variable:url");
-    }
-
-    #[test]
-    fn ttl_annotation_accepts_valid_durations_only() {
-        let life = |text: Option<&str>| {
-            ttl(&text.map(|text| (TTL.to_owned(), text.to_owned())).into_iter().collect())
-        };
-        assert_eq!(life(Some("PT1M")).unwrap(), Duration::from_mins(1));
-        assert!(life(None).unwrap_err().to_string().contains("missing"));
-        for bad in ["PT0S", "P9999W", "daily"] {
-            assert!(life(Some(bad)).unwrap_err().to_string().contains(bad));
-        }
-    }
 }

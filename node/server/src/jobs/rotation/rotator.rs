@@ -1,43 +1,120 @@
-//! What every rotator does: it derives the next value, and sets it in an external system.
+//! What the annotations of a variable ask of its rotation.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
 
+use conclave_domain::duration;
+use conclave_domain::lease::Engine;
+use conclave_domain::state::ROTATOR_ANNOTATION;
 use conclave_storage::seal::RotationBytes;
-use futures::future::BoxFuture;
 use zeroize::Zeroizing;
 
 use crate::running_node::rotations::RotationError;
 
-/// Sets new values in an external system.
-pub(crate) trait Rotator: Send + Sync {
-    /// The value of `rotation/rotator` that selects this rotator.
-    fn name(&self) -> &'static str;
+const ROTATORS: [(&str, Engine); 2] =
+    [("postgresql/password", Engine::PostgreSql), ("mysql/password", Engine::MySql)];
+/// The annotation that says how long a value is valid.
+const TTL: &str = "rotation/ttl";
+const TTLS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(24 * 3660);
+/// The annotation that makes two users take turns.
+pub(super) const ALTERNATE: &str = "rotation/alternate";
+const LENGTH_DEFAULT: usize = 20;
+/// Shorter passwords could be guessed; longer ones are not accepted everywhere.
+const LENGTHS: RangeInclusive<usize> = 16..=256;
+/// Characters that need no quoting anywhere.
+const LETTERS: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
 
-    /// The variables next to the rotated one that it reads: the required ones, then the optional
-    /// ones.
-    fn siblings(&self) -> (&'static [&'static str], &'static [&'static str]);
+type Annotations<'a> = BTreeMap<&'a str, &'a str>;
 
-    /// The next value, from random bytes and the annotations. The same bytes give the same value.
-    fn next_value(
-        &self,
-        annotations: &BTreeMap<String, String>,
-        random: RotationBytes<'_>,
-    ) -> Result<Zeroizing<String>, RotationError>;
-
-    /// Sets the next value. It may run again after it has succeeded: then `next` is already in use,
-    /// and `current` may be invalid.
-    fn rotate<'a>(&'a self, target: &'a RotationTarget)
-    -> BoxFuture<'a, Result<(), RotationError>>;
+#[derive(Debug)]
+pub(super) struct Rotator {
+    pub(super) engine: Engine,
+    pub(super) ttl: Duration,
+    pub(super) alternates: bool,
+    length: usize,
 }
 
-/// The input of a rotator.
-pub(crate) struct RotationTarget {
-    /// The current value, as stored here.
-    pub(crate) current: Zeroizing<String>,
-    /// The next value.
-    pub(crate) next: Zeroizing<String>,
-    /// The values that an interrupted attempt may have set under an earlier root key.
-    pub(crate) abandoned: Vec<Zeroizing<String>>,
-    /// The values of the variables next to it, by name.
-    pub(crate) siblings: BTreeMap<&'static str, Zeroizing<String>>,
+impl Rotator {
+    pub(super) fn parse(annotations: &Annotations<'_>) -> Result<Self, RotationError> {
+        let name = annotations.get(ROTATOR_ANNOTATION).copied().unwrap_or_default();
+        let (_, engine) =
+            ROTATORS.into_iter().find(|(known, _)| *known == name).ok_or_else(|| {
+                let known = ROTATORS.map(|(known, _)| known).join(", ");
+                RotationError::new(format!("unknown rotator {name:?}; available: {known}"))
+            })?;
+        let alternates = annotations.get(ALTERNATE).map_or(Ok(false), |text| {
+            text.parse().map_err(|_| {
+                RotationError::new(format!("{ALTERNATE} = {text:?} must be true or false"))
+            })
+        })?;
+        Ok(Self { engine, ttl: ttl(annotations)?, alternates, length: length(annotations, name)? })
+    }
+
+    /// The same bytes give the same password.
+    pub(super) fn password(&self, mut random: RotationBytes<'_>) -> Zeroizing<String> {
+        let mut password = Zeroizing::new(String::with_capacity(self.length));
+        while password.len() < self.length {
+            // 248 is the largest multiple of 62 below 256, so all characters are equally likely.
+            let byte = usize::from(random.next_byte());
+            if byte < 248 {
+                password.push(char::from(LETTERS[byte % LETTERS.len()]));
+            }
+        }
+        password
+    }
+}
+
+fn ttl(annotations: &Annotations<'_>) -> Result<Duration, RotationError> {
+    let text = annotations
+        .get(TTL)
+        .ok_or_else(|| RotationError::new(format!("the annotation {TTL} is missing")))?;
+    duration::parse(text).filter(|ttl| TTLS.contains(ttl)).ok_or_else(|| {
+        RotationError::new(format!(
+            "{TTL} = {text:?} is not a valid duration; use a value such as P1D"
+        ))
+    })
+}
+
+fn length(annotations: &Annotations<'_>, rotator: &str) -> Result<usize, RotationError> {
+    let name = format!("rotation/{rotator}/length");
+    let Some(text) = annotations.get(name.as_str()) else { return Ok(LENGTH_DEFAULT) };
+    text.parse().ok().filter(|length| LENGTHS.contains(length)).ok_or_else(|| {
+        let (least, most) = LENGTHS.into_inner();
+        RotationError::new(format!("{name} = {text:?} must be a number from {least} to {most}"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ttl_annotation_accepts_valid_durations_only() {
+        let life = |text: Option<&str>| ttl(&text.map(|text| (TTL, text)).into_iter().collect());
+        assert_eq!(life(Some("PT1M")).unwrap(), Duration::from_mins(1));
+        assert!(life(None).unwrap_err().to_string().contains("missing"));
+        for bad in ["PT0S", "P9999W", "daily"] {
+            assert!(life(Some(bad)).unwrap_err().to_string().contains(bad));
+        }
+    }
+
+    #[test]
+    fn optional_annotations_are_obeyed_or_reported() {
+        const LENGTH: &str = "rotation/mysql/password/length";
+        let with = |name, value| {
+            Rotator::parse(
+                &[(ROTATOR_ANNOTATION, "mysql/password"), (TTL, "P1D"), (name, value)].into(),
+            )
+        };
+        let rotator = with(LENGTH, "40").unwrap();
+        assert_eq!(
+            (rotator.engine, rotator.length, rotator.alternates),
+            (Engine::MySql, 40, false)
+        );
+        assert!(with(ALTERNATE, "true").unwrap().alternates);
+        for (name, value) in [(LENGTH, "15"), (ALTERNATE, "yes")] {
+            assert!(with(name, value).unwrap_err().to_string().contains(name));
+        }
+    }
 }

@@ -84,6 +84,9 @@ impl CaDecision<'_> {
                 let Some(current) = current.filter(|current| current.id.serial == *serial) else {
                     return Err(outdated(0));
                 };
+                if material.values.iter().any(|value| self.is_copy_of_destroyed(value)) {
+                    return Err(outdated(0));
+                }
                 let mut events = Vec::new();
                 let version = self.write_values(policy, &material.values, &mut events)?;
                 let next = self.declared(material, current.id.clone(), current.generation, version);
@@ -436,6 +439,18 @@ impl CaDecision<'_> {
             }));
         }
         Ok(version)
+    }
+
+    /// With new roots, the certificate and its key are copied. One may have been destroyed since it was read.
+    fn is_copy_of_destroyed(&self, value: &DeclaredValue) -> bool {
+        let secret = self.state.secret(&value.variable);
+        let has = |wanted| {
+            secret
+                .is_some_and(|secret| secret.versions.values().any(|one| one.fingerprint == wanted))
+        };
+        !value.variable.identifier().ends_with("/ca.crt")
+            && has(Fingerprint::DESTROYED)
+            && !has(Fingerprint(value.fingerprint))
     }
 
     fn declared(

@@ -1,0 +1,98 @@
+// The fields for the path and the value of a secret.
+
+import { get, part, useAction, useLoaded } from '../lib/api.js';
+import { Field, formError } from '../lib/form.js';
+import { Icon, Result, counted } from '../lib/parts.js';
+import { account, session } from '../lib/session.js';
+import { h, html, useEffect, useRef, useState } from '../lib/ui.js';
+
+const FILE_MIB_MAX = 16;
+
+/** @type {SecretInput} */
+export const NO_VALUE = { text: '', file: undefined };
+
+/** 192 bits in hexadecimal, which needs no escaping in a URL or a shell. */
+const generate = () => Array.from(crypto.getRandomValues(new Uint8Array(24)), (byte) => byte.toString(16).padStart(2, '0')).join('');
+
+/** @param {string} text @param {() => void} onClick */
+const smallButton = (text, onClick) => html`<button type="button" class="small" onClick=${onClick}>${text}</button>`;
+
+/** @param {{text: string, onChange: (file: UploadedFile) => void}} props */
+export function FileButton({ text, onChange }) {
+  const input = useRef(/** @type {HTMLInputElement | null} */ (null));
+  const action = useAction();
+  /** @param {{target: HTMLInputElement}} event */
+  const read = ({ target }) =>
+    action.run(async () => {
+      const file = target.files?.[0];
+      // Otherwise the same file could not be chosen again after it was corrected.
+      target.value = '';
+      if (!file) return;
+      if (file.size > FILE_MIB_MAX * 2 ** 20) throw formError(`${file.name} is larger than ${FILE_MIB_MAX} MiB. Choose a smaller file.`);
+      onChange({ name: file.name, bytes: new Uint8Array(await file.arrayBuffer()) });
+    });
+  return html`<button type="button" class="small" onClick=${() => input.current?.click()}>${h(Icon, { name: 'upload' })}${text}</button>
+    <input ref=${input} type="file" hidden onChange=${read} />${action.error && h(Result, { of: action })}`;
+}
+
+/**
+ * A masked text area, because a password input would drop the newlines of a pasted key.
+ * @param {{label: string, value: SecretInput, onChange: (value: SecretInput) => void}} props
+ */
+export function ValueField({ label, value: { text, file }, onChange }) {
+  const [isVisible, setVisible] = useState(false);
+  useEffect(() => {
+    if (!text) setVisible(false);
+  }, [text]);
+  const setText = (/** @type {string} */ typed) => onChange({ text: typed, file: undefined });
+  const hasNewline = file ? file.bytes.at(-1) === 10 : text.endsWith('\n');
+  const lines = text.trimEnd().split('\n').length;
+
+  function removeNewline() {
+    if (!file) return setText(text.replace(/[\r\n]+$/, ''));
+    const end = file.bytes.findLastIndex((byte) => byte !== 10 && byte !== 13) + 1;
+    onChange({ text, file: { ...file, bytes: file.bytes.slice(0, end) } });
+  }
+  /** A text area converts CRLF to LF. @param {ClipboardEvent & {target: HTMLTextAreaElement}} event */
+  function onPaste(event) {
+    const pasted = event.clipboardData?.getData('text/plain');
+    if (!pasted?.includes('\r')) return;
+    event.preventDefault();
+    const { value, selectionStart, selectionEnd } = event.target;
+    setText(value.slice(0, selectionStart) + pasted + value.slice(selectionEnd));
+  }
+
+  const content = file
+    ? { value: `${file.name} (${counted(file.bytes.length, 'byte')})`, readOnly: true }
+    : { value: text.replace(/\r\n?/g, '\n'), class: isVisible ? '' : 'masked', onPaste };
+  return h(
+    Field,
+    { label, rows: 3, required: true, onChange: setText, ...content },
+    html`<div class="buttons">
+        ${smallButton('Generate', () => setText(generate()))}
+        ${h(FileButton, { text: 'Upload file', onChange: (chosen) => onChange({ text, file: chosen }) })}
+        ${file ? smallButton('Remove file', () => setText(text)) : smallButton(isVisible ? 'Mask' : 'Unmask', () => setVisible(!isVisible))}
+        ${!file && text && html`<span class="hint">${counted([...text].length, 'character')}${lines > 1 && `, ${lines} lines`}</span>`}
+      </div>
+      <div aria-live="polite">
+        ${hasNewline &&
+        html`<p class="callout warn actions">The value ends with a newline, which will be stored. ${smallButton('Remove newline', removeNewline)}</p>`}
+        ${!file && !hasNewline && text !== text.trim() && html`<p class="hint warn">The value begins or ends with whitespace.</p>`}
+        ${!file && text.includes('\r') && html`<p class="hint">The value has CRLF line endings. Editing it converts them to LF.</p>`}
+      </div>`,
+  );
+}
+
+/**
+ * Suggests the user's own policies, unless any path is allowed.
+ * @param {{label: string, hint: string, value: string, onChange: (value: string) => void, required?: boolean}} props
+ */
+export function PathField({ hint, ...props }) {
+  const { data: policies = [] } = useLoaded('', async (signal) => {
+    if (session.value?.sees.root_policy) return [];
+    const options = { accept: 'application/x.secretsmgr.v2beta+json', query: { limit: 5 }, signal };
+    const { branches } = /** @type {Branches} */ (await get(`/branches/${part(account.value)}`, options));
+    return branches.map(({ branch, name }) => `${branch}/${name}/`.replace(/^\/+/, ''));
+  });
+  return h(Field, { ...props, hint: policies.length ? `Start with the path of a policy that you manage, such as ${policies.join(' or ')}` : hint });
+}

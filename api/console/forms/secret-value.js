@@ -1,0 +1,132 @@
+// Shows, compares, restores and updates the value of a secret.
+
+import { go, link } from '../lib/address.js';
+import { useAction } from '../lib/api.js';
+import { Diff } from '../lib/diff.js';
+import { Field, FormDialog, Submit, download, useDraft } from '../lib/form.js';
+import { Command, Icon, Result, local, quoted, soft } from '../lib/parts.js';
+import { readValue, valueBody, writeValue } from '../lib/secrets.js';
+import { stage } from '../lib/session.js';
+import { h, html, useLayoutEffect, useRef, useState } from '../lib/ui.js';
+import { NO_VALUE, ValueField } from './secret-fields.js';
+
+const SHOWN_MS = 30_000;
+
+/** Values on the page. They go after a time, when the tab is left, and when the session ends. @param {number} version */
+function useRevealed(version) {
+  const [revealed, setRevealed] = useState({ version, values: /** @type {string[]} */ ([]) });
+  const setValues = (/** @type {string[]} */ values) => setRevealed({ version, values });
+  const isOver = stage.value !== 'in' || revealed.version !== version;
+  useLayoutEffect(() => {
+    if (!revealed.values.length) return;
+    const hide = () => setValues([]);
+    const timer = setTimeout(hide, isOver || document.hidden ? 0 : SHOWN_MS);
+    document.addEventListener('visibilitychange', hide);
+    return () => {
+      clearTimeout(timer);
+      document.removeEventListener('visibilitychange', hide);
+    };
+  }, [revealed, isOver]);
+  return { values: isOver ? [] : revealed.values, setValues };
+}
+
+/**
+ * Values are fetched only on request, because each read is audited.
+ * @param {{name: string, version: number, versions: SecretVersion[], refresh: () => void, restore?: () => void}} props
+ *   version 0 is whichever is current
+ */
+export function Value({ name, version, versions, refresh, restore }) {
+  const { values, setValues } = useRevealed(version);
+  const action = useAction();
+  const newest = versions[versions.length - 1].version;
+  const chosen = version || newest;
+  const earlier = versions.findLast((one) => one.version < chosen && !one.destroyed)?.version;
+
+  /** @param {number[]} wanted @param {(texts: string[]) => Promise<string> | void} use */
+  const fetchValues = (wanted, use) =>
+    action.run(async () => {
+      const texts = [];
+      for (const one of wanted) {
+        const bytes = await readValue(name, one);
+        try {
+          texts.push(new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes));
+        } catch {
+          return `The value is binary (${bytes.byteLength} bytes). Download it instead.`;
+        }
+      }
+      // There may be a newer version than the page knows of.
+      if (wanted.includes(0)) refresh();
+      return use(texts);
+    });
+  /** @param {string[]} texts */
+  const copy = ([text]) =>
+    navigator.clipboard.writeText(text).then(
+      () => 'Copied. The clipboard is not cleared automatically.',
+      () => 'The browser denied access to the clipboard. Show the value and copy it manually.',
+    );
+  const saveFile = () => action.run(async () => download(name.slice(name.lastIndexOf('/') + 1), await readValue(name, version)));
+  const toggle = () => (values.length ? setValues([]) : fetchValues([version], setValues));
+
+  // The prefix keeps the order: an object would sort numeric keys.
+  const options = Object.fromEntries(
+    versions.toReversed().map((one) => [`v${one.version}`, `Version ${one.version}${one.version === newest ? ' (current)' : ''}${one.destroyed ? ' (destroyed)' : ''}, ${local(one.created_at ?? '')}`]),
+  );
+  options[`v${chosen}`] ??= `Version ${chosen}`;
+  const choose = (/** @type {string} */ key) => go(link('secret', name, { version: key === `v${newest}` ? undefined : key.slice(1) }));
+
+  return html`<div class="form">
+      ${h(Field, { label: 'Version', options, value: `v${chosen}`, onChange: choose })}
+      ${values.length === 2
+        ? h(Diff, { label: 'Differences', before: values[0], after: values[1] })
+        : html`<pre class="text" tabindex="0" role="region" aria-label="Value">${values[0] ?? soft('hidden')}</pre>`}
+    </div>
+    <div class="buttons">
+      <button type="button" onClick=${toggle}>${h(Icon, { name: 'eye' })}${values.length ? 'Hide' : 'Show'}</button>
+      <button type="button" onClick=${() => fetchValues([version], copy)}>${h(Icon, { name: 'copy' })}Copy</button>
+      <button type="button" onClick=${saveFile}>${h(Icon, { name: 'download' })}Download</button>
+      ${earlier && html`<button type="button" onClick=${() => fetchValues([earlier, chosen], setValues)}>Compare with version ${earlier}</button>`}
+      ${restore && chosen < newest && html`<button type="button" class="main" onClick=${restore}>Restore version ${chosen}</button>`}
+    </div>
+    <p class="hint">
+      Every view is logged. The value is hidden again after 30 seconds.
+      ${restore && earlier && chosen === newest && ' To restore an older version, select it above.'}
+    </p>
+    ${h(Result, { of: action })} ${h(Command, { text: `conclave secret get ${quoted(name)}${version ? ` --version ${version}` : ''}` })}`;
+}
+
+/** @param {{name: string, version: number, saved: (message: string) => void, close: () => void}} props */
+export function RestoreVersion({ name, version, saved, close }) {
+  async function submit() {
+    await writeValue(name, await readValue(name, version));
+    saved(`Restored the value of version ${version}.`);
+  }
+  return h(
+    FormDialog,
+    { title: `Restore version ${version}`, text: 'Restore', action: useAction(), submit, close },
+    html`<p>The value of version ${version} is saved as a new version. Applications receive it the next time they read the secret.</p>`,
+  );
+}
+
+/** @param {{name: string, saved: () => void, isResultHidden: boolean}} props */
+export function NewValue({ name, saved, isResultHidden }) {
+  const [value, update, discard] = useDraft(`value ${name}`, NO_VALUE);
+  const latest = useRef(value);
+  latest.current = value;
+  const action = useAction();
+  /** @param {SubmitEvent} event */
+  function submit(event) {
+    event.preventDefault();
+    void action.run(async () => {
+      await writeValue(name, valueBody(value));
+      // Keeps what was typed during the request.
+      if (latest.current.text === value.text && latest.current.file === value.file) discard();
+      saved();
+      return 'Value saved.';
+    });
+  }
+  return html`<form onSubmit=${submit}>
+      ${h(ValueField, { label: 'New value (whitespace is kept)', value, onChange: (input) => (input.text || input.file ? update(input) : discard()) })}
+      ${h(Submit, { action, text: 'Save' })}
+    </form>
+    ${h(Result, { of: isResultHidden ? { ...action, said: '' } : action })} ${h(Command, { text: `conclave secret set ${quoted(name)} -f FILE` })}`;
+}

@@ -1,0 +1,40 @@
+// Requests and rules that the pages and forms for secrets share.
+
+import { asRefusal, part, send } from './api.js';
+import { formError } from './form.js';
+import { account } from './session.js';
+
+/** @param {string} name */
+const valuePath = (name) => `/secrets/${part(account.value)}/variable/${part(name)}`;
+
+/** @param {string} name */
+export const secretId = (name) => `${account.value}:variable:${name}`;
+
+/** @param {string} name @param {number} version 0 for the current one */
+export const readValue = async (name, version) => (await send(valuePath(name), { query: { version: version || undefined } })).arrayBuffer();
+
+/** @param {string} name @param {string | BufferSource} body */
+export const writeValue = (name, body) => send(valuePath(name), { method: 'POST', body });
+
+/**
+ * Returns false if the secret already has another value. The server decides this atomically, and accepts a repeated request.
+ * @param {string} name @param {string | BufferSource} body
+ */
+export async function writeFirstValue(name, body) {
+  try {
+    await send(valuePath(name), { method: 'POST', body, query: { as_version: 1 } });
+    return true;
+  } catch (error) {
+    if (asRefusal(error).message.includes('is not greater than the current version')) return false;
+    throw error;
+  }
+}
+
+/** Rejects what the server would reject, before anything is created. @param {SecretInput} input */
+export function valueBody({ text, file }) {
+  if (!(file ? new TextDecoder().decode(file.bytes) : text).trim()) throw formError('The value must not be empty or contain only whitespace.');
+  return file?.bytes ?? text;
+}
+
+/** Whether the user has a privilege on a policy that contains the secret. @param {Resource} secret @param {string} privilege */
+export const hasPolicyPrivilege = (secret, privilege) => Object.values(secret.policy_privileges ?? {}).flat().includes(privilege);

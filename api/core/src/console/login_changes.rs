@@ -1,0 +1,67 @@
+//! The commands that change how roles log in. A session needs reauthentication for them, because a stolen
+//! cookie could otherwise make the server trust the thief's identity provider.
+
+use conclave_domain::command::Command;
+use conclave_domain::effect::RowKey;
+use conclave_domain::event::Event;
+use conclave_domain::id::Id;
+use conclave_domain::journal::RowChange;
+use conclave_domain::journal::undo::Plan;
+use conclave_domain::journal_types::{Attachment, JournalCommand};
+use conclave_domain::lease_types::LeaseCommand;
+
+/// Whether a command changes how roles log in. Disabling an authenticator does not count: it is the way out
+/// when a broken provider prevents reauthentication.
+#[expect(clippy::wildcard_enum_match_arm, reason = "any other command requires reauthentication")]
+pub(crate) fn changes_login(command: &Command) -> bool {
+    match command {
+        Command::ToggleAuthenticator { enabled, .. } => *enabled,
+        Command::SetSecret { resource, .. } | Command::ImportSecret { resource, .. } => {
+            configures_login(resource)
+        }
+        Command::AddMember { role, member } => configures_login(role) || configures_login(member),
+        Command::LoadPolicy { changes, .. } => changes.iter().any(is_login_change),
+        // The command of an undo has only an index, so its route calls `undo_changes_login`.
+        Command::Journal(JournalCommand::Undo(_))
+        | Command::ExpireSecret { .. }
+        | Command::Lease { command: LeaseCommand::Revoke(_), .. }
+        | Command::RemoveMember { .. }
+        | Command::ServiceCa(_) => false,
+        _ => true,
+    }
+}
+
+/// Whether an undo restores credentials or changes how roles log in.
+pub fn undo_changes_login(plan: &Plan) -> bool {
+    plan.restored.iter().any(|restored| !matches!(restored, Attachment::Value(..)))
+        || plan.changes.iter().filter_map(RowChange::to_event).any(|event| is_login_change(&event))
+        || plan.effects.iter().any(
+            |effect| matches!(effect.key(), RowKey::SecretVersion(id, _) if configures_login(&id)),
+        )
+}
+
+/// Removing a variable or an annotation counts, because it can lift a restriction. Revoking access does not.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other changes of a load cannot add trust")]
+fn is_login_change(change: &Event) -> bool {
+    match change {
+        Event::ResourceAdded { resource, .. }
+        | Event::OwnerChanged { resource, .. }
+        | Event::ResourceRemoved { resource } => configures_login(resource),
+        Event::AnnotationSet { resource, name, .. }
+        | Event::AnnotationRemoved { resource, name } => {
+            configures_login(resource) || name.starts_with("authn-")
+        }
+        Event::MembershipAdded { key, .. } => {
+            configures_login(&key.role) || configures_login(&key.member)
+        }
+        Event::PermissionAdded { key, .. } => {
+            configures_login(&key.resource) || configures_login(&key.role)
+        }
+        _ => false,
+    }
+}
+
+fn configures_login(id: &Id) -> bool {
+    let branch = id.identifier().strip_prefix("conjur/").and_then(|rest| rest.split('/').next());
+    branch.is_some_and(|branch| branch.starts_with("authn-") || branch == "ldap-sync")
+}

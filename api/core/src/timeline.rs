@@ -1,0 +1,28 @@
+//! Identifies the timeline of a state.
+//!
+//! The promotion of a site takes the state of a running node back to an earlier point, and keeps the cluster's ID.
+//! Whatever outlives a view and refers to a position in the log or the audit chain must remember its timeline.
+
+use conclave_domain::digest::hex;
+use conclave_domain::site_types::Promotion;
+use conclave_domain::state::State;
+use conclave_domain::time::LogIndex;
+pub use conclave_raft::INDEX_GAP;
+
+/// The promotion that started the timeline; `None` in a cluster's first timeline.
+pub fn promotion(state: &State) -> Option<Promotion> {
+    state.sites()?.promotion
+}
+
+/// The full ID of the timeline. The first timeline has the ID of its cluster.
+pub fn id(cluster_id: &str, state: &State) -> String {
+    promotion(state).map_or_else(|| cluster_id.to_owned(), |promotion| hex(&promotion.timeline))
+}
+
+/// Whether the last promotion skipped an index, so that only the replaced timeline can have used it.
+pub fn has_skipped(state: &State, index: LogIndex) -> bool {
+    // The gap is counted from the entry before the promotion.
+    promotion(state).is_some_and(|promotion| {
+        (1..INDEX_GAP - 1).contains(&index.0.saturating_sub(promotion.index.0))
+    })
+}

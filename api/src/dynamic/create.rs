@@ -1,0 +1,120 @@
+//! Takes leases in two steps, between which the pipeline verifies the caller again.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use conclave_api_core::credentials::random::unique_id;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::timeline;
+use conclave_domain::lease::is_entitled;
+use conclave_domain::lease_types::{CREATE_TIMEOUT, Failure, LeaseCommand, LeaseId, LeaseState};
+use conclave_domain::rbac::Permit;
+use zeroize::Zeroizing;
+
+use super::{delivery, failure, log};
+
+const DATABASE: &str = "the database";
+/// Leaves the leader time to record why it gave up.
+const WAIT_MAX: Duration = CREATE_TIMEOUT.saturating_add(Duration::from_secs(2));
+const KEY_ROTATED: &str =
+    "the root key was rotated while the database user was being created; try again";
+const ENDED: &str = "the lease expired or was revoked before it could be returned; try again";
+
+/// The credentials of a new lease.
+pub(crate) struct DatabaseUser {
+    pub(crate) lease_id: String,
+    /// Seconds until the lease expires.
+    pub(crate) ttl: u32,
+    username: String,
+    password: Zeroizing<String>,
+}
+
+impl DatabaseUser {
+    /// The `data` of a response, which is the same in all protocols.
+    pub(crate) fn fields(&self) -> BTreeMap<&str, &str> {
+        [("username", self.username.as_str()), ("password", self.password.as_str())].into()
+    }
+}
+
+/// Commits a lease for each variable, and waits until the leader has created the users.
+pub(super) async fn request_users(
+    call: &mut RequestContext,
+    permits: &[Permit],
+) -> Result<(), ApiError> {
+    call.services.check_takes_writes()?;
+    call.begin_waiting()?;
+    let mut ids = Vec::with_capacity(permits.len());
+    for permit in permits {
+        ids.push(commit_lease(call, permit).await?);
+    }
+    let mut error = None;
+    let is_settled = log::wait_until(call, WAIT_MAX, |state| {
+        ids.retain(|id| match state.leases().get(*id).map(|lease| &lease.state) {
+            Some(LeaseState::Creating) => true,
+            Some(LeaseState::Failed { failure, .. }) => {
+                error = Some(error_of(failure));
+                false
+            }
+            _ => false,
+        });
+        ids.is_empty() || error.is_some()
+    });
+    if !is_settled.await? {
+        return Err(error_of(&Failure::TimedOut));
+    }
+    error.map_or(Ok(()), Err)
+}
+
+async fn commit_lease(call: &mut RequestContext, permit: &Permit) -> Result<LeaseId, ApiError> {
+    let (id, variable) = (LeaseId(unique_id()?), permit.resource());
+    let command = LeaseCommand::Create {
+        id,
+        variable: variable.clone(),
+        cluster: timeline::id(
+            call.services.lease_port()?.cluster_id(),
+            call.version().view().state,
+        ),
+        token: call.caller()?.lease_token(call.now),
+        key_check: call.services.cipher()?.lease_key_check(),
+    };
+    delivery::register(call, variable, id);
+    log::commit(call, command).await?.inspect_err(|_| delivery::unregister(call))?;
+    Ok(id)
+}
+
+/// Derives the password of the user that [`request_users`] has requested for the permitted variable.
+pub(super) fn collect_user(
+    call: &mut RequestContext,
+    permit: &Permit,
+) -> Result<DatabaseUser, ApiError> {
+    let (variable, ended) = (permit.resource(), || ApiError::unavailable(ENDED));
+    let id = delivery::lease_of(call, variable).ok_or_else(ended)?;
+    let (cipher, now) = (call.services.cipher()?, call.services.lease_port()?.now());
+    let user = call.with_view(|view, _| {
+        let lease = view.state.leases().get(id);
+        let lease = lease
+            .filter(|lease| lease.is_valid(now) && is_entitled(view.state, lease))
+            .ok_or_else(ended)?;
+        // Rounded, so that the milliseconds since the activation do not turn 3600 into 3599.
+        let ttl = (lease.expires_at.since(now) + Duration::from_millis(500)).as_secs().max(1);
+        Ok(DatabaseUser {
+            lease_id: id.to_text(variable),
+            ttl: ttl.try_into().unwrap_or(u32::MAX),
+            username: lease.username.clone(),
+            password: cipher.lease_password(id, lease).ok_or(ApiError::unavailable(KEY_ROTATED))?,
+        })
+    })?;
+    call.add_audit_detail(variable, "lease", &user.lease_id);
+    call.add_audit_detail(variable, "username", &user.username);
+    Ok(user)
+}
+
+fn error_of(failure: &Failure) -> ApiError {
+    match failure {
+        Failure::Refused { code, message } => failure::refused(DATABASE, code, message),
+        Failure::Unreachable => failure::unreachable(DATABASE, false),
+        Failure::TimedOut => failure::unreachable(DATABASE, true),
+        Failure::KeyRotated => ApiError::unavailable(KEY_ROTATED),
+    }
+}

@@ -1,0 +1,116 @@
+//! Issues the credentials of dynamic variables: all of them, or none.
+
+use std::collections::BTreeMap;
+
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::Secret;
+use conclave_api_core::request::authorize::require_privilege;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::wire::json;
+use conclave_domain::id::ResourceId;
+use http::Method;
+use serde::Serialize;
+
+use super::aws::{self, Failure};
+use super::create::{self, DatabaseUser};
+use super::{failure, variable};
+
+/// The credentials of one variable.
+pub(crate) enum Issued {
+    Database(DatabaseUser),
+    Aws(aws::Session),
+}
+
+impl Issued {
+    /// The value of the variable in Conjur's API: `{"id", "ttl", "data"}`.
+    pub(crate) fn to_value(&self) -> Secret {
+        #[derive(Serialize)]
+        struct Document<'a> {
+            id: &'a str,
+            ttl: u32,
+            data: BTreeMap<&'a str, &'a str>,
+        }
+        let document = match self {
+            Self::Database(user) => {
+                Document { id: &user.lease_id, ttl: user.ttl, data: user.fields() }
+            }
+            Self::Aws(session) => {
+                let mut data = BTreeMap::from([
+                    ("access_key_id", session.access_key_id.as_str()),
+                    ("secret_access_key", session.secret_access_key.as_str()),
+                    ("session_token", session.token.as_str()),
+                ]);
+                data.extend(session.user.iter().map(|(name, value)| (*name, value.as_str())));
+                Document { id: &session.access_key_id, ttl: session.ttl, data }
+            }
+        };
+        Secret::new(std::mem::take(&mut *json::to_zeroizing_vec(&document)))
+    }
+}
+
+/// Checks `execute` on all variables, and returns their credentials in the same order.
+///
+/// `None` means that the request has waited for database users. The handler then returns any response: the pipeline
+/// discards it, verifies the caller again and repeats the handler, whose second call gets the credentials. If the
+/// request fails at any point, its leases are revoked.
+pub(crate) async fn issue_all(
+    call: &mut RequestContext,
+    variables: &[ResourceId],
+) -> Result<Option<Vec<Issued>>, ApiError> {
+    if variables.is_empty() {
+        return Ok(Some(Vec::new()));
+    }
+    check_intent(call)?;
+    let leased = call.with_view(|view, caller| {
+        let mut leased = Vec::new();
+        for id in variables {
+            let permit = require_privilege(view.state, caller.as_subject(), "execute", id)?;
+            leased.extend(variable::has_database_issuer(view.state, id).then_some(permit));
+        }
+        Ok(leased)
+    })?;
+    if !leased.is_empty() && call.may_wait() {
+        Box::pin(create::request_users(call, &leased)).await?;
+        return Ok(None);
+    }
+    let mut issued = Vec::with_capacity(variables.len());
+    for id in variables {
+        issued.push(match leased.iter().find(|permit| permit.resource() == id) {
+            Some(permit) => Issued::Database(create::collect_user(call, permit)?),
+            None => Issued::Aws(Box::pin(aws::issue(call, id)).await.map_err(sts_error)?),
+        });
+    }
+    Ok(Some(issued))
+}
+
+/// As [`issue_all`], for one variable.
+pub(crate) async fn issue_one(
+    call: &mut RequestContext,
+    variable: &ResourceId,
+) -> Result<Option<Issued>, ApiError> {
+    Ok(issue_all(call, std::slice::from_ref(variable)).await?.and_then(|mut all| all.pop()))
+}
+
+/// Refuses requests that only look at a variable.
+fn check_intent(call: &RequestContext) -> Result<(), ApiError> {
+    if call.is_from_console() {
+        let text = "the web console cannot issue dynamic secrets; use `conclave variable get`";
+        return Err(ApiError::Unprocessable(text.to_owned()));
+    }
+    if ![Method::GET, Method::POST, Method::PUT].contains(&call.method) {
+        let text = format!("a {} request cannot issue a dynamic secret; use GET", call.method);
+        return Err(ApiError::MethodNotAllowed(text));
+    }
+    call.refuse_ignored_protections()
+}
+
+fn sts_error(failure: Failure) -> ApiError {
+    const STS: &str = "AWS STS";
+    match failure {
+        Failure::Api(error) => error,
+        Failure::Refused { code } => {
+            failure::refused(STS, &code, "the audit record contains the details")
+        }
+        Failure::Unreachable { is_timeout } => failure::unreachable(STS, is_timeout),
+    }
+}

@@ -1,0 +1,67 @@
+//! A log entry, decoded into what every watcher needs to know about it.
+
+use std::collections::BTreeSet;
+
+use conclave_domain::effect::{Row, RowKey};
+use conclave_domain::event::Event;
+use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::journal::{Archive as _, Delta, RowChange};
+use conclave_domain::time::LogIndex;
+use conclave_storage::{HistoryEntry, Journal, StorageError};
+
+pub(super) struct Entry {
+    /// Its events include the removals that a deletion cascaded to.
+    pub(super) history: HistoryEntry,
+    /// The roles that have gained or lost a membership, a permission or an ownership.
+    pub(super) grantees: BTreeSet<RoleId>,
+}
+
+impl Entry {
+    pub(super) fn read(
+        journal: Journal<'_>,
+        mut history: HistoryEntry,
+    ) -> Result<Self, StorageError> {
+        if history.events.iter().all(|event| written_variable(event).is_some()) {
+            return Ok(Self { history, grantees: BTreeSet::new() });
+        }
+        let delta = journal.delta(LogIndex(history.index))?;
+        let listed: BTreeSet<RowKey> = history.events.iter().filter_map(removed_row).collect();
+        let unlisted = delta
+            .changes
+            .iter()
+            .filter(|change| change.after.is_none() && !listed.contains(&change.key));
+        let cascaded = unlisted.filter_map(RowChange::to_event);
+        history.events.extend(cascaded.filter(|event| removed_row(event).is_some()));
+        Ok(Self { history, grantees: grantees(&delta) })
+    }
+}
+
+/// The type of the events for which [`written_variable`] returns a variable.
+pub(super) const VALUE_WRITTEN: &str = "secret-version-added";
+
+/// The variable of a plain write, which changes nobody's access.
+pub(super) fn written_variable(event: &Event) -> Option<&ResourceId> {
+    if let Event::SecretVersionAdded { resource, .. } = event { Some(resource) } else { None }
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "only resources and grants are reported")]
+fn removed_row(event: &Event) -> Option<RowKey> {
+    match event {
+        Event::ResourceRemoved { resource } => Some(RowKey::Resource(resource.clone())),
+        Event::MembershipRemoved { key } => Some(RowKey::Membership(key.clone())),
+        Event::PermissionRemoved { key } => Some(RowKey::Permission(key.clone())),
+        _ => None,
+    }
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "other rows grant nothing")]
+fn grantees(delta: &Delta) -> BTreeSet<RoleId> {
+    let changes = delta.changes.iter().filter(|change| change.is_significant());
+    let roles = changes.flat_map(RowChange::rows).filter_map(|row| match row {
+        Row::Resource(_, resource) => Some(&resource.owner),
+        Row::Membership(key, _) => Some(&key.member),
+        Row::Permission(key, _) => Some(&key.role),
+        _ => None,
+    });
+    roles.cloned().collect()
+}

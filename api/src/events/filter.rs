@@ -1,0 +1,38 @@
+//! The events that a watcher has asked for.
+
+use std::collections::BTreeSet;
+
+use conclave_domain::id::ResourceId;
+
+/// Selects events. The default selects all of them.
+#[derive(Debug, Clone, Default)]
+pub struct Filter {
+    /// Selects the events of these resources.
+    pub resources: BTreeSet<ResourceId>,
+    /// Also selects the events of the resources at or below this path.
+    pub prefix: Option<String>,
+    /// Restricts the selection to these event types.
+    pub events: BTreeSet<String>,
+}
+
+impl Filter {
+    pub(super) fn selects_all_resources(&self) -> bool {
+        self.resources.is_empty() && self.prefix.is_none()
+    }
+
+    pub(super) fn selects_resource(&self, id: Option<&ResourceId>) -> bool {
+        let is_below =
+            |id| self.prefix.as_deref().is_some_and(|prefix| prefixes(id).any(|one| one == prefix));
+        self.selects_all_resources()
+            || id.is_some_and(|id| self.resources.contains(id) || is_below(id))
+    }
+
+    pub(super) fn selects_type(&self, event: &str) -> bool {
+        self.events.is_empty() || self.events.contains(event)
+    }
+}
+
+/// The prefixes that select a resource.
+pub(super) fn prefixes(id: &ResourceId) -> impl Iterator<Item = &str> {
+    std::iter::successors(Some(id.identifier()), |path| Some(path.rsplit_once('/')?.0))
+}

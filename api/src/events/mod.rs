@@ -1,0 +1,25 @@
+//! The event stream. [`scan()`] decides what a watcher receives, without HTTP or a clock. The `reader` decodes new
+//! entries once and wakes the watchers that they may concern, and a `feed` keeps the position of one request.
+//!
+//! Invariants: applying an entry never waits for a watcher; a watcher holds no view while it waits for entries or for
+//! its client; permissions are evaluated for each page.
+
+pub(crate) mod batch;
+mod describe;
+mod entry;
+pub(crate) mod feed;
+mod filter;
+mod message;
+pub(crate) mod reader;
+mod scan;
+mod scope;
+mod topic;
+pub(crate) mod wire;
+
+pub use self::batch::{Recent, ScanError};
+pub use self::describe::{HistoryEvent, describe_event};
+pub use self::filter::Filter;
+pub use self::message::{Change, EndReason, Message};
+pub use self::scan::{Page, Watcher, scan};
+pub use self::scope::account_of;
+pub use self::wire::timeline_id;

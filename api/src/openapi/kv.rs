@@ -1,0 +1,49 @@
+//! Describes the routes of Vault's key-value engine.
+
+use conclave_api_types::vault::VaultErrors;
+
+use super::certificates::with_token;
+use super::operation::BodyType::{Any, Empty, Json, Text};
+use super::operation::{Operation, ParameterType, json, status_description};
+
+pub(super) fn operations() -> Vec<Operation> {
+    const WRITTEN: &str = "The `data` field contains the metadata of the new version";
+    vec![
+        route(
+            "vault.kv_read",
+            "Read or list key-value secrets. The identifier is MOUNT/PATH in version 1, and \
+             MOUNT/data/PATH or MOUNT/metadata/PATH in version 2",
+        )
+        .query("version", ParameterType::Number, "The version to read. Defaults to the latest")
+        .query("list", ParameterType::Text, "If true, list the paths below the specified path")
+        .responds(200, Json("VaultAnswer"), "Success; the `data` field contains the result")
+        .responds(404, Json("VaultAnswer"), "The version has been deleted or destroyed"),
+        change("vault.kv_write", "Replace a key-value secret or its metadata")
+            .query("as_version", ParameterType::Number, "For imports, the version number to assign")
+            .accepts(
+                Json("Parameters"),
+                "The keys (version 1), `data` and `options.cas` (version 2), or `custom_metadata`",
+            )
+            .responds(200, Json("VaultAnswer"), WRITTEN)
+            .responds(204, Empty, "The version 1 secret or the metadata was written"),
+        change("vault.kv_patch", "Update individual keys of a key-value secret")
+            .accepts(Any, "`data` and `options.cas`, as `application/merge-patch+json`")
+            .responds(200, Json("VaultAnswer"), WRITTEN)
+            .responds(415, json::<VaultErrors>(), "The media type is not supported"),
+        change("vault.kv_delete", "Delete a key-value secret, or destroy all of its versions")
+            .responds(204, Empty, "Deleted"),
+    ]
+}
+
+fn route(name: &'static str, about: &'static str) -> Operation {
+    with_token(name, about)
+        .responds(404, Text, "The path is not in a mount")
+        .responds(405, json::<VaultErrors>(), "The mount does not support this operation")
+        .responds(405, Text, "The path belongs to a route that does not support this method")
+}
+
+fn change(name: &'static str, about: &'static str) -> Operation {
+    [408, 413, 507].into_iter().fold(route(name, about), |row, status| {
+        row.responds(status, json::<VaultErrors>(), status_description(status))
+    })
+}

@@ -1,0 +1,64 @@
+//! `GET /diff/{account}?from=&to=&prefix=`: the net differences between two moments.
+
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::budget::write_array;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::journal::NewVersions;
+
+use super::journal::row_document;
+use super::past::{describe, for_auditor, moment};
+use crate::past::Moment;
+
+const LIMIT: u32 = 100;
+const LIMIT_MAX: u32 = 10_000;
+
+pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let (account, now) = (call.account()?.clone(), call.now);
+    let start = moment(call, "from")?.ok_or_else(|| {
+        ApiError::InvalidArgument("'from' is required; specify a time or a log index".into())
+    })?;
+    let end = moment(call, "to")?;
+    let prefix = call.query.value("prefix").unwrap_or_default().trim_matches('/').to_owned();
+    let limit = call.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT) as usize;
+    let offset = call.number("offset", 0..=u32::MAX)?.unwrap_or(0) as usize;
+    call.with_budget(|view, caller, budget| {
+        let past = for_auditor(view, caller.as_subject(), &account, budget)?;
+        let end = end.unwrap_or(Moment::Index(view.applied));
+        let (from, to) = (past.resolve(start, now)?, past.resolve(end, now)?);
+        if from > to
+            || matches!((start, end), (Moment::Time(start), Moment::Time(end)) if start > end)
+        {
+            return Err(ApiError::InvalidArgument(format!(
+                "'from' ({}) must not be later than 'to' ({})",
+                describe(start),
+                describe(end)
+            )));
+        }
+        let (rows, variables) =
+            (past.changes(from, to, &prefix)?, past.versions(from, to, &prefix)?);
+        let mut body = format!(
+            r#"{{"from":{},"to":{},"count":{},"variable_count":{},"variables_after":{},"rows":"#,
+            from.0,
+            to.0,
+            rows.len(),
+            variables.len(),
+            past.versions_after(from).0
+        )
+        .into_bytes();
+        write_array(
+            &mut body,
+            rows.iter().skip(offset).take(limit).filter_map(row_document),
+            budget,
+        )?;
+        body.extend_from_slice(br#","variables":"#);
+        let page = variables.iter().skip(offset).take(limit).map(|(id, versions)| NewVersions {
+            id: id.to_string(),
+            count: versions.count,
+            latest: versions.latest.0,
+        });
+        write_array(&mut body, page, budget)?;
+        body.push(b'}');
+        Ok(ApiResponse::json_bytes(body))
+    })
+}

@@ -1,0 +1,73 @@
+//! What the routes that read the journal share.
+
+use conclave_api_core::error::ApiError;
+use conclave_api_types::journal::{RowAttributes, RowDifference};
+use conclave_domain::effect::{Row, RowKey};
+use conclave_domain::feature_level;
+use conclave_domain::journal::RowChange;
+use conclave_domain::journal::rows::declaring_policy;
+use conclave_domain::journal_types::Retention;
+use conclave_domain::state::State;
+use conclave_storage::StorageError;
+
+/// Fails with 503 until all members keep a journal.
+pub(crate) fn require_journal(state: &State) -> Result<&Retention, ApiError> {
+    state.retention().ok_or_else(|| {
+        ApiError::unavailable(format!(
+            "this request requires feature level {}, but the cluster is at level {}; finish upgrading all members",
+            feature_level::JOURNAL,
+            state.feature_level()
+        ))
+    })
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
+pub(crate) fn unreadable(error: StorageError) -> ApiError {
+    ApiError::Internal(format!("cannot read the journal: {error}"))
+}
+
+/// `None` if the change is not significant.
+#[expect(clippy::wildcard_enum_match_arm, reason = "a delta has no other significant rows")]
+pub(crate) fn row_document(change: &RowChange) -> Option<RowDifference> {
+    let (kind, id, role, name) = match &change.key {
+        RowKey::Resource(id) => ("resource", id, None, None),
+        RowKey::Membership(key) => ("membership", &key.role, Some(&key.member), None),
+        RowKey::Permission(key) => {
+            ("permission", &key.resource, Some(&key.role), Some(&key.privilege))
+        }
+        RowKey::Annotation(id, name) => ("annotation", id, None, Some(name)),
+        RowKey::Credential(id) => ("restriction", id, None, None),
+        _ => return None,
+    };
+    let verb = match (&change.before, &change.after) {
+        (None, _) => "added",
+        (_, None) => "removed",
+        _ => "changed",
+    };
+    change.is_significant().then(|| RowDifference {
+        change: verb.to_owned(),
+        kind: kind.to_owned(),
+        id: id.to_string(),
+        role: role.map(ToString::to_string),
+        name: name.cloned(),
+        before: change.before.as_deref().map(attributes),
+        after: change.after.as_deref().map(attributes),
+    })
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "other rows have only a policy")]
+fn attributes(row: &Row) -> RowAttributes {
+    let policy = declaring_policy(row).map(ToString::to_string);
+    let mut attributes = RowAttributes { policy, ..RowAttributes::default() };
+    match row {
+        Row::Resource(_, resource) => attributes.owner = Some(resource.owner.to_string()),
+        Row::Membership(_, membership) => attributes.admin_option = Some(membership.admin_option),
+        Row::Annotation(_, _, annotation) => attributes.value = Some(annotation.value.clone()),
+        Row::Credential(_, credential) => {
+            attributes.restricted_to =
+                Some(credential.restricted_to.iter().map(ToString::to_string).collect());
+        }
+        _ => {}
+    }
+    attributes
+}

@@ -1,0 +1,48 @@
+//! Tells the client of a load that deleted something which entry to undo. The body stays as Conjur defines it.
+
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_domain::event::Event;
+use conclave_domain::journal::{Archive, Summary};
+use conclave_domain::records::RequestId;
+use http::HeaderName;
+
+const UNDO_HEADER: HeaderName = HeaderName::from_static("x-conclave-undo");
+
+pub(super) fn is_removal(change: &Event) -> bool {
+    matches!(
+        change,
+        Event::RoleRemoved { .. }
+            | Event::ResourceRemoved { .. }
+            | Event::MembershipRemoved { .. }
+            | Event::PermissionRemoved { .. }
+            | Event::AnnotationRemoved { .. }
+    )
+}
+
+/// The load has succeeded, so an error only omits the header.
+pub(super) async fn add(
+    call: &mut RequestContext,
+    command: &RequestId,
+    response: ApiResponse,
+) -> ApiResponse {
+    match summary(call, command)
+        .await
+        .filter(|summary| summary.is_reversible && summary.removed > 0)
+    {
+        Some(summary) => response.header(UNDO_HEADER, summary.index.0.into()),
+        None => response,
+    }
+}
+
+/// A command that was proposed twice took effect at the index of its stored reply, not at that of the last attempt.
+async fn summary(call: &mut RequestContext, command: &RequestId) -> Option<Summary> {
+    call.wait_for_index(call.log_index).await.ok()?;
+    let found = call.with_unauthenticated_view(|view| {
+        Ok(view
+            .state
+            .stored_reply(command)
+            .and_then(|reply| view.journal().summary(reply.index).ok()?))
+    });
+    found.ok()?.filter(|summary| summary.request_id == command.0)
+}

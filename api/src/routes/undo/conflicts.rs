@@ -1,0 +1,116 @@
+//! Explains which later changes prevent an undo, and what to do about them.
+
+use conclave_api_core::error::ApiError;
+use conclave_api_types::undo::UndoConflict;
+use conclave_domain::effect::RowKey;
+use conclave_domain::id::Id;
+use conclave_domain::journal::undo::{Conflict, Plan};
+use conclave_domain::rbac;
+use conclave_domain::state::State;
+
+use super::viewer::Viewer;
+
+const CONFLICTS_MAX: usize = 100;
+
+/// Fails with 409 if the plan has conflicts.
+pub(super) fn check(viewer: &Viewer<'_>, plan: &Plan) -> Result<(), ApiError> {
+    let mut conflicts = Vec::<UndoConflict>::new();
+    let mut all = plan.conflicts.iter().map(|conflict| document(viewer, conflict));
+    while conflicts.len() < CONFLICTS_MAX
+        && let Some(conflict) = all.next()
+    {
+        // A role and its resource are separate rows, and so are the versions of a secret.
+        if conflicts.iter().all(|listed| listed.message != conflict.message) {
+            conflicts.push(conflict);
+        }
+    }
+    if conflicts.is_empty() {
+        return Ok(());
+    }
+    let entry = plan.summary.index.0;
+    let omitted = all
+        .next()
+        .map(|_| format!("; only the first {CONFLICTS_MAX} conflicts are listed"))
+        .unwrap_or_default();
+    Err(ApiError::UndoConflict {
+        message: format!("change {entry} cannot be undone because of later changes{omitted}"),
+        conflicts,
+    })
+}
+
+fn document(viewer: &Viewer<'_>, conflict: &Conflict) -> UndoConflict {
+    let about = |key, problem: &str| {
+        // What no longer exists was a part of the change, which the caller may see.
+        let is_visible = |id: &Id| {
+            viewer.state.resource(id).is_none()
+                || rbac::is_visible(viewer.state, viewer.subject, id)
+        };
+        match describe(viewer.state, key).filter(|(id, _)| is_visible(id)) {
+            Some((id, row)) => (Some(id.to_string()), format!("{row} {problem}")),
+            None => (None, format!("A record that is not visible to you {problem}")),
+        }
+    };
+    let (reason, (resource, message)) = match conflict {
+        Conflict::AlreadyUndone(undo) => (
+            "already-undone",
+            (None, format!("The change was already undone by change {}.", undo.0)),
+        ),
+        Conflict::NothingToUndo => (
+            "nothing-to-undo",
+            (
+                None,
+                "Later changes have already reverted this change, so there is nothing to restore."
+                    .to_owned(),
+            ),
+        ),
+        Conflict::Changed(key) => {
+            ("changed", about(key, "was changed again. Undo the later change first."))
+        }
+        Conflict::Missing(id) => (
+            "missing",
+            (
+                Some(id.to_string()),
+                format!(
+                    "The undo requires {id}, which no longer exists. Restore it or declare it again."
+                ),
+            ),
+        ),
+        Conflict::Dependent(key) => (
+            "dependent",
+            about(
+                key,
+                "was added later and would also be deleted. Undo the later change, or delete the resource instead.",
+            ),
+        ),
+        Conflict::WiderAccess(key) => (
+            "wider-access",
+            about(
+                key,
+                "was granted later and would apply to the restored values. Revoke it first.",
+            ),
+        ),
+    };
+    UndoConflict { reason: reason.to_owned(), resource, message }
+}
+
+/// The resource that a row belongs to, and the row as the subject of a sentence.
+#[expect(clippy::wildcard_enum_match_arm, reason = "other rows belong to no resource")]
+fn describe<'a>(state: &'a State, key: &'a RowKey) -> Option<(&'a Id, String)> {
+    let (id, row) = match key {
+        RowKey::Role(id) | RowKey::Resource(id) => (id, "The resource".to_owned()),
+        RowKey::Membership(key) if key.ownership => (&key.role, "The resource".to_owned()),
+        RowKey::Membership(key) => (&key.role, format!("The membership of {} in", key.member)),
+        RowKey::Permission(key) => {
+            (&key.resource, format!("The {} privilege of {} on", key.privilege, key.role))
+        }
+        RowKey::Annotation(id, name) => (id, format!("The annotation {name:?} of")),
+        RowKey::Credential(id) => (id, "The network restriction of".to_owned()),
+        RowKey::SecretVersion(id, _) => (id, "A value of".to_owned()),
+        RowKey::AuthenticatorConfig(id) => (id, "The authenticator configuration of".to_owned()),
+        RowKey::HostFactoryToken(digest) => {
+            (&state.host_factory_token(digest)?.factory, "A token of".to_owned())
+        }
+        _ => return None,
+    };
+    Some((id, format!("{row} {id}")))
+}

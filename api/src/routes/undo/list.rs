@@ -1,0 +1,115 @@
+//! `GET /undo/{account}` and `GET /undo/{account}/{index}`: policy changes and their rows.
+
+use std::collections::BTreeSet;
+
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::time;
+use conclave_api_types::undo::{UndoDetails, UndoEntry, UndoList};
+use conclave_domain::effect::RowKey;
+use conclave_domain::journal::rows::subject;
+use conclave_domain::journal::{Archive, Delta, Origin, RowChange, Summary};
+use conclave_domain::time::LogIndex;
+use serde_json::json;
+
+use super::report::listed_changes;
+use super::viewer::{
+    PAGE_ITEMS_MAX, PAGE_WORK_MAX, Viewer, parse_index, requested_entry, require_own_account,
+};
+use crate::routes::journal::{row_document, unreadable};
+
+const RESOURCES_NAMED: usize = 3;
+
+pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    require_own_account(call)?;
+    let limit = call.number("limit", 1..=PAGE_ITEMS_MAX)?.unwrap_or(20) as usize;
+    let before =
+        call.query.non_blank("before").map(|text| parse_index("before", text)).transpose()?;
+    let through = LogIndex(before.map_or(u64::MAX, |before| before.0.saturating_sub(1)));
+    let (wants_all, now) = (call.boolean("all")?, call.now);
+    call.with_budget(|view, caller, budget| {
+        let viewer = Viewer::new(view, caller, now)?;
+        let retention = viewer.retention;
+        let after = if wants_all { retention.deltas_after } else { retention.trash_after };
+        let (mut entries, mut work) = (Vec::new(), 0);
+        let next = viewer.scan(after, through, budget, |summary| {
+            let is_listed =
+                if wants_all { viewer.may_see(summary) } else { viewer.can_undo(summary) };
+            if work >= PAGE_WORK_MAX || (is_listed && entries.len() == limit) {
+                return Ok(Some(summary.index.0 + 1));
+            }
+            work += 1;
+            if is_listed {
+                let delta = viewer.journal.delta(summary.index).map_err(unreadable)?;
+                work += delta.changes.len();
+                entries.push(entry_document(&viewer, summary, &delta));
+            }
+            Ok(None)
+        })?;
+        Ok(ApiResponse::json(&UndoList { entries, next, undo_days: retention.undo_days }))
+    })
+}
+
+pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let (entry, now) = (requested_entry(call)?, call.now);
+    let limit = call.number("limit", 1..=PAGE_ITEMS_MAX)?.unwrap_or(100) as usize;
+    let offset = call.number("offset", 0..=u32::MAX)?.unwrap_or(0) as usize;
+    call.with_view(|view, caller| {
+        let viewer = Viewer::new(view, caller, now)?;
+        let oldest = viewer.retention.deltas_after.0 + 1;
+        if entry.0 < oldest {
+            return Err(ApiError::Gone {
+                message: format!(
+                    "change {} is not retained; the oldest available index is {oldest}",
+                    entry.0
+                ),
+                fields: json!({"reason": "compacted", "oldest": oldest}),
+            });
+        }
+        let summary = viewer.journal.summary(entry).map_err(unreadable)?;
+        let summary =
+            summary.filter(|summary| viewer.may_see(summary)).ok_or(ApiError::NOT_FOUND)?;
+        let delta = viewer.journal.delta(entry).map_err(unreadable)?;
+        let changes = || listed_changes(&delta.changes, &summary.account);
+        Ok(ApiResponse::json(&UndoDetails {
+            entry: entry_document(&viewer, &summary, &delta),
+            rows: changes().skip(offset).take(limit).filter_map(row_document).collect(),
+            count: changes().count(),
+        }))
+    })
+}
+
+fn entry_document(viewer: &Viewer<'_>, summary: &Summary, delta: &Delta) -> UndoEntry {
+    let (origin, policy, undoes) = match &summary.origin {
+        Origin::Load(policy) => ("load", Some(policy.to_string()), None),
+        Origin::Api => ("api", None, None),
+        Origin::Undo(entry) => ("undo", None, Some(entry.0)),
+        Origin::System => ("system", None, None),
+    };
+    let deleted = delta
+        .changes
+        .iter()
+        .filter(|change| matches!(change.key, RowKey::Resource(_)) && change.after.is_none());
+    let mut seen = BTreeSet::new();
+    let affected = deleted.chain(&delta.changes).flat_map(RowChange::rows).filter_map(subject);
+    let affected: Vec<_> =
+        affected.filter(|id| *id.account() == summary.account && seen.insert(*id)).collect();
+    UndoEntry {
+        index: summary.index.0,
+        at: time::whole_seconds(summary.at),
+        actor: summary.actor.as_ref().map(ToString::to_string),
+        origin: origin.to_owned(),
+        policy,
+        undoes,
+        added: summary.added,
+        changed: summary.changed,
+        removed: summary.removed,
+        trashed_secrets: summary.trashed_secrets,
+        resources: affected.iter().take(RESOURCES_NAMED).map(ToString::to_string).collect(),
+        resource_count: affected.len(),
+        can_undo: viewer.can_undo(summary),
+        undone_by: summary.undone_by.map(|undo| undo.0),
+        expires_at: viewer.expires_at(summary),
+    }
+}

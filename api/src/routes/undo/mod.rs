@@ -1,0 +1,8 @@
+//! Lists policy changes and deleted secrets, and reverts changes.
+
+mod conflicts;
+pub(crate) mod list;
+mod report;
+pub(crate) mod revert;
+pub(crate) mod trash;
+mod viewer;

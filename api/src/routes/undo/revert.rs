@@ -1,0 +1,157 @@
+//! `POST /undo/{account}/{index}`: reverts a policy change, or previews that. The plan that is made here explains
+//! refusals; the log makes its own.
+
+use conclave_api_core::console::login_changes::undo_changes_login;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::budget::off_runtime;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_types::undo::UndoResult;
+use conclave_domain::access_change::Preview;
+use conclave_domain::budget::Budget;
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::journal::RowChange;
+use conclave_domain::journal::undo::{self, Plan};
+use conclave_domain::journal_types::JournalCommand;
+use conclave_domain::outcome::Rejection;
+use conclave_domain::rbac;
+use conclave_domain::time::LogIndex;
+use conclave_policy::Review;
+use http::StatusCode;
+use serde_json::json;
+
+use super::conflicts;
+use super::report::Report;
+use super::viewer::{Viewer, requested_entry};
+use crate::policy_load::plan::check_group_depth;
+use crate::routes::journal::unreadable;
+use crate::routes::policies::dry_run::access_document;
+
+pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let (entry, is_dry_run, user) = (requested_entry(call)?, call.boolean("dryRun")?, call.user());
+    let (operation, did, to_do) = if is_dry_run {
+        ("validate", "previewed the undo of", "preview the undo of")
+    } else {
+        ("undo", "undid", "undo")
+    };
+    call.add_audit_event(
+        "policy",
+        operation,
+        vec![("index".into(), entry.0.to_string())],
+        format!("{user} {did} change {}", entry.0),
+        format!("{user} failed to {to_do} change {}", entry.0),
+    );
+    call.linearizable_barrier().await?;
+    let result = if is_dry_run {
+        preview(call, entry).await?
+    } else {
+        commit(call, entry).await?.document(call.account()?)
+    };
+    Ok(ApiResponse::json(&result))
+}
+
+async fn preview(call: &mut RequestContext, entry: LogIndex) -> Result<UndoResult, ApiError> {
+    with_plan(call, entry, |viewer, plan, budget| {
+        let preview = Preview::of_effects(viewer.state, &plan.effects, budget)?;
+        let access = Some(access_document(&preview.access_changes(viewer.subject, budget)?));
+        Ok(UndoResult { access, ..Report::planned(plan).document(viewer.subject.role.account()) })
+    })
+    .await
+}
+
+async fn commit(call: &mut RequestContext, entry: LogIndex) -> Result<Report, ApiError> {
+    let command_id = call.command_id(&[0; 32])?;
+    if let Some(Ok(_)) = call.previous_reply(&command_id)? {
+        let _turn = call.scan_turn().await?;
+        if let Some(report) = recorded(call, entry).await? {
+            return Ok(report);
+        }
+    }
+    let needs_proof = call.needs_reauthentication();
+    let planned = with_plan(call, entry, |_, plan, _| {
+        if needs_proof && undo_changes_login(&plan) {
+            return Err(ApiError::ReauthenticationRequired);
+        }
+        Ok(Report::planned(plan))
+    });
+    let mut planned = planned.await?;
+    let actor = Actor::Role(call.caller()?.role.clone());
+    if let Err(rejection) =
+        call.propose(command_id, actor, Command::Journal(JournalCommand::Undo(entry))).await?
+    {
+        // Another change came first. A new plan has the details that the rejection lacks.
+        call.wait_for_index(call.log_index).await?;
+        return with_plan(call, entry, |_, _, _| Err(rejection.into())).await;
+    }
+    // The undo has succeeded, so a node that is slow to apply it reports the plan instead of an error.
+    planned.index = Some(LogIndex(call.log_index));
+    let report = recorded(call, entry).await.ok().flatten().unwrap_or(planned);
+    let events = off_runtime(|| report.audit_events(&call.user()));
+    call.audit_events.extend(events);
+    Ok(report)
+}
+
+/// The view is unauthenticated because the undo may have removed the caller.
+async fn recorded(call: &mut RequestContext, entry: LogIndex) -> Result<Option<Report>, ApiError> {
+    call.wait_for_index(call.log_index).await?;
+    off_runtime(|| {
+        call.with_unauthenticated_view(|view| Report::recorded(view, entry).map_err(unreadable))
+    })
+}
+
+/// Calls `work` with a plan that is allowed and has no conflicts.
+async fn with_plan<T>(
+    call: &mut RequestContext,
+    entry: LogIndex,
+    work: impl FnOnce(&Viewer<'_>, Plan, Budget<'_>) -> Result<T, ApiError>,
+) -> Result<T, ApiError> {
+    let (now, depth_max) = (call.now, call.services.settings().group_depth_max);
+    call.scan(|view, caller, budget| {
+        let viewer = Viewer::new(view, caller, now)?;
+        let plan = undo::plan(view.state, &viewer.journal, entry, Some(viewer.subject), now);
+        let plan = match plan.map_err(unreadable)? {
+            Err(Rejection::UndoExpired) => return Err(expired(&viewer, entry, budget)?),
+            Err(Rejection::Forbidden { resource, .. }) => {
+                let is_visible = rbac::is_visible(view.state, viewer.subject, &resource);
+                let policy = if is_visible {
+                    resource.to_string()
+                } else {
+                    "every policy that it affects".to_owned()
+                };
+                let text =
+                    format!("undoing change {} requires the update privilege on {policy}", entry.0);
+                return Err(ApiError::Plain(StatusCode::FORBIDDEN, text));
+            }
+            plan => plan?,
+        };
+        conflicts::check(&viewer, &plan)?;
+        let events: Vec<_> = plan.changes.iter().filter_map(RowChange::to_event).collect();
+        check_group_depth(view.state, &events, depth_max)?;
+        let review = Review::new(view.state, viewer.subject, &events);
+        if !review.is_empty() {
+            review
+                .check_result(&Preview::of_effects(view.state, &plan.effects, budget)?.after)
+                .map_err(|error| ApiError::Unprocessable(error.to_string()))?;
+        }
+        work(&viewer, plan, budget)
+    })
+    .await
+}
+
+fn expired(viewer: &Viewer<'_>, entry: LogIndex, budget: Budget<'_>) -> Result<ApiError, ApiError> {
+    let mut oldest = None;
+    viewer.scan::<()>(viewer.retention.trash_after, LogIndex(u64::MAX), budget, |summary| {
+        if viewer.can_undo(summary) {
+            oldest = Some(summary.index.0);
+        }
+        Ok(None)
+    })?;
+    let advice = match oldest {
+        Some(oldest) => format!("the oldest change that you can undo is {oldest}"),
+        None => format!("history.undo_days is {}", viewer.retention.undo_days),
+    };
+    Ok(ApiError::Gone {
+        message: format!("change {} is final and cannot be undone; {advice}", entry.0),
+        fields: json!({"reason": "expired", "oldest": oldest}),
+    })
+}

@@ -1,0 +1,89 @@
+//! `GET /trash/{account}`: the deleted secrets that the caller may restore.
+
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::time;
+use conclave_api_types::undo::{DeletedSecret, Trash};
+use conclave_domain::effect::Row;
+use conclave_domain::id::ResourceKind;
+use conclave_domain::journal::{Archive, RowChange, Summary};
+use conclave_domain::time::LogIndex;
+
+use super::viewer::{PAGE_ITEMS_MAX, PAGE_WORK_MAX, Viewer, require_own_account};
+use crate::routes::journal::unreadable;
+
+pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    require_own_account(call)?;
+    let limit = call.number("limit", 1..=PAGE_ITEMS_MAX)?.unwrap_or(100) as usize;
+    let cursor = call.query.non_blank("cursor").map(parse_cursor).transpose()?;
+    let (through, first_row) = cursor.unwrap_or((LogIndex(u64::MAX), 0));
+    let now = call.now;
+    call.with_budget(|view, caller, budget| {
+        let viewer = Viewer::new(view, caller, now)?;
+        let (mut secrets, mut work) = (Vec::new(), 0);
+        let next = viewer.scan(viewer.retention.trash_after, through, budget, |summary| {
+            work += 1;
+            if work > PAGE_WORK_MAX {
+                return Ok(Some((summary.index, 0)));
+            }
+            if summary.removed + summary.trashed_secrets == 0 || !viewer.can_undo(summary) {
+                return Ok(None);
+            }
+            let delta = viewer.journal.delta(summary.index).map_err(unreadable)?;
+            work += delta.changes.len();
+            let skipped = if summary.index == through { first_row } else { 0 };
+            for (row, change) in delta.changes.iter().enumerate().skip(skipped) {
+                budget.check()?;
+                match deleted_secret(&viewer, summary, change)? {
+                    Some(_) if secrets.len() == limit => return Ok(Some((summary.index, row))),
+                    secret => secrets.extend(secret),
+                }
+            }
+            Ok(None)
+        })?;
+        let next = next.map(|(entry, row)| format!("{}.{row}", entry.0));
+        Ok(ApiResponse::json(&Trash { secrets, next, undo_days: viewer.retention.undo_days }))
+    })
+}
+
+/// A cursor is an entry and a position in its delta.
+fn parse_cursor(text: &str) -> Result<(LogIndex, usize), ApiError> {
+    let parsed = text
+        .split_once('.')
+        .and_then(|(entry, row)| Some((LogIndex(entry.parse().ok()?), row.parse().ok()?)));
+    parsed.ok_or_else(|| {
+        ApiError::InvalidArgument(format!(
+            "'cursor' must be the 'next' value of a previous page, got {text:?}"
+        ))
+    })
+}
+
+/// `None` unless an undo would bring back the variable of this row, or its values.
+fn deleted_secret(
+    viewer: &Viewer<'_>,
+    summary: &Summary,
+    change: &RowChange,
+) -> Result<Option<DeletedSecret>, ApiError> {
+    let Some(Row::Resource(id, _)) = change.before.as_deref() else { return Ok(None) };
+    if id.kind() != ResourceKind::Variable
+        || *id.account() != summary.account
+        || viewer.state.secret(id).is_some()
+    {
+        return Ok(None);
+    }
+    let rows = viewer.journal.trashed_versions(summary.index, id).map_err(unreadable)?;
+    let versions = rows
+        .iter()
+        .filter(|row| matches!(row, Row::SecretVersion(.., record) if record.has_value()))
+        .count();
+    let is_deleted = change.after.is_none() && viewer.state.resource(id).is_none();
+    Ok((is_deleted || versions > 0).then(|| DeletedSecret {
+        id: id.to_string(),
+        index: summary.index.0,
+        at: time::whole_seconds(summary.at),
+        actor: summary.actor.as_ref().map(ToString::to_string),
+        versions,
+        expires_at: viewer.expires_at(summary),
+    }))
+}

@@ -1,0 +1,123 @@
+//! Decides which entries of the journal a caller may see and undo, and scans them.
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use conclave_api_core::credentials::access_token::VerifiedToken;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::View;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::wire::time;
+use conclave_domain::budget::Budget;
+use conclave_domain::journal::Summary;
+use conclave_domain::journal_types::Retention;
+use conclave_domain::rbac::{self, Subject};
+use conclave_domain::state::State;
+use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_storage::Journal;
+
+use crate::routes::journal::{require_journal, unreadable};
+
+/// A page ends once this many summaries and rows have been read, however few of them it lists.
+pub(super) const PAGE_WORK_MAX: usize = 20_000;
+pub(super) const PAGE_ITEMS_MAX: u32 = 1000;
+
+/// Refuses a path with another account than the caller's.
+pub(super) fn require_own_account(call: &RequestContext) -> Result<(), ApiError> {
+    if call.account()? == call.caller()?.role.account() { Ok(()) } else { Err(ApiError::FORBIDDEN) }
+}
+
+pub(super) fn parse_index(name: &str, text: &str) -> Result<LogIndex, ApiError> {
+    text.parse().map(LogIndex).map_err(|_no_number| {
+        ApiError::InvalidArgument(format!("'{name}' must be a log index, got {text:?}"))
+    })
+}
+
+/// The entry in the path.
+pub(super) fn requested_entry(call: &RequestContext) -> Result<LogIndex, ApiError> {
+    require_own_account(call)?;
+    parse_index("index", call.params.name.as_deref().unwrap_or_default())
+}
+
+/// A caller and the journal at one moment.
+pub(super) struct Viewer<'a> {
+    pub(super) state: &'a State,
+    pub(super) journal: Journal<'a>,
+    pub(super) retention: &'a Retention,
+    pub(super) subject: Subject<'a>,
+    pub(super) now: Timestamp,
+    is_auditor: bool,
+}
+
+impl<'a> Viewer<'a> {
+    pub(super) fn new(
+        view: &'a View<'_>,
+        caller: &'a VerifiedToken,
+        now: Timestamp,
+    ) -> Result<Self, ApiError> {
+        let (state, subject) = (view.state, caller.as_subject());
+        let is_auditor =
+            rbac::is_allowed(state, subject, "read", &rbac::audit_resource(subject.role.account()));
+        Ok(Self {
+            state,
+            journal: view.journal(),
+            retention: require_journal(state)?,
+            subject,
+            now,
+            is_auditor,
+        })
+    }
+
+    pub(super) fn may_see(&self, summary: &Summary) -> bool {
+        self.is_in_account(summary) && (self.is_auditor || self.governs(summary))
+    }
+
+    pub(super) fn can_undo(&self, summary: &Summary) -> bool {
+        summary.undone_by.is_none()
+            && !summary.is_final(self.retention, self.now)
+            && self.is_in_account(summary)
+            && self.governs(summary)
+    }
+
+    pub(super) fn expires_at(&self, summary: &Summary) -> Option<String> {
+        let end = summary.at.after(Duration::from_hours(24) * self.retention.undo_days);
+        (!summary.is_final(self.retention, self.now)).then(|| time::whole_seconds(end))
+    }
+
+    fn is_in_account(&self, summary: &Summary) -> bool {
+        summary.account == *self.subject.role.account()
+            && !self.retention.predates(summary.index, &summary.account)
+    }
+
+    /// The root policy stands in for one that has since been deleted, even if its name is in use again.
+    fn governs(&self, summary: &Summary) -> bool {
+        let may_update = |policy: &_| rbac::is_allowed(self.state, self.subject, "update", policy);
+        summary.policies.iter().all(|policy| {
+            if self.state.resource(policy).is_some_and(|row| row.created_at <= summary.at) {
+                may_update(policy)
+            } else {
+                may_update(&rbac::root_policy(policy.account()))
+            }
+        })
+    }
+
+    /// Visits the summaries in `after < index <= through`, newest first, until `visit` returns a value.
+    pub(super) fn scan<T>(
+        &self,
+        after: LogIndex,
+        through: LogIndex,
+        budget: Budget<'_>,
+        mut visit: impl FnMut(&Summary) -> Result<Option<T>, ApiError>,
+    ) -> Result<Option<T>, ApiError> {
+        let mut result = Ok(None);
+        let scanned = self.journal.summaries(after, through.max(after), |summary| {
+            result = budget.check().map_err(ApiError::from).and_then(|()| visit(&summary));
+            Ok(if matches!(result, Ok(None)) {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            })
+        });
+        scanned.map_err(unreadable).and(result)
+    }
+}

@@ -1,0 +1,156 @@
+//! `/v1/{mount}/creds/{name}` and `sts`: new credentials. `static-creds`: those of a user whose password is rotated.
+
+use std::collections::BTreeMap;
+
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::Secret;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::request::secret_value::open_value;
+use conclave_api_core::wire::time::milliseconds;
+use conclave_domain::duration;
+use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::rbac::{self, Denial};
+use conclave_domain::state::{ROTATOR_ANNOTATION, State};
+use conclave_domain::time::Timestamp;
+use http::StatusCode;
+use serde::Serialize;
+
+use super::body::{Fields, Frame, note_wrapping, refused};
+use crate::dynamic::{self, Issued, variable};
+use crate::routes::secrets::get::add_audit_event;
+
+pub(crate) async fn issue(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let unknown = unknown_role(call);
+    let id = variable::in_vault_path(call).ok_or_else(|| unknown.clone())?;
+    add_audit_event(call, &id, None);
+    // No field is read, so each is reported or refused.
+    Fields::take(call).await?;
+    if call.boolean("list")? {
+        return Err(ApiError::MethodNotAllowed(
+            "credentials cannot be listed; read this path instead".to_owned(),
+        ));
+    }
+    let (services, is_sts) = (call.services.clone(), call.route.name.starts_with("vault.sts"));
+    call.with_view(|view, caller| {
+        let exists = rbac::is_visible(view.state, caller.as_subject(), &id)
+            && variable::is_dynamic(&services.settings(), view.state, &id)
+            && !(is_sts && variable::has_database_issuer(view.state, &id));
+        exists.then_some(()).ok_or(unknown)
+    })?;
+    match dynamic::issue_one(call, &id).await {
+        Ok(Some(issued)) => Ok(respond(call, &issued)),
+        Ok(None) => Ok(ApiResponse::empty(StatusCode::NO_CONTENT)),
+        Err(ApiError::IssuerRefused(text)) => Err(ApiError::Plain(StatusCode::BAD_GATEWAY, text)),
+        Err(error) => Err(error),
+    }
+}
+
+fn respond(call: &RequestContext, issued: &Issued) -> ApiResponse {
+    match issued {
+        Issued::Database(user) => {
+            let (lease_id, lease_duration) = (&user.lease_id, user.ttl.into());
+            let frame = Frame {
+                lease_id,
+                lease_duration,
+                renewable: true,
+                mount_type: "database",
+                auth: None,
+            };
+            frame.around(call, &user.fields())
+        }
+        Issued::Aws(session) => {
+            let data = BTreeMap::from([
+                ("access_key", session.access_key_id.as_str()),
+                ("secret_key", session.secret_access_key.as_str()),
+                ("security_token", session.token.as_str()),
+                ("session_token", session.token.as_str()),
+            ]);
+            // No lease exists, but clients expect an ID. Revoking it succeeds and has no effect.
+            let [mount, name] = mount_and_name(call);
+            let lease_id = &format!("{mount}/creds/{name}/{}", session.access_key_id);
+            Frame {
+                lease_id,
+                lease_duration: session.ttl.into(),
+                mount_type: "aws",
+                ..Frame::default()
+            }
+            .around(call, &data)
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct StaticCredentials<'a> {
+    username: &'a str,
+    password: &'a str,
+    #[serde(flatten)]
+    schedule: Schedule,
+}
+
+/// Tells an agent when to read again.
+#[derive(Serialize)]
+struct Schedule {
+    last_vault_rotation: String,
+    rotation_period: u64,
+    ttl: u64,
+}
+
+impl Schedule {
+    /// `None` unless the variable is rotated and has a value.
+    fn of(state: &State, password: &ResourceId, now: Timestamp) -> Option<Self> {
+        state.annotation(password, ROTATOR_ANNOTATION)?;
+        let (_, current) = state.secret(password)?.versions.last_key_value()?;
+        Some(Self {
+            last_vault_rotation: milliseconds(current.created_at),
+            rotation_period: duration::parse(&state.annotation(password, "rotation/ttl")?.value)?
+                .as_secs(),
+            ttl: current.expires_at.map_or(0, |due| due.since(now).as_secs()).max(1),
+        })
+    }
+}
+
+pub(crate) async fn show_static(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let (account, path) = (call.account()?.clone(), mount_and_name(call).join("/"));
+    let id_of =
+        |key| ResourceId::new(account.clone(), ResourceKind::Variable, &format!("{path}/{key}"));
+    let (username_id, password_id) = (id_of("username")?, id_of("password")?);
+    add_audit_event(call, &username_id, None);
+    add_audit_event(call, &password_id, None);
+    note_wrapping(call);
+    call.refuse_ignored_protections()?;
+    let (cipher, now, unknown) = (call.services.cipher()?, call.now, unknown_role(call));
+    // Both come from one view, because a rotation can swap the user too.
+    let (username, password, schedule) = call.with_view(|view, caller| {
+        let open = |id| match rbac::authorize(view.state, caller.as_subject(), "execute", id) {
+            Ok(permit) => open_value(view, &cipher, &permit, None)?.ok_or_else(|| unknown.clone()),
+            Err(Denial::NotFound) => Err(unknown.clone()),
+            Err(Denial::Forbidden) => Err(ApiError::FORBIDDEN),
+        };
+        Ok((open(&username_id)?, open(&password_id)?, Schedule::of(view.state, &password_id, now)))
+    })?;
+    let schedule = schedule.ok_or_else(|| {
+        refused(format!(
+            "{path}/password is not rotated; add the annotations rotation/rotator and rotation/ttl"
+        ))
+    })?;
+    let data = StaticCredentials {
+        username: text_of(&username)?,
+        password: text_of(&password)?,
+        schedule,
+    };
+    Ok(Frame { mount_type: "database", ..Frame::default() }.around(call, &data))
+}
+
+fn text_of(value: &Secret) -> Result<&str, ApiError> {
+    str::from_utf8(value.expose_secret())
+        .map_err(|_| refused("the username or password is not valid UTF-8"))
+}
+
+fn mount_and_name(call: &RequestContext) -> [&str; 2] {
+    [&call.params.issuer, &call.params.name].map(|part| part.as_deref().unwrap_or_default())
+}
+
+fn unknown_role(call: &RequestContext) -> ApiError {
+    refused(format!("unknown role: {}", mount_and_name(call)[1]))
+}

@@ -1,0 +1,77 @@
+//! Vault's key-value (KV) engine: the key `K` of the path `P` in the mount `M` is the variable `M/P/K`.
+//!
+//! What a path means depends on its mount, which is known for certain only after the barrier. So there is one
+//! route for each method, and the operation is chosen here.
+
+mod change;
+mod json;
+mod list;
+mod metadata;
+mod read;
+mod target;
+mod versions;
+mod write;
+
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use http::StatusCode;
+
+use self::target::{Endpoint, Target, unsupported};
+
+pub(crate) async fn get(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let outcome = show(call).await;
+    // Clients take a 404 for a deletion, and the pipeline accepts plain access tokens on a stale node.
+    if outcome.as_ref().map_or_else(ApiError::status, |found| found.status) == StatusCode::NOT_FOUND
+    {
+        call.check_staleness()?;
+    }
+    outcome
+}
+
+async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let target = Target::of(call)?;
+    call.refuse_ignored_protections()?;
+    let is_list =
+        call.query.value("list") == Some("1") || call.boolean("list")? || call.method == "LIST";
+    match (target.endpoint, is_list) {
+        (Endpoint::Unversioned | Endpoint::Data, false) => read::show(call, &target).await,
+        (Endpoint::Metadata, false) => metadata::show(call, target.path()?).await,
+        (Endpoint::Unversioned | Endpoint::Metadata, true) => {
+            list::show(call, &target.prefix).await
+        }
+        (Endpoint::Data, true) => {
+            Err(unsupported("listing MOUNT/data/PATH", "list MOUNT/metadata/PATH"))
+        }
+    }
+}
+
+pub(crate) async fn put(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let target = Target::of(call)?;
+    match target.endpoint {
+        Endpoint::Unversioned => write::replace_unversioned(call, target.path()?).await,
+        Endpoint::Data => write::replace(call, target.path()?).await,
+        Endpoint::Metadata => metadata::update(call, target.path()?).await,
+    }
+}
+
+pub(crate) async fn patch(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let target = Target::of(call)?;
+    match target.endpoint {
+        Endpoint::Unversioned => Err(unsupported("patching in a version 1 mount", "use PUT")),
+        Endpoint::Data => write::patch(call, target.path()?).await,
+        Endpoint::Metadata => Err(unsupported("patching metadata", "use PUT")),
+    }
+}
+
+pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let target = Target::of(call)?;
+    // A client that selects one version must not lose another.
+    if call.query.has("version") || call.query.has("versions") {
+        return Err(unsupported("deleting a specific version", "omit the version"));
+    }
+    match target.endpoint {
+        Endpoint::Unversioned | Endpoint::Data => write::delete(call, target.path()?).await,
+        Endpoint::Metadata => metadata::purge(call, target.path()?).await,
+    }
+}

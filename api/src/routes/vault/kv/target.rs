@@ -1,0 +1,121 @@
+//! What the URL of a key-value request refers to.
+
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::request::route_info::Access;
+use conclave_domain::id::{AccountName, ResourceId};
+use conclave_domain::kv::{BUILT_IN_MOUNT, MountVersion};
+use conclave_domain::kv_types::KvPath;
+use conclave_domain::state::State;
+use http::StatusCode;
+use serde::Serialize;
+
+use crate::routes::vault::body::{Frame, note_wrapping, refused};
+use crate::routes::vault::resolve::{Engine, Mounted, resolve};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Endpoint {
+    /// `MOUNT/PATH` in version 1.
+    Unversioned,
+    /// `MOUNT/data/PATH` in version 2.
+    Data,
+    /// `MOUNT/metadata/PATH` in version 2.
+    Metadata,
+}
+
+pub(super) struct Target {
+    pub(super) endpoint: Endpoint,
+    /// What the IDs of the variables begin with; it is empty or ends with a slash.
+    pub(super) prefix: String,
+    /// `None` at the top of a mount, which can only be listed.
+    path: Option<KvPath>,
+}
+
+impl Target {
+    pub(super) fn of(call: &mut RequestContext) -> Result<Self, ApiError> {
+        note_wrapping(call);
+        let view = call.version();
+        let (account, url) = (call.account()?, checked_path(call)?);
+        let Some(Mounted { name, engine: Engine::Kv(version) }) =
+            resolve(view.view().state, account, url)
+        else {
+            return Err(ApiError::NOT_FOUND);
+        };
+        let rest = url[name.len()..].trim_start_matches('/');
+        let (endpoint, rest) = match version {
+            MountVersion::V1 => (Endpoint::Unversioned, rest),
+            MountVersion::V2 => split_endpoint(rest)?,
+        };
+        let is_write = call.route.access == Access::Write;
+        if is_write && name == BUILT_IN_MOUNT {
+            return Err(ApiError::MethodNotAllowed(format!(
+                "the mount {name} is read-only; use `conclave variable set`, or add the annotation kv/version to a policy"
+            )));
+        }
+        if is_write && rest.is_empty() {
+            return Err(refused("missing path; specify a path within the mount"));
+        }
+        let mount = if name == BUILT_IN_MOUNT { "" } else { name };
+        let parts = [mount, rest].into_iter().filter(|part| !part.is_empty());
+        let prefix: String = parts.flat_map(|part| [part, "/"]).collect();
+        let path = (!rest.is_empty()).then(|| KvPath::new(account, prefix.trim_end_matches('/')));
+        Ok(Self { endpoint, prefix, path: path.transpose()? })
+    }
+
+    pub(super) fn path(&self) -> Result<&KvPath, ApiError> {
+        self.path.as_ref().ok_or(ApiError::NOT_FOUND)
+    }
+}
+
+/// The path below `/v1`. The router has dropped empty segments, which often stand for an unset shell variable.
+fn checked_path(call: &RequestContext) -> Result<&str, ApiError> {
+    let path = call.params.identifier.as_deref().unwrap_or_default().trim_end_matches('/');
+    if call.path.trim_matches('/').contains("//")
+        || path.split('/').any(|segment| matches!(segment, "" | "." | ".."))
+    {
+        return Err(refused(
+            "the path contains a segment that is empty, \".\" or \"..\"; remove that segment",
+        ));
+    }
+    Ok(path)
+}
+
+fn split_endpoint(path: &str) -> Result<(Endpoint, &str), ApiError> {
+    let (endpoint, rest) = path.split_once('/').unwrap_or((path, ""));
+    let remedy = match endpoint {
+        "data" => return Ok((Endpoint::Data, rest)),
+        "metadata" => return Ok((Endpoint::Metadata, rest)),
+        "delete" => "use `vault kv delete` without -versions",
+        "undelete" => "use `vault kv rollback`",
+        "destroy" => "use `vault kv metadata delete` or `conclave variable destroy`",
+        "config" => "configure the mount with the policy annotation kv/version",
+        "subkeys" => "use `vault kv get`",
+        _ => {
+            let text =
+                "invalid path for a version 2 mount; use MOUNT/data/PATH or MOUNT/metadata/PATH";
+            return Err(ApiError::Plain(StatusCode::NOT_FOUND, text.to_owned()));
+        }
+    };
+    Err(unsupported(&format!("the {endpoint} endpoint"), remedy))
+}
+
+pub(super) fn unsupported(what: &str, remedy: &str) -> ApiError {
+    ApiError::MethodNotAllowed(format!("{what} is not supported; {remedy} instead"))
+}
+
+/// The variables at any depth below a prefix, each with the rest of its ID.
+pub(super) fn descendants<'a>(
+    state: &'a State,
+    account: &'a AccountName,
+    prefix: &'a str,
+) -> impl Iterator<Item = (&'a str, &'a ResourceId)> {
+    state
+        .variables_from(account, prefix)
+        .map_while(move |id| Some((id.identifier().strip_prefix(prefix)?, id)))
+}
+
+/// It has no lease duration, for which consul-template would sleep.
+pub(super) fn response(call: &RequestContext, data: &impl Serialize) -> ApiResponse {
+    Frame { mount_type: "kv", ..Frame::default() }.around(call, data)
+}

@@ -1,0 +1,122 @@
+//! The versions and metadata of a path as one caller sees them: invisible keys leave no trace.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use conclave_api_core::error::ApiError;
+use conclave_api_core::wire::time::milliseconds;
+use conclave_domain::id::ResourceId;
+use conclave_domain::kv;
+use conclave_domain::kv_types::{KvHistory, KvPath, KvVersion};
+use conclave_domain::rbac::{Subject, is_visible};
+use conclave_domain::records::{SecretVersion, Version};
+use conclave_domain::state::State;
+use conclave_domain::time::Timestamp;
+use serde::Serialize;
+
+/// `conclave import` stores custom metadata in annotations with this prefix.
+const METADATA_PREFIX: &str = "vault/";
+
+pub(super) type CustomMetadata = BTreeMap<String, String>;
+
+#[derive(Serialize)]
+pub(super) struct VersionState {
+    created_time: String,
+    /// Empty unless the version has no keys.
+    deletion_time: String,
+    destroyed: bool,
+}
+
+impl VersionState {
+    pub(super) fn readable(created_at: Timestamp) -> Self {
+        Self {
+            created_time: milliseconds(created_at),
+            deletion_time: String::new(),
+            destroyed: false,
+        }
+    }
+}
+
+/// What reads and writes report about their version.
+#[derive(Serialize)]
+pub(super) struct VersionMetadata {
+    pub(super) version: u32,
+    #[serde(flatten)]
+    pub(super) state: VersionState,
+    pub(super) custom_metadata: Option<CustomMetadata>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct SeenPath<'a> {
+    pub(super) state: &'a State,
+    pub(super) caller: Subject<'a>,
+    pub(super) path: &'a KvPath,
+}
+
+impl<'a> SeenPath<'a> {
+    pub(super) fn sees(self, id: &ResourceId) -> bool {
+        is_visible(self.state, self.caller, id)
+    }
+
+    /// The visible keys that have a value now.
+    pub(super) fn keys(self) -> impl Iterator<Item = (&'a str, &'a ResourceId)> {
+        kv::keys(self.state, self.path)
+            .map(|(key, id, ..)| (key, id))
+            .filter(move |(_, id)| self.sees(id))
+    }
+
+    /// The visible variables that have or had a value.
+    pub(super) fn variables(self) -> impl Iterator<Item = &'a ResourceId> {
+        let all = kv::variables(self.state, self.path).map(|(_, id)| id);
+        all.filter(move |id| self.state.secret(id).is_some() && self.sees(id))
+    }
+
+    pub(super) fn history(self) -> Result<Cow<'a, KvHistory>, ApiError> {
+        let is_known = self.variables().next().is_some()
+            || kv::may_add_keys(self.state, self.caller, self.path);
+        kv::history(self.state, self.path).filter(|_| is_known).ok_or(ApiError::NOT_FOUND)
+    }
+
+    /// `None` if the value has been destroyed.
+    pub(super) fn record(self, id: &ResourceId, version: Version) -> Option<&'a SecretVersion> {
+        self.state.secret(id)?.versions.get(&version).filter(|record| record.has_value())
+    }
+
+    pub(super) fn state_of(self, history: &KvHistory, version: &KvVersion) -> VersionState {
+        let keys = kv::keys_at(self.state, self.path, history, version.number);
+        let mut keys = keys.filter(|(_, id, _)| self.sees(id)).peekable();
+        let mut state = VersionState::readable(version.created_at);
+        if keys.peek().is_none() {
+            state.deletion_time.clone_from(&state.created_time);
+        } else {
+            state.destroyed = keys.all(|(_, id, version)| self.record(id, version).is_none());
+        }
+        state
+    }
+
+    /// `None` if it is empty.
+    pub(super) fn custom_metadata(self) -> Option<CustomMetadata> {
+        let stored =
+            self.state.kv_history(self.path).and_then(|history| history.custom_metadata.clone());
+        Some(stored.unwrap_or_else(|| self.imported_metadata())).filter(|all| !all.is_empty())
+    }
+
+    /// Annotations can be far larger than what a client may store, so the rest is left out.
+    fn imported_metadata(self) -> CustomMetadata {
+        let (mut metadata, mut bytes) = (CustomMetadata::new(), 0);
+        for (_, id) in kv::variables(self.state, self.path) {
+            for (name, annotation) in self.state.annotations(id) {
+                let size = name.len() + annotation.value.len();
+                if let Some(name) = name.strip_prefix(METADATA_PREFIX)
+                    && !metadata.contains_key(name)
+                    && bytes + size <= kv::METADATA_BYTES_MAX
+                    && self.sees(id)
+                {
+                    metadata.insert(name.to_owned(), annotation.value.clone());
+                    bytes += size;
+                }
+            }
+        }
+        metadata
+    }
+}

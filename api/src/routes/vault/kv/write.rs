@@ -1,0 +1,252 @@
+//! Replaces, patches and removes the keys of a path, each time in one log entry.
+
+use std::collections::BTreeMap;
+
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::{Cipher, Secret, View};
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::ignored::quoted;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::request::secret_value::{open_value, seal_value};
+use conclave_domain::digest::sha256;
+use conclave_domain::kv_types::{KvCommand, KvPath};
+use conclave_domain::outcome::{Outcome, Rejection};
+use conclave_domain::rbac;
+use conclave_domain::records::{NewValue, RequestId};
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
+use serde_json::value::RawValue;
+use tokio::time::Instant;
+
+use super::change::{add_event, authorize, ignore, propose, request_id, take_json};
+use super::json::{Object, Stored, is_null, is_object, object};
+use super::target::response;
+use super::versions::{SeenPath, VersionMetadata, VersionState};
+use crate::routes::secrets::set::IMPORTED_VERSION_MAX;
+use crate::routes::vault::body::refused;
+
+const MERGE_PATCH: &str = "application/merge-patch+json";
+
+pub(super) async fn replace(
+    call: &mut RequestContext,
+    path: &KvPath,
+) -> Result<ApiResponse, ApiError> {
+    let body = take_json(call).await?;
+    let (data, check_and_set) = parse_versioned(call, &body)?;
+    let as_version = call.number("as_version", 1..=IMPORTED_VERSION_MAX)?;
+    let write = Write { check_and_set, as_version, ..Write::replacing(call, path, &data)? };
+    let written = write.commit(call, request_id(call)?).await?;
+    Ok(response(call, &written.ok_or(Rejection::VersionMismatch)?))
+}
+
+pub(super) async fn replace_unversioned(
+    call: &mut RequestContext,
+    path: &KvPath,
+) -> Result<ApiResponse, ApiError> {
+    let body = take_json(call).await?;
+    let data = object(&body, "the request body")?;
+    if data.is_empty() {
+        return Err(refused("no data provided"));
+    }
+    Write::replacing(call, path, &data)?.commit(call, request_id(call)?).await?;
+    Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
+}
+
+pub(super) async fn delete(
+    call: &mut RequestContext,
+    path: &KvPath,
+) -> Result<ApiResponse, ApiError> {
+    // Deleting a path that does not exist must not create its first version.
+    if authorize(call, path, |seen| seen.history().is_ok()).await? {
+        Write::replacing(call, path, &Object::new())?.commit(call, request_id(call)?).await?;
+    }
+    Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
+}
+
+pub(super) async fn patch(
+    call: &mut RequestContext,
+    path: &KvPath,
+) -> Result<ApiResponse, ApiError> {
+    let media_type = call.header(CONTENT_TYPE.as_str()).and_then(|text| text.split(';').next());
+    if !media_type.is_some_and(|text| text.trim().eq_ignore_ascii_case(MERGE_PATCH)) {
+        let text = format!("PATCH requires the header Content-Type: {MERGE_PATCH}");
+        return Err(ApiError::Plain(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
+    }
+    let body = take_json(call).await?;
+    let (data, requested) = parse_versioned(call, &body)?;
+    let (cipher, bytes_max) = (call.services.cipher()?, call.services.settings().body_bytes_max);
+    let mut id = request_id(call)?;
+    while Instant::now() < call.deadline {
+        let write = call.scan(|view, caller, _| {
+            let seen = SeenPath { state: view.state, caller: caller.as_subject(), path };
+            Write::patching(view, &cipher, seen, &data, bytes_max)
+        });
+        let mut write = write.await?;
+        // A version that was yet to come when the values were merged must not match.
+        if requested.zip(write.check_and_set).is_some_and(|(requested, merged)| requested > merged)
+        {
+            return Err(Rejection::VersionMismatch.into());
+        }
+        write.check_and_set = requested.or(write.check_and_set);
+        match write.commit(call, id).await? {
+            Some(written) => return Ok(response(call, &written)),
+            None if requested.is_some() => return Err(Rejection::VersionMismatch.into()),
+            None => call.audit_events.clear(),
+        }
+        // Another write came first. The next ID is derived, so that an idempotency key covers every attempt.
+        let digest = sha256(&id.0);
+        id.0.copy_from_slice(&digest[..16]);
+        call.write_barrier().await?;
+    }
+    Err(ApiError::unavailable("the path is being modified concurrently; retry the request"))
+}
+
+/// The fields `data` and `options.cas`.
+fn parse_versioned<'a>(
+    call: &RequestContext,
+    body: &'a str,
+) -> Result<(Object<'a>, Option<u32>), ApiError> {
+    let take = |from: &mut Object<'a>, name: &str| {
+        from.remove(name).filter(|value| !is_null(value)).map(RawValue::get)
+    };
+    let mut fields = object(body, "the request body")?;
+    let data =
+        object(take(&mut fields, "data").ok_or_else(|| refused("no data provided"))?, "data")?;
+    let mut options = object(take(&mut fields, "options").unwrap_or("{}"), "options")?;
+    let check_and_set = take(&mut options, "cas").map(|text| {
+        let text = text.trim_matches('"');
+        text.parse().map_err(|_not_a_number| {
+            refused(format!("options.cas must be a version number, got {}", quoted(text)))
+        })
+    });
+    ignore(call, &fields);
+    ignore(call, &options);
+    Ok((data, check_and_set.transpose()?))
+}
+
+/// The fields of [`KvCommand::Write`].
+struct Write {
+    path: KvPath,
+    values: BTreeMap<String, Option<NewValue>>,
+    replace: bool,
+    check_and_set: Option<u32>,
+    as_version: Option<u32>,
+}
+
+impl Write {
+    fn new(path: &KvPath, replace: bool) -> Self {
+        let (path, values) = (path.clone(), BTreeMap::new());
+        Self { path, values, replace, check_and_set: None, as_version: None }
+    }
+
+    fn replacing(
+        call: &RequestContext,
+        path: &KvPath,
+        data: &Object<'_>,
+    ) -> Result<Self, ApiError> {
+        let (mut write, cipher) = (Self::new(path, true), call.services.cipher()?);
+        for (key, value) in data {
+            write.set(&cipher, key, &stored(key, value)?)?;
+        }
+        Ok(write)
+    }
+
+    /// The log cannot read values, so objects are merged here, on condition that the path does not change.
+    fn patching(
+        view: &View<'_>,
+        cipher: &Cipher,
+        seen: SeenPath<'_>,
+        data: &Object<'_>,
+        bytes_max: usize,
+    ) -> Result<Self, ApiError> {
+        seen.keys().next().ok_or(ApiError::NOT_FOUND)?;
+        let current = seen.history()?.current_version();
+        let (mut write, mut bytes) = (Self::new(seen.path, false), 0);
+        for (key, value) in data {
+            if is_null(value) {
+                write.values.insert(key.clone(), None);
+            } else if is_object(value.get()) {
+                let before = open_json(view, cipher, seen, key)?;
+                let before = before
+                    .as_ref()
+                    .and_then(|one| str::from_utf8(one.expose_secret()).ok())
+                    .unwrap_or_default();
+                let merged = Stored::merged(before, value)?;
+                bytes += before.len().max(merged.bytes.expose_secret().len());
+                if bytes > bytes_max {
+                    return Err(refused(format!(
+                        "the patched objects exceed the limit of {bytes_max} bytes; patch fewer or smaller values"
+                    )));
+                }
+                write.set(cipher, key, &merged)?;
+                write.check_and_set = Some(current);
+            } else {
+                write.set(cipher, key, &stored(key, value)?)?;
+            }
+        }
+        Ok(write)
+    }
+
+    fn set(&mut self, cipher: &Cipher, key: &str, value: &Stored) -> Result<(), ApiError> {
+        let (sealed, fingerprint) = seal_value(cipher, &self.path.variable(key)?, &value.bytes)?;
+        let fingerprint = if value.is_json { fingerprint.for_json() } else { fingerprint };
+        self.values.insert(key.to_owned(), Some(NewValue { sealed, fingerprint }));
+        Ok(())
+    }
+
+    /// `None` if the path does not have the expected version.
+    async fn commit(
+        self,
+        call: &mut RequestContext,
+        id: RequestId,
+    ) -> Result<Option<VersionMetadata>, ApiError> {
+        let Self { path, values, replace, check_and_set, as_version } = self;
+        let (removed, custom_metadata) = authorize(call, &path, |seen| {
+            let removed =
+                seen.keys().filter(|(key, _)| values.get(*key).map_or(replace, Option::is_none));
+            (removed.map(|(_, id)| id.clone()).collect::<Vec<_>>(), seen.custom_metadata())
+        })
+        .await?;
+        for (key, _) in values.iter().filter(|(_, value)| value.is_some()) {
+            add_event(call, "update", ("updated", "update"), &path.variable(key)?);
+        }
+        for variable in &removed {
+            add_event(call, "update", ("removed the value of", "remove the value of"), variable);
+        }
+        let command = KvCommand::Write { path, values, replace, check_and_set, as_version };
+        match propose(call, id, command).await? {
+            Ok(Outcome::SecretSet { version, .. }) => {
+                let state = VersionState::readable(call.now);
+                Ok(Some(VersionMetadata { version: version.0, state, custom_metadata }))
+            }
+            Ok(_) => Err(ApiError::Internal("a key-value write returned no version".to_owned())),
+            Err(Rejection::VersionMismatch) => Ok(None),
+            Err(rejection) => Err(rejection.into()),
+        }
+    }
+}
+
+fn stored(key: &str, value: &RawValue) -> Result<Stored, ApiError> {
+    Stored::new(value).ok_or_else(|| {
+        refused(format!(
+            "the value of the key {} is not valid Unicode; encode binary data in base64",
+            quoted(key)
+        ))
+    })
+}
+
+/// The current value of a key, unless it is a string.
+fn open_json(
+    view: &View<'_>,
+    cipher: &Cipher,
+    seen: SeenPath<'_>,
+    key: &str,
+) -> Result<Option<Secret>, ApiError> {
+    let id = seen.path.variable(key)?;
+    let newest = seen.state.secret(&id).and_then(|secret| secret.versions.last_key_value());
+    if !newest.is_some_and(|(_, record)| record.is_json()) {
+        return Ok(None);
+    }
+    let permit = rbac::authorize(seen.state, seen.caller, "execute", &id);
+    open_value(view, cipher, &permit.map_err(|_denial| ApiError::FORBIDDEN)?, None)
+}

@@ -1,0 +1,67 @@
+//! `/v1/sys/internal/ui/mounts/PATH`: which engine is behind a path, as clients ask before they use it.
+
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_domain::id::AccountName;
+use conclave_domain::kv::{self, MountVersion};
+use conclave_domain::kv_types::KvPath;
+use conclave_domain::records::IssuerKey;
+use conclave_domain::state::State;
+use conclave_policy::dynamic::{DYNAMIC_PREFIX, ISSUER_ANNOTATION};
+use serde_json::json;
+
+use super::body::Frame;
+use super::caller::denied;
+use super::resolve::{Engine, Mounted, is_ca, resolve};
+
+pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let (account, path) =
+        (call.account()?.clone(), call.params.identifier.take().unwrap_or_default());
+    let found = call.with_view(|view, _| Ok(describe(view.state, &account, &path)))?;
+    let (name, kind, version) = found.ok_or_else(|| {
+        denied("no secrets engine is mounted at this path; check the path, or add the annotation kv/version to its policy")
+    })?;
+    let data = json!({
+        "path": format!("{name}/"),
+        "type": kind,
+        "options": version.map(|version| json!({ "version": version })),
+        "local": false,
+        "seal_wrap": false,
+        "description": "",
+        "config": { "default_lease_ttl": 0, "max_lease_ttl": 0 },
+    });
+    Ok(Frame::default().around(call, &data))
+}
+
+/// The name, type and version of the mount.
+fn describe<'a>(
+    state: &State,
+    account: &AccountName,
+    path: &'a str,
+) -> Option<(&'a str, &'static str, Option<&'static str>)> {
+    // What is not the path of a route may be the bare name of a mount.
+    let Mounted { name, engine } = resolve(state, account, path).unwrap_or_else(|| {
+        let engine = if is_ca(state, account, path) { Engine::Pki } else { Engine::Credentials };
+        Mounted { name: path, engine }
+    });
+    Some(match engine {
+        Engine::Pki => (name, "pki", None),
+        Engine::Kv(MountVersion::V1) => (name, "kv", Some("1")),
+        Engine::Kv(MountVersion::V2) => (name, "kv", Some("2")),
+        Engine::Credentials => (name, credential_type(state, account, name)?, None),
+    })
+}
+
+/// The type of the mount's first dynamic variable, or `database` if it has only rotated passwords.
+fn credential_type(state: &State, account: &AccountName, mount: &str) -> Option<&'static str> {
+    let dynamic = KvPath::new(account, &[DYNAMIC_PREFIX, mount].concat()).ok()?;
+    let issuer =
+        kv::variables(state, &dynamic).find_map(|(_, id)| state.annotation(id, ISSUER_ANNOTATION));
+    if let Some(issuer) = issuer {
+        let key = IssuerKey { account: account.clone(), issuer: issuer.value.clone() };
+        return Some(if state.issuer(&key).is_some() { "aws" } else { "database" });
+    }
+    let mut rotated = state.resources_with_rotator().filter(|id| id.account() == account);
+    rotated.any(|id| id.identifier().rsplitn(3, '/').nth(2) == Some(mount)).then_some("database")
+}

@@ -1,0 +1,65 @@
+//! Issues the tokens of Vault's API, and describes them to clients.
+
+use conclave_api_core::credentials::access_token::{TokenRestrictions, token_id};
+use conclave_api_core::credentials::random::fill_random;
+use conclave_api_core::error::ApiError;
+use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
+use conclave_domain::digest::hex;
+use conclave_domain::id::RoleId;
+use serde_json::{Value, json};
+
+use super::body::login_answer;
+
+/// These tokens are valid below `/v1` only.
+const AUDIENCE: &str = "/v1";
+
+/// The setting `vault.token_ttl`.
+pub(super) fn ttl_seconds(call: &RequestContext) -> i64 {
+    call.services.settings().vault_token_seconds.into()
+}
+
+/// Responds with a token that is valid for `seconds`, and while the role keeps its API key.
+pub(super) async fn issue(
+    call: &mut RequestContext,
+    role: &RoleId,
+    seconds: i64,
+    restrictions: TokenRestrictions<'_>,
+) -> Result<ApiResponse, ApiError> {
+    call.refuse_ignored_protections()?;
+    let version = call.version();
+    let state = version.view().state;
+    let found = state.account(role.account()).zip(state.credential(role));
+    let (account, credential) = found.ok_or(ApiError::UNAUTHENTICATED)?;
+    let mut random = [0; 16];
+    fill_random(&mut random)?;
+    let id = token_id(&hex(&random), credential);
+    let restrictions = TokenRestrictions { audience: Some((AUDIENCE, &id)), ..restrictions };
+    let (cipher, key) = (call.services.cipher()?, &account.signing_key);
+    let life = (call.now.seconds(), call.now.seconds() + seconds);
+    let token =
+        call.services.tokens.mint_restricted(&cipher, role, key, life, &restrictions).await?;
+    let mut auth = describe(&token.compact, role, seconds, restrictions.parents.is_some());
+    auth["accessor"] = json!(call.request_id);
+    Ok(login_answer(call, &auth))
+}
+
+/// The field `auth` of a response.
+pub(super) fn describe(token: &str, role: &RoleId, seconds: i64, is_child: bool) -> Value {
+    let login = role.to_login();
+    json!({
+        "client_token": token,
+        "accessor": "",
+        "policies": [login],
+        "token_policies": [login],
+        "identity_policies": null,
+        "metadata": { "role": login },
+        "lease_duration": seconds,
+        "renewable": !is_child,
+        "entity_id": role.to_string(),
+        "token_type": "batch",
+        "orphan": !is_child,
+        "mfa_requirement": null,
+        "num_uses": 0,
+    })
+}

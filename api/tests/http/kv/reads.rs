@@ -1,0 +1,103 @@
+//! What each caller can read and list.
+
+use serde_json::json;
+
+use super::fixture::{Kv, Status as _};
+
+#[tokio::test]
+async fn callers_get_allowed_keys_a_warning_for_visible_ones_and_no_trace_of_others() {
+    let kv = Kv::start().await;
+    for value in ["old", "new"] {
+        kv.put("mixed", json!({"allowed": value, "visible": value, "hidden": value})).await;
+    }
+    for (query, value) in [("", "new"), ("?version=0", "new"), ("?version=1", "old")] {
+        let request = format!("GET secret/data/mixed{query}");
+        let read = kv.call("partial", &request, "").await.is(200).json();
+        assert_eq!(read["data"]["data"], json!({ "allowed": value }));
+        let warning =
+            "the key 'visible' was omitted because you do not have the execute privilege on it";
+        assert_eq!(read["warnings"], json!([warning]));
+        kv.refuses("viewer", &request, "", 403).await;
+    }
+    kv.data("viewer", "GET secret/metadata/mixed").await;
+    let missing = kv.call("stranger", "GET secret/data/other", "").await;
+    assert_eq!(missing.is(404).text(), r#"{"errors":[]}"#);
+    for (user, request) in [
+        ("stranger", "GET secret/data/mixed"),
+        ("stranger", "GET secret/metadata/mixed"),
+        ("stranger", "LIST secret/metadata"),
+        ("stranger", "GET conjur/secret/mixed"),
+        ("writer", "GET secret/data/mixed"),
+        ("admin", "GET secret/data/mixed?version=3"),
+    ] {
+        let reply = kv.call(user, request, "").await;
+        assert_eq!((reply.is(404).text(), &reply.headers), (missing.text(), &missing.headers));
+    }
+}
+
+#[tokio::test]
+async fn each_key_is_audited_without_its_value() {
+    let kv = Kv::start().await;
+    let body = r#"{"data":{"allowed":"canary","visible":"canary"}}"#;
+    let both = |what| ["allowed", "visible"].map(|key| format!("{what} secret/mixed/{key}"));
+    assert_eq!(kv.audit("admin", "PUT secret/data/mixed", body).await, both("update success"));
+    assert_eq!(kv.audit("partial", "PUT secret/data/mixed", body).await, both("update failure"));
+    assert_eq!(kv.audit("admin", "GET secret/data/mixed", "").await, both("fetch success"));
+    assert_eq!(kv.audit("partial", "GET secret/data/mixed", "").await, both("fetch success")[..1]);
+    assert_eq!(kv.audit("viewer", "GET secret/data/mixed", "").await, both("fetch failure")[1..]);
+    assert_eq!(kv.audit("admin", "LIST secret/metadata", "").await, ["list success -"]);
+    assert_eq!(kv.audit("admin", "GET secret/metadata/mixed", "").await, ["show success -"]);
+    assert_eq!(kv.audit("admin", "DELETE secret/data/mixed", "").await, both("update success"));
+    assert_eq!(kv.audit("admin", "GET secret/data/mixed", "").await, ["fetch failure -"]);
+    assert_eq!(
+        kv.audit("admin", "DELETE secret/metadata/mixed", "").await[1..],
+        both("destroy success")
+    );
+    assert!(!format!("{:?}", kv.audit_records()).contains("canary"));
+}
+
+#[tokio::test]
+async fn binary_and_destroyed_values_are_omitted_with_a_warning() {
+    let kv = Kv::start().await;
+    kv.put("a", json!({"leaked": "1"})).await;
+    kv.put("a", json!({"binary": "1", "leaked": "1", "text": "1"})).await;
+    kv.conjur("POST /secrets/demo/variable/secret/a/binary", vec![0xff]).await.is(201);
+    kv.conjur("DELETE /secrets/demo/variable/secret/a/leaked", "").await.is(200);
+    let read = kv.call("admin", "GET secret/data/a", "").await.is(200).json();
+    assert_eq!(read["data"]["data"], json!({"text": "1"}));
+    assert_eq!(read["warnings"].as_array().unwrap().len(), 2);
+    let first = kv.call("admin", "GET secret/data/a?version=1", "").await.is(404).json();
+    assert_eq!(first["data"]["metadata"]["destroyed"], true);
+}
+
+#[tokio::test]
+async fn lists_are_sorted_and_have_only_paths_with_a_visible_key() {
+    let kv = Kv::start().await;
+    for path in ["b", "a/x/y", "a", "a-1", "deleted"] {
+        kv.put(path, json!({"k": "v"})).await;
+    }
+    kv.put("mixed", json!({"visible": "v"})).await;
+    kv.call("admin", "DELETE secret/data/deleted", "").await.is(204);
+    assert_eq!(
+        kv.data("reader", "LIST secret/metadata/").await["keys"],
+        json!(["a", "a-1", "a/", "b"])
+    );
+    assert_eq!(kv.data("viewer", "LIST secret/metadata").await["keys"], json!(["mixed"]));
+    assert_eq!(kv.data("reader", "GET secret/metadata/a?list=true").await["keys"], json!(["x/"]));
+    kv.refuses("reader", "LIST secret/metadata/b", "", 404).await;
+}
+
+#[tokio::test]
+async fn large_paths_are_read_whole_and_audited_once() {
+    let kv = Kv::start().await;
+    let keys = |count| (0..count).map(|at| (format!("k{at}"), at)).collect::<serde_json::Value>();
+    kv.refuses("admin", "PUT secret/data/wide", &json!({"data": keys(1001)}).to_string(), 400)
+        .await;
+    let large = "x".repeat(600_000);
+    kv.put("mixed", json!({ "allowed": large })).await;
+    kv.set_variable("secret/mixed/hidden", &large).await;
+    assert_eq!(kv.audit("admin", "GET secret/data/mixed", "").await.len(), 2);
+    kv.put("wide", keys(1000)).await;
+    kv.call("admin", "PATCH secret/data/wide", r#"{"data":{"more":1}}"#).await.is(400);
+    assert_eq!(kv.get("wide").await, keys(1000));
+}

@@ -1,0 +1,56 @@
+//! What changes of policy mean for existing leases.
+
+use conclave_domain::lease_types::{Phase, Step};
+use http::Method;
+use serde_json::Value;
+
+use super::fixture::{DENY, Shop, assert_error};
+
+#[tokio::test]
+async fn deleting_the_holder_or_the_variable_revokes_in_the_same_entry() {
+    let shop = Shop::new().await;
+    shop.take("app").await;
+    shop.take("peer").await;
+    for (record, revoked) in [("!user app", 1), ("!variable data/dynamic/database/rw", 2)] {
+        assert_eq!(
+            shop.update_policy(&format!("- !delete {{record: {record}}}")).await.status,
+            201
+        );
+        assert_eq!(shop.leases(Phase::Revoking).len(), revoked);
+    }
+}
+
+#[tokio::test]
+async fn lease_is_withdrawn_only_from_a_holder_who_is_no_longer_entitled() {
+    for change in [
+        DENY,
+        "- !user {id: app, restricted_to: [0.0.0.0/32]}",
+        "- !policy {id: conjur/issuers/shop, annotations: {issuer/type: postgresql, issuer/roles: shop_ro}}",
+    ] {
+        let shop = Shop::new().await;
+        let (id, lease) = (shop.take("app").await, shop.next(Phase::Active).await);
+        assert!(!shop.advance(lease, Step::Withdraw));
+        let loaded = shop.update_policy(change).await;
+        assert_eq!(loaded.status, 201, "{}", loaded.text());
+        assert!(shop.renew("app", &id, Value::Null).await.status.is_client_error(), "{change}");
+        assert!(shop.advance(lease, Step::Withdraw), "{change}");
+    }
+}
+
+#[tokio::test]
+async fn issuer_and_its_account_cannot_be_deleted_while_it_has_leases() {
+    const DELETE: &str = "- !delete {record: !policy conjur/issuers/shop}";
+    let shop = Shop::new().await;
+    shop.take("app").await;
+    for text in [DELETE, "- !delete {record: !variable conjur/issuers/shop/url}"] {
+        assert_error(&shop.update_policy(text).await, 422, "has leases");
+    }
+    shop.server.load_policy("!", "- !webservice accounts").await;
+    assert_error(
+        &shop.server.send_as("!/admin", &Method::DELETE, "/accounts/demo", "").await,
+        409,
+        "has leases",
+    );
+    assert!(shop.advance(shop.next(Phase::Active).await, Step::Lose));
+    assert_eq!(shop.update_policy(DELETE).await.status, 201);
+}

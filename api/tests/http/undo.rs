@@ -1,0 +1,271 @@
+//! Undo of policy changes, and the lists of changes and deleted secrets.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::feature_level;
+use conclave_domain::journal_types::JournalCommand;
+use conclave_domain::time::LogIndex;
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::harness::console::{self, PAGE};
+use crate::harness::{Reply, TestServer};
+
+const ADMIN: &str = "demo/admin";
+const ALICE: &str = "demo/alice";
+const WEB: &str = "demo/host/team/app/web";
+const A: &str = "demo:variable:team/app/a";
+const B: &str = "demo:variable:team/app/b";
+const ROOT: &str = "
+- !user alice
+- !user eve
+- !user auditor
+- !webservice conjur/audit
+- !permit {role: !user auditor, privilege: read, resource: !webservice conjur/audit}
+- !policy {id: team, owner: !user alice}
+";
+const TEAM: &str = "
+- !policy
+  id: app
+  body:
+  - &all [!variable a, !variable b]
+  - !host web
+  - !permit {role: !host web, privilege: execute, resources: *all}
+";
+const PERMIT_EVE: &str =
+    "- !permit {role: !user eve, privilege: execute, resource: !variable team/app/a}";
+
+async fn start() -> TestServer {
+    let server = TestServer::new();
+    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    server.load_policy("demo", ROOT).await;
+    assert_eq!(load(&server, Method::PUT, "team", TEAM).await, None);
+    for (id, value) in [("a", "canary-1"), ("a", "canary-2"), ("b", "canary-3")] {
+        server.set_variable(&format!("team/app/{id}"), value).await;
+    }
+    server
+}
+
+/// Returns the index in `X-Conclave-Undo`.
+async fn load(server: &TestServer, method: Method, policy: &str, text: &str) -> Option<u64> {
+    server.clock.advance(Duration::from_secs(1));
+    let reply = server
+        .send_as(ADMIN, &method, &format!("/policies/demo/policy/{policy}"), text.to_owned())
+        .await;
+    expect(201, &reply);
+    server.remember_api_keys(&reply);
+    reply.header("x-conclave-undo").parse().ok()
+}
+
+async fn delete_app(server: &TestServer) -> u64 {
+    load(server, Method::PUT, "team", "- !group typo").await.unwrap()
+}
+
+async fn undo(server: &TestServer, who: &str, entry: impl std::fmt::Display) -> Reply {
+    server.send_as(who, &Method::POST, &format!("/undo/demo/{entry}"), "").await
+}
+
+async fn get(server: &TestServer, who: &str, path: &str) -> Reply {
+    server.send_as(who, &Method::GET, path, "").await
+}
+
+async fn value(server: &TestServer, name: &str) -> Reply {
+    get(server, WEB, &format!("/secrets/demo/variable/team/app/{name}")).await
+}
+
+#[track_caller]
+fn expect(status: u16, reply: &Reply) -> Value {
+    assert_eq!(reply.status, status, "{}", reply.text());
+    assert!(!reply.text().contains("canary"));
+    serde_json::from_slice(&reply.body).unwrap_or_default()
+}
+
+fn column(list: &Value, field: &str) -> Value {
+    list.as_array().unwrap().iter().map(|item| item[field].clone()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restores_values_versions_grants_and_api_keys_as_the_dry_run_predicts() {
+    let server = start().await;
+    let entry = delete_app(&server).await;
+    let before = server.state.state_hash().unwrap().hash;
+    let preview = expect(200, &undo(&server, ALICE, format!("{entry}?dryRun=true")).await);
+    expect(400, &undo(&server, ALICE, format!("{entry}?dry_run=true")).await);
+    assert_eq!(server.state.state_hash().unwrap().hash, before);
+    assert_eq!(column(&preview["restored"], "id"), json!(["demo:host:team/app/web", A, B]));
+    assert_eq!(column(&preview["access"]["changes"], "resource"), json!([A, B]));
+
+    let earlier = server.audit_records().len();
+    let result = expect(200, &undo(&server, ALICE, entry).await);
+    for field in ["rows", "restored", "superseded", "trashed"] {
+        assert_eq!(result[field], preview[field]);
+    }
+    let records = server.audit_records().split_off(earlier);
+    for (operation, count) in [("undo", 1), ("restore", 3), ("remove", 2), ("add", 10)] {
+        assert_eq!(
+            records.iter().filter(|record| record["operation"] == operation).count(),
+            count,
+            "{operation}"
+        );
+    }
+    assert_eq!(value(&server, "a").await.text(), "canary-2");
+    assert_eq!(value(&server, "a?version=1").await.text(), "canary-1");
+
+    let redone = expect(200, &undo(&server, ALICE, &result["index"]).await);
+    assert_eq!(column(&redone["trashed"], "id"), json!([A, B]));
+    expect(200, &undo(&server, ALICE, &redone["index"]).await);
+    assert_eq!(value(&server, "b").await.text(), "canary-3");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fills_redeclared_variables_and_keeps_newer_values_and_keys() {
+    let server = start().await;
+    let entry = delete_app(&server).await;
+    load(&server, Method::PUT, "team", TEAM).await;
+    server.set_variable("team/app/b", "newer").await;
+    assert_eq!(
+        column(&get(&server, ALICE, "/trash/demo").await.json()["secrets"], "id"),
+        json!([A])
+    );
+    let result = expect(200, &undo(&server, ALICE, entry).await);
+    assert_eq!(result["restored"], json!([{"kind": "value", "id": A, "count": 2}]));
+    assert_eq!(column(&result["superseded"], "id"), json!(["demo:host:team/app/web", B]));
+    assert_eq!(value(&server, "a").await.text(), "canary-2");
+    assert_eq!(value(&server, "b").await.text(), "newer");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn later_permit_blocks_the_values_until_it_is_revoked() {
+    let server = start().await;
+    let entry = delete_app(&server).await;
+    load(&server, Method::PUT, "team", TEAM).await;
+    load(&server, Method::POST, "root", PERMIT_EVE).await;
+    let refusal = expect(409, &undo(&server, ADMIN, entry).await);
+    assert_eq!(column(&refusal["conflicts"], "reason"), json!(["wider-access"]));
+    assert_eq!(refusal["conflicts"][0]["resource"], A);
+    expect(404, &value(&server, "a").await);
+    load(&server, Method::PATCH, "root", &PERMIT_EVE.replace("!permit", "!deny")).await;
+    expect(200, &undo(&server, ADMIN, entry).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn conflicts_protect_later_rows_without_naming_hidden_ones() {
+    let server = start().await;
+    let creation = get(&server, ALICE, "/undo/demo").await.json()["entries"][0]["index"].clone();
+    let permit = "- !permit {role: !user eve, privilege: update, resource: !policy team}";
+    load(&server, Method::POST, "root", permit).await;
+    let reply = undo(&server, ALICE, &creation).await;
+    assert_eq!(column(&expect(409, &reply)["conflicts"], "resource"), json!([A, B]));
+    let reply = undo(&server, "demo/eve", &creation).await;
+    assert_eq!(column(&expect(409, &reply)["conflicts"], "resource"), json!([null]));
+    assert!(!reply.text().contains("team/app"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requires_update_on_the_policy_of_every_restored_permit() {
+    let server = start().await;
+    load(&server, Method::POST, "root", PERMIT_EVE).await;
+    let entry = delete_app(&server).await;
+    let before = server.state.state_hash().unwrap().hash;
+    for who in [ALICE, "demo/eve", "demo/auditor"] {
+        expect(403, &undo(&server, who, entry).await);
+        expect(403, &undo(&server, who, format!("{entry}?dryRun=true")).await);
+        assert_eq!(get(&server, who, "/trash/demo").await.json()["secrets"], json!([]));
+    }
+    assert_eq!(server.state.state_hash().unwrap().hash, before);
+    expect(200, &undo(&server, ADMIN, entry).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn expired_change_is_gone_and_names_the_oldest_valid_one() {
+    let server = start().await;
+    let entry = delete_app(&server).await;
+    server.clock.advance(Duration::from_hours(7 * 24));
+    let newer = load(&server, Method::PUT, "team", "- !group other").await.unwrap();
+    assert_eq!(expect(410, &undo(&server, ADMIN, entry).await)["oldest"], newer);
+    assert_eq!(get(&server, ADMIN, "/trash/demo").await.json()["secrets"], json!([]));
+    for invalid in ["x", "-1", "999", "18446744073709551615", "1?dryRun=yes"] {
+        expect(422, &undo(&server, ADMIN, invalid).await);
+    }
+    expect(503, &undo(&TestServer::new(), ADMIN, 1).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lists_are_paged_and_show_other_roles_changes_to_auditors_only() {
+    let server = start().await;
+    let entry = delete_app(&server).await;
+    let first = expect(200, &get(&server, ALICE, "/trash/demo?limit=1").await);
+    let path = format!("/trash/demo?limit=1&cursor={}", first["next"].as_str().unwrap());
+    let last = expect(200, &get(&server, ALICE, &path).await);
+    assert_eq!(
+        json!([first["secrets"][0]["id"], last["secrets"][0]["id"], last["next"]]),
+        json!([A, B, null])
+    );
+
+    let first = expect(200, &get(&server, ADMIN, "/undo/demo?limit=1").await);
+    assert_eq!(column(&first["entries"], "index"), json!([entry]));
+    let last =
+        expect(200, &get(&server, ADMIN, &format!("/undo/demo?before={}", first["next"])).await);
+    assert_eq!(column(&last["entries"], "policy"), json!(["demo:policy:team", "demo:policy:root"]));
+
+    expect(200, &undo(&server, ALICE, entry).await);
+    for (who, can_undo, status) in [
+        (ALICE, json!([true, false, true]), 200),
+        ("demo/auditor", json!([false, false, false, false]), 200),
+        ("demo/eve", json!([]), 404),
+    ] {
+        let page = expect(200, &get(&server, who, "/undo/demo?all=true").await);
+        assert_eq!(column(&page["entries"], "can_undo"), can_undo, "{who}");
+        expect(status, &get(&server, who, &format!("/undo/demo/{entry}")).await);
+    }
+    for path in ["/undo/demo?before=x", "/undo/demo?all=1", "/trash/demo?cursor=1"] {
+        expect(422, &get(&server, ALICE, path).await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retries_return_the_first_result_and_a_concurrent_undo_conflicts() {
+    let server = start().await;
+    server.consensus.lost_replies.store(1, Ordering::SeqCst);
+    let path = format!("/undo/demo/{}", delete_app(&server).await);
+    let token = server.auth_header(ALICE).await;
+    let headers = [("authorization", token.as_str()), ("idempotency-key", "once")];
+    server.consensus.lost_replies.store(1, Ordering::SeqCst);
+    let first = expect(200, &server.send(&Method::POST, &path, &headers, "").await);
+    assert_eq!(expect(200, &server.send(&Method::POST, &path, &headers, "").await), first);
+
+    let entry = first["index"].as_u64().unwrap();
+    let rival =
+        server.envelope(Actor::Node, Command::Journal(JournalCommand::Undo(LogIndex(entry))));
+    server.consensus.commit_first.lock().unwrap().push(rival);
+    let refusal = expect(409, &undo(&server, ALICE, entry).await);
+    assert_eq!(refusal["conflicts"][0]["reason"], "already-undone");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn console_needs_reauthentication_only_for_credentials_and_login_settings() {
+    let server = start().await;
+    server.load_policy("demo", "- !variable conjur/authn-jwt/ci/issuer").await;
+    let login = json!({"login": "admin", "password": server.api_key(ADMIN)});
+    let cookie = console::cookie(&console::log_in(&server, &login).await);
+    let headers = [PAGE[0], PAGE[1], ("cookie", &cookie)];
+    for (record, needs_proof) in [
+        ("!variable team/app/a", false),
+        ("!user eve", true),
+        ("!variable conjur/authn-jwt/ci/issuer", true),
+    ] {
+        let text = format!("- !delete\n  record: {record}");
+        let entry = load(&server, Method::PATCH, "root", &text).await.unwrap();
+        for is_dry_run in [true, false] {
+            let path = format!("/ui/api/undo/demo/{entry}?dryRun={is_dry_run}");
+            let reply = console::send(&server, &Method::POST, &path, &headers, &Value::Null).await;
+            if needs_proof && !is_dry_run {
+                assert_eq!(reply.json()["error"]["code"], "reauthentication_required");
+            } else {
+                expect(200, &reply);
+            }
+        }
+    }
+}

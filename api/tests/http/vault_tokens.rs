@@ -1,0 +1,247 @@
+//! Tokens of Vault's API: password logins, child tokens, and extension by leases.
+
+use std::time::Duration;
+
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::feature_level;
+use conclave_domain::id::AccountName;
+use conclave_domain::lease_types::{LeaseCommand, LeaseId, LeaseState, Step};
+use conclave_domain::pki::acme::command::AcmeCommand;
+use conclave_domain::pki::command::CaCommand;
+use conclave_domain::time::Clock;
+use http::{Method, StatusCode};
+use serde_json::{Value, json};
+
+use crate::harness::{Reply, TestServer, basic_header};
+
+const ISSUER: &str = "
+- !policy
+  id: conjur/issuers/shop
+  annotations: {issuer/type: postgresql, issuer/roles: rw}
+  body: [!variable url, !variable username, !variable password]
+";
+const POLICY: &str = "
+- !user alice
+- !host web
+- !variable {id: data/dynamic/db/rw, annotations: {dynamic/issuer: shop, dynamic/role: rw, dynamic/ttl: 86400}}
+- !permit {role: !host web, privilege: execute, resource: !variable data/dynamic/db/rw}
+";
+
+struct Fixture(TestServer);
+
+impl Fixture {
+    async fn new() -> Self {
+        let server = TestServer::with_settings(|settings| {
+            settings.vault_token_seconds = 600;
+            settings.request_time_max = Duration::from_mins(1);
+        });
+        server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+        server.load_policy("demo", ISSUER).await;
+        server.load_policy("demo", POLICY).await;
+        Self(server)
+    }
+
+    async fn send(&self, method: &Method, token: &str, path: &str, body: String) -> Reply {
+        let headers = [("x-vault-namespace", "demo"), ("x-vault-token", token)];
+        self.0.send(method, &format!("/v1/{path}"), &headers, body).await
+    }
+
+    async fn post(&self, token: &str, path: &str, body: Value) -> Reply {
+        self.send(&Method::POST, token, &format!("auth/{path}"), body.to_string()).await
+    }
+
+    async fn log_in(&self) -> String {
+        let body = json!({"role_id": "host/web", "secret_id": self.0.api_key("demo/host/web")});
+        client_token(&self.post("", "approle/login", body).await)
+    }
+
+    async fn child(&self, parent: &str, fields: Value) -> String {
+        client_token(&self.post(parent, "token/create", fields).await)
+    }
+
+    /// `None` if the token is refused.
+    async fn ttl(&self, token: &str) -> Option<u64> {
+        let reply = self.send(&Method::GET, token, "auth/token/lookup-self", String::new()).await;
+        (reply.status != StatusCode::FORBIDDEN)
+            .then(|| reply.json()["data"]["ttl"].as_u64().unwrap())
+    }
+
+    async fn renew_after(&self, seconds: u64, token: &str) -> Option<u64> {
+        self.0.clock.advance(Duration::from_secs(seconds));
+        let reply = self.post(token, "token/renew-self", json!({})).await;
+        let ttl = reply.json()["auth"]["lease_duration"].as_u64();
+        assert_eq!(self.ttl(token).await, ttl, "{}", reply.text());
+        ttl
+    }
+
+    async fn revoke(&self, token: &str) {
+        let reply = self.post(token, "token/revoke-self", json!({})).await;
+        assert_eq!(reply.status, StatusCode::NO_CONTENT);
+    }
+
+    fn lease_command(&self, command: LeaseCommand) -> Command {
+        Command::Lease { now: self.0.clock.now(), command }
+    }
+
+    /// Requests credentials, and activates their lease as the leader would.
+    async fn lease(&self, token: &str) -> LeaseId {
+        let request = self.send(&Method::GET, token, "db/creds/rw", String::new());
+        let mut request = std::pin::pin!(request);
+        let id = loop {
+            tokio::select! {
+                reply = &mut request => panic!("no lease was created: {}", reply.text()),
+                () = tokio::task::yield_now() => {}
+            }
+            let version = self.0.state.current();
+            let mut leases = version.view().state.leases().all();
+            if let Some((id, _)) = leases.find(|(_, lease)| lease.state == LeaseState::Creating) {
+                break id;
+            }
+        };
+        let activate = LeaseCommand::Advance(vec![(id, Step::Activate)]);
+        self.0.propose(Actor::Node, self.lease_command(activate));
+        assert_eq!(request.await.status, StatusCode::OK);
+        id
+    }
+}
+
+fn client_token(reply: &Reply) -> String {
+    assert_eq!(reply.status, StatusCode::OK, "{}", reply.text());
+    reply.json()["auth"]["client_token"].as_str().unwrap().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn password_login_needs_the_exact_password_and_ends_with_the_api_key() {
+    const PASSWORD: &str = "Correct-Horse-99-Battery";
+    let fixture = Fixture::new().await;
+    let headers = [("authorization", &*basic_header("alice", &fixture.0.api_key("demo/alice")))];
+    let reply = fixture.0.send(&Method::PUT, "/authn/demo/password", &headers, PASSWORD).await;
+    assert_eq!(reply.status, StatusCode::NO_CONTENT);
+    for (path, password) in [
+        ("userpass/login/alice", &*format!("{PASSWORD} ")),
+        ("userpass/login/nobody", PASSWORD),
+        ("ldap/login/alice", PASSWORD),
+    ] {
+        let reply = fixture.post("", path, json!({"password": password})).await;
+        assert_eq!(reply.status, StatusCode::BAD_REQUEST, "{path}");
+        assert_eq!(reply.json(), json!({"errors": ["invalid username or password"]}));
+    }
+    let token = client_token(
+        &fixture.post("", "userpass/login/alice", json!({"password": PASSWORD})).await,
+    );
+    assert_eq!(fixture.ttl(&token).await, Some(600));
+    assert!(
+        fixture.0.send(&Method::PUT, "/authn/demo/api_key", &headers, "").await.status.is_success()
+    );
+    assert_eq!(fixture.ttl(&token).await, None);
+    assert!(!format!("{:?}", fixture.0.audit_records()).contains(PASSWORD));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn child_token_has_the_shortest_ttl_and_is_not_stored() {
+    let fixture = Fixture::new().await;
+    let (parent, index) = (fixture.log_in().await, fixture.0.state.applied_index());
+    fixture.0.clock.advance(Duration::from_secs(100));
+    for (fields, ttl) in [
+        (json!({"ttl": "0s", "policies": []}), 500),
+        (json!({"ttl": "9h"}), 500),
+        (json!({"ttl": 90}), 90),
+        (json!({"ttl": "2m", "explicit_max_ttl": "1m"}), 60),
+    ] {
+        assert_eq!(fixture.ttl(&fixture.child(&parent, fields).await).await, Some(ttl));
+    }
+    for fields in [json!({"policies": ["default"]}), json!({"num_uses": 1}), json!({"ttl": "x"})] {
+        let reply = fixture.post(&parent, "token/create", fields).await;
+        assert_eq!(reply.status, StatusCode::BAD_REQUEST);
+    }
+    assert_eq!(fixture.0.state.applied_index(), index);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revoking_a_token_ends_its_descendants_but_not_its_ancestors() {
+    let fixture = Fixture::new().await;
+    let mut chain = vec![fixture.log_in().await];
+    for parent in 0..8 {
+        chain.push(fixture.child(&chain[parent], json!({})).await);
+    }
+    let too_deep = fixture.post(&chain[8], "token/create", json!({})).await;
+    assert_eq!(too_deep.status, StatusCode::BAD_REQUEST);
+    for revoked in [4, 0] {
+        fixture.revoke(&chain[revoked]).await;
+        for (depth, token) in chain.iter().enumerate() {
+            assert_eq!(fixture.ttl(token).await.is_some(), depth < revoked, "{depth}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn token_is_extended_only_while_a_lease_from_its_first_ttl_is_active() {
+    let fixture = Fixture::new().await;
+    let (token, idle) = (fixture.log_in().await, fixture.log_in().await);
+    let child = fixture.child(&token, json!({})).await;
+    let first = fixture.lease(&token).await;
+    fixture.lease(&child).await;
+    let index = fixture.0.state.applied_index();
+    assert_eq!(fixture.renew_after(300, &token).await, Some(300));
+    assert_eq!(fixture.renew_after(100, &idle).await, Some(200));
+    assert_eq!(fixture.renew_after(0, &child).await, Some(200));
+    assert_eq!(fixture.0.state.applied_index(), index);
+    for seconds in [0, 599, 301] {
+        assert_eq!(fixture.renew_after(seconds, &token).await, Some(600));
+    }
+    assert_eq!(fixture.ttl(&child).await, None);
+    fixture.lease(&token).await;
+    fixture.0.propose(Actor::Node, fixture.lease_command(LeaseCommand::Revoke(vec![first])));
+    assert_eq!(fixture.renew_after(400, &token).await, Some(200));
+    assert_eq!(fixture.renew_after(200, &token).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn extended_token_ends_by_expiry_revocation_or_key_rotation() {
+    let fixture = Fixture::new().await;
+    let tokens = [fixture.log_in().await, fixture.log_in().await, fixture.log_in().await];
+    fixture.0.clock.advance(Duration::from_secs(500));
+    for token in &tokens {
+        fixture.lease(token).await;
+        assert_eq!(fixture.renew_after(0, token).await, Some(600));
+    }
+    let [expired, revoked, rotated] = &tokens;
+    assert_eq!(fixture.renew_after(400, rotated).await, Some(600));
+    fixture.revoke(revoked).await;
+    assert_eq!(fixture.renew_after(0, revoked).await, None);
+    assert_eq!(fixture.renew_after(200, expired).await, None);
+    let rotate = "/authn/demo/api_key?role=host:web";
+    assert!(fixture.0.send_as("demo/admin", &Method::PUT, rotate, "").await.status.is_success());
+    assert_eq!(fixture.renew_after(0, rotated).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revocation_outlasts_an_extension_that_it_did_not_see() {
+    let fixture = Fixture::new().await;
+    let (server, text) = (&fixture.0, fixture.log_in().await);
+    let lease = fixture.lease(&text).await;
+    let lease = server.state.read(|view| view.state.leases().get(lease).cloned()).unwrap();
+    server.clock.advance(Duration::from_secs(500));
+    let (token, until) = (lease.token.unwrap(), server.clock.now().after(Duration::from_mins(10)));
+    let extension = fixture.lease_command(LeaseCommand::ExtendToken { token, until });
+    let extension = server.envelope(Actor::Role(lease.holder), extension);
+    server.consensus.commit_first.lock().unwrap().push(extension);
+    fixture.revoke(&text).await;
+    assert_eq!(server.state.read(|view| view.state.leases().token_extension(token)), Some(until));
+
+    server.clock.advance(Duration::from_secs(599));
+    let sweep = AcmeCommand::Sweep { account: AccountName::new("demo").unwrap() };
+    server.propose(Actor::Node, Command::ServiceCa(CaCommand::Acme(Box::new(sweep))));
+    assert_eq!(fixture.ttl(&text).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn read_only_follower_warns_that_it_cannot_extend_a_token() {
+    let fixture = Fixture::new().await;
+    let token = fixture.log_in().await;
+    fixture.lease(&token).await;
+    fixture.0.become_follower_without_leader();
+    assert_eq!(fixture.renew_after(400, &token).await, Some(200));
+    let reply = fixture.post(&token, "token/renew-self", json!({})).await;
+    assert!(reply.json()["warnings"][0].is_string());
+}

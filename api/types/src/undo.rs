@@ -1,0 +1,135 @@
+//! Policy changes that can be undone, and deleted secrets.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::journal::RowDifference;
+
+/// A page of policy changes.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct UndoList {
+    /// The changes, newest first. A page can be empty even if more pages follow.
+    pub entries: Vec<UndoEntry>,
+    /// The value of `before` for the next page, or null on the last page.
+    pub next: Option<u64>,
+    /// The number of days for which a change can be undone. If it is 0, undo is disabled.
+    pub undo_days: u32,
+}
+
+/// A policy change.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct UndoEntry {
+    /// The log index of the change.
+    pub index: u64,
+    /// The time of the change.
+    pub at: String,
+    /// The role that requested the change, or null for a node.
+    pub actor: Option<String>,
+    /// The source of the change: `load`, `api`, `undo` or `system`.
+    pub origin: String,
+    /// The policy that was loaded, if the origin is `load`.
+    pub policy: Option<String>,
+    /// The index of the change that was reverted, if the origin is `undo`.
+    pub undoes: Option<u64>,
+    /// The number of resources, memberships, permissions and annotations that were added.
+    pub added: usize,
+    /// The number that were changed.
+    pub changed: usize,
+    /// The number that were removed.
+    pub removed: usize,
+    /// The number of secrets whose values were moved to the trash.
+    pub trashed_secrets: usize,
+    /// The IDs of up to three affected resources, starting with deleted ones.
+    pub resources: Vec<String>,
+    /// The total number of affected resources.
+    pub resource_count: usize,
+    /// Whether the caller may undo the change. The undo can still conflict with later changes.
+    pub can_undo: bool,
+    /// The index of the undo that reverted this change, if any.
+    pub undone_by: Option<u64>,
+    /// The time until which the change can be undone, or null if it is final.
+    pub expires_at: Option<String>,
+}
+
+/// A policy change and a page of its rows.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct UndoDetails {
+    /// The change.
+    pub entry: UndoEntry,
+    /// The rows that it added, changed or removed.
+    pub rows: Vec<RowDifference>,
+    /// The total number of rows across all pages.
+    pub count: usize,
+}
+
+/// The result of an undo or its dry run.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct UndoResult {
+    /// The index of the change that is reverted.
+    pub undoes: u64,
+    /// The index of the undo itself, or null for a dry run.
+    pub index: Option<u64>,
+    /// The rows that the undo adds, changes or removes.
+    pub rows: Vec<RowDifference>,
+    /// The values and credentials that are restored from the trash.
+    pub restored: Vec<TrashItem>,
+    /// The values and credentials that are not restored, because they were replaced or may have been exposed.
+    pub superseded: Vec<TrashItem>,
+    /// The secret values that the undo moves to the trash.
+    pub trashed: Vec<TrashItem>,
+    /// Whether any of these lists was truncated to 1000 items.
+    pub is_truncated: bool,
+    /// The roles that gain or lose privileges, as in a policy dry run. Present only in a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<serde_json::Value>,
+}
+
+/// The values or credentials of one resource.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct TrashItem {
+    /// The kind of data: `value`, `api-key`, `host-factory-token`, `issuer` or `authenticator`.
+    pub kind: String,
+    /// The ID of the resource, or the name of the issuer. Null for host factory tokens.
+    pub id: Option<String>,
+    /// The number of items, such as versions or tokens.
+    pub count: usize,
+}
+
+/// A later change that prevents an undo.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UndoConflict {
+    /// The kind of conflict: `already-undone`, `nothing-to-undo`, `changed`, `missing`, `dependent` or `wider-access`.
+    pub reason: String,
+    /// The ID of the affected resource, if there is one and it is visible to the caller.
+    pub resource: Option<String>,
+    /// A description of the conflict and how to resolve it.
+    pub message: String,
+}
+
+/// A page of deleted secrets.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Trash {
+    /// The secrets, most recently deleted first. A page can be empty even if more pages follow.
+    pub secrets: Vec<DeletedSecret>,
+    /// The value of `cursor` for the next page, or null on the last page.
+    pub next: Option<String>,
+    /// The number of days for which deleted secrets are kept.
+    pub undo_days: u32,
+}
+
+/// A deleted secret that the caller may restore.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct DeletedSecret {
+    /// The ID of the variable.
+    pub id: String,
+    /// The index of the change that deleted the secret. Undo this change to restore it.
+    pub index: u64,
+    /// The time of the deletion.
+    pub at: String,
+    /// The role that deleted the secret, or null for a node.
+    pub actor: Option<String>,
+    /// The number of versions that can be restored.
+    pub versions: usize,
+    /// The time until which the secret can be restored.
+    pub expires_at: Option<String>,
+}

@@ -1,0 +1,181 @@
+//! Kills the leader, PostgreSQL or both while clients obtain, renew and revoke database credentials. Every
+//! credential must work until its lease expires, and afterward the database's users must match the leases.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use conclave_api_types::leases::{Lease, LeaseList};
+use conclave_domain::lease::UserName;
+use http::Method;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::lease_holder::{LeaseHolder, Shared, VARIABLES};
+use super::report::DrillReport;
+use super::steps::{DrillOptions, finish, verify, write_secret};
+use crate::checker::Violation;
+use crate::history::History;
+use crate::node_client::Asked;
+use crate::process::cluster::{ACCOUNT, Cluster, ClusterConfig};
+use crate::process::command::HarnessError;
+use crate::process::poll::poll_until;
+use crate::process::postgres::Postgres;
+use crate::rng::Rng;
+
+const HOLDERS: usize = 8;
+/// A fault follows only after this many new leases, so it always meets a working system.
+const LEASES_PER_TRIAL: u64 = 20;
+/// Two sweeps, or the longest backoff and one sweep.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(130);
+/// The name of each fault, and whether it kills the leader and the database.
+const FAULTS: [(&str, bool, bool); 3] =
+    [("leader killed", true, false), ("database killed", false, true), ("both killed", true, true)];
+
+pub(super) async fn run(
+    options: &DrillOptions,
+    report: &mut DrillReport,
+) -> Result<(), HarnessError> {
+    let mut database = Postgres::create().await?;
+    let api_settings = "outbound_networks = [\"127.0.0.0/8\"]\n";
+    let mut cluster =
+        Cluster::create(ClusterConfig { api_settings, ..ClusterConfig::default() }).await?;
+    set_up(&cluster, &database).await?;
+    let shared = Arc::new(Shared {
+        voters: cluster
+            .voters()
+            .into_iter()
+            .map(|voter| cluster.client(voter))
+            .collect::<Result<_, _>>()?,
+        identity: Arc::clone(&cluster.admin),
+        database_port: database.port,
+        issued: 0.into(),
+        stop: false.into(),
+    });
+    let mut rng = Rng::new(options.seed);
+    let holders: JoinSet<_> = (0..HOLDERS)
+        .map(|number| LeaseHolder::run(Arc::clone(&shared), rng.fork(&number.to_string())))
+        .collect();
+
+    wait_for_leases(&shared).await?;
+    for (fault, kills_leader, kills_database) in
+        FAULTS.into_iter().cycle().take(options.trials as usize)
+    {
+        cluster.log_in().await?;
+        let leader = cluster.wait_leader(None).await?;
+        sleep(Duration::from_millis(rng.below(500))).await;
+        if kills_database {
+            database.crash().await?;
+        }
+        if kills_leader {
+            cluster.nodes[leader].kill().await?;
+        }
+        sleep(Duration::from_millis(rng.below(1500))).await;
+        if kills_leader {
+            cluster.nodes[leader].start()?;
+        }
+        if kills_database {
+            database.start().await?;
+        }
+        cluster.wait_healthy_under_load().await?;
+        wait_for_leases(&shared).await?;
+        *report.leases.entry(fault).or_default() += 1;
+        report.trials += 1;
+    }
+    shared.stop.store(true, Ordering::Relaxed);
+    let holders = holders.join_all().await;
+
+    match poll_until(SETTLE_TIMEOUT, async || matching_users(&cluster, &database).await).await {
+        Ok(count) => {
+            report.leases.extend([("users that match the remaining leases", count as u64)]);
+        }
+        Err(HarnessError(detail)) => {
+            report.add_violations([Violation { invariant: "users match leases", detail }]);
+        }
+    }
+    for mut holder in holders {
+        holder.check_all().await;
+        report.add_violations(holder.violations);
+        for (what, count) in holder.counts {
+            *report.leases.entry(what).or_default() += count;
+        }
+    }
+    verify(&mut cluster, &History::default(), report).await?;
+    finish(cluster, options, report);
+    database.crash().await
+}
+
+async fn set_up(cluster: &Cluster, database: &Postgres) -> Result<(), HarnessError> {
+    let roles = "CREATE USER issuer CREATEROLE PASSWORD 'drill' IN ROLE pg_signal_backend;
+        CREATE ROLE app ADMIN issuer; CREATE TABLE orders (id int); GRANT SELECT ON orders TO app";
+    database.superuser().await?.batch_execute(roles).await?;
+    let issuer = "- !policy
+  id: conjur/issuers/db
+  annotations: {issuer/type: postgresql, issuer/roles: app}
+  body: [!variable url, !variable username, !variable password]";
+    let variables = VARIABLES.map(|(id, ttl)| {
+        format!("- !variable
+  id: {id}
+  annotations: {{dynamic/issuer: db, dynamic/role: app, dynamic/ttl: {ttl}, dynamic/max-leases: 100000}}\n")
+    });
+    cluster.log_in().await?;
+    for policy in [issuer.to_owned(), variables.concat()] {
+        cluster
+            .request_leader("the policy", || cluster.admin.policy_request(policy.clone()))
+            .await?;
+    }
+    let url = format!("127.0.0.1:{}/postgres?sslmode=disable", database.port);
+    for (name, value) in [("url", url.as_str()), ("username", "issuer"), ("password", "drill")] {
+        write_secret(cluster, &format!("conjur/issuers/db/{name}"), value).await?;
+    }
+    Ok(())
+}
+
+async fn wait_for_leases(shared: &Shared) -> Result<(), HarnessError> {
+    let target = shared.issued.load(Ordering::Relaxed) + LEASES_PER_TRIAL;
+    poll_until(SETTLE_TIMEOUT, async || {
+        let is_reached = shared.issued.load(Ordering::Relaxed) >= target;
+        is_reached.then_some(()).ok_or_else(|| HarnessError::new("no credentials are being issued"))
+    })
+    .await
+}
+
+/// The number of users, once the short leases have expired and each remaining lease has exactly one user.
+async fn matching_users(cluster: &Cluster, database: &Postgres) -> Result<usize, HarnessError> {
+    let leases = list_leases(cluster).await?;
+    let [(short, _), _] = VARIABLES;
+    if let Some(lease) =
+        leases.iter().find(|lease| !lease.renewable || lease.variable.ends_with(short))
+    {
+        return Err(HarnessError(format!("the lease {} is still {}", lease.id, lease.state)));
+    }
+    let expected: BTreeSet<String> = leases.into_iter().map(|lease| lease.username).collect();
+    let users = database.users(UserName::PREFIX).await?;
+    if users != expected {
+        let (orphaned, missing) = (&users - &expected, &expected - &users);
+        return Err(HarnessError(format!(
+            "users without a lease: {orphaned:?}; missing users: {missing:?}"
+        )));
+    }
+    Ok(users.len())
+}
+
+async fn list_leases(cluster: &Cluster) -> Result<Vec<Lease>, HarnessError> {
+    let (mut leases, mut query) = (Vec::new(), String::new());
+    loop {
+        let request = || {
+            cluster.admin.authorize(Asked::new(
+                Method::GET,
+                format!("/leases/{ACCOUNT}{query}"),
+                "",
+            ))
+        };
+        let response = cluster.request_leader("the leases", request).await?;
+        let page: LeaseList =
+            serde_json::from_slice(&response.body).map_err(std::io::Error::from)?;
+        leases.extend(page.leases);
+        let Some(next) = page.next else { return Ok(leases) };
+        query = format!("?after={next}");
+    }
+}

@@ -1,0 +1,101 @@
+//! The journal workload, which checks the invariants E1 to E4 of `node/docs/security.md`.
+//!
+//! An `editor` changes one account. Throughout the run, members are compared with a `model` of that account: `watcher`
+//! checks the event stream, `past` access and diffs, `contents` the rows and the trash, and `scrubber` the disks.
+
+mod contents;
+mod editor;
+mod events;
+mod invariants;
+mod merge;
+mod model;
+mod past;
+mod policies;
+mod rows;
+mod scenario;
+mod scrubber;
+mod watcher;
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::rc::Rc;
+
+use conclave_domain::id::Id;
+use tokio::task::{JoinHandle, spawn_local};
+
+use self::invariants::UNDO;
+use self::scenario::Scenario;
+use super::client::SimulationState;
+use crate::checker::Violation;
+use crate::rng::Rng;
+
+/// The running workload.
+pub(super) struct Journal {
+    scenario: Rc<Scenario>,
+    tasks: Vec<JoinHandle<()>>,
+    rng: Rng,
+}
+
+impl Journal {
+    pub(super) async fn start(
+        simulation: Rc<SimulationState>,
+        mut rng: Rng,
+    ) -> Result<Self, Box<dyn Error>> {
+        let scenario = Rc::new(Scenario::create(simulation, &mut rng).await?);
+        let shared = || Rc::clone(&scenario);
+        let mut tasks = vec![
+            spawn_local(editor::run(shared(), rng.fork("editor"))),
+            spawn_local(sample(shared(), rng.fork("samples"))),
+        ];
+        for login in watcher::LOGINS {
+            let role = Id::from_login(scenario.admin.account(), login)?;
+            tasks.push(spawn_local(watcher::run(shared(), role, rng.fork(login))));
+        }
+        for at in 0..scenario.member_count() {
+            tasks.push(spawn_local(scrubber::run(
+                shared(),
+                at,
+                rng.fork(&format!("scrubber {at}")),
+            )));
+        }
+        Ok(Self { scenario, tasks, rng })
+    }
+
+    /// The number of commands that the cluster has accepted.
+    pub(super) fn accepted(&self) -> u64 {
+        self.scenario.model.borrow().steps.len() as u64
+    }
+
+    /// Returns the tasks to wait for.
+    pub(super) fn stop(&mut self) -> Vec<JoinHandle<()>> {
+        self.scenario.is_stopped.set(true);
+        std::mem::take(&mut self.tasks)
+    }
+
+    /// Checks the converged cluster, which is unusable afterward. Returns all violations and the coverage counters.
+    pub(super) async fn finish(mut self) -> (Vec<Violation>, BTreeMap<&'static str, u64>) {
+        let Self { scenario, rng, .. } = &mut self;
+        scrubber::check_all_members(scenario).await;
+        // All members have the same state hash, so one stands for all.
+        let at = rng.index(scenario.member_count());
+        if let Some((node, _)) = scenario.member(at) {
+            contents::check(scenario, &node);
+            past::check_all(scenario, &node, rng);
+            let disk = scenario.simulation.machines.borrow()[at].disk.clone();
+            scenario.check(UNDO, &node, |_, _| {
+                contents::check_hash(&node.state, &disk, &scenario.findings)
+            });
+        }
+        (scenario.findings.violations.take(), scenario.findings.coverage.take())
+    }
+}
+
+/// Checks random members, including those that are isolated or catching up.
+async fn sample(scenario: Rc<Scenario>, mut rng: Rng) {
+    while scenario.pause(&mut rng, 400).await {
+        if let Some((node, _)) = scenario.member(rng.index(scenario.member_count())) {
+            contents::check(&scenario, &node);
+            past::check_one(&scenario, &node, &mut rng);
+        }
+    }
+}

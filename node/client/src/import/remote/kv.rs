@@ -1,0 +1,216 @@
+//! Makes the imported policy a key-value (KV) mount, and writes its secrets through the KV API. Unlike the route for
+//! single variables, that keeps types, empty values and the version numbers of whole secrets.
+
+use std::collections::BTreeMap;
+
+use conclave_common::exit::{Exit, Failure};
+use conclave_domain::kv::{GROUP_PRIVILEGES, RESERVED_MOUNTS};
+use conclave_domain::state::KV_ANNOTATION;
+use futures::stream::{self, StreamExt};
+use reqwest::{Method, StatusCode};
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+use zeroize::Zeroizing;
+
+use super::contents::{Contents, Fields, KvMount, KvSecret, LocalId, Relation};
+use crate::api::{Caller, ClientRequest, ClientResponse, escape_segment, parse_response};
+use crate::import::send::{CHUNK_SIZE, IN_FLIGHT, ImportSummary};
+use crate::import::values::ValueEntry;
+use crate::progress::Progress;
+use crate::retry::Retry;
+use crate::session::Session;
+
+/// Adds the mount's annotation, and the permits that a KV write would add. `None` if the source has no mount, or if
+/// the target cannot have it; then all values are copied as plain variables.
+pub(super) fn declare_mount(source: &mut Contents, target: &Contents) -> Option<KvMount> {
+    let mount = source.mount.take()?;
+    let version = if mount.is_versioned { "2" } else { "1" };
+    let is_taken = |name: &&str| {
+        let policy = target.records.get(&LocalId::new("policy", name));
+        let found = policy.and_then(|policy| policy.annotations.get(KV_ANNOTATION));
+        RESERVED_MOUNTS.contains(name)
+            || found.is_some_and(|found| *name != mount.name || found != version)
+    };
+    if let Some(name) = directories(&mount.name).chain([mount.name.as_str()]).find(is_taken) {
+        source.not_copied.push(format!(
+            "mount {}: the path {name} is reserved or belongs to a different mount, so the \
+             secrets are imported as plain variables",
+            mount.name
+        ));
+        return None;
+    }
+    let policy = LocalId::new("policy", &mount.name);
+    source.records.get_mut(&policy)?.annotations.insert(KV_ANNOTATION.into(), version.into());
+    add_permits(source, target, &policy);
+    Some(mount)
+}
+
+fn add_permits(source: &mut Contents, target: &Contents, mount: &LocalId) {
+    let is_policy = |name: &&str| {
+        *name == mount.identifier || target.records.contains_key(&LocalId::new("policy", name))
+    };
+    for variable in source.records.keys().filter(|id| id.kind == "variable") {
+        let Some(nearest) = directories(&variable.identifier).find(is_policy) else { continue };
+        for (group, privileges) in GROUP_PRIVILEGES {
+            let group = LocalId::new("group", &format!("{nearest}/{group}"));
+            if !target.records.contains_key(&group) {
+                continue;
+            }
+            for &privilege in privileges {
+                let (resource, role) = (variable.clone(), group.clone());
+                let permit = Relation::Permit { resource, role, privilege: privilege.to_owned() };
+                source.relations.insert(permit, mount.clone());
+            }
+            source.target_roles.insert(group);
+        }
+    }
+}
+
+/// The variables of the mount that have been set in the target, but are not in the source.
+pub(super) fn only_in_target(mount: &KvMount, source: &Contents, target: &Contents) -> Vec<String> {
+    let prefix = format!("{}/", mount.name);
+    let extra = target.records.iter().filter(|(id, record)| {
+        id.identifier.starts_with(&prefix)
+            && !record.version_numbers.is_empty()
+            && !source.records.contains_key(id)
+    });
+    extra.map(|(id, _)| id.to_string()).collect()
+}
+
+/// The directories above an identifier, nearest first.
+fn directories(identifier: &str) -> impl Iterator<Item = &str> {
+    identifier.rmatch_indices('/').map(|(end, _)| &identifier[..end])
+}
+
+/// Writes those of `values` that are keys of the mount's secrets, and returns the others.
+pub(super) async fn write_secrets<'a>(
+    session: &mut Session,
+    mut mount: KvMount,
+    values: &'a [ValueEntry],
+    target: &Contents,
+    summary: &mut ImportSummary,
+) -> Result<Vec<&'a ValueEntry>, Failure> {
+    let mut others: BTreeMap<_, _> = values.iter().map(|one| (&one.id.identifier, one)).collect();
+    for secret in &mut mount.secrets {
+        select(&mount.name, secret, &mut others, target);
+    }
+    mount.secrets.retain(|secret| !secret.fields.is_empty());
+    let mut progress = Progress::new("secrets", mount.secrets.len());
+    for chunk in mount.secrets.chunks(CHUNK_SIZE) {
+        session.renew().await?;
+        let writer = Writer { session, mount: &mount };
+        let mut outcomes = stream::iter(chunk)
+            .map(async |secret| (secret, writer.copy(secret).await))
+            .buffer_unordered(IN_FLIGHT);
+        while let Some((secret, outcome)) = outcomes.next().await {
+            match outcome {
+                Ok(true) => summary.values_set += secret.fields.len(),
+                Ok(false) => summary.values_equal += secret.fields.len(),
+                Err(failure) if failure.exit == Exit::Unavailable => return Err(failure),
+                Err(failure) => {
+                    summary.refused.push(format!("{}/{}: {failure}", mount.name, secret.path));
+                }
+            }
+            progress.advance(1);
+        }
+    }
+    progress.finish();
+    Ok(others.into_values().collect())
+}
+
+/// Reduces a secret to the fields that it can take from `values`, and to the versions that its variables lack.
+fn select(
+    mount: &str,
+    secret: &mut KvSecret,
+    values: &mut BTreeMap<&String, &ValueEntry>,
+    target: &Contents,
+) {
+    let KvSecret { path, fields, versions } = secret;
+    let variable = |key: &str| LocalId::new("variable", &format!("{mount}/{path}/{key}"));
+    fields
+        .retain(|key, _| !key.contains('/') && values.remove(&variable(key).identifier).is_some());
+    let present = fields.keys().filter_map(|key| target.records.get(&variable(key)));
+    let newest = present.filter_map(|record| record.version_numbers.last()).max();
+    versions.retain(|number, old| {
+        old.retain(|key, _| fields.contains_key(key));
+        !old.is_empty() && Some(number) >= newest
+    });
+}
+
+struct Writer<'a> {
+    session: &'a Session,
+    mount: &'a KvMount,
+}
+
+impl Writer<'_> {
+    /// Returns whether anything was written.
+    async fn copy(&self, secret: &KvSecret) -> Result<bool, Failure> {
+        let (mut current, present) = self.read(&secret.path).await?;
+        let is_equal = secret.fields.iter().all(|(key, value)| present.get(key) == Some(value));
+        let missing = secret.versions.iter().filter(|(number, _)| **number > current);
+        let mut writes: Vec<_> = missing.map(|(number, fields)| (Some(*number), fields)).collect();
+        if writes.is_empty() && !is_equal {
+            writes.push((None, &secret.fields));
+        }
+        for &(number, fields) in &writes {
+            // A write replaces all keys, but an import deletes nothing.
+            let kept = present.iter().filter(|(key, _)| !secret.fields.contains_key(*key));
+            let data: BTreeMap<_, _> = kept.chain(fields).collect();
+            let body = if self.mount.is_versioned {
+                json!({ "data": data, "options": { "cas": current } })
+            } else {
+                json!(data)
+            };
+            let request = self
+                .request(Method::POST, &secret.path)
+                .query_opt("as_version", number)
+                .body("application/json", Zeroizing::new(body.to_string().into_bytes()))
+                .retry(Retry::WithIdempotencyKey);
+            match self.send(request).await?.success() {
+                Ok(_) => current = number.unwrap_or(current),
+                // A rejected version must not leave an outdated one current. The comparison reports the gap.
+                Err(failure) if failure.exit == Exit::Refused && *fields != secret.fields => {}
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(!writes.is_empty())
+    }
+
+    /// The current version of a path in Conclave, and its keys.
+    async fn read(&self, path: &str) -> Result<(u32, Fields), Failure> {
+        let response = self.send(self.request(Method::GET, path)).await?;
+        // The response for a deleted secret has its version too.
+        let body = if response.status == StatusCode::NOT_FOUND {
+            response.body
+        } else {
+            response.success()?
+        };
+        let document: Value = parse_response(&body)?;
+        if let Some(warning) = document["warnings"][0].as_str() {
+            let text = format!("the existing secret cannot be read completely: {warning}");
+            return Err(Failure::new(Exit::Refused, text));
+        }
+        let data = &document["data"];
+        let (version, fields) = if self.mount.is_versioned {
+            (&data["metadata"]["version"], &data["data"])
+        } else {
+            (&Value::Null, data)
+        };
+        Ok((
+            u32::deserialize(version).unwrap_or(0),
+            Fields::deserialize(fields).unwrap_or_default(),
+        ))
+    }
+
+    fn request(&self, method: Method, path: &str) -> ClientRequest {
+        let infix = self.mount.is_versioned.then_some("data");
+        let segments = self.mount.name.split('/').chain(infix).chain(path.split('/'));
+        let segments: Vec<_> = segments.map(escape_segment).collect();
+        ClientRequest::new(method, format!("/v1/{}", segments.join("/")))
+            .header("x-vault-namespace", self.session.api.account())
+    }
+
+    async fn send(&self, request: ClientRequest) -> Result<ClientResponse, Failure> {
+        self.session.api.send(Caller::Bearer(&self.session.token.to_base64()), request).await
+    }
+}

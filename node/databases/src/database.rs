@@ -1,0 +1,62 @@
+//! The steps that leases and rotation take in a database, and their inputs.
+
+use conclave_domain::time::Timestamp;
+use futures::future::BoxFuture;
+use zeroize::Zeroizing;
+
+use crate::error::DatabaseError;
+
+/// The values of the variables that say where and how to log in.
+pub struct Settings<'a> {
+    /// The address, with options.
+    pub url: &'a str,
+    /// The user that Conclave logs in as.
+    pub username: &'a str,
+    /// Its current password.
+    pub password: &'a str,
+    /// The trusted certificates; those of the system by default.
+    pub ca_cert: Option<&'a str>,
+}
+
+/// The user of a lease.
+pub struct NewUser<'a> {
+    /// Its name.
+    pub name: &'a str,
+    /// Its password.
+    pub password: &'a str,
+    /// The existing database role whose privileges it gets.
+    pub role: &'a str,
+    /// When PostgreSQL stops accepting the password. MySQL has no such limit.
+    pub valid_until: Timestamp,
+}
+
+/// One login at one database server.
+///
+/// Every step can be cancelled and repeated. The steps for users wait for one of [`crate::CONNECTIONS_MAX`]
+/// connections, and then have a timeout.
+pub trait Database: Send + Sync {
+    /// Creates the user unless it exists, and tests that new users of its role can log in. It never unlocks a user.
+    /// After an error, the user may exist.
+    fn create_user<'a>(&'a self, user: &'a NewUser<'a>)
+    -> BoxFuture<'a, Result<(), DatabaseError>>;
+
+    /// Prevents new logins, and then ends the user's connections. It succeeds if there is no such user.
+    fn lock_user<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), DatabaseError>>;
+
+    /// Drops a user that [`Self::lock_user`] has locked, but none of its data. It succeeds if there is no such user.
+    fn drop_user<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), DatabaseError>>;
+
+    /// The users whose names start with `prefix`, locked or not. It fails on a replica, which may lack some.
+    fn list_users<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<String>, DatabaseError>>;
+
+    /// Changes the login's own password to `next`, and tests it. An interrupted attempt may have set `next` already, or
+    /// one of `abandoned`. Further steps need new [`Settings`].
+    fn change_password<'a>(
+        &'a self,
+        next: &'a str,
+        abandoned: &'a [Zeroizing<String>],
+    ) -> BoxFuture<'a, Result<(), DatabaseError>>;
+}

@@ -1,0 +1,47 @@
+//! What differs between the kinds of database: the login, and the statements of each step.
+
+use crate::database::NewUser;
+use crate::error::DatabaseError;
+
+/// A request to the server.
+pub(crate) trait Request<T>: Future<Output = Result<T, DatabaseError>> + Send {}
+
+impl<T, F: Future<Output = Result<T, DatabaseError>> + Send> Request<T> for F {}
+
+/// The steps of [`crate::Database`], on a given connection.
+pub(crate) trait Driver: Send + Sync + 'static {
+    type Connection: Send;
+
+    /// Logs in as the user of the settings.
+    fn connect(&self, password: &str) -> impl Request<Self::Connection>;
+
+    /// Fails if the server has closed the connection.
+    fn ping(connection: &mut Self::Connection) -> impl Request<()>;
+
+    fn create_user(
+        &self,
+        connection: &mut Self::Connection,
+        user: &NewUser<'_>,
+    ) -> impl Request<()>;
+
+    fn lock_user(connection: &mut Self::Connection, name: &str) -> impl Request<()>;
+
+    /// `password` is Conclave's own, for further connections.
+    fn drop_user(
+        &self,
+        connection: &mut Self::Connection,
+        name: &str,
+        password: &str,
+    ) -> impl Request<()>;
+
+    fn list_users(connection: &mut Self::Connection, prefix: &str) -> impl Request<Vec<String>>;
+
+    /// A connection pooler may have a copy of the old password and reject the new one. So the new password is tested
+    /// while `connection` is still open, which restores the old one if necessary.
+    fn change_password(
+        &self,
+        connection: Self::Connection,
+        current: &str,
+        next: &str,
+    ) -> impl Request<()>;
+}

@@ -1,0 +1,109 @@
+//! Why a step in a database failed, in words that are safe to show to any caller.
+
+use std::fmt::Display;
+
+/// What a failure means for the next attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The variable `url` or `ca-cert` is invalid.
+    Settings,
+    /// The server cannot be reached, does not respond, or is busy. The step may have taken effect.
+    Unavailable,
+    /// The server rejected Conclave's own login, which is temporary if its password is being rotated.
+    Credentials,
+    /// The server refused the step, and would refuse it again.
+    Refused,
+    /// A new password was in use for a moment, and then the old one was restored.
+    Undone,
+}
+
+/// A failed step. Its text never contains an address, a name, a password, or the server's own message, which may
+/// contain any of them.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
+pub struct DatabaseError {
+    kind: ErrorKind,
+    code: Option<String>,
+    text: String,
+}
+
+impl DatabaseError {
+    /// An error without a code.
+    pub fn new(kind: ErrorKind, text: impl Display) -> Self {
+        Self { kind, code: None, text: text.to_string() }
+    }
+
+    /// What the failure means for the next attempt.
+    pub fn kind(&self) -> ErrorKind {
+        self.kind
+    }
+
+    /// PostgreSQL's SQLSTATE or MySQL's error number, if the server sent one.
+    pub fn code(&self) -> Option<&str> {
+        self.code.as_deref()
+    }
+
+    pub(crate) fn from_server(kind: ErrorKind, code: String, meaning: &str) -> Self {
+        let text = format!("error from the database: {meaning} ({code})");
+        Self { kind, code: Some(code), text }
+    }
+
+    pub(crate) fn settings(text: impl Display) -> Self {
+        Self::new(ErrorKind::Settings, text)
+    }
+
+    pub(crate) fn unavailable(text: impl Display) -> Self {
+        Self::new(ErrorKind::Unavailable, text)
+    }
+
+    pub(crate) fn refused(text: impl Display) -> Self {
+        Self::new(ErrorKind::Refused, text)
+    }
+
+    pub(crate) fn replica() -> Self {
+        Self::unavailable("the server is read-only: point the variable url at the primary")
+    }
+
+    /// Adds a remedy, if the error has this code.
+    pub(crate) fn with_hint(self, code: &str, hint: &str) -> Self {
+        if self.code() == Some(code) {
+            Self { text: format!("{self}; {hint}"), ..self }
+        } else {
+            self
+        }
+    }
+
+    /// Marks the failed login as that of a new user, and not Conclave's own.
+    pub(crate) fn of_new_user(self) -> Self {
+        self.in_step("the new user cannot log in")
+    }
+
+    /// Names the step that failed after Conclave's own login had succeeded.
+    pub(crate) fn in_step(self, step: &str) -> Self {
+        let kind = if self.kind == ErrorKind::Credentials { ErrorKind::Refused } else { self.kind };
+        Self { kind, text: format!("{step}: {self}"), ..self }
+    }
+
+    /// Reports a new password that was rejected with this error, and the attempt to restore the old one.
+    pub(crate) fn after_restoring(self, restored: Result<(), Self>, remedy: &str) -> Self {
+        match restored {
+            Ok(()) => Self::new(
+                ErrorKind::Undone,
+                format!(
+                    "the new password was set but then rejected, so the old one was restored: \
+                     {self}. A connection pooler has a copy of the old password: {remedy}"
+                ),
+            ),
+            Err(error) => Self::refused(format!(
+                "the new password was set but then rejected ({self}), and restoring the old one \
+                 failed ({error}): set the role's password in the database manually to the value \
+                 of this variable"
+            )),
+        }
+    }
+}
+
+/// Rejects the variable `url`. The reason must not repeat the value, which is a secret.
+pub(crate) fn invalid_url<T>(reason: impl Display) -> Result<T, DatabaseError> {
+    Err(DatabaseError::settings(format_args!("invalid variable url: {reason}")))
+}

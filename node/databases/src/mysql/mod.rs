@@ -1,0 +1,187 @@
+//! The steps for MySQL and MariaDB. For leases, the login needs `CREATE USER`, `PROCESS`, `CONNECTION_ADMIN`, `SELECT`
+//! on `mysql.user`, and the roles that it grants `WITH ADMIN OPTION`.
+//!
+//! This module speaks the small part of the protocol that it needs. `mysql_async` accepts no certificate verifier, so
+//! it could not follow the rules of [`crate::tls`], and `mysql_common` would add a second implementation of RSA.
+//!
+//! MySQL removes passwords from the statements that it logs. MariaDB does not, and therefore gets a hash.
+
+mod connection;
+mod error;
+mod plugin;
+mod url;
+mod wire;
+
+use zeroize::Zeroizing;
+
+use self::connection::{Login, LoginTarget};
+use self::error::{
+    NO_SUCH_CONNECTION, PREVENTED_BY_OPTION, PRIVILEGE_MISSING, USER_LIMIT_REACHED, malformed,
+};
+use self::plugin::native_hash;
+use crate::database::{NewUser, Settings};
+use crate::driver::Driver;
+use crate::error::{DatabaseError, ErrorKind};
+
+pub(crate) struct MySql {
+    target: LoginTarget,
+    username: String,
+}
+
+impl MySql {
+    pub(crate) async fn new(settings: &Settings<'_>) -> Result<Self, DatabaseError> {
+        let target = LoginTarget::new(settings).await?;
+        Ok(Self { target, username: settings.username.trim().to_owned() })
+    }
+
+    /// Logs in as a new user, and makes its role the default, without which it has no privileges. On MariaDB, only the
+    /// user itself can do that without write access to the system tables.
+    async fn activate(&self, user: &NewUser<'_>) -> Result<(), DatabaseError> {
+        let mut login = self.target.log_in(user.name, user.password).await?;
+        if login.is_mariadb {
+            let role = identifier(user.role);
+            login.query(&format!("SET DEFAULT ROLE {role}")).await?;
+            login.query(&format!("SET ROLE {role}")).await?;
+        }
+        let database = &self.target.url.database;
+        if !database.is_empty() {
+            login.query(&format!("USE {}", identifier(database))).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Driver for MySql {
+    type Connection = Login;
+
+    async fn connect(&self, password: &str) -> Result<Login, DatabaseError> {
+        let mut login = self.target.log_in(&self.username, password).await?;
+        // Without this mode, a late GRANT would create a dropped user again, without a password.
+        let mode = if login.is_mariadb { ",NO_AUTO_CREATE_USER" } else { "" };
+        let session = format!(
+            "SET NAMES utf8mb4, sql_mode = 'NO_BACKSLASH_ESCAPES{mode}', autocommit = 1, \
+             lock_wait_timeout = 5, sql_select_limit = {}",
+            u64::MAX
+        );
+        login.query(&session).await?;
+        Ok(login)
+    }
+
+    async fn ping(login: &mut Login) -> Result<(), DatabaseError> {
+        login.query("DO 0").await.map(drop)
+    }
+
+    async fn create_user(
+        &self,
+        login: &mut Login,
+        user: &NewUser<'_>,
+    ) -> Result<(), DatabaseError> {
+        let (account, role) = (account(user.name), identifier(user.role));
+        let create = format!("CREATE USER IF NOT EXISTS {account} IDENTIFIED BY");
+        let create = Zeroizing::new(if login.is_mariadb {
+            format!("{create} PASSWORD '{}'", *native_hash(user.password))
+        } else {
+            format!("{create} {}", *literal(user.password))
+        });
+        login.query(&create).await.map_err(with_hash_hint)?;
+        login.query(&format!("GRANT {role} TO {account}")).await.map_err(|error| {
+            // MariaDB reports a missing admin option with the code of a failed login.
+            error.in_step("cannot grant the role to the new user")
+        })?;
+        if !login.is_mariadb {
+            login.query(&format!("ALTER USER {account} DEFAULT ROLE {role}")).await?;
+        }
+        self.activate(user).await.map_err(DatabaseError::of_new_user)
+    }
+
+    async fn lock_user(login: &mut Login, name: &str) -> Result<(), DatabaseError> {
+        login.query(&format!("ALTER USER IF EXISTS {} ACCOUNT LOCK", account(name))).await?;
+        // Without PROCESS, the process list silently omits other users, whereas this table reports an error.
+        let probe = login.query("SELECT 1 FROM information_schema.innodb_cmp LIMIT 1").await;
+        probe.map_err(|error| {
+            error.with_hint(PRIVILEGE_MISSING, "grant the issuer's login PROCESS")
+        })?;
+        end_connections(login, name).await
+    }
+
+    async fn drop_user(&self, login: &mut Login, name: &str, _: &str) -> Result<(), DatabaseError> {
+        login.query(&format!("DROP USER IF EXISTS {}", account(name))).await?;
+        // A login that was in progress when the user was locked was not listed then.
+        end_connections(login, name).await
+    }
+
+    async fn list_users(login: &mut Login, prefix: &str) -> Result<Vec<String>, DatabaseError> {
+        if !matches!(login.query("SELECT @@read_only").await?.concat().as_str(), "0" | "OFF") {
+            return Err(DatabaseError::replica());
+        }
+        let mut names = login.query("SELECT user FROM mysql.user WHERE host = '%'").await?;
+        names.retain(|name| name.starts_with(prefix));
+        Ok(names)
+    }
+
+    async fn change_password(
+        &self,
+        mut login: Login,
+        current: &str,
+        next: &str,
+    ) -> Result<(), DatabaseError> {
+        set_password(&mut login, current, next).await?;
+        match self.connect(next).await {
+            Err(error) if error.code().is_some_and(|code| USER_LIMIT_REACHED.contains(&code)) => {
+                // There may be room for one connection only.
+                drop(login);
+                self.connect(next).await.map(drop)
+            }
+            // Nobody can have logged in with the new password, so it is safe to restore the old one.
+            Err(error) if error.kind() == ErrorKind::Credentials => {
+                let restored = set_password(&mut login, next, current).await;
+                Err(error
+                    .after_restoring(restored, "point the variable url at the database itself"))
+            }
+            tested => tested.map(drop),
+        }
+    }
+}
+
+/// Unlike `ALTER USER` on MariaDB, `SET PASSWORD` needs no privilege.
+async fn set_password(login: &mut Login, old: &str, new: &str) -> Result<(), DatabaseError> {
+    let statement = Zeroizing::new(if login.is_mariadb {
+        format!("SET PASSWORD = '{}'", *native_hash(new))
+    } else {
+        format!("SET PASSWORD = {} REPLACE {}", *literal(new), *literal(old))
+    });
+    login.query(&statement).await.map(drop).map_err(with_hash_hint)
+}
+
+fn with_hash_hint(error: DatabaseError) -> DatabaseError {
+    let hint = "if MariaDB has a password validation plugin, disable strict_password_validation";
+    error.with_hint(PREVENTED_BY_OPTION, hint)
+}
+
+async fn end_connections(login: &mut Login, name: &str) -> Result<(), DatabaseError> {
+    let query =
+        format!("SELECT id FROM information_schema.processlist WHERE user = {}", *literal(name));
+    for id in login.query(&query).await? {
+        let id: u64 = id.parse().map_err(|_| malformed())?;
+        if let Err(error) = login.query(&format!("KILL CONNECTION {id}")).await
+            && error.code() != Some(NO_SUCH_CONNECTION)
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+fn account(name: &str) -> String {
+    format!("{}@'%'", identifier(name))
+}
+
+fn identifier(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
+}
+
+/// Only for sessions with `NO_BACKSLASH_ESCAPES`.
+fn literal(text: &str) -> Zeroizing<String> {
+    let escaped = Zeroizing::new(text.replace('\'', "''"));
+    Zeroizing::new(["'", &escaped, "'"].concat())
+}

@@ -1,0 +1,238 @@
+//! Runs the steps of any driver on a few reusable connections, with timeouts.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+use zeroize::Zeroizing;
+
+use crate::database::{Database, NewUser};
+use crate::driver::{Driver, Request};
+use crate::error::{DatabaseError, ErrorKind};
+
+/// How many steps run at a time in one [`Database`]. Each may briefly open a second connection, such as a test login.
+pub const CONNECTIONS_MAX: usize = 4;
+/// How long a step may take once it is its turn.
+const STEP_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a password change may take. Giving up can leave a password that a pooler rejects.
+const CHANGE_TIMEOUT: Duration = Duration::from_mins(5);
+/// Connections that were idle for longer are not reused, because a firewall may have dropped them silently.
+const IDLE_MAX: Duration = Duration::from_secs(90);
+
+pub(crate) struct Pool<D: Driver> {
+    driver: Arc<D>,
+    password: Zeroizing<String>,
+    turns: Semaphore,
+    idle: Mutex<Vec<(Instant, D::Connection)>>,
+}
+
+impl<D: Driver> Pool<D> {
+    pub(crate) fn new(driver: D, password: &str) -> Self {
+        Self {
+            driver: Arc::new(driver),
+            password: Zeroizing::new(password.to_owned()),
+            turns: Semaphore::new(CONNECTIONS_MAX),
+            idle: Mutex::default(),
+        }
+    }
+
+    /// The step owns the connection, so one that fails or is cancelled cannot leave a half-read response to the next.
+    async fn run<T, R: Request<(T, D::Connection)>>(
+        &self,
+        step: impl FnOnce(D::Connection) -> R,
+    ) -> Result<T, DatabaseError> {
+        let _turn = self.turns.acquire().await.map_err(DatabaseError::unavailable)?;
+        let attempt = async { step(self.connection().await?).await };
+        let (output, connection) = within(STEP_TIMEOUT, attempt).await?;
+        self.idle().push((Instant::now(), connection));
+        Ok(output)
+    }
+
+    async fn connection(&self) -> Result<D::Connection, DatabaseError> {
+        while let Some(mut connection) = self.take_idle() {
+            if D::ping(&mut connection).await.is_ok() {
+                return Ok(connection);
+            }
+        }
+        self.driver.connect(&self.password).await
+    }
+
+    fn take_idle(&self) -> Option<D::Connection> {
+        let mut idle = self.idle();
+        idle.retain(|(since, _)| since.elapsed() < IDLE_MAX);
+        idle.pop().map(|(_, connection)| connection)
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<(Instant, D::Connection)>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Logs in with the first password that the server accepts.
+    async fn connect_with_any<'a>(
+        &self,
+        passwords: Vec<&'a str>,
+    ) -> Result<(D::Connection, &'a str), DatabaseError> {
+        let mut refusal = String::new();
+        for password in passwords {
+            match within(STEP_TIMEOUT, self.driver.connect(password)).await {
+                Err(error) if error.kind() == ErrorKind::Credentials => refusal = error.to_string(),
+                result => return Ok((result?, password)),
+            }
+        }
+        Err(DatabaseError::new(
+            ErrorKind::Credentials,
+            format!(
+                "the database accepts neither the current password nor the next one: {refusal}; set \
+                 the role's password in the database manually, and store the same password in this \
+                 variable"
+            ),
+        ))
+    }
+}
+
+async fn within<T>(
+    limit: Duration,
+    request: impl Future<Output = Result<T, DatabaseError>>,
+) -> Result<T, DatabaseError> {
+    timeout(limit, request).await.map_err(|_| {
+        let seconds = limit.as_secs();
+        DatabaseError::unavailable(format!("the database timed out after {seconds} seconds"))
+    })?
+}
+
+impl<D: Driver> Database for Pool<D> {
+    fn create_user<'a>(
+        &'a self,
+        user: &'a NewUser<'a>,
+    ) -> BoxFuture<'a, Result<(), DatabaseError>> {
+        Box::pin(self.run(move |mut connection| async move {
+            Ok((self.driver.create_user(&mut connection, user).await?, connection))
+        }))
+    }
+
+    fn lock_user<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), DatabaseError>> {
+        Box::pin(self.run(move |mut connection| async move {
+            Ok((D::lock_user(&mut connection, name).await?, connection))
+        }))
+    }
+
+    fn drop_user<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), DatabaseError>> {
+        Box::pin(self.run(move |mut connection| async move {
+            Ok((self.driver.drop_user(&mut connection, name, &self.password).await?, connection))
+        }))
+    }
+
+    fn list_users<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<String>, DatabaseError>> {
+        Box::pin(self.run(move |mut connection| async move {
+            Ok((D::list_users(&mut connection, prefix).await?, connection))
+        }))
+    }
+
+    fn change_password<'a>(
+        &'a self,
+        next: &'a str,
+        abandoned: &'a [Zeroizing<String>],
+    ) -> BoxFuture<'a, Result<(), DatabaseError>> {
+        let mut passwords = vec![self.password.as_str(), next];
+        passwords.extend(abandoned.iter().map(|password| password.as_str()));
+        Box::pin(async move {
+            let (connection, current) = self.connect_with_any(passwords).await?;
+            if current == next {
+                return Ok(());
+            }
+            let driver = self.driver.clone();
+            let [current, next] = [current, next].map(|text| Zeroizing::new(text.to_owned()));
+            // In a task of its own, so that it finishes even if the caller is cancelled.
+            let change = tokio::spawn(async move {
+                within(CHANGE_TIMEOUT, driver.change_password(connection, &current, &next)).await
+            });
+            change.await.map_err(|_| DatabaseError::refused("the rotator panicked; see the log"))?
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    use futures::future::try_join_all;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[derive(Default)]
+    struct Fake {
+        password: Mutex<String>,
+        logins: AtomicUsize,
+    }
+
+    impl Driver for Fake {
+        type Connection = ();
+
+        fn connect(&self, password: &str) -> impl Request<()> {
+            self.logins.fetch_add(1, Relaxed);
+            let rejected = DatabaseError::new(ErrorKind::Credentials, "rejected");
+            ready((*self.password.lock().unwrap() == password).then_some(()).ok_or(rejected))
+        }
+
+        fn ping((): &mut ()) -> impl Request<()> {
+            ready(Ok(()))
+        }
+
+        fn create_user(&self, (): &mut (), _: &NewUser<'_>) -> impl Request<()> {
+            pending()
+        }
+
+        async fn lock_user((): &mut (), _: &str) -> Result<(), DatabaseError> {
+            sleep(STEP_TIMEOUT / 2).await;
+            Ok(())
+        }
+
+        fn drop_user(&self, (): &mut (), _: &str, _: &str) -> impl Request<()> {
+            pending()
+        }
+
+        fn list_users((): &mut (), _: &str) -> impl Request<Vec<String>> {
+            pending()
+        }
+
+        fn change_password(&self, (): (), _: &str, next: &str) -> impl Request<()> {
+            next.clone_into(&mut self.password.lock().unwrap());
+            ready(Ok(()))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn steps_take_turns_on_a_few_connections() {
+        let pool = Pool::new(Fake::default(), "");
+        try_join_all((0..20).map(|_| pool.lock_user("app"))).await.unwrap();
+        assert_eq!(pool.driver.logins.load(Relaxed), CONNECTIONS_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn connection_is_not_reused_after_a_timeout() {
+        let pool = Pool::new(Fake::default(), "");
+        assert_eq!(pool.drop_user("app").await.unwrap_err().kind(), ErrorKind::Unavailable);
+        pool.lock_user("app").await.unwrap();
+        assert_eq!(pool.driver.logins.load(Relaxed), 2);
+    }
+
+    #[tokio::test]
+    async fn password_change_resumes_from_any_interrupted_attempt() {
+        let abandoned = [Zeroizing::new("abandoned".to_owned())];
+        for (before, after) in
+            [("current", "next"), ("next", "next"), ("abandoned", "next"), ("other", "other")]
+        {
+            let fake = Fake { password: Mutex::new(before.to_owned()), ..Fake::default() };
+            let pool = Pool::new(fake, "current");
+            assert_eq!(pool.change_password("next", &abandoned).await.is_ok(), after == "next");
+            assert_eq!(*pool.driver.password.lock().unwrap(), after);
+        }
+    }
+}

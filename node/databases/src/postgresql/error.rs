@@ -1,0 +1,58 @@
+//! Describes PostgreSQL's errors without the server's own text.
+
+use conclave_common::exit::error_chain;
+use tokio_postgres::error::SqlState;
+
+use crate::error::DatabaseError;
+use crate::error::ErrorKind::{Credentials, Refused, Unavailable};
+use crate::tls::NO_TLS_HINT;
+
+/// Length of an SQLSTATE code.
+const CODE_LEN: usize = 5;
+/// The classes of codes that may not recur: connection, rollback, resources, operator intervention, and internal errors,
+/// which include concurrent changes of a role.
+const TEMPORARY_CLASSES: [&str; 5] = ["08", "40", "53", "57", "XX"];
+/// Hints for errors of the driver.
+const HINTS: [(&str, &str); 2] = [
+    ("does not support TLS", NO_TLS_HINT),
+    ("did not use channel binding", "use channel_binding=prefer in the variable url"),
+];
+
+pub(super) fn describe(error: &tokio_postgres::Error) -> DatabaseError {
+    let Some(state) = error.code() else {
+        let text = error_chain(error);
+        return DatabaseError::unavailable(
+            match HINTS.iter().find(|(pattern, _)| text.contains(pattern)) {
+                Some((_, hint)) => format!("{text}: {hint}"),
+                None => text,
+            },
+        );
+    };
+    let code: String =
+        state.code().chars().filter(char::is_ascii_alphanumeric).take(CODE_LEN).collect();
+    let (kind, meaning) = match *state {
+        SqlState::INVALID_PASSWORD => (Credentials, "password authentication failed"),
+        // Poolers use the next two codes for a rejected password, too.
+        SqlState::INVALID_AUTHORIZATION_SPECIFICATION => {
+            (Credentials, "the role is not allowed to connect, or not from this address")
+        }
+        SqlState::PROTOCOL_VIOLATION => (Credentials, "a connection pooler rejected the request"),
+        SqlState::INVALID_CATALOG_NAME => (Refused, "the database does not exist"),
+        SqlState::INSUFFICIENT_PRIVILEGE => (Refused, "the role has insufficient privileges"),
+        SqlState::UNDEFINED_OBJECT => (Refused, "the role does not exist"),
+        SqlState::DEPENDENT_OBJECTS_STILL_EXIST => (Refused, "objects still depend on the user"),
+        SqlState::LOCK_NOT_AVAILABLE => (Unavailable, "another transaction holds a lock"),
+        SqlState::TOO_MANY_CONNECTIONS => (Unavailable, "too many connections"),
+        SqlState::CANNOT_CONNECT_NOW => (Unavailable, "the server is starting or stopping"),
+        SqlState::READ_ONLY_SQL_TRANSACTION => (Unavailable, "the server is read-only"),
+        _ if TEMPORARY_CLASSES.iter().any(|class| code.starts_with(class)) => {
+            (Unavailable, "the request could not be completed")
+        }
+        _ => (Refused, "unexpected error"),
+    };
+    DatabaseError::from_server(kind, code, meaning)
+}
+
+pub(super) fn has_state(error: &DatabaseError, state: &SqlState) -> bool {
+    error.code() == Some(state.code())
+}

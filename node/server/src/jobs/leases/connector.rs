@@ -1,0 +1,177 @@
+//! The steps in an issuer's database, with one version of its settings.
+
+use std::sync::Arc;
+
+use conclave_api_core::timeline;
+use conclave_databases::{Database, DatabaseError, ErrorKind, NewUser, Settings};
+use conclave_domain::issuer::issuer_variable;
+use conclave_domain::lease::{DatabaseIssuer, Engine, ISSUER_VARIABLES, UserName};
+use conclave_domain::lease_types::{CREATE_TIMEOUT, Failure, Lease, LeaseId, Step};
+use conclave_domain::records::{Fingerprint, IssuerKey, Version};
+use conclave_domain::state::State;
+use conclave_domain::text;
+use conclave_storage::View;
+use conclave_storage::seal::Cipher;
+use tokio::sync::OnceCell;
+use tokio::time::timeout;
+use zeroize::Zeroizing;
+
+use crate::running_node::RunningNode;
+
+pub(super) struct Connector {
+    node: Arc<RunningNode>,
+    pub(super) key: IssuerKey,
+    /// The mark of the users that this timeline creates for this issuer. With one mark for the whole cluster, a
+    /// promoted site and the old one would sweep each other's users.
+    mark: String,
+    version: SettingsVersion,
+    database: OnceCell<Arc<dyn Database>>,
+}
+
+#[derive(PartialEq, Eq)]
+struct SettingsVersion {
+    engine: Option<Engine>,
+    values: [Option<(Version, Fingerprint)>; ISSUER_VARIABLES.len()],
+}
+
+impl SettingsVersion {
+    fn of(state: &State, key: &IssuerKey) -> Self {
+        let values = ISSUER_VARIABLES.map(|name| {
+            let (version, record) =
+                state.secret(&issuer_variable(key, name)?)?.versions.last_key_value()?;
+            record.has_value().then_some((*version, record.fingerprint))
+        });
+        Self { engine: DatabaseIssuer::of(state, key).map(|issuer| issuer.engine), values }
+    }
+}
+
+impl Connector {
+    pub(super) fn new(node: &Arc<RunningNode>, key: &IssuerKey) -> Arc<Self> {
+        let timeline =
+            node.core.state.read(|view| timeline::id(&node.identity.cluster_id, view.state));
+        Arc::new(Self {
+            node: node.clone(),
+            key: key.clone(),
+            mark: UserName::mark(&timeline, key),
+            version: node.core.state.read(|view| SettingsVersion::of(view.state, key)),
+            database: OnceCell::new(),
+        })
+    }
+
+    pub(super) fn is_current(&self, state: &State) -> bool {
+        self.version == SettingsVersion::of(state, &self.key)
+    }
+
+    /// Whether all required variables have values.
+    pub(super) const fn is_configured(&self) -> bool {
+        matches!(self.version.values, [Some(_), Some(_), Some(_), _])
+    }
+
+    pub(super) fn is_own_user(&self, name: &str) -> bool {
+        UserName::parse(name).is_some_and(|name| name.mark == self.mark)
+    }
+
+    pub(super) async fn create_user(
+        &self,
+        id: LeaseId,
+        lease: &Lease,
+    ) -> Result<Step, DatabaseError> {
+        // A restore or promotion has caught this lease halfway. Its user may be in use, so it is left to expire by its name.
+        if !self.is_own_user(&lease.username) {
+            return Ok(Step::Fail(Failure::TimedOut));
+        }
+        let Some(password) = self.cipher()?.lease_password(id, lease) else {
+            return Ok(Step::Fail(Failure::KeyRotated));
+        };
+        let user = NewUser {
+            name: &lease.username,
+            password: &password,
+            role: &lease.database_role,
+            valid_until: lease.max_expires_at,
+        };
+        let time_left = lease.issued_at.after(CREATE_TIMEOUT).since(self.node.cluster_time());
+        match timeout(time_left, self.database().await?.create_user(&user)).await {
+            Ok(created) => created.map(|()| Step::Activate),
+            Err(_elapsed) => Ok(Step::Fail(Failure::TimedOut)),
+        }
+    }
+
+    pub(super) async fn lock_user(&self, name: &str) -> Result<(), DatabaseError> {
+        self.database().await?.lock_user(name).await
+    }
+
+    pub(super) async fn drop_user(&self, name: &str) -> Result<(), DatabaseError> {
+        self.database().await?.drop_user(name).await
+    }
+
+    pub(super) async fn list_users(&self) -> Result<Vec<String>, DatabaseError> {
+        self.database().await?.list_users(UserName::PREFIX).await
+    }
+
+    /// Fails unless a primary accepts the issuer's login.
+    pub(super) async fn probe(&self) -> Result<(), DatabaseError> {
+        match self.database().await?.list_users("cv_probe_").await {
+            Err(error) if error.kind() != ErrorKind::Refused => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    async fn database(&self) -> Result<&Arc<dyn Database>, DatabaseError> {
+        self.database.get_or_try_init(|| self.open()).await
+    }
+
+    async fn open(&self) -> Result<Arc<dyn Database>, DatabaseError> {
+        let values = self
+            .node
+            .core
+            .state
+            .read(|view| std::array::from_fn(|position| self.value(view, position)));
+        let [url, username, password, ca_cert] = values;
+        let (Some(engine), Some(url), Some(username), Some(password), ca_cert) =
+            (self.version.engine, url?, username?, password?, ca_cert?)
+        else {
+            return Err(invalid(
+                "the issuer is not configured; set its variables url, username and password",
+            ));
+        };
+        let ca_cert = ca_cert.as_ref().map(|pem| pem.as_str());
+        conclave_databases::open(
+            engine,
+            &Settings { url: &url, username: &username, password: &password, ca_cert },
+        )
+        .await
+    }
+
+    fn value(
+        &self,
+        view: &View<'_>,
+        position: usize,
+    ) -> Result<Option<Zeroizing<String>>, DatabaseError> {
+        let name = ISSUER_VARIABLES[position];
+        let Some((id, (version, _))) =
+            issuer_variable(&self.key, name).zip(self.version.values[position])
+        else {
+            return Ok(None);
+        };
+        let unreadable = || {
+            invalid(format!(
+                "the issuer's variable {name} cannot be read as UTF-8 text; set it again"
+            ))
+        };
+        let sealed = view.secret_value(&id, version).ok().flatten().ok_or_else(unreadable)?;
+        let secret = self.cipher()?.open(&id, &sealed).map_err(|_| unreadable())?;
+        text::setting(secret.expose_secret()).map(Some).ok_or_else(unreadable)
+    }
+
+    fn cipher(&self) -> Result<Arc<Cipher>, DatabaseError> {
+        self.node
+            .core
+            .keys
+            .cipher()
+            .ok_or_else(|| DatabaseError::new(ErrorKind::Unavailable, "the leader is sealed"))
+    }
+}
+
+fn invalid(reason: impl std::fmt::Display) -> DatabaseError {
+    DatabaseError::new(ErrorKind::Settings, reason)
+}

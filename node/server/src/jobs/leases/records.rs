@@ -1,0 +1,87 @@
+//! The audit records of the lease job.
+
+use conclave_api_core::audit::{Outcome, Record, Severity};
+use conclave_common::clock::SystemClock;
+use conclave_domain::issuer::issuer_policy;
+use conclave_domain::lease_types::{Failure, Lease, LeaseId, LeaseState, RevocationReason, Step};
+use conclave_domain::records::IssuerKey;
+use conclave_domain::time::Clock;
+
+/// `None` for the removal of a failed lease, whose failure is already recorded.
+pub(super) fn of_step(id: LeaseId, lease: &Lease, step: &Step) -> Option<Record> {
+    let user = format!("database user {} for {}", lease.username, lease.holder);
+    let revoking = |reason| format!("conclave is revoking {user}: {}", describe_reason(reason));
+    let (operation, outcome, message) = match step {
+        Step::Activate => ("create-user", Outcome::Success, format!("conclave created {user}")),
+        Step::Fail(failure) => (
+            "create-user",
+            Outcome::Failure,
+            format!("conclave failed to create {user}: {}", describe_failure(failure)),
+        ),
+        Step::Expire => ("expire", Outcome::Success, revoking(RevocationReason::Expired)),
+        Step::Withdraw => ("withdraw", Outcome::Success, revoking(RevocationReason::Unauthorized)),
+        Step::Remove => {
+            let LeaseState::Revoking { reason, .. } = lease.state else { return None };
+            (
+                "lock-user",
+                Outcome::Success,
+                format!("conclave locked {user}: {}", describe_reason(reason)),
+            )
+        }
+        Step::Lose => (
+            "lost",
+            Outcome::Failure,
+            format!("conclave removed a lease because {user} no longer exists"),
+        ),
+    };
+    let subject = vec![
+        ("resource".into(), lease.variable.to_string()),
+        ("role".into(), lease.holder.to_string()),
+        ("lease".into(), id.to_text(&lease.variable)),
+        ("username".into(), lease.username.clone()),
+    ];
+    Some(Record { subject, ..record(operation, outcome, message) })
+}
+
+pub(super) fn of_swept_user(issuer: &IssuerKey, name: &str) -> Record {
+    let policy = issuer_policy(issuer).map(|policy| ("resource".into(), policy.to_string()));
+    let subject = policy.into_iter().chain([("username".into(), name.to_owned())]).collect();
+    let message = format!("conclave dropped database user {name}, which had no lease");
+    Record { subject, ..record("drop-user", Outcome::Success, message) }
+}
+
+const fn describe_reason(reason: RevocationReason) -> &'static str {
+    match reason {
+        RevocationReason::Expired => "the lease expired",
+        RevocationReason::Requested => "a client revoked the lease",
+        RevocationReason::Deleted => "the holder or the variable was deleted",
+        RevocationReason::Unauthorized => "the lease is no longer authorized",
+    }
+}
+
+fn describe_failure(failure: &Failure) -> &str {
+    match failure {
+        Failure::Refused { message, .. } => message,
+        Failure::Unreachable => "the database is unreachable",
+        Failure::TimedOut => "the operation timed out",
+        Failure::KeyRotated => "the root key was rotated during the request",
+    }
+}
+
+fn record(operation: &'static str, outcome: Outcome, message: String) -> Record {
+    Record {
+        at: SystemClock.now(),
+        request_id: String::new(),
+        message_id: "lease",
+        operation: operation.into(),
+        outcome,
+        severity: if outcome == Outcome::Success { Severity::Info } else { Severity::Warning },
+        user: None,
+        authenticator: None,
+        service: None,
+        subject: Vec::new(),
+        client_ip: String::new(),
+        policy: None,
+        message,
+    }
+}

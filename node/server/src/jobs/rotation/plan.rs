@@ -1,0 +1,218 @@
+//! The variables that one rotation reads, and the values that it stores.
+
+use conclave_databases::{DatabaseError, Settings};
+use conclave_domain::command::Command;
+use conclave_domain::feature_level::SECRET_DELIVERY;
+use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::issuer::ISSUERS_POLICY;
+use conclave_domain::records::{Fingerprint, NewValue, RotatedValue, Version};
+use conclave_domain::state::{ROTATOR_ANNOTATION, State};
+use conclave_domain::time::Timestamp;
+use conclave_storage::View;
+use conclave_storage::seal::{Cipher, Secret};
+use zeroize::Zeroizing;
+
+use super::rotator::{ALTERNATE, Rotator};
+use crate::running_node::rotations::RotationError;
+
+/// Everything that a rotation needs, from one consistent view.
+pub(super) struct Plan {
+    pub(super) rotator: Rotator,
+    url: Variable,
+    ca_cert: Option<Variable>,
+    /// The user that clients read.
+    active: User,
+    /// The user that takes its place, if two alternate.
+    spare: Option<User>,
+}
+
+struct User {
+    name: Variable,
+    password: Variable,
+}
+
+impl Plan {
+    pub(super) fn read(
+        view: &View<'_>,
+        cipher: &Cipher,
+        resource: &ResourceId,
+    ) -> Result<Self, RotationError> {
+        let password = Variable::read(view, cipher, resource.clone())?
+            .ok_or_else(|| RotationError::new("the variable no longer has a value"))?;
+        let annotations = view.state.annotations(resource);
+        let rotator =
+            Rotator::parse(&annotations.map(|(name, one)| (name, one.value.as_str())).collect())?;
+        let optional = |name| Variable::read(view, cipher, sibling(resource, name)?);
+        let required = |name| {
+            optional(name)?.ok_or_else(|| {
+                RotationError::new(format!("the sibling variable {name} has no value"))
+            })
+        };
+        let (url, ca_cert) = (required("url")?, optional("ca-cert")?);
+        let active = User { name: required("username")?, password };
+        let spare = if rotator.alternates {
+            let spare =
+                User { name: required("spare-username")?, password: required("spare-password")? };
+            check_swap(view.state, &active, &spare)?;
+            Some(spare)
+        } else {
+            None
+        };
+        Ok(Self { rotator, url, ca_cert, active, spare })
+    }
+
+    /// The user whose password changes.
+    fn target(&self) -> &User {
+        self.spare.as_ref().unwrap_or(&self.active)
+    }
+
+    pub(super) fn settings(&self) -> Settings<'_> {
+        Settings {
+            url: &self.url.value,
+            username: &self.target().name.value,
+            password: &self.target().password.value,
+            ca_cert: self.ca_cert.as_ref().map(|variable| variable.value.as_str()),
+        }
+    }
+
+    /// Names the variable that an error is about, if it is not the rotated one.
+    pub(super) fn explain(&self, error: DatabaseError) -> DatabaseError {
+        match self.spare {
+            Some(_) => {
+                DatabaseError::new(error.kind(), format!("variable spare-password: {error}"))
+            }
+            None => error,
+        }
+    }
+
+    /// The earliest time at which this rotation can have been attempted.
+    pub(super) fn possible_since(&self) -> Timestamp {
+        self.target().password.created_at
+    }
+
+    pub(super) fn next_password(&self, cipher: &Cipher) -> Zeroizing<String> {
+        let Variable { id, version, created_at, fingerprint, .. } = &self.target().password;
+        let seed = [created_at.0.to_be_bytes().as_slice(), &fingerprint.0].concat();
+        self.rotator.password(cipher.rotation_bytes(id, *version, &seed))
+    }
+
+    /// Stores the password that the database has accepted, and swaps the users if there are two.
+    pub(super) fn command(
+        &self,
+        cipher: &Cipher,
+        next: &str,
+        now: Timestamp,
+    ) -> Result<Command, RotationError> {
+        let (active, expires_at) = (&self.active, now.after(self.rotator.ttl));
+        let (resource, password) = active.password.replace(cipher, next)?;
+        let Some(spare) = &self.spare else {
+            return Ok(Command::RotateSecret {
+                resource,
+                expected_version: password.expected_version,
+                value: password.value.sealed,
+                fingerprint: password.value.fingerprint,
+                expires_at,
+            });
+        };
+        let values = [
+            (resource, RotatedValue { expires_at: Some(expires_at), ..password }),
+            active.name.replace(cipher, &spare.name.value)?,
+            spare.name.replace(cipher, &active.name.value)?,
+            spare.password.replace(cipher, &active.password.value)?,
+        ];
+        Ok(Command::RotateSecrets(values.into()))
+    }
+}
+
+/// Refuses a swap that would do harm or that the log would reject, before the database is changed.
+fn check_swap(state: &State, active: &User, spare: &User) -> Result<(), RotationError> {
+    let is_rotated =
+        |one: &Variable| state.annotations(&one.id).any(|(name, _)| name == ROTATOR_ANNOTATION);
+    let problem = if state.feature_level() < SECRET_DELIVERY {
+        "is not supported by every member: finish the upgrade of the cluster"
+    } else if active.password.id.identifier().starts_with(&format!("{ISSUERS_POLICY}/")) {
+        // Since PostgreSQL 16, neither login could drop the users that the other one has created.
+        "is not supported for an issuer's login: remove the annotation"
+    } else if active.name.value.trim() == spare.name.value.trim() {
+        "requires two different users: set spare-username to a second user"
+    } else if active.password.value == spare.password.value {
+        "requires two different passwords: change the spare user's password in the database and in \
+         spare-password"
+    } else if [&active.name, &spare.name, &spare.password].into_iter().any(is_rotated) {
+        "also updates username, spare-username and spare-password: remove rotation/rotator from \
+         these variables"
+    } else {
+        return Ok(());
+    };
+    Err(RotationError::new(format!("{ALTERNATE} {problem}")))
+}
+
+/// The current version of a variable.
+struct Variable {
+    id: ResourceId,
+    version: Version,
+    created_at: Timestamp,
+    fingerprint: Fingerprint,
+    value: Zeroizing<String>,
+}
+
+impl Variable {
+    fn read(
+        view: &View<'_>,
+        cipher: &Cipher,
+        id: ResourceId,
+    ) -> Result<Option<Self>, RotationError> {
+        let newest = view.state.secret(&id).and_then(|secret| secret.versions.last_key_value());
+        let Some((&version, record)) = newest else { return Ok(None) };
+        let Some(sealed) = view.secret_value(&id, version).map_err(RotationError::new)? else {
+            return Ok(None);
+        };
+        let secret = cipher.open(&id, &sealed).map_err(RotationError::new)?;
+        let text = std::str::from_utf8(secret.expose_secret())
+            .map_err(|_| RotationError::new(format!("the value of {id} is not valid UTF-8")))?;
+        let value = Zeroizing::new(text.to_owned());
+        Ok(Some(Self {
+            id,
+            version,
+            created_at: record.created_at,
+            fingerprint: record.fingerprint,
+            value,
+        }))
+    }
+
+    fn replace(
+        &self,
+        cipher: &Cipher,
+        text: &str,
+    ) -> Result<(ResourceId, RotatedValue), RotationError> {
+        let secret = Secret::new(text.as_bytes().to_vec());
+        let sealed = cipher.seal(&self.id, &secret).map_err(RotationError::new)?;
+        let value = NewValue { sealed, fingerprint: cipher.fingerprint(&self.id, &secret) };
+        Ok((
+            self.id.clone(),
+            RotatedValue { expected_version: self.version, value, expires_at: None },
+        ))
+    }
+}
+
+/// The variable of that name in the same policy path.
+pub(super) fn sibling(resource: &ResourceId, name: &str) -> Result<ResourceId, RotationError> {
+    let identifier = match resource.identifier().rsplit_once('/') {
+        Some((folder, _)) => format!("{folder}/{name}"),
+        None => name.to_owned(),
+    };
+    ResourceId::new(resource.account().clone(), ResourceKind::Variable, &identifier)
+        .map_err(RotationError::new)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sibling_is_in_the_same_policy_path() {
+        let beside = |text: &str| sibling(&text.parse().unwrap(), "url").unwrap().to_string();
+        assert_eq!(beside("demo:variable:a/b/password"), "demo:variable:a/b/url");
+        assert_eq!(beside("demo:variable:password"), "demo:variable:url");
+    }
+}

@@ -1,0 +1,88 @@
+//! `conclave site status`.
+
+use conclave_client::output::OutputFormat;
+use conclave_common::exit::Failure;
+use conclave_common::text::Text;
+use conclave_server::admin::client;
+use conclave_server::admin::sites::{Position, Site, SiteSurvey};
+
+use super::config_arg::ConfigArg;
+
+pub(super) async fn show(config: &ConfigArg, output: OutputFormat) -> Result<(), Failure> {
+    let survey = client::sites(&config.load()?.node.data).await?;
+    output.show(&survey, || summary(&survey).then("").then(tables(&survey)))
+}
+
+fn summary(survey: &SiteSurvey) -> Text {
+    let remark = if survey.fenced {
+        " (outdated, because this node is fenced)"
+    } else if survey.switching {
+        " (switch in progress)"
+    } else {
+        ""
+    };
+    let lease = match (survey.lease_s, survey.lease_enforced) {
+        (0, _) => "disabled".to_owned(),
+        (seconds, true) => format!("{seconds} s"),
+        (seconds, false) => format!("{seconds} s (not enforced until the passive site is in sync)"),
+    };
+    let conflict = survey.conflict.as_ref().map(|voter| {
+        format!("conflict   {voter} is in a conflicting timeline, so writes are suspended")
+    });
+    Text::lines([
+        format!("active     {}{remark}", survey.active),
+        format!("leader     {}", survey.leader.as_deref().unwrap_or("none")),
+        format!("lease      {lease}"),
+    ])
+    .then(Text::lines(conflict))
+    .then(Text::lines(write_problem(survey).map(|problem| format!("writes     {problem}"))))
+}
+
+fn write_problem(survey: &SiteSurvey) -> Option<String> {
+    if survey.leader.is_none() && !survey.fenced {
+        return Some("unavailable without a leader; if the active site is lost, run `conclave site promote` at the other site".to_owned());
+    }
+    let lease_ms = u64::from(survey.lease_s) * 1000;
+    let is_behind = |site: &&Site| {
+        let ages = site.voters.iter().filter_map(|voter| voter.position?.staleness_ms);
+        ages.filter(|age| *age < lease_ms).count() * 2 <= site.voters.len()
+    };
+    let site =
+        survey.sites.iter().find(is_behind).filter(|_| survey.lease_enforced && !survey.fenced)?;
+    Some(format!(
+        "suspended after {} s without site {}; if that site has not been promoted, run `conclave site lease 0`",
+        survey.lease_s, site.name
+    ))
+}
+
+fn tables(survey: &SiteSurvey) -> Text {
+    let heading = |names: &str| names.split(' ').map(str::to_owned).collect::<Vec<_>>();
+    let mut sites = vec![heading("SITE ROLE REACHABLE TIMELINE INDEX STALENESS")];
+    let mut nodes = vec![heading("NODE SITE VOTES PHASE TIMELINE INDEX STALENESS")];
+    for site in &survey.sites {
+        let role = if site.name == survey.active { "active" } else { "passive" };
+        let reachable = site.voters.iter().filter(|voter| voter.position.is_some()).count();
+        let reachable = format!("{reachable}/{}", site.voters.len());
+        sites.push(row(&[&site.name, role, &reachable], site.position));
+        for voter in &site.voters {
+            let votes = if voter.votes { "yes" } else { "no" };
+            nodes.push(row(&[&voter.name, &site.name, votes, &voter.phase], voter.position));
+        }
+    }
+    Text::table(&sites).then("").then(Text::table(&nodes))
+}
+
+fn row(labels: &[&str], position: Option<Position>) -> Vec<String> {
+    let figures = match position {
+        Some(Position { timeline, index, staleness_ms }) => [
+            timeline.to_string(),
+            index.to_string(),
+            staleness_ms.map_or_else(
+                || "unknown".to_owned(),
+                |ms| format!("{}.{:03} s", ms / 1000, ms % 1000),
+            ),
+        ],
+        None => ["-"; 3].map(str::to_owned),
+    };
+    labels.iter().copied().map(str::to_owned).chain(figures).collect()
+}

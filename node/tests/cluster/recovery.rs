@@ -1,0 +1,197 @@
+//! Tests of `cluster recover`: who can fence the old cluster, and what becomes of sites.
+
+use std::fs;
+use std::net::Ipv4Addr;
+use std::process::Command;
+
+use conclave_domain::digest::unhex;
+use conclave_raft::transport::retire_call;
+use conclave_raft::{Identity, NodeKey, Peer, Tls};
+use conclave_server::cluster_ca::CertificateWithKey;
+use conclave_server::cluster_ca::tls::peer_material;
+use conclave_server::membership::seed::Seed;
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
+
+use crate::fixture::{ACCOUNT, Client, Daemon, LOOPBACK_NAMES, Machine, wait_for};
+
+const SECRET: &str = "token";
+const EXIT_REFUSED: i32 = 7;
+
+fn client(machine: &Machine) -> Client {
+    machine.client(&machine.path("data/tls/root.pem"))
+}
+
+fn path(machine: &Machine, name: &str) -> String {
+    machine.path(name).to_str().unwrap().to_owned()
+}
+
+fn node_json(machine: &Machine) -> Value {
+    serde_json::from_slice(&fs::read(machine.path("data/node.json")).unwrap()).unwrap()
+}
+
+async fn run(machine: &Machine, arguments: &[&str]) -> Value {
+    let output = machine.cli(&[arguments, &["--output=json"]].concat()).await;
+    serde_json::from_str(output.assert_success()).unwrap_or_default()
+}
+
+async fn start(machine: &Machine) -> Daemon {
+    let server = machine.start();
+    client(machine).get("/health/ready").wait_for_status(StatusCode::OK).await;
+    server
+}
+
+/// Starts a cluster with one secret. Also returns the API key of `admin`.
+async fn init(machine: &Machine) -> (Daemon, String) {
+    let created = run(machine, &["cluster", "init", "--account", ACCOUNT]).await;
+    let key = created["account"]["api_key"].as_str().unwrap();
+    let server = start(machine).await;
+    let admin = client(machine).login("admin", key).await;
+    admin.load_policy("- !variable token").await;
+    admin.set_secret(SECRET, "old").await;
+    (server, key.to_owned())
+}
+
+async fn join(voter: &Machine, new: &Machine, options: &[&str]) -> Daemon {
+    let (name, seed) = (new.name(), path(new, "seed"));
+    run(voter, &[&["cluster", "seed", "--name", &name, "--out", &seed], options].concat()).await;
+    run(new, &["cluster", "join", "--seed", &seed]).await;
+    start(new).await
+}
+
+async fn recover(machine: &Machine) -> Value {
+    let node = node_json(machine);
+    run(machine, &["cluster", "recover", "--confirm", node["cluster_id"].as_str().unwrap()]).await
+}
+
+/// A machine with the disk of a stopped node, at other addresses.
+fn copy_of(original: &Machine) -> Machine {
+    let copy = Machine::new(LOOPBACK_NAMES);
+    let paths = [original.path("data"), original.path("master.key"), copy.path("")];
+    assert!(Command::new("cp").arg("-a").args(paths).status().unwrap().success());
+    let config = fs::read_to_string(copy.path("conclave.toml")).unwrap();
+    fs::write(copy.path("conclave.toml"), config.replace(&copy.name(), &original.name())).unwrap();
+    copy
+}
+
+/// Waits until a recovered node has recorded this result, and has stopped sending notices.
+async fn wait_for_fencing(recovered: &Machine, result: &str) {
+    wait_for(result, async || {
+        let trail = recovered.cli(&["audit", "query", "--operation", "fence"]).await.stdout;
+        trail.contains(result).then_some(()).ok_or(trail)
+    })
+    .await;
+    assert!(!recovered.path("data/former-cluster.json").exists());
+}
+
+async fn assert_fenced(admin: &Client) {
+    let read = admin.secret_request(Method::GET, SECRET).header("x-conclave-consistency", "local");
+    let write = admin.secret_request(Method::POST, SECRET).body("refused");
+    admin.get("/health/live").wait_for_status(StatusCode::OK).await;
+    for request in [read, write] {
+        let response = request.send_once().await.unwrap();
+        response.assert_status(StatusCode::SERVICE_UNAVAILABLE);
+        assert!(response.header("x-conclave-reason").contains("recovery"), "{response:?}");
+    }
+    let ready = admin.get("/health/ready").send_once().await.unwrap();
+    assert!(ready.assert_status(StatusCode::SERVICE_UNAVAILABLE).text().contains("recovery"));
+}
+
+/// Sends a notice in the name of a stopped member, with the certificate in a seed.
+async fn notice_from_seed_holder(voter: &Machine, member: &Machine) -> Value {
+    let file = path(voter, "unused.seed");
+    run(voter, &["cluster", "seed", "--name=unused", "--role=voter", "--out", &file]).await;
+    let seed = Seed::read(file.as_ref()).unwrap();
+    let issued = CertificateWithKey {
+        certificate_pem: seed.certificate_pem.clone(),
+        key_pem: seed.key_pem.clone().into(),
+    };
+    let tls = Tls::new(peer_material(&seed.cluster_id, &seed.root_pem, &issued).unwrap()).unwrap();
+    let (cluster, (key, _)) = (unhex(&seed.cluster_id).unwrap(), NodeKey::generate().unwrap());
+    let notice = json!({"node_id": node_json(member)["node_id"], "node_key": key.public_key(), "successor": cluster});
+    let identity = Identity { cluster, node_id: 0, key, disk_state: bytes::Bytes::new() };
+    let peer = Peer { id: 0, address: seed.peers[0].clone() };
+    let notify = async || {
+        retire_call(
+            &tls,
+            identity.clone(),
+            Ipv4Addr::LOCALHOST.into(),
+            &peer,
+            notice.to_string().into(),
+        )
+        .await
+    };
+    serde_json::from_slice(&wait_for("the voter responds", notify).await).unwrap()
+}
+
+#[tokio::test]
+async fn old_cluster_is_fenced_only_by_a_member_that_has_left_it() {
+    let [voter, removed, survivor] = [(); 3].map(|()| Machine::new(LOOPBACK_NAMES));
+    let follower = ["--role=follower", "--names=127.0.0.1"];
+    let (server, key) = init(&voter).await;
+    drop(join(&voter, &removed, &follower).await);
+    run(&voter, &["cluster", "remove", &removed.name()]).await;
+    drop(join(&voter, &survivor, &follower).await);
+    assert_eq!(
+        notice_from_seed_holder(&voter, &survivor).await,
+        json!({"rejected": "not_a_member"})
+    );
+    survivor.cli(&["cluster", "recover"]).await.assert_exit_code(EXIT_REFUSED);
+    drop(server);
+
+    let copy = copy_of(&survivor);
+    tokio::join!(recover(&removed), recover(&copy));
+    let originals = tokio::join!(start(&voter), start(&survivor));
+    let impostors = [removed.start(), copy.start()];
+    wait_for_fencing(&removed, "not a member").await;
+    wait_for_fencing(&copy, "still running").await;
+    let old_admin = client(&voter).login("admin", &key).await;
+    old_admin.set_secret(SECRET, "still writable").await;
+    drop((impostors, originals));
+
+    let recovered = recover(&survivor).await;
+    let (new, old) = (survivor.start(), voter.start());
+    wait_for_fencing(&survivor, "was fenced").await;
+    assert_fenced(&old_admin).await;
+    drop((new, old));
+    let restarted = voter.start();
+    assert_fenced(&old_admin).await;
+    drop(restarted);
+
+    assert_eq!(recover(&voter).await["survivor"]["replaced_by"], recovered["cluster_id"]);
+    let _server = voter.start();
+    assert_eq!(old_admin.secret(SECRET).await, "still writable");
+}
+
+#[tokio::test]
+async fn recovery_and_restore_drop_the_sites_and_their_lease() {
+    let [active, passive, restored] = [(); 3].map(|()| Machine::new(LOOPBACK_NAMES));
+    let (server, key) = init(&active).await;
+    run(&active, &["site", "name", "a"]).await;
+    let standby = join(&active, &passive, &["--role=voter", "--site=b"]).await;
+    run(&active, &["site", "lease", "600"]).await;
+    let old_admin = client(&active).login("admin", &key).await;
+    old_admin.set_secret(SECRET, "with a lease").await;
+    client(&passive).login("admin", &key).await.wait_for_secret(SECRET, "with a lease").await;
+    let (backup, backup_key) = (path(&active, "backup"), path(&active, "master.key"));
+    run(&active, &["backup", "create", "--out", &backup]).await;
+    drop((standby, server));
+
+    // The passive voter does not count, so the active one is a majority.
+    active.cli(&["cluster", "recover"]).await.assert_exit_code(EXIT_REFUSED);
+    assert!(passive.cli(&["cluster", "recover"]).await.stderr.contains("conclave site promote"));
+    let restore = ["restore", &backup, "--backup-key-file", &backup_key];
+    tokio::join!(recover(&passive), run(&restored, &restore));
+    assert!(!restored.path("data/former-cluster.json").exists());
+
+    let _servers = [&active, &passive, &restored].map(Machine::start);
+    for machine in [&passive, &restored] {
+        let admin = client(machine).login("admin", &key).await;
+        assert_eq!(admin.secret(SECRET).await, "with a lease");
+        admin.set_secret(SECRET, "without a lease").await;
+        let seed = path(machine, "next.seed");
+        run(machine, &["cluster", "seed", "--name=next", "--role=voter", "--out", &seed]).await;
+    }
+    wait_for_fencing(&passive, "was fenced").await;
+    assert_fenced(&old_admin).await;
+}

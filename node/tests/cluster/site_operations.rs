@@ -1,0 +1,158 @@
+//! Tests of a passive site, the planned switch, the refusal of unsafe commands, and the witness.
+
+use std::fs;
+
+use conclave_common::exit::Exit;
+use serde_json::{Value, json};
+
+use crate::fixture::{DevCluster, Node, wait_for, wait_until};
+
+const SECRET: &str = "app/db/password";
+
+/// The result of an operator command, or its error.
+async fn run(node: &Node, command: &str) -> Result<Value, Value> {
+    let arguments: Vec<_> = command.split(' ').chain(["--output=json"]).collect();
+    let output = node.operator_cli(&arguments).await;
+    serde_json::from_str(&output.stdout).map_err(|_| {
+        let last_line = output.stderr.lines().last().unwrap();
+        serde_json::from_str::<Value>(last_line).unwrap()["error"].take()
+    })
+}
+
+/// Repeats the command, because a node of an overloaded machine can be unhealthy for a while.
+async fn succeed(node: &Node, command: &str) -> Value {
+    wait_for(command, async || run(node, command).await).await
+}
+
+/// Asserts that the command never succeeds, and waits for an error that contains `detail`.
+async fn expect_refusal(node: &Node, command: &str, exit: Exit, detail: &str) {
+    wait_for(command, async || {
+        let error = run(node, command).await.unwrap_err();
+        let is_expected =
+            error["exit"] == exit as u8 && error["message"].as_str().unwrap().contains(detail);
+        is_expected.then_some(()).ok_or(error)
+    })
+    .await;
+}
+
+async fn set_cluster_setting(node: &Node, settings: &str) {
+    let path = node.path("conclave.toml");
+    fs::write(&path, fs::read_to_string(&path).unwrap() + "\n[cluster]\n" + settings).unwrap();
+    succeed(node, "config reload").await;
+}
+
+/// One field of every voter in `site status`, by site.
+fn column(status: &Value, field: &str) -> Value {
+    let of_site = |site: &Value| -> Value {
+        site["voters"].as_array().unwrap().iter().map(|voter| voter[field].clone()).collect()
+    };
+    status["sites"].as_array().unwrap().iter().map(of_site).collect()
+}
+
+async fn wait_for_column(node: &Node, field: &str, expected: Value) -> Value {
+    wait_for(&format!("{field} is {expected}"), async || {
+        let status = run(node, "site status").await?;
+        if column(&status, field) == expected { Ok(status) } else { Err(status) }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn passive_site_serves_and_takes_over_only_when_that_is_safe() {
+    let cluster = DevCluster::builder().sites(2).voters(2).followers(1).start().await;
+    passive_voter_serves_without_a_vote(&cluster).await;
+    mistakes_are_refused(&cluster).await;
+    switch_there_and_back_keeps_writes_and_tokens(&cluster).await;
+    damaged_passive_site_is_kept_but_not_relied_on(&cluster).await;
+}
+
+async fn passive_voter_serves_without_a_vote(cluster: &DevCluster) {
+    let (a, b) = cluster.sites();
+    let admin = b[0].client().login("admin", cluster.admin_key()).await;
+    admin.set_secret(SECRET, "forwarded").await;
+    assert_eq!(admin.at(&a[0]).secret(SECRET).await, "forwarded");
+    admin.at(&b[1]).wait_for_secret(SECRET, "forwarded").await;
+    assert_eq!(b[0].client().get("/health").send().await.json()["role"], "passive");
+    wait_for_column(cluster.follower(), "votes", json!([[true, true], [false, false]])).await;
+}
+
+async fn mistakes_are_refused(cluster: &DevCluster) {
+    let (a, b) = cluster.sites();
+    let transfer = format!("cluster transfer-leader {}", b[0].name());
+    let seed = "cluster seed --name new --role voter --out new.seed";
+    let replace = format!("{seed} --replace {}", b[0].name());
+    expect_refusal(&b[0], "site promote", Exit::Refused, "site switch").await;
+    b[1].promote_site().await.assert_exit_code(Exit::Refused as i32);
+    expect_refusal(cluster.follower(), "site promote", Exit::Refused, "not a voter").await;
+    expect_refusal(&a[0], "site switch c", Exit::Refused, "a, b").await;
+    expect_refusal(&a[0], &transfer, Exit::Refused, "site switch").await;
+    expect_refusal(&a[0], seed, Exit::Refused, "--site").await;
+    expect_refusal(&a[0], &replace, Exit::Usage, "--site").await;
+}
+
+async fn switch_there_and_back_keeps_writes_and_tokens(cluster: &DevCluster) {
+    let (a, b) = cluster.sites();
+    let admin = cluster.admin().await;
+    succeed(&b[1], "site switch b").await;
+    assert_eq!(column(&succeed(&b[1], "site status").await, "votes")[0], json!([false, false]));
+    assert_eq!(succeed(&a[0], "site switch b").await, json!({ "active": "b" }));
+    admin.at(&a[0]).set_secret(SECRET, "switched").await;
+
+    succeed(&b[0], "site switch a").await;
+    wait_for_column(&a[0], "votes", json!([[true, true], [false, false]])).await;
+    assert_eq!(admin.at(&a[0]).secret(SECRET).await, "switched");
+}
+
+async fn damaged_passive_site_is_kept_but_not_relied_on(cluster: &DevCluster) {
+    let (a, b) = cluster.sites();
+    for voter in a {
+        set_cluster_setting(voter, "remove_dead_after_s = 5").await;
+    }
+    b[1].kill().await;
+    cluster.follower().kill().await;
+    tokio::join!(
+        expect_refusal(&a[0], "site switch b", Exit::Refused, b[1].name()),
+        expect_refusal(&a[0], "site lease 5", Exit::Refused, b[1].name()),
+        expect_refusal(&b[0], "site promote", Exit::Refused, "cluster recover"),
+    );
+    // The member that has been down for longest would be removed first.
+    wait_until("the dead follower is removed", async || {
+        let members = succeed(&a[0], "cluster members").await;
+        members.as_array().unwrap().iter().all(|one| one["name"] != cluster.follower().name())
+    })
+    .await;
+    let phases = json!([["current", "current"], ["current", "unreachable"]]);
+    let status = wait_for_column(&b[0], "phase", phases).await;
+    assert_eq!((&status["active"], &status["lease_s"]), (&json!("a"), &json!(0)));
+    assert_eq!(status["sites"][1]["position"]["timeline"], 0);
+    cluster.admin().await.set_secret(SECRET, "still writable").await;
+    for operation in ["name-site", "switch-site", "set-site-lease", "promote-site"] {
+        wait_until(operation, async || {
+            let output = a[0].operator_cli(&["audit", "query", "--operation", operation]).await;
+            output.assert_success().contains("the operator")
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn witness_passes_the_leadership_on_and_completes_a_majority() {
+    let cluster = DevCluster::builder().voters(3).start().await;
+    let witness = &cluster.nodes()[2];
+    let other_leader = async || {
+        let leader = cluster.leader().await;
+        if leader.name() == witness.name() { Err("the witness leads") } else { Ok(leader) }
+    };
+    expect_refusal(witness, "site status", Exit::NotFound, "site name").await;
+    succeed(witness, &format!("cluster transfer-leader {}", witness.name())).await;
+    set_cluster_setting(witness, "leads = false").await;
+    let leader = wait_for("another voter leads", &other_leader).await;
+    let admin = cluster.admin().await.at(witness);
+    admin.set_secret(SECRET, "before").await;
+
+    leader.kill().await;
+    assert_eq!(admin.secret(SECRET).await, "before");
+    succeed(witness, &format!("cluster transfer-leader {}", witness.name())).await;
+    wait_for("the remaining voter leads", &other_leader).await;
+    admin.set_secret(SECRET, "after").await;
+}

@@ -1,0 +1,95 @@
+// The readers of a secret, and the filters and exports of the Audit page.
+
+import assert from 'node:assert/strict';
+import { execSync } from 'node:child_process';
+import { text } from 'node:stream/consumers';
+import { toCsv } from '../../../../api/console/lib/csv.js';
+import { account, admin, api, load, secretPath, until } from '../cluster.mjs';
+import { button, inBrowser, link, row, sees, test, visit } from '../support.mjs';
+import { task } from '../task.mjs';
+
+const roles = await load(`
+- !variable payroll
+- !user denied
+- &readers [!host pay/web, !user "=1+1"]
+- !permit {role: *readers, privileges: [read, execute], resource: !variable payroll}
+`);
+const path = secretPath('payroll');
+await api('POST', path, 'salaries');
+await assert.rejects(api('GET', path, undefined, roles.denied));
+await api('GET', path, undefined, roles['host/pay/web']);
+await api('GET', `/secrets?variable_ids=${account}:variable:payroll`, undefined, roles['host/pay/web']);
+await api('GET', path, undefined, roles['=1+1']);
+await until('the audit records', async () => JSON.parse(await api('GET', '/audit?msgid=fetch&subject=payroll')).length === 4);
+
+await inBrowser(async (browser) => {
+  const page = await browser.openAs(admin);
+  async function exported(click) {
+    const [file] = await Promise.all([page.waitForEvent('download'), click()]);
+    return { name: file.suggestedFilename(), lines: (await text(await file.createReadStream())).trim().split(/\r?\n/) };
+  }
+
+  await test('CSV cells stay text', () => {
+    for (const start of ['=', '+', '-', '@', '\t', '\r', ' =']) assert.equal(toCsv([[`${start}1`]]), `\ufeff"'${start}1"\r\n`);
+    assert.equal(toCsv([['a",\n=b', 2]]), '\ufeff"a"",\n=b","2"\r\n');
+  });
+  await task('export the readers of a secret', 3, async (user) => {
+    await visit(page, 'secret/payroll');
+    await sees(page, '2 readers in the last 7 days.');
+    const { lines } = await exported(() => user.click(button(page, 'Export as CSV')));
+    assert.deepEqual(lines.map((line) => line.split(',', 3).join()), ['"Kind","Reader","Reads"', `"user","'=1+1","1"`, '"host","pay/web","2"']);
+  });
+  await test('an incomplete list of readers says so, and can be completed', async () => {
+    // A long log: the first pages have no matches, and one of the older ones has a gap.
+    await page.route(/audit\/entities.*result=success/, (route) => {
+      const next = Number(new URL(route.request().url()).searchParams.get('before') ?? 1_000_008) - 1;
+      if (next < 1_000_000) return route.continue();
+      return route.fulfill({ json: { records: [], next, has_gaps: next === 1_000_000, searched_back_to: new Date().toJSON() } });
+    });
+    await visit(page, 'secret/payroll');
+    await sees(page, 'older events have not been searched');
+    await button(page, 'Search all 7 days').click();
+    await sees(page, 'some audit records have expired or were lost');
+    assert.equal((await exported(() => button(page, 'Export as CSV').click())).name, 'readers-payroll-incomplete.csv');
+    await browser.check(page, 'readers');
+    await page.unrouteAll();
+  });
+  await test('page views are hidden unless they are requested', async () => {
+    for (const [address, content] of [['cluster', 'n1'], ['policies', 'Top-level'], ['secret/payroll', '2 readers']]) {
+      await visit(page, address);
+      await sees(page, content);
+    }
+    await visit(page, 'audit?views=1');
+    await row(page, 'Records', 'View resource (console)').waitFor();
+    await visit(page, 'audit');
+    await row(page, 'Records', 'Read secret').waitFor();
+    assert.deepEqual(await page.locator('tr', { hasText: '(console)' }).allInnerTexts(), []);
+    await browser.check(page, 'audit');
+  });
+  await task('export the recent events of a host by its login name', 5, async (user) => {
+    await visit(page, 'overview');
+    await user.click(link(page, 'Audit'));
+    await user.click(link(page, 'Last 7 days'));
+    await sees(page, '--since 7d');
+    await user.fill(page.getByLabel('Actor'), 'host/pay/web');
+    await user.click(button(page, 'Search'));
+    await sees(page, '--user host/pay/web --since 7d');
+    const { lines } = await exported(() => user.click(button(page, 'Export as CSV')));
+    assert.deepEqual([...new Set(lines.map((line) => line.split(',')[1]))], ['"Actor"', `"${account}:host:pay/web"`]);
+  });
+  await test('the command finds the same events as the page', async () => {
+    for (const [query, count] of Object.entries({
+      'user=host/pay/web&sort=fetch&range=1h': 2,
+      'about=payroll&failed=1&since=2020-01-01T00:00': 1,
+      'words=FETCHED+%3D1%2B1&views=1': 1,
+      'about=secret:payroll&sort=resource': 0,
+      "words=--it's+$HOME": 0,
+    })) {
+      await visit(page, `audit?${query}`);
+      await (count ? row(page, 'Records', 'Read secret').waitFor() : sees(page, 'No matching events.'));
+      const command = (await page.locator('.command code').textContent()).replace('conclave', '"$CONCLAVE"');
+      const output = execSync(command, { env: { ...process.env, CONCLAVE_CONFIG: undefined }, encoding: 'utf8', stdio: 'pipe' });
+      assert.deepEqual([output.split('\n').length - 1, await page.locator('tbody tr').count()], [count, count], command);
+    }
+  });
+});

@@ -1,0 +1,112 @@
+"""The cases of the lease job that apply to every kind of database. Each takes a `Cluster` and a database server."""
+
+import signal
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import hvac
+from lease_cluster import PATIENCE_S, Issuer, Proxy, databases, patiently, until
+
+# What the leader sends to PostgreSQL or MySQL in each step.
+STEPS = {
+    "create": rb"CREATE (ROLE|USER)",
+    "test login": rb"cv_\w{29}\0",
+    "lock": rb"NOLOGIN|ACCOUNT LOCK",
+    "terminate": rb"pg_terminate_backend|PROCESSLIST",
+    "drop": rb"DROP (ROLE|USER)",
+}
+
+
+def refusal(call, *arguments):
+    try:
+        call(*arguments)
+    except hvac.exceptions.VaultError as error:
+        return type(error)
+    raise AssertionError(f"{call.__name__} succeeded")
+
+
+def expiry_closes_connections_and_drops_the_user(cluster, database):
+    issuer = Issuer(cluster, database, "expiry")
+
+    def connect():
+        earliest = time.time() + 5
+        _, login = issuer.take("short")
+        try:
+            return earliest, login, database.connect(*login)
+        except databases.ERRORS:
+            assert time.time() > earliest, "the login failed before the lease expired"
+
+    earliest, login, connection = until("a connection", connect)
+    until("the connection is closed", lambda: not connection.is_open())
+    assert time.time() > earliest - 1 and not database.accepts(*login)
+    until("the user is gone", lambda: not issuer.users())
+    print(f"{database.kind}: dropped at most {time.time() - earliest:.1f} s after the expiry")
+    assert not issuer.leases()
+    for operation in ["create-user", "expire", "lock-user"]:
+        assert cluster.audited_users(operation).count(login[0]) == 1, operation
+
+
+def leader_is_killed_at_each_step(cluster, database):
+    """Needs three voters. The killed leader's statement reaches the database after the next leader is elected."""
+    proxy = Proxy(database)
+    issuer, done, kept = Issuer(cluster, database, "failover", proxy), threading.Event(), []
+
+    def load(node):
+        while not done.wait(0.2):
+            (lease, revoked), (_, login) = issuer.take(node=node), issuer.take(node=node)
+            assert database.accepts(*revoked) and database.accepts(*login)
+            kept.append(login)
+            issuer.revoke(lease, node)
+
+    with ThreadPoolExecutor() as pool:
+        clients = [pool.submit(load, node) for node in cluster.nodes]
+        try:
+            for step, pattern in STEPS.items():
+                leader = cluster.leader()
+                with proxy.holding(pattern) as arrived:
+                    assert arrived.wait(PATIENCE_S), (step, clients)
+                    leader.end(signal.SIGKILL)
+                    cluster.leader(without=leader)
+                leader.start()
+        finally:
+            done.set()
+        for client in clients:
+            client.result()
+    until("users and leases match", lambda: issuer.sweep() and issuer.users() == set(issuer.leases()))
+    assert kept and all(database.accepts(*login) for login in kept)
+    created = cluster.audited_users("create-user")
+    assert all(created.count(username) == 1 for username, _ in kept)
+
+
+def outage_delays_only_the_issuers_own_revocations(cluster, database, other_database):
+    """Stops `database` for the 20 seconds that a request waits."""
+    proxy = Proxy(database)
+    issuer, other = Issuer(cluster, database, "outage", proxy), Issuer(cluster, other_database, "unaffected")
+    (kept, login), (revoked, revoked_login) = issuer.take(), issuer.take()
+    database.stop()
+    before = proxy.connections
+    with ThreadPoolExecutor() as pool:
+        revocation = pool.submit(refusal, issuer.client().sys.revoke_lease, revoked)
+        creation = pool.submit(refusal, issuer.client().secrets.database.generate_credentials, "long", issuer.name)
+        until("the status shows it", lambda: (now := issuer.status())["failing"] and now["revoking"] == 1)
+        until("the warning", lambda: "issuer-failing" in cluster.problems())
+        gauge = f'conclave_issuer_failing{{account="acme",issuer="{issuer.name}"}} 1'
+        until("the metric", lambda: gauge in cluster.request("GET", "/metrics", node=cluster.leader()).text)
+        assert patiently(issuer.client().sys.renew_lease, kept)["renewable"]
+        other_lease, other_login = other.take()
+        assert other_database.accepts(*other_login)
+        other.revoke(other_lease)
+        assert not other_database.accepts(*other_login) and not other.status()["failing"]
+        assert revocation.result() is hvac.exceptions.VaultDown
+        # hvac has no class for 504.
+        assert creation.result() in (hvac.exceptions.BadGateway, hvac.exceptions.UnexpectedError)
+    assert 10 <= proxy.connections - before < 100, proxy.connections - before
+    status = issuer.status()
+    assert status["revoking"] == 1 and status["oldest_revoking_seconds"] >= 10 and status["last_error"], status
+    database.start()
+    # This ends the pause, which has grown to a minute.
+    issuer.sweep()
+    until("the revoked user is gone", lambda: revoked_login[0] not in issuer.users())
+    until("the status recovers", lambda: not issuer.status()["failing"])
+    assert database.accepts(*login)

@@ -1,0 +1,160 @@
+"""The leader keeps PostgreSQL's users and the leases in step, whatever fails. Its arguments are the program and a
+directory."""
+
+import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import hvac
+from lease_cases import (
+    expiry_closes_connections_and_drops_the_user,
+    leader_is_killed_at_each_step,
+    outage_delays_only_the_issuers_own_revocations,
+    refusal,
+)
+from lease_cluster import PATIENCE_S, Case, Cluster, Issuer, Machine, Proxy, databases, patiently, run, run_all, until
+
+
+def role_inherits_the_tables_of_a_dropped_user(cluster, database):
+    issuer = Issuer(cluster, database, "owner")
+    database.sql("CREATE DATABASE archive")
+    database.sql("GRANT CREATE ON SCHEMA public TO shop_rw", database="archive")
+    lease, login = issuer.take()
+    owner_and_rows = "SELECT tableowner, note FROM pg_tables, notes WHERE tablename = 'notes'"
+    for name in ["shop", "archive"]:
+        with database.connect(*login, name) as session:
+            rows = session.sql("SET ROLE NONE", "CREATE TABLE notes AS SELECT 7 AS note", owner_and_rows)
+            assert rows == [(login[0], 7)]
+    issuer.revoke(lease)
+    until("the user is gone", lambda: login[0] not in issuer.users())
+    for name in ["shop", "archive"]:
+        assert database.sql(owner_and_rows, database=name) == [("shop_rw", 7)]
+
+
+def user_that_cannot_be_dropped_stays_locked_and_is_named(cluster, database):
+    issuer = Issuer(cluster, database, "leftover")
+    lease, login = issuer.take()
+    with database.connect(*login) as session:
+        session.sql("SET ROLE NONE", "CREATE TABLE held (id int)", "BEGIN", "LOCK held", "PREPARE TRANSACTION 'held'")
+    issuer.revoke(lease)
+    (leftover,) = until("a leftover user", lambda: issuer.status()["leftover_users"])
+    assert leftover["username"] == login[0] and "55P03" in leftover["reason"], leftover
+    assert not database.accepts(*login) and login[0] not in issuer.leases()
+    until("the warning", lambda: "leftover-users" in cluster.problems())
+    database.sql("ROLLBACK PREPARED 'held'")
+    assert issuer.sweep()["leftover_count"] == 0 and login[0] not in issuer.users()
+
+
+def sweep_repairs_a_restored_database(cluster, database):
+    issuer, neighbor = Issuer(cluster, database, "sweep"), Issuer(cluster, database, "neighbor")
+    (old, dropped), (lost, (missing, _)), (_, kept) = issuer.take(), issuer.take(), issuer.take()
+    (_, neighbors), foreign = neighbor.take(), "cv_00000000_ffffffff_00000000000"
+    issuer.revoke(old)
+    issuer.sweep()
+    for name in [dropped[0], foreign, "cv_reports"]:
+        database.create_user(name, "password")
+    database.sql(f"DROP ROLE {missing}")
+    assert issuer.sweep()["kept"] >= 1 and foreign in database.users()
+    assert dropped[0] not in issuer.users() and missing not in issuer.leases()
+    assert cluster.audited_users("lost") == [missing]
+    until("the audit record", lambda: dropped[0] in cluster.audited_users("drop-user"))
+    assert refusal(patiently, issuer.client().sys.renew_lease, lost) is hvac.exceptions.InvalidRequest
+    issuer.sweep(all_users=True)
+    assert foreign not in database.users()
+    assert all(database.accepts(*login) for login in [kept, neighbors, ("cv_reports", "password")])
+
+
+def lease_ends_with_the_holders_privileges_but_not_with_its_token(cluster, database):
+    survivor = Issuer(cluster, database, "token")
+    surviving = database.connect(*survivor.take()[1])
+    patiently(survivor.client().auth.token.revoke_self)
+    changes = {
+        "denied": "- !deny {role: !host NAME, privilege: execute, resource: !variable data/dynamic/NAME/long}",
+        "deleted": "- !delete {record: !host NAME}",
+        "disabled": "- !host {id: NAME, restricted_to: 0.0.0.0/32}",
+        "unlisted": "- !policy {id: conjur/issuers/NAME, annotations: {issuer/roles: shop_ro}}",
+    }
+    for name, change in changes.items():
+        issuer = Issuer(cluster, database, name)
+        connection = database.connect(*issuer.take()[1])
+        start = time.monotonic()
+        cluster.load(change.replace("NAME", issuer.name))
+        until(f"{name}: the connection is closed", lambda connection=connection: not connection.is_open())
+        print(f"{name}: closed after {time.monotonic() - start:.1f} s")
+    assert surviving.is_open()
+
+
+def wrong_password_of_the_issuer_is_reported_until_it_is_corrected(cluster, database):
+    issuer = Issuer(cluster, database, "password")
+    issuer.set("password", "wrong")
+    assert refusal(issuer.take) is hvac.exceptions.BadGateway
+    until("the error", lambda: "28P01" in (issuer.status()["last_error"] or ""))
+    issuer.set("password", databases.ISSUER_PASSWORD)
+    assert database.accepts(*issuer.take()[1])
+
+
+def deposed_leader_spares_users_that_it_does_not_know(cluster, database):
+    proxy = Proxy(database)
+    issuer, old = Issuer(cluster, database, "deposed", proxy), cluster.leader()
+    issuer.sweep()
+    with ThreadPoolExecutor() as pool:
+        try:
+            with proxy.holding(rb"'cv_'") as listing:
+                sweep = pool.submit(issuer.sweep, node=old)
+                assert listing.wait(PATIENCE_S)
+                old.process.send_signal(signal.SIGSTOP)
+                _, login = issuer.take(node=cluster.leader(without=old))
+            connection = database.connect(*login)
+        finally:
+            old.process.send_signal(signal.SIGCONT)
+        sweep.result()
+    assert connection.is_open() and database.accepts(*login)
+
+
+def users_work_until_their_maximum_ttl_after_a_restore():
+    with databases.server("postgresql-15") as database:
+        cluster = Cluster("original", 1)
+        issuer, (original,), restored = Issuer(cluster, database, "restore"), cluster.nodes, Machine("restored")
+        (_, known), (_, known_capped) = issuer.take(), issuer.take("capped")
+        original.run("backup", "create", "--out", original.home / "backup")
+        (_, later), (_, later_capped) = issuer.take(), issuer.take("capped")
+        original.end(signal.SIGKILL)
+        restored.run("restore", original.home / "backup", "--backup-key-file", original.key)
+        cluster.nodes = [restored.start()]
+        cluster.log_in()
+        assert issuer.sweep()["kept"] >= 1
+        lease = issuer.leases()[known[0]]
+        assert lease["expires_at"] == lease["max_expires_at"], lease
+
+        def is_gone(login):
+            # The name has the expiry, rounded up.
+            assert database.accepts(*login) or time.time() >= int(login[0].split("_")[2], 16) - 1, login[0]
+            return login[0] not in issuer.users()
+
+        until("the expired users are gone", lambda: all([is_gone(known_capped), is_gone(later_capped)]))
+        assert database.accepts(*known) and database.accepts(*later)
+
+
+def main():
+    with (databases.server("postgresql-15") as old, databases.server("postgresql-18") as new,
+          ThreadPoolExecutor() as pool):
+        cluster = Cluster("n", 3)
+        # These mostly wait, so they run beside the first cases.
+        outage = pool.submit(outage_delays_only_the_issuers_own_revocations, cluster, new, old)
+        restore = pool.submit(users_work_until_their_maximum_ttl_after_a_restore)
+        run_all([
+            Case(sweep_repairs_a_restored_database, cluster, old),
+            Case(expiry_closes_connections_and_drops_the_user, cluster, old),
+            Case(lease_ends_with_the_holders_privileges_but_not_with_its_token, cluster, old),
+            Case(wrong_password_of_the_issuer_is_reported_until_it_is_corrected, cluster, old),
+            Case(user_that_cannot_be_dropped_stays_locked_and_is_named, cluster, old),
+            Case(role_inherits_the_tables_of_a_dropped_user, cluster, old, name="ownership_15"),
+            Case(outage.result, name="outage"),
+            Case(role_inherits_the_tables_of_a_dropped_user, cluster, new, name="ownership_18", needs=["outage"]),
+            Case(deposed_leader_spares_users_that_it_does_not_know, cluster, new, needs=["outage"]),
+            Case(leader_is_killed_at_each_step, cluster, new, needs=["outage"]),
+            Case(restore.result, name="restore"),
+        ])
+
+
+run(main)

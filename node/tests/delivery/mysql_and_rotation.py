@@ -1,0 +1,120 @@
+"""Leases and rotation with MySQL and MariaDB, and rotation with two users. Its arguments are the program and a
+directory."""
+
+import contextlib
+import os
+from concurrent.futures import ThreadPoolExecutor
+
+import hvac
+import lease_cases
+import rotation_cases
+from lease_cluster import Case, Cluster, Issuer, databases, run, run_all, until
+
+
+def user_has_only_the_privileges_of_its_role(cluster, database):
+    _, login = Issuer(cluster, database, "role").take()
+    with database.connect(*login) as session:
+        session.sql("INSERT INTO orders VALUES (2)")
+        for statement in ["SELECT * FROM mysql.user", "SET ROLE shop_ro", "CREATE USER other"]:
+            with contextlib.suppress(*databases.ERRORS):
+                session.sql(statement)
+                raise AssertionError(f"{statement} succeeded")
+    assert login[0] in database.log() and login[1] not in database.log()
+
+
+def missing_privileges_of_the_issuer_are_reported(cluster, database):
+    database.create_user("limited", databases.ISSUER_PASSWORD)
+    database.sql(f"GRANT CREATE USER, {database.kill_privilege} ON *.* TO limited",
+                 "GRANT SELECT ON mysql.user TO limited")
+    issuer = Issuer(cluster, database, "limited")
+    lease, login = issuer.take()
+    session = database.connect(*login)
+    issuer.set("username", "limited")
+    assert lease_cases.refusal(issuer.take) is hvac.exceptions.BadGateway
+    cluster.request("DELETE", f"/leases/acme/{lease}?async=true")
+    until("the lock", lambda: not database.accepts(*login))
+    until("the error", lambda: "PROCESS" in (issuer.status()["last_error"] or ""))
+    assert login[0] in issuer.leases()
+    issuer.set("username", "issuer")
+    until("the users are gone", lambda: issuer.sweep() and not issuer.users())
+    assert not session.is_open()
+
+
+def definer_of_a_view_stays_locked_and_is_named(cluster, database):
+    issuer = Issuer(cluster, database, "definer")
+    lease, login = issuer.take()
+    session = database.connect(*login)
+    session.sql("CREATE VIEW recent AS SELECT * FROM orders")
+    issuer.revoke(lease)
+    assert not session.is_open() and not database.accepts(*login)
+    (leftover,) = until("a leftover user", lambda: issuer.status()["leftover_users"])
+    assert leftover["username"] == login[0] and "4006" in leftover["reason"], leftover
+    assert login[0] not in issuer.leases()
+    database.sql("DROP VIEW recent")
+    until("the user is gone", lambda: issuer.sweep() and login[0] not in issuer.users())
+
+
+def open_transaction_does_not_block_a_revocation(cluster, database):
+    issuer = Issuer(cluster, database, "transaction")
+    lease, login = issuer.take()
+    session = database.connect(*login)
+    session.sql("SET ROLE NONE", "BEGIN", "ALTER ROLE CURRENT_USER PASSWORD 'another'")
+    issuer.revoke(lease)
+    assert not session.is_open() and not database.accepts(*login)
+
+
+def scram_iterations_are_lowered_only_on_request(cluster, database):
+    issuer = Issuer(cluster, database, "iterations")
+    for option, count in [("", 4096), ("?scram_iterations=1", 1)]:
+        issuer.set("url", database.url + option)
+        _, login = issuer.take()
+        [(verifier,)] = database.sql(f"SELECT rolpassword FROM pg_authid WHERE rolname = '{login[0]}'")
+        assert verifier.startswith(f"SCRAM-SHA-256${count}:") and database.accepts(*login)
+
+
+def case(function, cluster, database, *arguments):
+    return Case(function, cluster, database, *arguments, name=f"{function.__name__}-{database.kind}")
+
+
+def started(pool, one):
+    """Starts a case in the background, unless a single case is selected."""
+    if "CONCLAVE_CASE" in os.environ:
+        return one
+    return Case(pool.submit(one.function, *one.arguments).result, name=one.name)
+
+
+def main():
+    with contextlib.ExitStack() as stack, ThreadPoolExecutor(32) as pool, ThreadPoolExecutor(1) as queue:
+        kinds = ["postgresql-18", "mariadb", "mysql", "mariadb", "mysql"]
+        servers = pool.map(stack.enter_context, [databases.server(kind, tls=True) for kind in kinds])
+        stable, failing = Cluster("stable", 1), Cluster("failing", 3)
+        postgresql, mariadb, mysql, *stopped = servers
+        both = [mariadb, mysql]
+        waiting = [
+            *(case(lease_cases.outage_delays_only_the_issuers_own_revocations, stable, *pair)
+              for pair in zip(stopped, both, strict=True)),
+            *(case(rotation_cases.login_works_for_one_more_ttl_after_it_is_due, stable, one)
+              for one in [postgresql, *both]),
+            case(rotation_cases.vault_agent_renders_each_rotation, stable, postgresql),
+        ]
+        brief = [
+            *(case(lease_cases.expiry_closes_connections_and_drops_the_user, stable, one) for one in both),
+            *(case(user_has_only_the_privileges_of_its_role, stable, one) for one in both),
+            *(case(missing_privileges_of_the_issuer_are_reported, stable, one) for one in both),
+            case(definer_of_a_view_stays_locked_and_is_named, stable, mysql),
+            case(scram_iterations_are_lowered_only_on_request, stable, postgresql),
+            *(case(rotation_cases.rotation_verifies_the_certificate_and_needs_one_connection, stable, one, postgresql)
+              for one in both),
+            case(rotation_cases.unsafe_alternation_changes_nothing, stable, postgresql),
+            case(open_transaction_does_not_block_a_revocation, stable, postgresql),
+        ]
+        run_all([
+            *(case(lease_cases.leader_is_killed_at_each_step, failing, one) for one in both),
+            case(rotation_cases.next_leader_finishes_a_password_change, failing, mariadb, False),
+            case(rotation_cases.next_leader_finishes_a_password_change, failing, mysql, True),
+            *(started(pool, one) for one in waiting),
+            *(started(queue, one) for one in brief),
+        ])
+
+
+run(main)

@@ -1,0 +1,110 @@
+"""Vault's clients read and write key-value paths in a cluster of three voters and a follower. CONSUL_TEMPLATE is the
+path of that program."""
+
+import contextlib
+import json
+import os
+import sys
+
+import vault_external_secrets
+import vault_hvac
+import vault_logins
+from vault_page import DEADLINE_S, Machine, admin, deploy, example, log_in, shop, spring, vault_agent
+
+# isort: split
+from around import paused_voters, until
+from cases import Case, run_all
+from server import call
+from toolbox import installed, program
+
+
+def first_example_writes_and_reads_a_secret():
+    commands = example("Create a mount and a secret", "sh")
+    for name in ("vault", "bao"):
+        output = Machine().run("bash", "-ec", commands.replace("vault ", f"{program(name)} "))
+        assert output.splitlines()[-1] == "example", output
+
+
+def python_example_reads_the_secret():
+    assert Machine().run(sys.executable, "-c", example("Python", "python")) == "example\n"
+
+
+def reads_ordinary_variables_but_cannot_write_them(name):
+    admin.set("app/db/url", "db.example.com")
+    machine, kv = Machine.logged_in(admin), (program(name), "kv")
+    assert "Code: 405" in machine.run(*kv, "put", "conjur/app/db", "password=new", code=2)
+    found = json.loads(machine.run(*kv, "get", "-format=json", "conjur/app/db"))
+    assert found["data"] == {"password": "correct horse battery staple", "url": "db.example.com"}, found
+    assert "db" in json.loads(machine.run(*kv, "list", "-format=json", "conjur/app"))
+
+
+def puts_patches_deletes_and_rolls_back(name):
+    machine, path = Machine.logged_in(deploy), f"secret/versions/{name}"
+
+    def kv(command, *pairs):
+        return json.loads(machine.run(program(name), "kv", *command.split(), "-format=json", path, *pairs))["data"]
+
+    assert kv("put", "a=1", "b=2")["version"] == 1
+    assert kv("patch", "b=3", "c=4")["version"] == 2
+    machine.run(program(name), "kv", "delete", path)
+    assert kv("rollback -version=1")["version"] == 4
+    metadata = kv("metadata get")
+    deleted = {number: bool(version["deletion_time"]) for number, version in metadata["versions"].items()}
+    assert (metadata["current_version"], deleted) == (4, {"1": False, "2": False, "3": True, "4": False}), metadata
+    assert kv("get")["data"] == {"a": "1", "b": "2"}
+    assert kv("get -version=2")["data"] == {"a": "1", "b": "3", "c": "4"}
+
+
+def spring_starts_without_the_shared_path():
+    with spring(example("Spring Cloud Vault", "properties"), "username", "password") as application:
+        assert application.wait_for("properties.txt") == "shop:example"
+
+
+def opentofu_applies_changes_and_destroys():
+    machine, reader, tofu = Machine.logged_in(deploy), log_in(shop), program("tofu")
+    machine.save("main.tf", example("OpenTofu and Terraform", "hcl"))
+    platform = installed("conda/terraform-provider-vault/plugins/*/hashicorp/vault/*/*")
+    mirror = machine.home.joinpath("plugins/registry.opentofu.org", *platform.parts[-4:])
+    mirror.parent.mkdir(parents=True)
+    mirror.symlink_to(platform)
+    machine.run(tofu, "init", "-plugin-dir=plugins")
+    for value in ("first", "second"):
+        machine.env["TF_VAR_api_token"] = value
+        machine.run(tofu, "apply", "-auto-approve")
+        assert reader.read("secret/data/payments")["data"]["data"] == {"token": value}
+        # Exit code 2 would mean that the plan has changes.
+        machine.run(tofu, "plan", "-detailed-exitcode")
+    machine.run(tofu, "destroy", "-auto-approve")
+    assert reader.read("secret/data/payments") is None
+
+
+def templates_render_at_a_follower_without_voters_and_follow_changes():
+    machine = Machine(VAULT_TOKEN=shop.vault_token())
+    with contextlib.ExitStack() as stack:
+        with paused_voters("/v1/secret/data/shop", {"X-Vault-Token": shop.vault_token()}) as follower:
+            agent, template = (example(name, "hcl", url=follower).replace('"1m"', '"1s"')
+                               for name in ("Vault Agent", "consul-template"))
+            command = [os.environ["CONSUL_TEMPLATE"], "-config", machine.save("template.hcl", template)]
+            clients = [stack.enter_context(vault_agent(agent)), stack.enter_context(machine.running(*command))]
+            for client in clients:
+                assert client.wait_for("password.txt") == "example"
+        change = ("PUT", "/v1/secret/data/shop", {"data": {"password": "new"}}, {"X-Vault-Token": deploy.vault_token()})
+        until("the voters accept no write", lambda: call(*change).status == 200, DEADLINE_S)
+        for client in clients:
+            assert client.wait_for("password.txt", other_than="example") == "new"
+
+
+def after_first_example(*cases):
+    return [Case(case, needs=[first_example_writes_and_reads_a_secret]) for case in cases]
+
+
+run_all([
+    first_example_writes_and_reads_a_secret,
+    *after_first_example(python_example_reads_the_secret, spring_starts_without_the_shared_path, *vault_logins.CASES),
+    *(Case(case, name, name=f"{name}_{case.__name__}") for name in ("vault", "bao")
+      for case in (reads_ordinary_variables_but_cannot_write_them, puts_patches_deletes_and_rolls_back)),
+    *vault_hvac.CASES,
+    opentofu_applies_changes_and_destroys,
+    *vault_external_secrets.CASES,
+    *after_first_example(templates_render_at_a_follower_without_voters_and_follow_changes),
+])

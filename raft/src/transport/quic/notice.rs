@@ -1,0 +1,60 @@
+//! The call of a recovered node to a member of its former cluster.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::endpoint::QuicEndpoint;
+use super::frames::send_request;
+use super::settings::QuicSettings;
+use crate::error::CallError;
+use crate::transport::identity::Identity;
+use crate::transport::peer::{Lane, Peer, Priority};
+use crate::transport::tls::Tls;
+use crate::wire::SERVICE_RETIRE;
+use crate::wire::latest::{Request, Response};
+
+/// Shorter than the endpoint's own timeouts, so that silence can be told from a refusal.
+const CONNECT_MAX: Duration = Duration::from_secs(3);
+const RESPONSE_MAX: Duration = Duration::from_secs(15);
+
+/// Makes a service call of kind [`SERVICE_RETIRE`] in the join lane. `identity.node_id` must be 0.
+///
+/// # Errors
+/// [`CallError::Refused`] if something listens at the address, but refuses the connection or the call.
+pub async fn retire_call(
+    tls: &Tls,
+    identity: Identity,
+    from: IpAddr,
+    to: &Peer,
+    body: Vec<u8>,
+) -> Result<Vec<u8>, CallError> {
+    let settings = QuicSettings {
+        dial_timeout: CONNECT_MAX,
+        idle_timeout: RESPONSE_MAX,
+        // The peer is usually gone for good, so packets are repeated sparingly.
+        initial_rtt: Duration::from_millis(250),
+        ..QuicSettings::temporary(SocketAddr::new(from, 0))?
+    };
+    let endpoint = QuicEndpoint::bind(settings, tls, identity)
+        .map_err(|error| CallError::NoPeer(error.to_string()))?;
+    let response =
+        call(&endpoint, to, Request::Service { kind: SERVICE_RETIRE, body: body.into() }).await;
+    endpoint.close("done").await;
+    response
+}
+
+async fn call(endpoint: &QuicEndpoint, to: &Peer, request: Request) -> Result<Vec<u8>, CallError> {
+    let silent = |waited| CallError::Timeout { peer: to.to_string(), waited };
+    let refused = |reason| CallError::Refused { peer: to.to_string(), reason };
+    endpoint.resolve(&to.address).await.map_err(CallError::NoPeer)?;
+    let dialed = timeout(CONNECT_MAX, endpoint.dial(to, Lane::Join)).await;
+    let connection = dialed.map_err(|_| silent(CONNECT_MAX))?.map_err(refused)?;
+    let exchange = send_request(&connection, to.to_string(), Priority::Normal, request.encode());
+    let bytes = timeout(RESPONSE_MAX, exchange).await.map_err(|_| silent(RESPONSE_MAX))??;
+    Response::decode(bytes)
+        .map_err(|error| refused(error.to_string()))?
+        .into_service()
+        .map_err(refused)
+}

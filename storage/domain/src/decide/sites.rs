@@ -1,0 +1,189 @@
+//! Decides the commands for sites, and keeps every voter in a site.
+
+use crate::event::Event;
+use crate::outcome::Rejection;
+use crate::records::{Digest, JoinToken, MemberRole};
+use crate::site_types::{Promotion, SITE_LEASE_S, SITE_NAME_MAX, SiteCommand, SiteEvent, Sites};
+use crate::state::State;
+use crate::time::{LogIndex, Timestamp};
+
+const SITES_MAX: usize = 2;
+
+pub(super) fn decide(
+    state: &State,
+    index: LogIndex,
+    at: Timestamp,
+    command: &SiteCommand,
+) -> Result<Event, Rejection> {
+    let sites = match command {
+        SiteCommand::Name(name) => name_site(state, name)?,
+        SiteCommand::Switch(site) => activate(current(state)?, site)?,
+        SiteCommand::SetLease(seconds) => set_lease(current(state)?, *seconds)?,
+        SiteCommand::ResumeLease => {
+            let sites = current(state)?;
+            Sites { is_lease_suspended: sites.names().len() < SITES_MAX, ..sites }
+        }
+        // The timeline exists by now, so there is nothing left to check.
+        SiteCommand::Promote { site, timeline } => Sites {
+            active: site.clone(),
+            is_lease_suspended: true,
+            promotion: Some(Promotion { timeline: *timeline, index, at }),
+            ..current(state)?
+        },
+    };
+    Ok(Event::Sites(Box::new(SiteEvent { cause: Some(command.clone()), sites })))
+}
+
+/// Records the site of a new seed.
+pub(super) fn add_seed(
+    state: &State,
+    at: Timestamp,
+    (digest, token): (Digest, &JoinToken),
+    site: Option<&str>,
+) -> Result<Option<Event>, Rejection> {
+    let site = match (token.role, site, state.sites()) {
+        (MemberRole::Voter, Some(site), _) => site,
+        (MemberRole::Voter, None, Some(sites)) => {
+            return invalid(format!(
+                "the cluster has sites ({}); specify the voter's site with --site",
+                list(sites)
+            ));
+        }
+        (MemberRole::Follower, Some(_), _) => {
+            return invalid("a follower does not belong to a site; omit --site");
+        }
+        (_, None, _) => return Ok(None),
+    };
+    let mut sites = current(state)?;
+    check_name(site)?;
+    check_room(&sites, site)?;
+    sites.seeds.retain(|digest, _| {
+        state.join_token(&Digest(*digest)).is_some_and(|token| token.expires_at > at)
+    });
+    sites.seeds.insert(digest.0, site.to_owned());
+    Ok(Some(changed(sites)))
+}
+
+/// Puts a joining voter into the site of its seed.
+pub(super) fn add_member(
+    state: &State,
+    node: u64,
+    role: MemberRole,
+    token: Option<Digest>,
+) -> Result<Option<Event>, Rejection> {
+    let (Ok(mut sites), MemberRole::Voter) = (current(state), role) else { return Ok(None) };
+    let Some(site) = token.and_then(|digest| sites.seeds.remove(&digest.0)) else {
+        return invalid("the seed has no site; create a new seed with --site");
+    };
+    check_room(&sites, &site)?;
+    sites.voters.insert(node, site);
+    Ok(Some(changed(sites)))
+}
+
+pub(super) fn remove_member(state: &State, node: u64) -> Result<Option<Event>, Rejection> {
+    let Ok(mut sites) = current(state) else { return Ok(None) };
+    let Some(site) = sites.voters.remove(&node) else { return Ok(None) };
+    if sites.voters_of(&sites.active).is_empty() {
+        return invalid(format!(
+            "node {node} is the last voter of the active site {site}; run `conclave site switch` first"
+        ));
+    }
+    sites.is_lease_suspended |= sites.names().len() < SITES_MAX;
+    Ok(Some(changed(sites)))
+}
+
+fn name_site(state: &State, name: &str) -> Result<Sites, Rejection> {
+    check_name(name)?;
+    let before = state.sites();
+    if let Some(sites) = before.filter(|sites| sites.names().len() > 1) {
+        return invalid(format!(
+            "the cluster already has two sites ({}); they cannot be renamed",
+            list(sites)
+        ));
+    }
+    let voters =
+        state.cluster_members().iter().filter(|(_, member)| member.role == MemberRole::Voter);
+    let mut seeds = before.map(|sites| sites.seeds.clone()).unwrap_or_default();
+    for site in seeds.values_mut() {
+        if before.is_some_and(|sites| *site == sites.active) {
+            name.clone_into(site);
+        }
+    }
+    Ok(Sites {
+        active: name.to_owned(),
+        voters: voters.map(|(node, _)| (*node, name.to_owned())).collect(),
+        seeds,
+        lease_s: before.map_or(0, |sites| sites.lease_s),
+        is_lease_suspended: true,
+        promotion: before.and_then(|sites| sites.promotion),
+    })
+}
+
+fn activate(sites: Sites, site: &str) -> Result<Sites, Rejection> {
+    check_name(site)?;
+    if !sites.names().contains(site) {
+        return invalid(format!(
+            "the site {site} does not exist; specify one of: {}",
+            list(&sites)
+        ));
+    }
+    Ok(Sites { active: site.to_owned(), ..sites })
+}
+
+fn set_lease(sites: Sites, lease_s: u32) -> Result<Sites, Rejection> {
+    if lease_s > 0 && !SITE_LEASE_S.contains(&lease_s) {
+        let (min, max) = SITE_LEASE_S.into_inner();
+        return invalid(format!(
+            "a site lease of {lease_s} seconds is out of range; specify {min} to {max}, or 0 to disable it"
+        ));
+    }
+    if lease_s > 0 && sites.names().len() < SITES_MAX {
+        return invalid(
+            "the cluster has no passive site; add one before you enable the site lease",
+        );
+    }
+    Ok(Sites { lease_s, is_lease_suspended: false, ..sites })
+}
+
+fn check_name(name: &str) -> Result<(), Rejection> {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    if (1..=SITE_NAME_MAX).contains(&name.len())
+        && name.bytes().all(is_allowed)
+        && !name.starts_with('-')
+    {
+        return Ok(());
+    }
+    invalid(format!(
+        "invalid site name \"{name:.64}\"; use 1 to {SITE_NAME_MAX} lowercase letters, digits and hyphens, \
+         starting with a letter or digit"
+    ))
+}
+
+fn check_room(sites: &Sites, site: &str) -> Result<(), Rejection> {
+    let names = sites.names();
+    if names.contains(site) || names.len() < SITES_MAX {
+        return Ok(());
+    }
+    invalid(format!("{site} would be a third site; specify one of: {}", list(sites)))
+}
+
+fn current(state: &State) -> Result<Sites, Rejection> {
+    match state.sites() {
+        Some(sites) => Ok(Sites::clone(sites)),
+        None => {
+            invalid("the cluster has no sites; name the first one with `conclave site name NAME`")
+        }
+    }
+}
+
+fn list(sites: &Sites) -> String {
+    Vec::from_iter(sites.names()).join(", ")
+}
+
+fn changed(sites: Sites) -> Event {
+    Event::Sites(Box::new(SiteEvent { cause: None, sites }))
+}
+
+fn invalid<T>(reason: impl Into<String>) -> Result<T, Rejection> {
+    Err(Rejection::Invalid(reason.into()))
+}

@@ -1,0 +1,60 @@
+//! The interface between the journal and the disk.
+
+use super::delta::{Delta, Summary};
+use crate::effect::{Effect, Row, RowKey};
+use crate::event::Event;
+use crate::id::ResourceId;
+use crate::outcome::Rejection;
+use crate::records::{Sealed, Version};
+use crate::time::LogIndex;
+
+/// The rows that are on disk only, at the same log index as the state.
+#[expect(clippy::missing_errors_doc, reason = "every method fails if the disk cannot be read")]
+pub trait Archive {
+    /// Why the disk cannot be read.
+    type Error;
+
+    /// The ciphertext of a live version of a secret.
+    fn value(&self, id: &ResourceId, version: Version) -> Result<Option<Sealed>, Self::Error>;
+
+    /// The summary of an entry; `None` if it changed no policy or has expired.
+    fn summary(&self, entry: LogIndex) -> Result<Option<Summary>, Self::Error>;
+
+    /// The delta of an entry; empty if it has no summary.
+    fn delta(&self, entry: LogIndex) -> Result<Delta, Self::Error>;
+
+    /// All rows in the trash of an entry.
+    fn trash(&self, entry: LogIndex) -> Result<Vec<Row>, Self::Error>;
+
+    /// One row in the trash of an entry.
+    fn trashed_row(&self, entry: LogIndex, key: &RowKey) -> Result<Option<Row>, Self::Error>;
+
+    /// The [`Row::SecretVersion`] rows of one variable in the trash of an entry.
+    fn trashed_versions(&self, entry: LogIndex, id: &ResourceId) -> Result<Vec<Row>, Self::Error>;
+}
+
+/// A change of the archive.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Write {
+    /// Stores a summary.
+    Summary(Box<Summary>),
+    /// Stores the delta of an entry.
+    Delta(LogIndex, Delta),
+    /// Changes the trash of an entry.
+    Trash(LogIndex, Effect),
+    /// Deletes the summaries and deltas up to and including an entry.
+    ExpireDeltas(LogIndex),
+    /// Deletes the trash up to and including an entry.
+    ExpireTrash(LogIndex),
+}
+
+/// What an accepted command does.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    pub(super) events: Vec<Event>,
+    pub(super) effects: Vec<Effect>,
+    pub(super) writes: Vec<Write>,
+}
+
+/// The outer error stops the node; the inner one is the reply to the command.
+pub(super) type Decision<T, A> = Result<Result<T, Rejection>, <A as Archive>::Error>;

@@ -1,0 +1,172 @@
+//! The records of the journal. [`Summary`] is stored as it is declared, so its fields never change.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::rows::{declaring_policy, is_equivalent, subject};
+use crate::effect::{Row, RowKey};
+use crate::event::Event;
+use crate::id::{AccountName, ResourceId, RoleId};
+use crate::journal_types::{Attachment, Retention};
+use crate::rbac::root_policy;
+use crate::state::State;
+use crate::time::{LogIndex, Timestamp};
+
+/// What caused a change.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Origin {
+    /// A load into this policy.
+    Load(ResourceId),
+    /// A request that changes roles or resources without a policy document.
+    Api,
+    /// The undo of this entry.
+    Undo(LogIndex),
+    /// The creation or deletion of an account or of a built-in CA, which is final.
+    System,
+}
+
+/// Describes an entry without its rows, so that the journal can be listed cheaply.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Summary {
+    /// The entry.
+    pub index: LogIndex,
+    /// The time of the request.
+    pub at: Timestamp,
+    /// The role that sent the request; `None` for a node.
+    pub actor: Option<RoleId>,
+    /// The ID of the command.
+    pub request_id: [u8; 16],
+    /// What kind of request it was.
+    pub origin: Origin,
+    /// The account that it changed. A deletion can also cascade into others.
+    pub account: AccountName,
+    /// The policies that govern the changed rows.
+    pub policies: BTreeSet<ResourceId>,
+    /// The number of resources, memberships, permissions and annotations that it added.
+    pub added: usize,
+    /// The number of those that it changed.
+    pub changed: usize,
+    /// The number of those that it removed.
+    pub removed: usize,
+    /// The number of secrets whose values it moved to the trash.
+    pub trashed_secrets: usize,
+    /// Whether its trash was kept.
+    pub is_reversible: bool,
+    /// The entry that has undone it.
+    pub undone_by: Option<LogIndex>,
+}
+
+impl Summary {
+    /// Whether it is too late to undo the entry, or was never possible.
+    pub fn is_final(&self, retention: &Retention, now: Timestamp) -> bool {
+        !self.is_reversible
+            || self.index <= retention.trash_after
+            || self.at < retention.undo_cutoff(now)
+    }
+}
+
+/// A row before and after an entry. At least one side exists. Both are equal if the row only provides context for
+/// a value that was moved.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RowChange {
+    /// The key of the row.
+    pub key: RowKey,
+    /// `None` if the entry added the row.
+    pub before: Option<Box<Row>>,
+    /// `None` if the entry removed the row.
+    pub after: Option<Box<Row>>,
+}
+
+impl RowChange {
+    /// The sides that exist.
+    pub fn rows(&self) -> impl Iterator<Item = &Row> {
+        self.before.as_deref().into_iter().chain(self.after.as_deref())
+    }
+
+    /// Whether users would call this a change, rather than a consequence of another row's change.
+    pub fn is_significant(&self) -> bool {
+        let is_implied = matches!(self.key, RowKey::Role(_))
+            || matches!(&self.key, RowKey::Membership(key) if key.ownership)
+            || (matches!(self.key, RowKey::Credential(_)) && self.rows().count() == 1);
+        !is_implied && !is_equivalent(self.before.as_deref(), self.after.as_deref())
+    }
+
+    /// The event that describes a significant change.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "a delta has no other rows")]
+    pub fn to_event(&self) -> Option<Event> {
+        if !self.is_significant() {
+            return None;
+        }
+        let Some(after) = self.after.as_deref() else {
+            return Some(match self.key.clone() {
+                RowKey::Resource(resource) => Event::ResourceRemoved { resource },
+                RowKey::Membership(key) => Event::MembershipRemoved { key },
+                RowKey::Permission(key) => Event::PermissionRemoved { key },
+                RowKey::Annotation(resource, name) => Event::AnnotationRemoved { resource, name },
+                _ => return None,
+            });
+        };
+        Some(match after.clone() {
+            Row::Resource(resource, row) if self.before.is_some() => {
+                Event::OwnerChanged { resource, owner: row.owner }
+            }
+            Row::Resource(resource, row) => {
+                Event::ResourceAdded { resource, owner: row.owner, policy: row.policy }
+            }
+            Row::Membership(key, row) => {
+                Event::MembershipAdded { key, admin_option: row.admin_option, policy: row.policy }
+            }
+            Row::Permission(key, row) => Event::PermissionAdded { key, policy: row.policy },
+            Row::Annotation(resource, name, annotation) => {
+                Event::AnnotationSet { resource, name, annotation }
+            }
+            Row::Credential(role, row) => {
+                Event::RestrictionChanged { role, restricted_to: row.restricted_to }
+            }
+            _ => return None,
+        })
+    }
+}
+
+/// The rows of the policy that one entry changed, including those that a deletion cascaded to. It has no secrets.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Delta {
+    /// Sorted by key.
+    pub changes: Vec<RowChange>,
+    /// What the entry itself attached. An undo may remove these, but nothing that was attached later.
+    pub attached: BTreeSet<Attachment>,
+}
+
+impl Delta {
+    /// The change of a row.
+    pub fn find(&self, key: &RowKey) -> Option<&RowChange> {
+        self.changes.get(self.changes.binary_search_by(|change| change.key.cmp(key)).ok()?)
+    }
+
+    /// A row as it was before the entry, if the entry changed or removed it.
+    pub fn before(&self, key: &RowKey) -> Option<&Row> {
+        self.find(key)?.before.as_deref()
+    }
+
+    /// The policy on which `update` is required to revert a row that was changed at the time `at`.
+    ///
+    /// That is the declaring policy. If it has been deleted, its own declaring policy takes its place, even if the
+    /// name is in use again: the new owner must not get the values of the old one.
+    pub fn governing_policy(&self, state: &State, row: &Row, at: Timestamp) -> Option<ResourceId> {
+        let id = subject(row)?;
+        let declarer = |id: &ResourceId| match self.find(&RowKey::Resource(id.clone())) {
+            Some(change) => declaring_policy(change.rows().next()?),
+            None => state.resource(id)?.policy.as_ref(),
+        };
+        let is_attached = matches!(row, Row::Credential(..) | Row::SecretVersion(..));
+        let first = if is_attached { declarer(id) } else { declaring_policy(row) };
+        // A policy is declared by one with a shorter ID, or by root, so the search ends.
+        let mut policies = std::iter::successors(first, |policy| {
+            declarer(policy).filter(|outer| outer.identifier().len() < policy.identifier().len())
+        });
+        let found =
+            policies.find(|policy| state.resource(policy).is_some_and(|row| row.created_at <= at));
+        Some(found.cloned().unwrap_or_else(|| root_policy(id.account())))
+    }
+}

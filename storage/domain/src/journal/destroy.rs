@@ -1,0 +1,76 @@
+//! Destroys values. The version number stays, so that an older value never becomes the current one.
+
+use super::archive::{Archive, Changes, Decision, Write};
+use super::undo;
+use crate::effect::Row;
+use crate::event::Event;
+use crate::evolve::destruction_effects;
+use crate::id::{ResourceId, ResourceKind};
+use crate::journal_types::JournalEvent;
+use crate::outcome::Rejection;
+use crate::rbac::{Subject, is_visible};
+use crate::records::Version;
+use crate::state::State;
+use crate::time::LogIndex;
+
+/// Destroying a version again succeeds and changes nothing.
+pub(super) fn live_values(
+    state: &State,
+    actor: Option<Subject<'_>>,
+    id: &ResourceId,
+    version: Option<Version>,
+) -> Result<Changes, Rejection> {
+    let not_found = || Rejection::NotFound { resource: id.clone() };
+    if id.kind() != ResourceKind::Variable
+        || actor.is_some_and(|actor| !is_visible(state, actor, id))
+    {
+        return Err(not_found());
+    }
+    undo::authorize(state, actor, [id.clone()])?;
+    let versions = &state.secret(id).ok_or_else(not_found)?.versions;
+    if version.is_some_and(|version| !versions.contains_key(&version)) {
+        return Err(not_found());
+    }
+    let mut changes = Changes::default();
+    for (number, record) in versions.iter() {
+        if version.is_none_or(|version| version == *number) && record.has_value() {
+            changes.events.push(Event::Journal(JournalEvent::Destroyed(id.clone(), *number)));
+            changes.effects.extend(destruction_effects(id, *number, record));
+        }
+    }
+    Ok(changes)
+}
+
+pub(super) fn trashed_values<A: Archive>(
+    state: &State,
+    archive: &A,
+    actor: Option<Subject<'_>>,
+    id: &ResourceId,
+    entries: &[LogIndex],
+) -> Decision<Changes, A> {
+    let mut changes = Changes::default();
+    for &entry in entries {
+        let versions = archive.trashed_versions(entry, id)?;
+        let (Some(first), Some(summary)) = (versions.first(), archive.summary(entry)?) else {
+            continue;
+        };
+        let policy = archive.delta(entry)?.governing_policy(state, first, summary.at);
+        if let Err(rejection) = undo::authorize(state, actor, policy) {
+            return Ok(Err(rejection));
+        }
+        changes.events.push(Event::Journal(JournalEvent::DeletedDestroyed(id.clone(), entry)));
+        for row in &versions {
+            if let Row::SecretVersion(_, number, record) = row {
+                changes.writes.extend(
+                    destruction_effects(id, *number, record)
+                        .map(|effect| Write::Trash(entry, effect)),
+                );
+            }
+        }
+    }
+    Ok(if changes.events.is_empty() {
+        Err(Rejection::NotFound { resource: id.clone() })
+    } else {
+        Ok(changes)
+    })
+}

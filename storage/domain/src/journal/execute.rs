@@ -1,0 +1,225 @@
+//! Executes a command, and keeps the journal and the [`Retention`] row up to date.
+#![expect(clippy::wildcard_enum_match_arm, reason = "the journal ignores most commands and events")]
+
+use super::archive::{Archive, Changes, Decision, Write};
+use super::delta::Origin;
+use super::record::Applied;
+use super::rows::{ciphertext, key_of};
+use super::{destroy, undo};
+use crate::command::{Command, Envelope};
+use crate::effect::{Effect, Row};
+use crate::event::Event;
+use crate::evolve::{self, Execution};
+use crate::feature_level;
+use crate::journal_types::{
+    JournalCommand, JournalEvent, Retention, TrashedValue, UNDO_DAYS_DEFAULT,
+};
+use crate::keys::KeyCommand;
+use crate::lease;
+use crate::outcome::Rejection;
+use crate::pki::command::CaCommand;
+use crate::rbac::Subject;
+use crate::records::Fingerprint;
+use crate::state::State;
+use crate::time::{LogIndex, Timestamp};
+
+/// As [`evolve::execute`], and also returns the writes to the archive.
+///
+/// # Errors
+/// When the archive cannot be read. The state must not be used afterwards.
+pub fn execute<A: Archive>(
+    state: &mut State,
+    archive: &A,
+    index: LogIndex,
+    envelope: &Envelope,
+) -> Result<(Execution, Vec<Write>), A::Error> {
+    let (_, command) = envelope.unwrapped();
+    let is_active = |state: &State| {
+        state.retention().is_some() && state.stored_reply(&envelope.request_id).is_none()
+    };
+    let recorded =
+        origin(command).filter(|_| is_active(state)).map(|origin| (origin, state.clone()));
+    let mut writes = Vec::new();
+    let mut execution = match command {
+        Command::Journal(command) if is_active(state) => {
+            let actor = envelope.subject();
+            let decision =
+                decide(state, archive, index, envelope.at, actor, command)?.map(|changes| {
+                    writes = changes.writes;
+                    (changes.events, changes.effects)
+                });
+            evolve::execute_planned(state, index, envelope, decision)
+        }
+        _ => evolve::execute(state, index, envelope),
+    };
+    if let Some((origin, before)) = recorded {
+        let applied = Applied {
+            before: &before,
+            after: state,
+            effects: &execution.effects,
+            index,
+            envelope,
+            origin,
+        };
+        match lease::check_deletions(&before, state).and(applied.record(archive)?) {
+            Ok(recorded) => writes.extend(recorded),
+            Err(rejection) => {
+                *state = before;
+                return Ok((
+                    evolve::execute_planned(state, index, envelope, Err(rejection)),
+                    Vec::new(),
+                ));
+            }
+        }
+    }
+    if execution.reply.is_ok()
+        && !execution.replayed
+        && let Some(retention) = next_retention(state, index, envelope, &execution.events)
+    {
+        let effect = Effect::put(Row::Retention(Box::new(retention)));
+        state.apply(&effect);
+        execution.effects.push(effect);
+    }
+    // A fingerprint in the history would outlive the destruction of its value.
+    for event in execution.events.iter_mut().filter(|_| state.retention().is_some()) {
+        if let Event::SecretVersionAdded { fingerprint, .. }
+        | Event::SecretRotated { fingerprint, .. } = event
+        {
+            *fingerprint = Fingerprint([0; 16]);
+        }
+    }
+    Ok((execution, writes))
+}
+
+/// Whether [`execute`] may read the archive, which must then have the writes of all earlier entries.
+pub fn reads_archive(state: &State, envelope: &Envelope) -> bool {
+    let (_, command) = envelope.unwrapped();
+    state.retention().is_some()
+        && (origin(command).is_some() || matches!(command, Command::Journal(_)))
+}
+
+/// `None` if the command cannot change the policy.
+fn origin(command: &Command) -> Option<Origin> {
+    match command {
+        Command::LoadPolicy { policy, .. } => Some(Origin::Load(policy.clone())),
+        Command::ChangeAccount { .. }
+        | Command::AddMember { .. }
+        | Command::RemoveMember { .. }
+        | Command::EnrolHost { .. } => Some(Origin::Api),
+        Command::Journal(JournalCommand::Undo(entry)) => Some(Origin::Undo(*entry)),
+        Command::CreateAccount { .. }
+        | Command::DeleteAccount { .. }
+        // An undo would revert only the added keys of a write. Paths have versions instead.
+        | Command::Kv(_)
+        | Command::Keys(KeyCommand::ResetAdmin { .. })
+        | Command::ServiceCa(CaCommand::Configure { .. }) => Some(Origin::System),
+        _ => None,
+    }
+}
+
+fn decide<A: Archive>(
+    state: &State,
+    archive: &A,
+    index: LogIndex,
+    now: Timestamp,
+    actor: Option<Subject<'_>>,
+    command: &JournalCommand,
+) -> Decision<Changes, A> {
+    Ok(match command {
+        JournalCommand::Undo(entry) => undo::plan(state, archive, *entry, actor, now)?
+            .and_then(|plan| plan.into_changes(index)),
+        JournalCommand::Destroy(id, version) => destroy::live_values(state, actor, id, *version),
+        JournalCommand::DestroyDeleted(id, entries) => {
+            destroy::trashed_values(state, archive, actor, id, entries)?
+        }
+        _ if actor.is_some() => {
+            Err(Rejection::Invalid("only a node can maintain the trash".into()))
+        }
+        JournalCommand::Expire { deltas_through, trash_through, undo_days } => {
+            let retention = Retention {
+                undo_days: *undo_days,
+                ..state.retention().cloned().unwrap_or_default()
+            };
+            let trash_through =
+                if *undo_days == 0 { index } else { trash_through.unwrap_or_default().min(index) };
+            Ok(expire(archive, retention, *deltas_through, trash_through)?)
+        }
+        JournalCommand::Reseal(values) => Ok(reseal(archive, values)?),
+    })
+}
+
+fn expire<A: Archive>(
+    archive: &A,
+    mut retention: Retention,
+    deltas_through: Option<LogIndex>,
+    trash_through: LogIndex,
+) -> Result<Changes, A::Error> {
+    let mut writes = Vec::new();
+    if let Some(last) = deltas_through.map(|entry| archive.summary(entry)).transpose()?.flatten() {
+        (retention.deltas_after, retention.deltas_since) = (last.index, last.at);
+        writes.push(Write::ExpireDeltas(last.index));
+    }
+    let trash_through = trash_through.max(retention.deltas_after);
+    if trash_through > retention.trash_after {
+        retention.trash_after = trash_through;
+        writes.push(Write::ExpireTrash(trash_through));
+    }
+    retention
+        .deleted_accounts
+        .retain(|_, deleted| *deleted > retention.deltas_after.min(retention.history_after));
+    Ok(Changes {
+        events: Vec::new(),
+        effects: vec![Effect::put(Row::Retention(Box::new(retention)))],
+        writes,
+    })
+}
+
+/// Skips the values that have left the trash in the meantime.
+fn reseal<A: Archive>(archive: &A, values: &[TrashedValue]) -> Result<Changes, A::Error> {
+    let mut changes = Changes::default();
+    for TrashedValue { entry, attachment, sealed } in values {
+        if let Some(mut row) = archive.trashed_row(*entry, &key_of(attachment))?
+            && let Some(stored) = ciphertext(&mut row)
+        {
+            stored.clone_from(sealed);
+            changes.writes.push(Write::Trash(*entry, Effect::put(row)));
+        }
+    }
+    Ok(changes)
+}
+
+/// `None` if the row does not change.
+fn next_retention(
+    state: &State,
+    index: LogIndex,
+    envelope: &Envelope,
+    events: &[Event],
+) -> Option<Retention> {
+    let Some(current) = state.retention() else {
+        return (state.feature_level() >= feature_level::JOURNAL).then(|| Retention {
+            history_after: index,
+            deltas_after: index,
+            deltas_since: envelope.at,
+            trash_after: index,
+            undo_days: UNDO_DAYS_DEFAULT,
+            ..Retention::default()
+        });
+    };
+    if let Command::ForgetHistory { before } = envelope.body {
+        let history_after = current.history_after.max(LogIndex(before.saturating_sub(1)));
+        return Some(Retention { history_after, ..current.clone() });
+    }
+    Some(match events.first()? {
+        event if event.starts_timeline() => Retention { timeline_start: index, ..current.clone() },
+        Event::Journal(JournalEvent::Undone(..)) => {
+            Retention { last_undo: index, ..current.clone() }
+        }
+        Event::Journal(_) => Retention { last_destroy: index, ..current.clone() },
+        Event::AccountDeleted { account } => {
+            let mut next = current.clone();
+            next.deleted_accounts.insert(account.clone(), index);
+            next
+        }
+        _ => return None,
+    })
+}

@@ -1,0 +1,144 @@
+//! Computes the delta, the trash and the summary of an entry from its effects.
+
+use std::collections::BTreeSet;
+
+use super::archive::{Archive, Decision, Write};
+use super::delta::{Delta, Origin, RowChange, Summary};
+use super::rows::{attached_row, attachment, policy_row, subject};
+use crate::command::{Actor, Envelope};
+use crate::effect::{Effect, Row, RowKey};
+use crate::id::RoleId;
+use crate::outcome::Rejection;
+use crate::state::State;
+use crate::time::LogIndex;
+
+/// Most bytes of values that one entry may move to the trash. They pass through memory on every member.
+pub const TRASH_BYTES_MAX: usize = 128 << 20;
+
+/// An entry that has been applied in memory.
+pub(super) struct Applied<'a> {
+    pub(super) before: &'a State,
+    pub(super) after: &'a State,
+    pub(super) effects: &'a [Effect],
+    pub(super) index: LogIndex,
+    pub(super) envelope: &'a Envelope,
+    pub(super) origin: Origin,
+}
+
+impl Applied<'_> {
+    pub(super) fn record<A: Archive>(self, archive: &A) -> Decision<Vec<Write>, A> {
+        let deleted = self.effects.iter().filter_map(|effect| match effect {
+            Effect::Delete(key) => Some(key),
+            Effect::Put(_) => None,
+        });
+        let deleted: BTreeSet<&RowKey> = deleted.collect();
+        let delta = self.delta(&deleted);
+        let Some(mut summary) = self.summary(&delta) else { return Ok(Ok(Vec::new())) };
+        let (mut writes, mut bytes, mut secrets) = (Vec::new(), 0, BTreeSet::new());
+        for key in deleted.iter().filter(|_| summary.is_reversible) {
+            let row = if let RowKey::SecretValue(id, version) = key {
+                let Some(sealed) = archive.value(id, *version)? else { continue };
+                bytes += sealed.0.len();
+                secrets.insert(id);
+                Some(Row::SecretValue(id.clone(), *version, sealed))
+            } else if matches!(key, RowKey::PolicyVersion(id, _) if !deleted.contains(&RowKey::Resource(id.clone())))
+            {
+                None
+            } else {
+                attached_row(self.before, key)
+            };
+            if bytes > TRASH_BYTES_MAX {
+                return Ok(Err(Rejection::Invalid(format!(
+                    "the change deletes more than {} MiB of secret values; delete them in several steps, \
+                     or destroy them first",
+                    TRASH_BYTES_MAX >> 20
+                ))));
+            }
+            writes.extend(row.map(|row| Write::Trash(self.index, Effect::put(row))));
+        }
+        summary.trashed_secrets = secrets.len();
+        writes.extend([Write::Summary(Box::new(summary)), Write::Delta(self.index, delta)]);
+        Ok(Ok(writes))
+    }
+
+    fn delta(&self, deleted: &BTreeSet<&RowKey>) -> Delta {
+        let mut keys: Vec<RowKey> = self.effects.iter().map(Effect::key).collect();
+        let is_new = |key: &&RowKey| {
+            attached_row(self.after, key).is_some()
+                && (deleted.contains(key) || attached_row(self.before, key).is_none())
+        };
+        let attached = keys.iter().filter(is_new).filter_map(attachment).collect();
+        let context = self.context(&keys);
+        keys.extend(context.iter().cloned());
+        keys.sort_unstable();
+        keys.dedup();
+        let changes = keys.into_iter().filter_map(|key| {
+            let [before, after] =
+                [self.before, self.after].map(|state| policy_row(state, &key).map(Box::new));
+            let is_context =
+                || before.is_some() && (deleted.contains(&key) || context.contains(&key));
+            (before != after || is_context()).then_some(RowChange { key, before, after })
+        });
+        Delta { changes: changes.collect(), attached }
+    }
+
+    /// An undo can move the values of a variable that stays. To move them back, the next undo must know who had
+    /// access to them.
+    fn context(&self, keys: &[RowKey]) -> BTreeSet<RowKey> {
+        let mut context = BTreeSet::new();
+        for key in keys.iter().filter(|_| matches!(self.origin, Origin::Undo(_))) {
+            if let RowKey::SecretVersion(id, _) = key
+                && context.insert(RowKey::Resource(id.clone()))
+            {
+                context.extend(
+                    self.before.permissions(id).into_iter().map(|(key, _)| RowKey::Permission(key)),
+                );
+            }
+        }
+        context
+    }
+
+    /// `None` if no row of the policy has changed.
+    fn summary(&self, delta: &Delta) -> Option<Summary> {
+        let rows = || delta.changes.iter().flat_map(RowChange::rows);
+        let actor = match &self.envelope.actor {
+            Actor::Role(role) => Some(role),
+            Actor::Node => None,
+        };
+        let first = rows().find_map(subject)?;
+        let target = match &self.origin {
+            Origin::Load(policy) => policy,
+            Origin::Api | Origin::Undo(_) | Origin::System => {
+                let is_changed = |actor: &&RoleId| {
+                    rows().filter_map(subject).any(|id| id.account() == actor.account())
+                };
+                actor.filter(is_changed).unwrap_or(first)
+            }
+        };
+        let count = |sides: (bool, bool)| {
+            let significant = delta.changes.iter().filter(|change| change.is_significant());
+            significant
+                .filter(|change| (change.before.is_some(), change.after.is_some()) == sides)
+                .count()
+        };
+        let mut policies = BTreeSet::new();
+        policies.extend(
+            rows().filter_map(|row| delta.governing_policy(self.after, row, self.envelope.at)),
+        );
+        Some(Summary {
+            index: self.index,
+            at: self.envelope.at,
+            actor: actor.cloned(),
+            request_id: self.envelope.request_id.0,
+            origin: self.origin.clone(),
+            account: target.account().clone(),
+            policies,
+            added: count((false, true)),
+            changed: count((true, true)),
+            removed: count((true, false)),
+            trashed_secrets: 0,
+            is_reversible: self.origin != Origin::System && self.after.retention()?.undo_days > 0,
+            undone_by: None,
+        })
+    }
+}

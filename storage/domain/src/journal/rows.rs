@@ -1,0 +1,144 @@
+//! What the journal needs to know about each kind of row.
+#![expect(clippy::wildcard_enum_match_arm, reason = "the journal ignores most kinds of rows")]
+
+use crate::effect::{Row, RowKey};
+use crate::id::{Id, ResourceId};
+use crate::journal_types::Attachment;
+use crate::records::{Credential, Digest, Sealed};
+use crate::state::State;
+use crate::time::Timestamp;
+
+/// A row as a delta has it. Of a credential, only its existence and its address restrictions are policy.
+pub fn policy_row(state: &State, key: &RowKey) -> Option<Row> {
+    Some(match key {
+        RowKey::Role(id) => Row::Role(id.clone(), state.role(id)?.clone()),
+        RowKey::Resource(id) => Row::Resource(id.clone(), state.resource(id)?.clone()),
+        RowKey::Membership(key) => Row::Membership(key.clone(), state.membership(key)?),
+        RowKey::Permission(key) => Row::Permission(key.clone(), state.permission(key)?),
+        RowKey::Annotation(id, name) => {
+            Row::Annotation(id.clone(), name.clone(), state.annotation(id, name)?.clone())
+        }
+        RowKey::Credential(id) => {
+            let restriction = Credential {
+                api_key: Sealed(Vec::new()),
+                api_key_digest: Digest([0; 32]),
+                rotated_at: Timestamp(0),
+                password_hash: None,
+                restricted_to: state.credential(id)?.restricted_to.clone(),
+            };
+            Row::Credential(id.clone(), restriction)
+        }
+        _ => return None,
+    })
+}
+
+/// A row that goes to the trash when it is deleted. Values do, too, but they are not in the state.
+pub(super) fn attached_row(state: &State, key: &RowKey) -> Option<Row> {
+    Some(match key {
+        RowKey::Credential(id) => Row::Credential(id.clone(), state.credential(id)?.clone()),
+        RowKey::SecretVersion(id, version) => Row::SecretVersion(
+            id.clone(),
+            *version,
+            state.secret(id)?.versions.get(version)?.clone(),
+        ),
+        RowKey::PolicyVersion(id, version) => Row::PolicyVersion(
+            id.clone(),
+            *version,
+            state.policy_versions(id)?.get(version)?.as_ref().clone(),
+        ),
+        RowKey::HostFactoryToken(digest) => {
+            Row::HostFactoryToken(*digest, state.host_factory_token(digest)?.clone())
+        }
+        RowKey::AuthenticatorConfig(id) => {
+            Row::AuthenticatorConfig(id.clone(), state.authenticator_config(id)?)
+        }
+        RowKey::Issuer(key) => Row::Issuer(key.clone(), state.issuer(key)?.clone()),
+        _ => return None,
+    })
+}
+
+/// The attachment that a row is a part of.
+pub fn attachment(key: &RowKey) -> Option<Attachment> {
+    Some(match key {
+        RowKey::SecretVersion(id, version) | RowKey::SecretValue(id, version) => {
+            Attachment::Value(id.clone(), *version)
+        }
+        RowKey::Credential(id) => Attachment::Credential(id.clone()),
+        RowKey::HostFactoryToken(digest) => Attachment::HostFactoryToken(digest.0),
+        RowKey::Issuer(key) => Attachment::Issuer(key.clone()),
+        RowKey::AuthenticatorConfig(id) => Attachment::Authenticator(id.clone()),
+        _ => return None,
+    })
+}
+
+/// The row that holds the data of an attachment.
+pub fn key_of(attachment: &Attachment) -> RowKey {
+    match attachment.clone() {
+        Attachment::Value(id, version) => RowKey::SecretValue(id, version),
+        Attachment::Credential(id) => RowKey::Credential(id),
+        Attachment::HostFactoryToken(digest) => RowKey::HostFactoryToken(Digest(digest)),
+        Attachment::Issuer(key) => RowKey::Issuer(key),
+        Attachment::Authenticator(id) => RowKey::AuthenticatorConfig(id),
+    }
+}
+
+/// The ciphertext in a row of the trash.
+pub fn ciphertext(row: &mut Row) -> Option<&mut Sealed> {
+    match row {
+        Row::SecretValue(_, _, sealed) => Some(sealed),
+        Row::Credential(_, credential) => Some(&mut credential.api_key),
+        Row::HostFactoryToken(_, token) => Some(&mut token.sealed),
+        Row::Issuer(_, issuer) => Some(&mut issuer.data),
+        _ => None,
+    }
+}
+
+/// The role or resource that a row belongs to.
+pub fn subject(row: &Row) -> Option<&Id> {
+    match row {
+        Row::Role(id, _)
+        | Row::Resource(id, _)
+        | Row::Annotation(id, ..)
+        | Row::Credential(id, _)
+        | Row::SecretVersion(id, ..)
+        | Row::SecretValue(id, ..)
+        | Row::PolicyVersion(id, ..)
+        | Row::AuthenticatorConfig(id, _) => Some(id),
+        Row::Membership(key, _) => Some(&key.role),
+        Row::Permission(key, _) => Some(&key.resource),
+        Row::HostFactoryToken(_, token) => Some(&token.factory),
+        _ => None,
+    }
+}
+
+/// The role to which a row gives access: an owner, a member, or the holder of a privilege.
+pub fn grantee(row: &Row) -> Option<&Id> {
+    match row {
+        Row::Resource(_, resource) => Some(&resource.owner),
+        Row::Membership(key, _) => Some(&key.member),
+        Row::Permission(key, _) => Some(&key.role),
+        _ => None,
+    }
+}
+
+/// The policy that declared a row.
+pub fn declaring_policy(row: &Row) -> Option<&ResourceId> {
+    match row {
+        Row::Role(_, role) => role.policy.as_ref(),
+        Row::Resource(_, resource) => resource.policy.as_ref(),
+        Row::Membership(_, membership) => membership.policy.as_ref(),
+        Row::Permission(_, permission) => permission.policy.as_ref(),
+        Row::Annotation(_, _, annotation) => annotation.policy.as_ref(),
+        _ => None,
+    }
+}
+
+/// Whether two rows with the same key differ at most in their time of creation.
+pub fn is_equivalent(one: Option<&Row>, other: Option<&Row>) -> bool {
+    match (one, other) {
+        (Some(one @ (Row::Role(..) | Row::Resource(..))), Some(other)) => {
+            (grantee(one), declaring_policy(one)) == (grantee(other), declaring_policy(other))
+        }
+        _ => one == other,
+    }
+}

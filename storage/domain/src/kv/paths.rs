@@ -1,0 +1,125 @@
+//! Finds the mount, the owning policy and the keys of a path.
+
+use crate::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
+use crate::kv_types::KvPath;
+use crate::rbac::{Subject, holds, is_allowed};
+use crate::records::{SecretVersion, Version};
+use crate::state::{KV_ANNOTATION, State};
+
+/// The read-only mount that covers the whole account.
+pub const BUILT_IN_MOUNT: &str = "conjur";
+/// No mount can begin with one of these segments.
+pub const RESERVED_MOUNTS: [&str; 5] = ["sys", "auth", "connect", "agent", BUILT_IN_MOUNT];
+/// Maximum number of keys in a path.
+pub const KEYS_MAX: usize = 1000;
+pub(super) const WRITERS: &str = "writers";
+
+/// The version of Vault's KV API that a mount serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MountVersion {
+    /// Paths have no versions.
+    V1,
+    /// Paths have versions and metadata.
+    V2,
+}
+
+impl MountVersion {
+    /// Parses the value of [`KV_ANNOTATION`].
+    pub fn parse(text: &str) -> Option<Self> {
+        match text {
+            "1" => Some(Self::V1),
+            "2" => Some(Self::V2),
+            _ => None,
+        }
+    }
+}
+
+/// A policy with the annotation [`KV_ANNOTATION`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Mount<'a> {
+    /// The identifier of the policy.
+    pub name: &'a str,
+    /// The version of its API.
+    pub version: MountVersion,
+}
+
+/// The shortest mount that is `path` or contains it.
+pub fn mount<'a>(state: &State, account: &AccountName, path: &'a str) -> Option<Mount<'a>> {
+    if RESERVED_MOUNTS.contains(&prefixes(path).next()?) {
+        return None;
+    }
+    prefixes(path).find_map(|name| {
+        let policy = Id::new(account.clone(), ResourceKind::Policy, name).ok()?;
+        let version = MountVersion::parse(&state.annotation(&policy, KV_ANNOTATION)?.value)?;
+        Some(Mount { name, version })
+    })
+}
+
+pub(super) fn is_versioned(state: &State, path: &KvPath) -> bool {
+    mount(state, path.account(), path.as_str())
+        .is_some_and(|mount| mount.version == MountVersion::V2)
+}
+
+/// Shortest first, and including the whole path.
+fn prefixes(path: &str) -> impl DoubleEndedIterator<Item = &str> {
+    path.match_indices('/').map(|(end, _)| &path[..end]).chain([path])
+}
+
+/// The nearest policy at or above a path, which owns the keys that writes add.
+pub fn owning_policy(state: &State, path: &KvPath) -> Option<ResourceId> {
+    prefixes(path.as_str())
+        .rev()
+        .filter_map(|name| Id::new(path.account().clone(), ResourceKind::Policy, name).ok())
+        .find(|policy| state.resource(policy).is_some())
+}
+
+/// The group of a policy with this name, if it exists.
+pub(super) fn group(state: &State, policy: &ResourceId, name: &str) -> Option<RoleId> {
+    let name = format!("{}/{name}", policy.identifier());
+    let group = Id::new(policy.account().clone(), ResourceKind::Group, &name).ok()?;
+    state.role(&group).is_some().then_some(group)
+}
+
+/// Whether a subject may add keys to a path and write its metadata.
+pub fn may_add_keys(state: &State, subject: Subject<'_>, path: &KvPath) -> bool {
+    state.role(subject.role).is_some()
+        && owning_policy(state, path).is_some_and(|policy| {
+            is_allowed(state, subject, "create", &policy)
+                || group(state, &policy, WRITERS).is_some_and(|group| holds(state, subject, &group))
+        })
+}
+
+/// Whether a subject may change anything in a path.
+pub fn may_write(state: &State, subject: Subject<'_>, path: &KvPath) -> bool {
+    may_add_keys(state, subject, path)
+        || variables(state, path).any(|(_, id)| is_allowed(state, subject, "update", id))
+}
+
+/// The variables directly below a path, with or without a value, sorted by key. Deeper paths are skipped, not read.
+pub fn variables<'a>(
+    state: &'a State,
+    path: &'a KvPath,
+) -> impl Iterator<Item = (&'a str, &'a ResourceId)> {
+    let mut candidates = state.variables_from(path.account(), &[path.as_str(), "/"].concat());
+    std::iter::from_fn(move || {
+        loop {
+            let id = candidates.next()?;
+            let key = id.identifier().strip_prefix(path.as_str())?.strip_prefix('/')?;
+            let Some((directory, _)) = key.split_once('/') else { return Some((key, id)) };
+            // `0` is the character after `/`.
+            candidates = state
+                .variables_from(path.account(), &[path.as_str(), "/", directory, "0"].concat());
+        }
+    })
+}
+
+/// The keys that have a value, each with its variable and the current version of that variable.
+pub fn keys<'a>(
+    state: &'a State,
+    path: &'a KvPath,
+) -> impl Iterator<Item = (&'a str, &'a ResourceId, Version, &'a SecretVersion)> {
+    variables(state, path).filter_map(|(key, id)| {
+        let (version, record) = state.secret(id)?.versions.last_key_value()?;
+        record.has_value().then_some((key, id, *version, record))
+    })
+}

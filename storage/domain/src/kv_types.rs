@@ -1,0 +1,105 @@
+//! The row, commands and events of key-value (KV) paths. These types are stored as they are declared, so fields
+//! never change and variants are only appended.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{AccountName, Id, IdError, ResourceId, ResourceKind};
+use crate::records::{NewValue, Version};
+use crate::time::Timestamp;
+
+/// A path, including its mount. The key `K` of the path `P` is the variable `P/K`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct KvPath(pub ResourceId);
+
+impl KvPath {
+    /// `path` has no trailing slash.
+    pub fn new(account: &AccountName, path: &str) -> Result<Self, IdError> {
+        Id::new(account.clone(), ResourceKind::Variable, path).map(Self)
+    }
+
+    /// The path that contains a variable, and the variable's key.
+    pub fn of(variable: &ResourceId) -> Option<(Self, &str)> {
+        let (path, key) = variable.identifier().rsplit_once('/')?;
+        let path = Self::new(variable.account(), path).ok()?;
+        (variable.kind() == ResourceKind::Variable).then_some((path, key))
+    }
+
+    /// The account.
+    pub fn account(&self) -> &AccountName {
+        self.0.account()
+    }
+
+    /// The path without the account.
+    pub fn as_str(&self) -> &str {
+        self.0.identifier()
+    }
+
+    /// The variable of a key.
+    pub fn variable(&self, key: &str) -> Result<ResourceId, IdError> {
+        Id::new(self.account().clone(), ResourceKind::Variable, &[self.as_str(), "/", key].concat())
+    }
+}
+
+/// The versions and metadata of a path in a version 2 mount.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KvHistory {
+    /// When the path was first written.
+    pub created_at: Timestamp,
+    /// Oldest first; empty if the path has only metadata.
+    pub versions: Vec<KvVersion>,
+    /// `None` until a client sets it.
+    pub custom_metadata: Option<BTreeMap<String, String>>,
+}
+
+impl KvHistory {
+    /// The number of the newest version; 0 if there is none.
+    pub fn current_version(&self) -> u32 {
+        self.versions.last().map_or(0, |version| version.number)
+    }
+}
+
+/// One version of a path. The newest version is whatever the variables hold, so only the way back is stored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KvVersion {
+    /// Counted from 1.
+    pub number: u32,
+    /// When it was written.
+    pub created_at: Timestamp,
+    /// The keys that it changed, each with the previous version of its variable; `None` if the key was absent.
+    pub replaced: BTreeMap<String, Option<Version>>,
+}
+
+/// A change to one path.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KvCommand {
+    /// Sets and removes keys. The outcome is [`crate::outcome::Outcome::SecretSet`] with the version of the path.
+    Write {
+        /// The path.
+        path: KvPath,
+        /// By key; `None` removes the key.
+        values: BTreeMap<String, Option<NewValue>>,
+        /// Whether all other keys that the actor can see are removed.
+        replace: bool,
+        /// The version that the path must have; 0 also matches a path without keys.
+        check_and_set: Option<u32>,
+        /// For imports: the number of the new version of the path and of its keys. It must exceed the current one.
+        as_version: Option<u32>,
+    },
+    /// Replaces the custom metadata.
+    SetMetadata(KvPath, BTreeMap<String, String>),
+    /// Destroys all values of the keys that the actor can see, and deletes the variables that no policy declares.
+    Purge(KvPath),
+}
+
+/// What a [`KvCommand`] did to the path itself. Its variables have ordinary events.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KvEvent {
+    /// The path gets a new version with this number, even if no value has changed.
+    Written(KvPath, u32),
+    /// The custom metadata was replaced.
+    MetadataSet(KvPath, BTreeMap<String, String>),
+    /// The versions and the metadata were deleted.
+    Purged(KvPath),
+}

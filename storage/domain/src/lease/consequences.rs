@@ -1,0 +1,65 @@
+//! What other changes mean for leases, whichever command causes them.
+
+use super::decide::revoke;
+use super::policy::{DatabaseIssuer, ISSUER_VARIABLES};
+use crate::effect::{Effect, Row, RowKey};
+use crate::event::Event;
+use crate::issuer::issuer_variable;
+use crate::lease_types::{Lease, LeaseEvent, LeaseState, RevocationReason};
+use crate::outcome::Rejection;
+use crate::state::State;
+use crate::time::Timestamp;
+
+pub(crate) fn effect_of(event: LeaseEvent) -> Effect {
+    match event {
+        LeaseEvent::Changed(id, lease) => Effect::put(Row::Lease(id, lease)),
+        LeaseEvent::Removed(id) => Effect::Delete(RowKey::Lease(id)),
+        LeaseEvent::TokenExtended(token, until) => Effect::put(Row::TokenExtension(token, until)),
+        LeaseEvent::TokenExpired(token) => Effect::Delete(RowKey::TokenExtension(token)),
+    }
+}
+
+/// The writes to leases that follow from an entry, which `state` already contains.
+pub(crate) fn effects_of_entry(
+    state: &State,
+    at: Timestamp,
+    events: &[Event],
+    effects: &[Effect],
+) -> Vec<Effect> {
+    let leases = state.leases();
+    if leases.is_empty() {
+        return Vec::new();
+    }
+    // A new timeline has lost the latest renewals, so it assumes that every lease was renewed.
+    if events.first().is_some_and(Event::starts_timeline) {
+        let active = leases.all().filter(|(_, lease)| lease.state == LeaseState::Active);
+        let renewed =
+            |lease: &Lease| Box::new(Lease { expires_at: lease.max_expires_at, ..lease.clone() });
+        return active.map(|(id, lease)| Effect::put(Row::Lease(id, renewed(lease)))).collect();
+    }
+    let deleted = effects.iter().filter_map(|effect| {
+        let Effect::Delete(RowKey::Resource(id)) = effect else { return None };
+        Some(id)
+    });
+    deleted
+        .flat_map(|id| leases.of_variable(id).chain(leases.of_holder(id)))
+        .filter_map(|(id, lease)| revoke(id, lease, at, RevocationReason::Deleted))
+        .map(effect_of)
+        .collect()
+}
+
+/// Rejects a policy change that removes what the leader needs to revoke existing leases.
+pub fn check_deletions(before: &State, after: &State) -> Result<(), Rejection> {
+    for key in before.leases().issuers() {
+        let engine = |state| DatabaseIssuer::of(state, key).map(|issuer| issuer.engine);
+        let mut variables = ISSUER_VARIABLES.iter().filter_map(|name| issuer_variable(key, name));
+        let loses_setting = variables.any(|id| {
+            before.resource(&id).is_some() && after.resource(&id).is_none()
+                || before.secret(&id).is_some() && after.secret(&id).is_none()
+        });
+        if loses_setting || engine(before) != engine(after) {
+            return Err(Rejection::IssuerInUse { issuer: key.issuer.clone() });
+        }
+    }
+    Ok(())
+}

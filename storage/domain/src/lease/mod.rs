@@ -1,0 +1,17 @@
+//! Leases of database users. The log records a lease before its user is created and until that user is locked out,
+//! so any leader can finish the work of another.
+
+mod consequences;
+mod decide;
+mod policy;
+mod user_name;
+
+pub use consequences::check_deletions;
+pub(crate) use consequences::{effect_of, effects_of_entry};
+pub(crate) use decide::decide;
+pub use decide::{BATCH_MAX, is_entitled, may_forget, may_manage, step_applies};
+pub use policy::{
+    DatabaseIssuer, Engine, ISSUER_VARIABLES, InvalidAnnotation, ROLES_ANNOTATION, TYPE_ANNOTATION,
+    Terms, is_dynamic,
+};
+pub use user_name::UserName;

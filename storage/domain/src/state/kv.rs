@@ -1,0 +1,44 @@
+//! The queries of [`crate::kv`].
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use super::State;
+use crate::id::{AccountName, ResourceId, ResourceKind};
+use crate::kv_types::{KvHistory, KvPath};
+
+impl State {
+    /// The variables of an account whose identifier is `first` or greater, sorted.
+    pub fn variables_from<'a>(
+        &'a self,
+        account: &AccountName,
+        first: &str,
+    ) -> impl Iterator<Item = &'a ResourceId> + use<'a> {
+        let range = (Bound::Included(Arc::from(first)), Bound::Unbounded);
+        let kinds = self.resources.get(account);
+        let entries =
+            kinds.map(|kinds| kinds[ResourceKind::Variable as usize].range::<Arc<str>>(range));
+        entries.into_iter().flatten().map(|(_, handle)| &self.slots[*handle].id)
+    }
+
+    pub(crate) fn uses_kv(&self) -> bool {
+        !self.kv_mounts.is_empty() || !self.kv_histories.is_empty()
+    }
+
+    /// The stored history of a path; see also [`crate::kv::history`].
+    pub fn kv_history(&self, path: &KvPath) -> Option<&KvHistory> {
+        self.kv_histories.get(path)
+    }
+
+    /// The paths at or below the identifier of `branch` that have a stored history.
+    pub fn kv_paths_in(&self, branch: &ResourceId) -> impl Iterator<Item = &KvPath> {
+        let path = |suffix: &str| {
+            KvPath::new(branch.account(), &[branch.identifier(), suffix].concat()).ok()
+        };
+        let own = path("").and_then(|path| self.kv_histories.get_key_value(&path));
+        // `0` is the character after `/`.
+        let below =
+            path("/").zip(path("0")).map(|(first, end)| self.kv_histories.range(first..end));
+        own.into_iter().chain(below.into_iter().flatten()).map(|(path, _)| path)
+    }
+}

@@ -1,0 +1,180 @@
+//! The leases and token extensions in memory, with their indexes.
+
+use crate::effect::Row;
+use crate::id::{ResourceId, RoleId};
+use crate::lease_types::{Lease, LeaseId, Phase, TokenId};
+use crate::persistent::{InlineMap, Map, Set};
+use crate::records::IssuerKey;
+use crate::time::Timestamp;
+
+const FIRST: LeaseId = LeaseId([0; 16]);
+const LAST: LeaseId = LeaseId([u8::MAX; 16]);
+
+/// The leases of one issuer in one phase, by due time. It takes the place of timers.
+type Queue = Set<(Timestamp, LeaseId)>;
+
+/// All leases and token extensions.
+#[derive(Debug, Default, Clone)]
+pub struct Leases {
+    by_id: Map<LeaseId, Lease>,
+    by_issuer: Map<IssuerKey, [Queue; Phase::ALL.len()]>,
+    by_variable: InlineMap<ResourceId, Set<LeaseId>>,
+    by_holder: Set<(RoleId, LeaseId)>,
+    by_token: Set<(TokenId, LeaseId)>,
+    extensions: InlineMap<TokenId, Timestamp>,
+    extensions_by_expiry: Set<(Timestamp, TokenId)>,
+}
+
+impl Leases {
+    /// One lease.
+    pub fn get(&self, id: LeaseId) -> Option<&Lease> {
+        self.by_id.get(&id)
+    }
+
+    /// Whether there are no leases.
+    pub fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    /// All leases, by ID.
+    pub fn all(&self) -> impl Iterator<Item = (LeaseId, &Lease)> {
+        self.by_id.iter().map(|(id, lease)| (*id, lease))
+    }
+
+    /// The issuers that have leases.
+    pub fn issuers(&self) -> impl Iterator<Item = &IssuerKey> {
+        self.by_issuer.iter().map(|(key, _)| key)
+    }
+
+    /// Whether an issuer has leases.
+    pub fn has_issuer(&self, issuer: &IssuerKey) -> bool {
+        self.by_issuer.contains_key(issuer)
+    }
+
+    /// The leases of an issuer in one phase, ordered by [`Lease::due`].
+    pub fn of_issuer<'a>(
+        &'a self,
+        issuer: &IssuerKey,
+        phase: Phase,
+    ) -> impl Iterator<Item = (LeaseId, &'a Lease)> + use<'a> {
+        let queue = self.by_issuer.get(issuer).map(|queues| &queues[phase as usize]);
+        queue.into_iter().flat_map(Set::iter).filter_map(|(_, id)| self.entry(*id))
+    }
+
+    /// The number of an issuer's leases in one phase.
+    pub fn count_of_issuer(&self, issuer: &IssuerKey, phase: Phase) -> usize {
+        self.by_issuer.get(issuer).map_or(0, |queues| queues[phase as usize].len())
+    }
+
+    /// The variables that have leases, sorted. Some may have been deleted.
+    pub fn variables(&self) -> impl Iterator<Item = &ResourceId> {
+        self.by_variable.iter().map(|(variable, _)| variable)
+    }
+
+    /// The leases of a variable, by ID.
+    pub fn of_variable<'a>(
+        &'a self,
+        variable: &ResourceId,
+    ) -> impl Iterator<Item = (LeaseId, &'a Lease)> + use<'a> {
+        self.by_variable
+            .get(variable)
+            .into_iter()
+            .flat_map(Set::iter)
+            .filter_map(|id| self.entry(*id))
+    }
+
+    /// The number of a variable's leases, in any phase.
+    pub fn count_of_variable(&self, variable: &ResourceId) -> usize {
+        self.by_variable.get(variable).map_or(0, Set::len)
+    }
+
+    /// The leases of a holder, by ID.
+    pub fn of_holder<'a>(
+        &'a self,
+        holder: &RoleId,
+    ) -> impl Iterator<Item = (LeaseId, &'a Lease)> + use<'a> {
+        let range = (holder.clone(), FIRST)..=(holder.clone(), LAST);
+        self.by_holder.range(range).filter_map(|(_, id)| self.entry(*id))
+    }
+
+    /// Whether a token has obtained a lease that is still valid, and can therefore be extended.
+    pub fn sustains(&self, token: TokenId, holder: &RoleId, now: Timestamp) -> bool {
+        let ids = self.by_token.range((token, FIRST)..=(token, LAST));
+        ids.filter_map(|(_, id)| self.get(*id))
+            .any(|lease| lease.holder == *holder && lease.is_valid(now))
+    }
+
+    /// The time until which a token was extended. It may be in the past.
+    pub fn token_extension(&self, token: TokenId) -> Option<Timestamp> {
+        self.extensions.get(&token).copied()
+    }
+
+    pub(crate) fn expired_extensions(&self, now: Timestamp) -> impl Iterator<Item = TokenId> {
+        self.extensions_by_expiry
+            .iter()
+            .take_while(move |(until, _)| *until < now)
+            .map(|(_, token)| *token)
+    }
+
+    fn entry(&self, id: LeaseId) -> Option<(LeaseId, &Lease)> {
+        Some((id, self.get(id)?))
+    }
+
+    pub(super) fn rows(&self) -> impl Iterator<Item = Row> {
+        let leases = self.all().map(|(id, lease)| Row::Lease(id, Box::new(lease.clone())));
+        leases
+            .chain(self.extensions.iter().map(|(token, until)| Row::TokenExtension(*token, *until)))
+    }
+
+    pub(super) fn put(&mut self, id: LeaseId, mut lease: Lease) {
+        self.delete(id);
+        // Leases share the IDs of their variables and holders, to save memory.
+        if let Some((variable, _)) = self.by_variable.get_key_value(&lease.variable) {
+            lease.variable = variable.clone();
+        }
+        if let Some((_, other)) = self.of_holder(&lease.holder).next() {
+            lease.holder = other.holder.clone();
+        }
+        let (phase, due) = lease.due();
+        self.by_issuer.get_or_default(lease.issuer_key())[phase as usize].insert((due, id));
+        self.by_variable.get_or_default(lease.variable.clone()).insert(id);
+        self.by_holder.insert((lease.holder.clone(), id));
+        if let Some(token) = lease.token {
+            self.by_token.insert((token, id));
+        }
+        self.by_id.insert(id, lease);
+    }
+
+    pub(super) fn delete(&mut self, id: LeaseId) {
+        let Some(lease) = self.by_id.remove(&id) else { return };
+        let (issuer, (phase, due)) = (lease.issuer_key(), lease.due());
+        if let Some(queues) = self.by_issuer.get_mut(&issuer) {
+            queues[phase as usize].remove(&(due, id));
+            if queues.iter().all(Set::is_empty) {
+                self.by_issuer.remove(&issuer);
+            }
+        }
+        if let Some(ids) = self.by_variable.get_mut(&lease.variable) {
+            ids.remove(&id);
+            if ids.is_empty() {
+                self.by_variable.remove(&lease.variable);
+            }
+        }
+        self.by_holder.remove(&(lease.holder.clone(), id));
+        if let Some(token) = lease.token {
+            self.by_token.remove(&(token, id));
+        }
+    }
+
+    pub(super) fn put_extension(&mut self, token: TokenId, until: Timestamp) {
+        self.delete_extension(token);
+        self.extensions.insert(token, until);
+        self.extensions_by_expiry.insert((until, token));
+    }
+
+    pub(super) fn delete_extension(&mut self, token: TokenId) {
+        if let Some(until) = self.extensions.remove(&token) {
+            self.extensions_by_expiry.remove(&(until, token));
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! One of every command and event of KV paths and leases.
+
+use conclave_domain::command::Command;
+use conclave_domain::event::Event;
+use conclave_domain::kv_types::{KvCommand, KvEvent, KvPath};
+use conclave_domain::lease_types::{
+    Failure, Lease, LeaseCommand, LeaseEvent, LeaseId, LeaseState, RevocationReason, Step, TokenId,
+};
+use conclave_domain::records::{Fingerprint, NewValue, RotatedValue, Sealed, Version};
+use conclave_domain::time::Timestamp;
+
+use super::id;
+
+const LEASE: LeaseId = LeaseId([1; 16]);
+const TOKEN: TokenId = TokenId([2; 16]);
+
+fn path() -> KvPath {
+    KvPath(id("variable:secret/app"))
+}
+
+pub(super) fn commands() -> impl Iterator<Item = Command> {
+    let value = |fingerprint| NewValue { sealed: Sealed(vec![4]), fingerprint };
+    let values = [("a".into(), Some(value(Fingerprint([5; 16]).for_json()))), ("b".into(), None)];
+    let kv = [
+        KvCommand::Write {
+            path: path(),
+            values: values.into(),
+            replace: true,
+            check_and_set: Some(3),
+            as_version: Some(3),
+        },
+        KvCommand::SetMetadata(path(), [("team".into(), "shop".into())].into()),
+        KvCommand::Purge(path()),
+    ];
+    let refused = Failure::Refused { code: "42501".into(), message: "denied".into() };
+    let failures = [refused, Failure::Unreachable, Failure::TimedOut, Failure::KeyRotated];
+    let steps = [Step::Activate, Step::Expire, Step::Withdraw, Step::Remove, Step::Lose]
+        .into_iter()
+        .chain(failures.map(Step::Fail));
+    let leases = [
+        LeaseCommand::Create {
+            id: LEASE,
+            variable: id("variable:x"),
+            cluster: "c".into(),
+            token: Some(TOKEN),
+            key_check: [3; 8],
+        },
+        LeaseCommand::Renew { id: LEASE, increment: 60 },
+        LeaseCommand::Revoke(vec![LEASE]),
+        LeaseCommand::Forget(vec![LEASE]),
+        LeaseCommand::Advance(steps.map(|step| (LEASE, step)).collect()),
+        LeaseCommand::ExtendToken { token: TOKEN, until: Timestamp(9) },
+    ];
+    let rotated = RotatedValue {
+        expected_version: Version(2),
+        value: value(Fingerprint::REMOVED),
+        expires_at: Some(Timestamp(9)),
+    };
+    kv.map(Command::Kv)
+        .into_iter()
+        .chain(leases.map(|command| Command::Lease { now: Timestamp(8), command }))
+        .chain([Command::RotateSecrets([(id("variable:x"), rotated)].into())])
+}
+
+pub(super) fn events() -> [Event; 7] {
+    let lease = Lease {
+        variable: id("variable:data/dynamic/db/rw"),
+        issuer: "shop".into(),
+        database_role: "rw".into(),
+        holder: id("host:h"),
+        groups: vec![id("group:g")],
+        token: Some(TokenId([2; 16])),
+        username: "cv_user".into(),
+        key_check: [3; 8],
+        issued_at: Timestamp(4),
+        renewed_at: Some(Timestamp(5)),
+        expires_at: Timestamp(6),
+        max_expires_at: Timestamp(7),
+        state: LeaseState::Revoking { since: Timestamp(8), reason: RevocationReason::Unauthorized },
+    };
+    [
+        Event::Kv(KvEvent::Written(path(), 3)),
+        Event::Kv(KvEvent::MetadataSet(path(), [("team".into(), "shop".into())].into())),
+        Event::Kv(KvEvent::Purged(path())),
+        Event::Lease(LeaseEvent::Changed(LEASE, Box::new(lease))),
+        Event::Lease(LeaseEvent::Removed(LEASE)),
+        Event::Lease(LeaseEvent::TokenExtended(TOKEN, Timestamp(9))),
+        Event::Lease(LeaseEvent::TokenExpired(TOKEN)),
+    ]
+}

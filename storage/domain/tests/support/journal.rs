@@ -1,0 +1,36 @@
+//! One of every command and event of the journal.
+
+use conclave_domain::journal_types::{Attachment, JournalCommand, JournalEvent, TrashedValue};
+use conclave_domain::records::{IssuerKey, Sealed, Version};
+use conclave_domain::time::LogIndex;
+
+use super::{account, id};
+
+const ENTRY: LogIndex = LogIndex(300);
+
+pub(super) fn commands() -> [JournalCommand; 5] {
+    let attachments = [
+        Attachment::Value(id("variable:x"), Version(2)),
+        Attachment::Credential(id("host:h")),
+        Attachment::HostFactoryToken([3; 32]),
+        Attachment::Issuer(IssuerKey { account: account("demo"), issuer: "aws".into() }),
+        Attachment::Authenticator(id("webservice:w")),
+    ];
+    let trashed = |attachment| TrashedValue { entry: ENTRY, attachment, sealed: Sealed(vec![4]) };
+    [
+        JournalCommand::Undo(ENTRY),
+        JournalCommand::Destroy(id("variable:x"), Some(Version(2))),
+        JournalCommand::DestroyDeleted(id("variable:x"), vec![ENTRY]),
+        JournalCommand::Expire { deltas_through: None, trash_through: Some(ENTRY), undo_days: 7 },
+        JournalCommand::Reseal(attachments.map(trashed).into()),
+    ]
+}
+
+pub(super) fn events() -> [JournalEvent; 4] {
+    [
+        JournalEvent::Undone(account("demo"), ENTRY),
+        JournalEvent::Restored(id("variable:x"), Version(2)),
+        JournalEvent::Destroyed(id("variable:x"), Version(2)),
+        JournalEvent::DeletedDestroyed(id("variable:x"), ENTRY),
+    ]
+}

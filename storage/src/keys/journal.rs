@@ -1,0 +1,129 @@
+//! The keys and values of the journal's tables. Indexes are inverted, so that a scan begins with the newest entry.
+
+use conclave_domain::effect::{Effect, RowKey};
+use conclave_domain::id::ResourceId;
+use conclave_domain::journal::{Delta, RowChange, Summary, Write};
+use conclave_domain::time::LogIndex;
+use serde::Deserialize;
+
+use super::layout::{Table, put_key};
+use super::parser::{Parser, RecentIds, put};
+use super::{RowDecoder, put_row_value};
+use crate::encoding::{Reader, len_u32, put_bytes};
+use crate::engine::Batch;
+use crate::error::StorageError;
+
+const VERSION: u8 = 1;
+const WHAT: &str = "a row of the journal";
+
+pub(crate) fn entry_key(table: Table, entry: LogIndex) -> Vec<u8> {
+    [&[table as u8][..], &(!entry.0).to_be_bytes()].concat()
+}
+
+pub(crate) fn trash_key(entry: LogIndex, row: &RowKey) -> Vec<u8> {
+    let mut key = entry_key(Table::Trash, entry);
+    put_key(&mut key, row);
+    key
+}
+
+/// The beginning of the keys of all versions of a secret.
+pub(crate) fn trashed_secret_prefix(entry: LogIndex, id: &ResourceId) -> Vec<u8> {
+    [&entry_key(Table::Trash, entry)[..], &[Table::Secret as u8], id.to_text().as_bytes(), &[0]]
+        .concat()
+}
+
+/// The entry in a key, and what follows it.
+pub(crate) fn split_key(key: &[u8]) -> Result<(LogIndex, &[u8]), StorageError> {
+    let mut key = Reader::new(key, WHAT);
+    key.u8()?;
+    Ok((LogIndex(!key.u64()?), key.into_rest()))
+}
+
+pub(crate) fn put_write(batch: &mut Batch, write: &Write) -> Result<(), StorageError> {
+    let mut expire = |table: Table, through: &LogIndex| {
+        batch.delete_range(&entry_key(table, *through)[..]..&table.bounds().1[..]);
+    };
+    match write {
+        Write::ExpireDeltas(through) => {
+            expire(Table::Summary, through);
+            expire(Table::Delta, through);
+        }
+        Write::ExpireTrash(through) => expire(Table::Trash, through),
+        Write::Summary(summary) => {
+            let mut value = vec![VERSION];
+            put(&mut value, summary)?;
+            batch.put(&entry_key(Table::Summary, summary.index), &value);
+        }
+        Write::Delta(entry, delta) => {
+            batch.put_with(
+                |out| out.extend(entry_key(Table::Delta, *entry)),
+                |out| put_delta(out, delta),
+            )?;
+        }
+        Write::Trash(entry, Effect::Put(row)) => {
+            batch.put_with(
+                |out| out.extend(trash_key(*entry, &row.key())),
+                |out| put_row_value(out, row),
+            )?;
+        }
+        Write::Trash(entry, Effect::Delete(key)) => batch.delete(&trash_key(*entry, key)),
+    }
+    Ok(())
+}
+
+pub(crate) fn decode_summary(value: &[u8]) -> Result<Summary, StorageError> {
+    let mut reader = Reader::new(value, WHAT);
+    reader.version(VERSION)?;
+    decode_body(Table::Summary, reader.into_rest())
+}
+
+// version | count (u32) | for each change: key, value before, value after (empty if absent) | attachments
+// Each part is preceded by its length.
+fn put_delta(out: &mut Vec<u8>, delta: &Delta) -> Result<(), StorageError> {
+    out.push(VERSION);
+    out.extend_from_slice(&len_u32(delta.changes.len()).to_be_bytes());
+    let mut part = Vec::new();
+    for change in &delta.changes {
+        put_key(&mut part, &change.key);
+        put_bytes(out, part.drain(..).as_slice());
+        for side in [&change.before, &change.after] {
+            side.iter().try_for_each(|row| put_row_value(&mut part, row))?;
+            put_bytes(out, part.drain(..).as_slice());
+        }
+    }
+    for attachment in &delta.attached {
+        put(&mut part, attachment)?;
+        put_bytes(out, part.drain(..).as_slice());
+    }
+    Ok(())
+}
+
+/// Decodes only the changes whose encoded key is wanted.
+pub(crate) fn decode_delta(
+    value: &[u8],
+    is_wanted: impl Fn(&[u8]) -> bool,
+) -> Result<Delta, StorageError> {
+    let (mut reader, decoder, mut delta) =
+        (Reader::new(value, WHAT), RowDecoder::default(), Delta::default());
+    reader.version(VERSION)?;
+    for _ in 0..reader.u32()? {
+        let (key, before, after) = (reader.bytes()?, reader.bytes()?, reader.bytes()?);
+        if is_wanted(key) {
+            let side = |value: &[u8]| {
+                (!value.is_empty()).then(|| decoder.decode(key, value).map(Box::new)).transpose()
+            };
+            let (before, after) = (side(before)?, side(after)?);
+            let row = before.as_ref().or(after.as_ref());
+            let key = row.ok_or_else(|| StorageError::corrupt(WHAT, "a change is empty"))?.key();
+            delta.changes.push(RowChange { key, before, after });
+        }
+    }
+    while !reader.is_empty() {
+        delta.attached.insert(decode_body(Table::Delta, reader.bytes()?)?);
+    }
+    Ok(delta)
+}
+
+fn decode_body<'a, T: Deserialize<'a>>(table: Table, bytes: &'a [u8]) -> Result<T, StorageError> {
+    Parser { table, recent: &RecentIds::default() }.body(bytes)
+}

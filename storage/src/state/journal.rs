@@ -1,0 +1,139 @@
+//! Reads the history, the journal and the trash at one log index.
+#![expect(
+    clippy::missing_errors_doc,
+    reason = "every method fails if the database is unreadable or damaged"
+)]
+
+use std::ops::ControlFlow;
+
+use conclave_domain::effect::{Row, RowKey};
+use conclave_domain::id::ResourceId;
+use conclave_domain::journal::{Archive, Delta, Summary};
+use conclave_domain::records::{Sealed, Version};
+use conclave_domain::time::LogIndex;
+
+use super::history::{HistoryEntry, decode_history};
+use crate::engine::EngineSnapshot;
+use crate::error::StorageError;
+use crate::keys::journal::{decode_delta, decode_summary, entry_key, split_key, trash_key};
+use crate::keys::{self, Table};
+
+/// Tells a scan whether to go on.
+pub type Visited = Result<ControlFlow<()>, StorageError>;
+
+/// The rows that describe the past, in one version of the state.
+#[derive(Clone, Copy)]
+pub struct Journal<'a>(pub(super) &'a dyn EngineSnapshot);
+
+impl Journal<'_> {
+    /// Visits the history after an entry, oldest first.
+    pub fn history(
+        &self,
+        after: LogIndex,
+        mut visit: impl FnMut(HistoryEntry) -> Visited,
+    ) -> Result<(), StorageError> {
+        let from = keys::history_key(after.0.saturating_add(1));
+        self.0.scan(&from, &Table::History.bounds().1, &mut |key, value| {
+            visit(decode_history(key, value)?)
+        })
+    }
+
+    /// Visits the summaries of the entries in `after < index <= through`, newest first.
+    pub fn summaries(
+        &self,
+        after: LogIndex,
+        through: LogIndex,
+        mut visit: impl FnMut(Summary) -> Visited,
+    ) -> Result<(), StorageError> {
+        let [from, to] = [through, after].map(|entry| entry_key(Table::Summary, entry));
+        self.0.scan(&from, &to, &mut |_, value| visit(decode_summary(value)?))
+    }
+
+    /// Visits the deltas of the entries in `after < index <= through`, newest first. With `access_to`, they have only
+    /// the rows that can affect the access to that resource.
+    pub fn deltas(
+        &self,
+        after: LogIndex,
+        through: LogIndex,
+        access_to: Option<&ResourceId>,
+        mut visit: impl FnMut(LogIndex, Delta) -> Visited,
+    ) -> Result<(), StorageError> {
+        let id = access_to.map(ResourceId::to_text);
+        let is_wanted = |key: &[u8]| {
+            let (Some(id), Some((table, rest))) = (&id, key.split_first()) else { return true };
+            *table == Table::Membership as u8 || rest.starts_with(id.as_bytes())
+        };
+        let [from, to] = [through, after].map(|entry| entry_key(Table::Delta, entry));
+        self.0.scan(&from, &to, &mut |key, value| {
+            visit(split_key(key)?.0, decode_delta(value, is_wanted)?)
+        })
+    }
+
+    /// Visits the trash, newest entry first. `after` is the last row that an earlier call visited.
+    pub fn all_trash(
+        &self,
+        after: Option<&(LogIndex, RowKey)>,
+        visit: impl FnMut(LogIndex, Row) -> Visited,
+    ) -> Result<(), StorageError> {
+        let (start, end) = Table::Trash.bounds();
+        let from = after.map_or_else(
+            || start.to_vec(),
+            |(entry, key)| [trash_key(*entry, key), vec![0]].concat(),
+        );
+        self.scan_trash(&from, &end, visit)
+    }
+
+    fn scan_trash(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        mut visit: impl FnMut(LogIndex, Row) -> Visited,
+    ) -> Result<(), StorageError> {
+        self.0.scan(from, to, &mut |key, value| {
+            let (entry, key) = split_key(key)?;
+            visit(entry, keys::decode_row(key, value)?)
+        })
+    }
+
+    fn trash_with_prefix(&self, prefix: &[u8]) -> Result<Vec<Row>, StorageError> {
+        let mut rows = Vec::new();
+        self.scan_trash(prefix, &[prefix, &[u8::MAX]].concat(), |_, row| {
+            rows.push(row);
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(rows)
+    }
+}
+
+impl Archive for Journal<'_> {
+    type Error = StorageError;
+
+    fn value(&self, id: &ResourceId, version: Version) -> Result<Option<Sealed>, StorageError> {
+        let row = self.0.get(&keys::secret_value_key(id, version))?;
+        Ok(row.map(|row| keys::decode_secret_value(&row, version)).transpose()?.flatten())
+    }
+
+    fn summary(&self, entry: LogIndex) -> Result<Option<Summary>, StorageError> {
+        self.0.get(&entry_key(Table::Summary, entry))?.as_deref().map(decode_summary).transpose()
+    }
+
+    fn delta(&self, entry: LogIndex) -> Result<Delta, StorageError> {
+        let value = self.0.get(&entry_key(Table::Delta, entry))?;
+        Ok(value.map(|value| decode_delta(&value, |_| true)).transpose()?.unwrap_or_default())
+    }
+
+    fn trash(&self, entry: LogIndex) -> Result<Vec<Row>, StorageError> {
+        self.trash_with_prefix(&entry_key(Table::Trash, entry))
+    }
+
+    fn trashed_row(&self, entry: LogIndex, key: &RowKey) -> Result<Option<Row>, StorageError> {
+        let key = trash_key(entry, key);
+        self.0.get(&key)?.map(|value| keys::decode_row(split_key(&key)?.1, &value)).transpose()
+    }
+
+    fn trashed_versions(&self, entry: LogIndex, id: &ResourceId) -> Result<Vec<Row>, StorageError> {
+        let mut rows = self.trash_with_prefix(&keys::journal::trashed_secret_prefix(entry, id))?;
+        rows.retain(|row| matches!(row, Row::SecretVersion(..)));
+        Ok(rows)
+    }
+}

@@ -1,0 +1,223 @@
+//! The rules of undo and destroy, and the stored form of the journal.
+
+use std::fmt::Write as _;
+use std::ops::ControlFlow;
+
+use conclave_domain::command::{Actor, Command, LoadMode};
+use conclave_domain::event::Event;
+use conclave_domain::feature_level::JOURNAL;
+use conclave_domain::id::Id;
+use conclave_domain::journal::{Archive, TRASH_BYTES_MAX};
+use conclave_domain::journal_types::JournalCommand;
+use conclave_domain::outcome::{self, Rejection};
+use conclave_domain::records::{Fingerprint, Sealed, Version};
+use conclave_domain::time::LogIndex;
+use conclave_storage::engine::Profile;
+use conclave_storage::keys::Table;
+use conclave_storage::sim_disk::SimDisk;
+use conclave_storage::{Datadir, StateStore};
+
+use crate::fixtures::{
+    account, api_key, command_entry, create_account, membership, raise_level, simulated_datadir,
+};
+use crate::golden::{assert_golden, hex};
+
+const SECRET: &str = "variable:app/x";
+
+pub(crate) fn id(text: &str) -> Id {
+    format!("acme:{text}").parse().unwrap()
+}
+
+/// Has the policy `app` of alice with [`SECRET`], whose value is `[1]`, and the user bob.
+pub(crate) struct Node {
+    pub(crate) store: StateStore,
+    datadir: Datadir,
+}
+
+impl Node {
+    pub(crate) fn new() -> Self {
+        let (datadir, _) = simulated_datadir(&SimDisk::new(0));
+        let node = Self { store: StateStore::open(&datadir).unwrap(), datadir };
+        node.store.apply(&[membership(0), raise_level(1, JOURNAL), create_account(2)]).unwrap();
+        node.declare("policy:root", "user:alice", "user:admin");
+        node.declare("policy:root", "user:bob", "user:admin");
+        node.declare("policy:root", "policy:app", "user:alice");
+        node.declare("policy:app", SECRET, "policy:app");
+        node.set(vec![1]);
+        node
+    }
+
+    pub(crate) fn run(&self, actor: Actor, command: Command) -> Result<LogIndex, Rejection> {
+        let index = self.store.applied_index() + 1;
+        let replies = self.store.apply(&[command_entry(index, actor, command)]).unwrap();
+        outcome::codec::decode(&replies[0]).unwrap().map(|_| LogIndex(index))
+    }
+
+    pub(crate) fn load(&self, policy: &str, changes: Vec<Event>) -> Result<LogIndex, Rejection> {
+        let based_on =
+            self.store.read(|view| view.state.account(&account("acme")).unwrap().revision);
+        let (policy, mode, text, text_sha256) =
+            (id(policy), LoadMode::Update, String::new(), String::new());
+        self.run(
+            Actor::Node,
+            Command::LoadPolicy { policy, mode, text, text_sha256, changes, based_on },
+        )
+    }
+
+    pub(crate) fn declare(&self, branch: &str, name: &str, owner: &str) -> LogIndex {
+        let (resource, policy) = (id(name), Some(id(branch)));
+        let mut changes = Vec::new();
+        if resource.kind().is_role() {
+            changes.push(Event::RoleAdded { role: id(name), policy: policy.clone() });
+        }
+        if resource.kind().has_credentials() {
+            changes.push(Event::CredentialCreated {
+                role: id(name),
+                key: api_key(5),
+                restricted_to: Vec::new(),
+            });
+        }
+        changes.push(Event::ResourceAdded { resource, owner: id(owner), policy });
+        self.load(branch, changes).unwrap()
+    }
+
+    pub(crate) fn delete(&self, name: &str) -> Result<LogIndex, Rejection> {
+        self.load("policy:root", vec![Event::ResourceRemoved { resource: id(name) }])
+    }
+
+    fn set(&self, value: Vec<u8>) {
+        let fingerprint = Fingerprint([value[0]; 16]);
+        self.run(
+            Actor::Node,
+            Command::SetSecret { resource: id(SECRET), value: Sealed(value), fingerprint },
+        )
+        .unwrap();
+    }
+
+    fn ask(&self, user: &str, command: JournalCommand) -> Result<LogIndex, Rejection> {
+        self.run(Actor::Role(id(&format!("user:{user}"))), Command::Journal(command))
+    }
+
+    pub(crate) fn undo(&self, entry: LogIndex) -> Result<LogIndex, Rejection> {
+        self.ask("admin", JournalCommand::Undo(entry))
+    }
+
+    fn first_value(&self) -> Option<u8> {
+        self.store.read(|view| {
+            view.secret_value(&id(SECRET), Version(1)).unwrap().map(|sealed| sealed.0[0])
+        })
+    }
+
+    pub(crate) fn has_trash(&self, entry: LogIndex) -> bool {
+        self.store.read(|view| !view.journal().trash(entry).unwrap().is_empty())
+    }
+}
+
+#[test]
+fn refilling_a_declared_variable_can_be_undone_and_redone() {
+    let node = Node::new();
+    let deletion = node.delete(SECRET).unwrap();
+    node.declare("policy:app", SECRET, "policy:app");
+    let mut entry = deletion;
+    for expected in [Some(1), None, Some(1), None] {
+        entry = node.ask("alice", JournalCommand::Undo(entry)).unwrap();
+        assert_eq!((node.first_value(), node.has_trash(entry)), (expected, expected.is_none()));
+    }
+    assert_eq!(node.undo(deletion), Err(Rejection::UndoConflict));
+}
+
+#[test]
+fn new_owner_of_a_reused_policy_name_cannot_reach_the_old_values() {
+    let node = Node::new();
+    let deletion = node.delete(SECRET).unwrap();
+    node.delete("policy:app").unwrap();
+    assert_eq!(node.undo(deletion), Err(Rejection::UndoConflict));
+    node.declare("policy:root", "policy:app", "user:bob");
+    for command in
+        [JournalCommand::Undo(deletion), JournalCommand::DestroyDeleted(id(SECRET), vec![deletion])]
+    {
+        assert!(matches!(node.ask("bob", command), Err(Rejection::Forbidden { .. })));
+    }
+}
+
+#[test]
+fn undo_does_not_remove_a_later_value() {
+    let node = Node::new();
+    let restoration = node.undo(node.delete(SECRET).unwrap()).unwrap();
+    node.set(vec![2]);
+    assert_eq!(
+        (node.undo(restoration), node.first_value()),
+        (Err(Rejection::UndoConflict), Some(1))
+    );
+}
+
+#[test]
+fn address_restrictions_are_undone_without_changing_the_key() {
+    let node = Node::new();
+    let credential = || node.store.read(|view| view.state.credential(&id("user:bob")).cloned());
+    let before = credential();
+    let change = Event::RestrictionChanged {
+        role: id("user:bob"),
+        restricted_to: vec!["10.0.0.0/8".parse().unwrap()],
+    };
+    node.undo(node.load("policy:root", vec![change]).unwrap()).unwrap();
+    assert_eq!(credential(), before);
+}
+
+#[test]
+fn value_that_was_destroyed_in_the_trash_is_not_restored() {
+    let node = Node::new();
+    let deletion = node.delete(SECRET).unwrap();
+    node.ask("alice", JournalCommand::DestroyDeleted(id(SECRET), vec![deletion])).unwrap();
+    node.undo(deletion).unwrap();
+    node.set(vec![2]);
+    assert_eq!(node.first_value(), None);
+}
+
+#[test]
+fn roles_cannot_expire_or_reseal_the_trash() {
+    let expire = JournalCommand::Expire { deltas_through: None, trash_through: None, undo_days: 0 };
+    for command in [expire, JournalCommand::Reseal(Vec::new())] {
+        assert!(matches!(Node::new().ask("admin", command), Err(Rejection::Invalid(_))));
+    }
+}
+
+#[test]
+fn deleting_an_account_empties_its_trash() {
+    let node = Node::new();
+    let deletion = node.delete("policy:app").unwrap();
+    assert!(node.has_trash(deletion));
+    let last = node.run(Actor::Node, Command::DeleteAccount { account: account("acme") }).unwrap();
+    node.store.apply(&[create_account(last.0 + 1)]).unwrap();
+    for entry in [deletion, last] {
+        assert!(!node.has_trash(entry));
+        assert!(matches!(node.undo(entry), Err(Rejection::Invalid(_))));
+    }
+}
+
+#[test]
+fn deletion_beyond_the_limit_of_the_trash_changes_nothing() {
+    let node = Node::new();
+    (2..10).for_each(|byte| node.set(vec![byte; TRASH_BYTES_MAX / 8]));
+    assert!(matches!(node.delete("policy:app"), Err(Rejection::Invalid(_))));
+    assert_eq!(node.first_value(), Some(1));
+    node.ask("alice", JournalCommand::Destroy(id(SECRET), None)).unwrap();
+    node.delete("policy:app").unwrap();
+}
+
+#[test]
+fn journal_encoding_matches_its_golden_file() {
+    let node = Node::new();
+    node.undo(node.delete("user:bob").unwrap()).unwrap();
+    node.delete(SECRET).unwrap();
+    let snapshot = node.store.build_snapshot().unwrap();
+    let engine =
+        node.datadir.disk().open_engine(&snapshot.dir().join("data"), Profile::State).unwrap();
+    let mut text = String::new();
+    let mut print = |key: &[u8], value: &[u8]| {
+        writeln!(text, "{} {}", hex(key), hex(value)).unwrap();
+        Ok(ControlFlow::Continue(()))
+    };
+    engine.scan(&Table::Summary.bounds().0, &Table::Trash.bounds().1, &mut print).unwrap();
+    assert_golden("journal_v1.txt", &text);
+}

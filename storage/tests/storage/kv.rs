@@ -1,0 +1,114 @@
+//! The versions of KV paths, compared with a model that keeps a full copy of each version.
+
+use std::collections::BTreeMap;
+
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::digest::sha256;
+use conclave_domain::event::Event;
+use conclave_domain::feature_level::SECRET_DELIVERY;
+use conclave_domain::kv;
+use conclave_domain::kv_types::{KvCommand, KvPath};
+use conclave_domain::records::{Annotation, Fingerprint, NewValue, SECRET_VERSIONS_KEPT, Sealed};
+use conclave_domain::state::KV_ANNOTATION;
+
+use crate::journal::{Node, id};
+
+type Keys = BTreeMap<String, u8>;
+
+fn path() -> KvPath {
+    KvPath(id("variable:app"))
+}
+
+fn mounted() -> Node {
+    let node = Node::new();
+    node.run(Actor::Node, Command::RaiseLevel { level: SECRET_DELIVERY }).unwrap();
+    let annotation = Annotation { value: "2".into(), policy: Some(id("policy:root")) };
+    let mount =
+        Event::AnnotationSet { resource: id("policy:app"), name: KV_ANNOTATION.into(), annotation };
+    node.load("policy:root", vec![mount]).unwrap();
+    node
+}
+
+fn stored_versions(node: &Node) -> Vec<(u32, Keys)> {
+    node.store.read(|view| {
+        let (path, history) = (path(), kv::history(view.state, &path()).unwrap_or_default());
+        let keys = |number| {
+            kv::keys_at(view.state, &path, &history, number)
+                .map(|(key, id, version)| {
+                    (key.to_owned(), view.secret_value(id, version).unwrap().unwrap().0[0])
+                })
+                .collect()
+        };
+        history.versions.iter().map(|version| (version.number, keys(version.number))).collect()
+    })
+}
+
+#[test]
+fn kept_versions_stay_readable_after_any_mix_of_writes() {
+    let (node, alice) = (mounted(), Actor::Role(id("user:alice")));
+    let mut model = vec![Keys::from([("x".into(), 1)])];
+    let value =
+        |byte| NewValue { sealed: Sealed(vec![byte]), fingerprint: Fingerprint([byte; 16]) };
+    for seed in 0..1000_u32 {
+        let [kind, random @ ..] = sha256(&seed.to_be_bytes());
+        let mut keys = model.last().cloned().unwrap_or_default();
+        match kind {
+            0..3 => {
+                let entry = node.run(alice.clone(), Command::Kv(KvCommand::Purge(path()))).unwrap();
+                assert!(!node.has_trash(entry));
+                model.clear();
+            }
+            3..64 => {
+                let NewValue { sealed, fingerprint } = value(kind % 4);
+                let set = Command::SetSecret {
+                    resource: id("variable:app/x"),
+                    value: sealed,
+                    fingerprint,
+                };
+                node.run(alice.clone(), set).unwrap();
+                model.extend((keys.insert("x".into(), kind % 4) != Some(kind % 4)).then_some(keys));
+            }
+            64..74 if keys.remove("y").is_some() && keys.contains_key("x") => {
+                node.delete("variable:app/y").unwrap();
+                for version in &mut model {
+                    version.remove("y");
+                }
+                model.push(keys);
+            }
+            64..74 => {}
+            _ => {
+                let (replace, mut values) = (kind % 2 == 0, BTreeMap::new());
+                keys.retain(|_, _| !replace);
+                for (key, byte) in
+                    ["x", "y", "z"].into_iter().zip(random).filter(|(_, byte)| *byte > 64)
+                {
+                    let byte = Some(byte % 4).filter(|byte| *byte > 0);
+                    values.insert(key.to_owned(), byte.map(value));
+                    keys.remove(key);
+                    keys.extend(byte.map(|byte| (key.to_owned(), byte)));
+                }
+                let check_and_set = model.len().try_into().ok();
+                let write = KvCommand::Write {
+                    path: path(),
+                    values,
+                    replace,
+                    check_and_set,
+                    as_version: None,
+                };
+                node.run(alice.clone(), Command::Kv(write)).unwrap();
+                model.push(keys);
+            }
+        }
+        let kept = (1..).zip(model.clone()).skip(model.len().saturating_sub(SECRET_VERSIONS_KEPT));
+        assert_eq!(stored_versions(&node), kept.collect::<Vec<_>>(), "step {seed}");
+    }
+}
+
+#[test]
+fn undoing_the_deletion_of_a_mount_restores_its_keys_as_version_1() {
+    let node = mounted();
+    let deletion = node.delete("policy:app").unwrap();
+    assert_eq!(stored_versions(&node), []);
+    node.undo(deletion).unwrap();
+    assert_eq!(stored_versions(&node), [(1, Keys::from([("x".into(), 1)]))]);
+}
