@@ -480,7 +480,7 @@ print(next(node["pid"] for node in nodes if node["name"] == "n3"))'; }
         # Three weeks later what is presented is renewed; two more and what the node has is over.
         echo +21d > $FAKETIME_TIMESTAMP_FILE
         for i in $(seq 300); do test $(generation) -gt $before && break; sleep 0.1; done
-        test $(generation) -gt $before
+        test $(generation) -gt $before || { $conclave cert show --config $cfg cluster; false; }
         echo +35d > $FAKETIME_TIMESTAMP_FILE
         sleep 2
         end=$(openssl x509 -enddate -noout -in $CONCLAVE_DEV_DIR/n3/data/tls/cluster.pem | cut -d= -f2)

@@ -14,6 +14,7 @@ mod new_certificate;
 pub mod node_names;
 pub mod plan;
 pub mod report_schedule;
+pub(crate) mod retry;
 pub mod template;
 pub mod tls;
 

@@ -27,7 +27,7 @@ use crate::cluster_ca::inventory::{
 use crate::cluster_ca::issuer::{self, ClusterIssuer, NewCertificate};
 use crate::cluster_ca::plan::{self, CertificateStep};
 use crate::cluster_ca::report_schedule::ReportSchedule;
-use crate::cluster_ca::template::BACKDATE_MS;
+use crate::cluster_ca::retry::{ClockSkew, back_off};
 use crate::cluster_ca::tls::{peer_material, server_certificates};
 use crate::cluster_ca::{CertificateError, CertificateWithKey, check};
 use crate::membership::seed::SeedRole;
@@ -46,9 +46,6 @@ const LEADER_EVERY: Duration = Duration::from_millis(500);
 const REPORT_DEADLINE: Duration = Duration::from_secs(2);
 /// Pause after loading or issuing failed.
 const AFTER_FAILURE: Duration = Duration::from_secs(2);
-/// A failed renewal is tried again after a minute, then after twice that, up to about eight hours.
-const BACKOFF_MS: i64 = 60_000;
-const BACKOFF_DOUBLINGS_MAX: u32 = 9;
 
 /// The certificates in the state that this node should load.
 struct CertificatesToLoad {
@@ -304,6 +301,14 @@ pub async fn renew(node: Arc<RunningNode>) {
         {
             continue;
         }
+        if !matches!(step, CertificateStep::Retire(_))
+            && let Some(skew) = ClockSkew::excessive(reports.median_clock())
+        {
+            tracing::warn!(?step, failure = %skew, "certificates.step failed; will retry");
+            mark(&node, &step, |status| skew.status(status, SystemClock.now())).await;
+            sleep(AFTER_FAILURE).await;
+            continue;
+        }
         // Taken last, so that a step caused by a key rotation seals with the new key.
         let Some(cipher) = node.core.keys.cipher() else { continue };
         match run_step(&node, &cipher, &step).await {
@@ -311,7 +316,9 @@ pub async fn renew(node: Arc<RunningNode>) {
             Err(failure) => {
                 tracing::warn!(?step, %failure, "certificates.step failed; will retry");
                 if failure.exit != Exit::Unavailable {
-                    mark_failed(&node, &step, &failure).await;
+                    let failed =
+                        |status: &_| Some(back_off(status, failure.message, SystemClock.now()));
+                    mark(&node, &step, failed).await;
                 }
                 sleep(AFTER_FAILURE).await;
             }
@@ -333,18 +340,6 @@ async fn run_step(
     if let CertificateStep::Retire(key) = step {
         let command = Command::RetireCertificate { key: key.clone() };
         return propose(&node.core.raft, command).await.map(drop);
-    }
-    // Certificates become valid a day before they are issued. If the leader's clock is further off,
-    // other nodes would refuse them. Half of that day is left for the clocks of clients.
-    let off = node.core.certificate_reports.snapshot(REPORT_TTL).median_clock();
-    if off.abs() > BACKDATE_MS / 2 {
-        let text = format!(
-            "the leader's clock is {} minutes {} the clocks of the other members; correct it, or \
-             transfer leadership to another node",
-            off.abs() / 60_000,
-            if off < 0 { "ahead of" } else { "behind" },
-        );
-        return Err(Failure::new(Exit::Failed, text));
     }
     let cluster_id = &node.identity.cluster_id;
     // Signing takes less than a millisecond, so it may hold the state's lock.
@@ -382,7 +377,11 @@ pub async fn install(
 }
 
 /// Records in the state that a renewal failed, and when it is tried again.
-async fn mark_failed(node: &RunningNode, step: &CertificateStep, failure: &Failure) {
+async fn mark(
+    node: &RunningNode,
+    step: &CertificateStep,
+    next: impl FnOnce(&RenewalStatus) -> Option<RenewalStatus>,
+) {
     let name = match step {
         CertificateStep::Issue { name, .. } => name.as_str(),
         CertificateStep::PublishRoot | CertificateStep::UseRoot(_) | CertificateStep::Retire(_) => {
@@ -391,14 +390,7 @@ async fn mark_failed(node: &RunningNode, step: &CertificateStep, failure: &Failu
     };
     let marked = node.core.state.read(|view| {
         let (key, record) = view.state.newest_certificate(name)?;
-        let attempts = match &record.renewal {
-            RenewalStatus::Failed { attempts, .. } => attempts.saturating_add(1),
-            RenewalStatus::Ready | RenewalStatus::Issuing => 1,
-        };
-        let wait = BACKOFF_MS << (attempts - 1).min(BACKOFF_DOUBLINGS_MAX);
-        let next_try = Timestamp(SystemClock.now().0.saturating_add(wait));
-        let reason = failure.message.clone();
-        Some((key.clone(), RenewalStatus::Failed { reason, attempts, retry_at: next_try }))
+        Some((key.clone(), next(&record.renewal)?))
     });
     let Some((key, condition)) = marked else { return };
     let command = Command::MarkCertificate { key, status: condition };
