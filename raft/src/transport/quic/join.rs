@@ -1,10 +1,13 @@
 //! The call of a node that is not a member yet.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
+use tokio::net::lookup_host;
+use tokio::time::timeout;
 
 use super::endpoint::QuicEndpoint;
 use super::settings::QuicSettings;
@@ -27,7 +30,7 @@ pub async fn join_call(
     body: Vec<u8>,
     within: Duration,
 ) -> Result<Vec<u8>, CallError> {
-    let listen = SocketAddr::from(([0, 0, 0, 0], 0));
+    let listen = SocketAddr::new(local_address(peers, within).await, 0);
     let settings = QuicSettings {
         dial_timeout: within.min(Duration::from_secs(3)),
         ..QuicSettings::temporary(listen)?
@@ -38,6 +41,16 @@ pub async fn join_call(
     let answer = ask_in_turn(&endpoint, peers, &request.encode(), within).await;
     endpoint.close("done").await;
     answer
+}
+
+/// IPv6 may be disabled on this machine, so it is used only if a peer has no IPv4 address.
+async fn local_address(peers: &[String], within: Duration) -> IpAddr {
+    let resolved = join_all(peers.iter().map(|peer| timeout(within, lookup_host(peer)))).await;
+    if resolved.into_iter().flatten().flatten().any(|mut found| found.all(|one| one.is_ipv6())) {
+        Ipv6Addr::UNSPECIFIED.into()
+    } else {
+        Ipv4Addr::UNSPECIFIED.into()
+    }
 }
 
 async fn ask_in_turn(
@@ -140,6 +153,13 @@ mod tests {
     fn identity(node_id: u64) -> Identity {
         let (key, _) = NodeKey::generate().unwrap();
         Identity { cluster: [7; 16], node_id, key, disk_state: Bytes::new() }
+    }
+
+    #[tokio::test]
+    async fn joining_node_uses_ipv6_if_a_peer_requires_it() {
+        let peers = ["127.0.0.1:7443", "[::1]:7443"].map(str::to_owned);
+        assert!(local_address(&peers[..1], Duration::from_secs(5)).await.is_ipv4());
+        assert!(local_address(&peers, Duration::from_secs(5)).await.is_ipv6());
     }
 
     #[tokio::test]
