@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::adapter::Engine;
 use crate::clock::to_real_time;
 use crate::node::RaftNode;
-use crate::transport::{Peer, Priority};
+use crate::transport::{Lane, Peer, Priority};
 use crate::types::{EngineVote, TypeConfig};
 use crate::wire::latest::Request;
 
@@ -90,7 +90,14 @@ impl RaftNode {
         for peer in others.filter_map(|id| self.peer(*id).ok()) {
             let request = Request::Members.encode();
             tokio::spawn(self.transport.call(&peer, Priority::Low, request, CONNECT_EVERY));
+            self.connect_for_replication(&peer);
         }
+    }
+
+    /// Otherwise, the first writes would wait for this handshake if this node becomes the leader.
+    pub(crate) fn connect_for_replication(&self, peer: &Peer) {
+        // The connection outlives the pipe.
+        tokio::spawn(self.transport.open(peer, Lane::Append));
     }
 
     /// Stands for election in turn with the other standbys, so that they do not split the vote.

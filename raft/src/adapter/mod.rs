@@ -1,6 +1,7 @@
 //! Implements openraft's traits over our storage and transport.
 
 mod commit_sync;
+mod common_prefix;
 #[cfg(test)]
 mod conformance;
 pub(crate) mod convert;

@@ -21,6 +21,7 @@ use openraft::raft::{
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use tokio::time::Instant;
 
+use super::common_prefix::CommonPrefix;
 use super::convert;
 use super::snapshot::{SnapshotHandle, send_snapshot};
 use crate::clock::to_real_time;
@@ -75,6 +76,7 @@ pub(crate) struct PeerClient {
     acknowledged: Arc<dyn Fn(u64, u64, EngineLogId) + Send + Sync>,
     /// Reused by the next session if nothing is in flight on it.
     pipe: Option<Pipe>,
+    prefix: CommonPrefix,
     is_phantom: bool,
 }
 
@@ -94,6 +96,7 @@ impl Network {
             snapshot_stall: self.snapshot_stall,
             acknowledged: Arc::clone(&self.acknowledged),
             pipe: None,
+            prefix: CommonPrefix::Unknown,
             is_phantom,
         }
     }
@@ -103,7 +106,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = PeerClient;
 
     async fn new_client(&mut self, target: u64, node: &NodeInfo) -> PeerClient {
-        self.client(target, node, Lane::Append)
+        let prefix = CommonPrefix::applied(&self.fence.state);
+        PeerClient { prefix, ..self.client(target, node, Lane::Append) }
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &NodeInfo) -> PeerClient {
@@ -138,6 +142,28 @@ impl PeerClient {
             return Err(RPCError::Unreachable(Unreachable::from_string(text)));
         }
         Ok(response)
+    }
+
+    /// Uses a pipe of its own, because a peer closes the pipe after it refuses an append.
+    async fn confirm_prefix(
+        &mut self,
+        request: &AppendEntriesRequest<TypeConfig>,
+        within: Duration,
+    ) {
+        let Some(probe) = self.prefix.take_probe(request) else { return };
+        let (opened, frame) = (
+            self.fence.open(&self.peer, self.lane),
+            convert::append(&probe, self.quorum.age_millis()).encode(),
+        );
+        let exchange = async {
+            let mut pipe = opened.await.ok()?;
+            pipe.outgoing.send(frame).await.ok()?;
+            let reply = wire::AppendReply::decode(pipe.incoming.recv().await?.ok()?).ok()?;
+            convert::engine_append_reply(reply).ok().and(probe.prev_log_id)
+        };
+        if let Ok(Some(end)) = tokio::time::timeout(within, exchange).await {
+            self.prefix = CommonPrefix::Confirmed(end);
+        }
     }
 
     fn rpc_error(&self, error: &CallError, action: RPCTypes, timeout: Duration) -> RpcError {
@@ -216,7 +242,12 @@ where
                     let until = until.unwrap_or_else(|| Instant::now() + COMMIT_HOLD);
                     self.held = Some((request, until));
                 }
-                Step::Request(Some(request)) => {
+                Step::Request(Some(mut request)) => {
+                    self.client.confirm_prefix(&request, self.reply_timeout).await;
+                    // A local response must not overtake those of the peer.
+                    if self.client.prefix.trim(&mut request) && self.in_flight.is_empty() {
+                        return Some(Ok(Ok(request.prev_log_id)));
+                    }
                     // It announces the same commit, or a later one.
                     self.held = None;
                     if let Some(assent) = self.send(&request).await {
@@ -362,6 +393,7 @@ where
         self.input = None;
         self.held = None;
         self.in_flight.clear();
+        self.client.prefix = CommonPrefix::Unknown;
     }
 
     fn fail(&mut self, error: &CallError) -> RpcError {

@@ -43,6 +43,7 @@ pub(crate) async fn run(node: Weak<RaftNode>) {
             agreeing.extend(report.filter(|report| node.shares_timeline(report)).map(|_| member));
         } else {
             for member in node.partners().into_iter().filter(|member| pending.insert(*member)) {
+                node.prepare_to_lead(member);
                 let node = Arc::clone(&node);
                 calls.push(async move {
                     let is_retired = node.fence.phase() == Phase::Retired;

@@ -91,6 +91,18 @@ impl RaftNode {
             .any(|member| member.voter && sites.is_passive(member.id))
     }
 
+    /// During a switch, a voter of the new site connects to the members that it may soon replicate to.
+    pub(super) fn prepare_to_lead(&self, member: u64) {
+        let me = self.config.node_id;
+        if member != me
+            && self.is_switching()
+            && self.state.sites().is_some_and(|sites| !sites.is_passive(me))
+            && let Ok(peer) = self.peer(member)
+        {
+            self.connect_for_replication(&peer);
+        }
+    }
+
     pub(crate) fn is_passive(&self, id: u64) -> bool {
         self.state.sites().is_some_and(|sites| sites.is_passive(id))
             && !self.members.list().members.get(&id).is_some_and(|member| member.voter)

@@ -41,6 +41,29 @@ async fn large_command_is_sent_once_over_slow_link() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_leader_does_not_resend_the_log_to_a_member_that_has_it() {
+    const BYTES: usize = 50_000;
+    let mut cluster = TestCluster::start(2).await;
+    cluster.link = Some(Link::distant(20, 0));
+    let follower = cluster.add(NodeRole::Follower).await;
+    // Too few for a snapshot, which would shorten the log.
+    for _ in 0..36 {
+        let leader = cluster.node(cluster.leader().await).handle();
+        leader.propose(large_command(next_tag(), BYTES)).await.unwrap();
+    }
+    cluster.wait_converged().await;
+    let sent = || cluster.node(follower).relay.as_ref().unwrap().sent.load(Ordering::Relaxed);
+    let before = sent();
+    let new = cluster.node(cluster.leader().await).handle().transfer_leader(None).await.unwrap();
+    let tag = next_tag();
+    cluster.write(new, tag).await;
+    cluster.wait_converged().await;
+    assert!(cluster.has_write(follower, tag));
+    assert!(sent() - before < 8 * BYTES as u64, "{} bytes", sent() - before);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bursts_over_64_kib_lose_no_packets_on_a_link_with_jumbo_frames() {
     let mut cluster = TestCluster::start(1).await;
     let id = cluster.add(NodeRole::Follower).await;
