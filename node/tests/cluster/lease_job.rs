@@ -55,3 +55,29 @@ async fn unconfigured_issuer_fails_requests_and_is_reported_by_every_member_unti
     })
     .await;
 }
+
+#[tokio::test]
+async fn issuer_status_is_available_during_leadership_transfers() {
+    let cluster = DevCluster::builder().voters(3).start().await;
+    let (admin, path) = (cluster.admin().await, format!("/lease-issuers/{ACCOUNT}"));
+    admin.load_policy(ISSUER).await;
+    admin.get(&path).wait_for_status(StatusCode::OK).await;
+    let transfers = async {
+        for node in cluster.nodes().iter().cycle().take(6) {
+            wait_until("the leadership has moved", async || {
+                let transfer = ["cluster", "transfer-leader", node.name(), "--output=json"];
+                !node.operator_cli(&transfer).await.stdout.is_empty()
+            })
+            .await;
+        }
+    };
+    let requests = async {
+        loop {
+            admin.get(&path).send_once().await.unwrap().assert_status(StatusCode::OK);
+        }
+    };
+    tokio::select! {
+        () = transfers => {}
+        () = requests => {}
+    }
+}

@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::peer_service::SERVICE_LEASES;
 use crate::running_node::RunningNode;
@@ -25,9 +25,13 @@ use crate::running_node::issuers::{SweepRequest, database_issuers};
 
 const SWEEP_TIMEOUT: Duration = Duration::from_secs(20);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const NO_LEADER: &str = "the cluster has no leader";
+const INTERRUPTED: &str = "the sweep was interrupted; try again";
 
 /// It travels as JSON, so only add variants.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 enum Request {
     Status { account: Option<AccountName> },
     Sweep { issuer: IssuerKey, all: bool },
@@ -83,7 +87,10 @@ impl LeasePort for LeaseService {
         &self,
         account: AccountName,
     ) -> BoxFuture<'_, Result<Vec<IssuerStatus>, LeaseJobError>> {
-        Box::pin(async { issuer_statuses(&*self.node()?, Some(account), CALL_TIMEOUT).await })
+        Box::pin(async move {
+            let node = self.node()?;
+            across_election(|| issuer_statuses(&node, Some(account.clone()), CALL_TIMEOUT)).await
+        })
     }
 
     fn sweep(
@@ -93,7 +100,11 @@ impl LeasePort for LeaseService {
         all: bool,
     ) -> BoxFuture<'_, Result<SweepResult, LeaseJobError>> {
         let request = Request::Sweep { issuer: IssuerKey { account, issuer }, all };
-        Box::pin(async { ask_leader(&*self.node()?, request, SWEEP_TIMEOUT + CALL_TIMEOUT).await })
+        Box::pin(async move {
+            let node = self.node()?;
+            across_election(|| ask_leader(&node, request.clone(), SWEEP_TIMEOUT + CALL_TIMEOUT))
+                .await
+        })
     }
 }
 
@@ -122,6 +133,23 @@ pub(crate) async fn issuer_statuses(
     ask_leader(node, Request::Status { account }, within).await
 }
 
+/// Retries a request while the leader changes, so that a leadership transfer or a site switch does not make it fail.
+async fn across_election<T, F: Future<Output = Result<T, LeaseJobError>>>(
+    request: impl Fn() -> F,
+) -> Result<T, LeaseJobError> {
+    let deadline = Instant::now() + ELECTION_TIMEOUT;
+    loop {
+        match request().await {
+            Err(LeaseJobError::Unavailable(reason))
+                if (reason == NO_LEADER || reason == INTERRUPTED) && Instant::now() < deadline =>
+            {
+                sleep(RETRY_PAUSE).await
+            }
+            result => return result,
+        }
+    }
+}
+
 async fn ask_leader<T: DeserializeOwned>(
     node: &RunningNode,
     request: Request,
@@ -146,7 +174,7 @@ async fn ask_leader<T: DeserializeOwned>(
 
 async fn respond(node: &RunningNode, request: Request) -> Result<Value, LeaseJobError> {
     if !node.core.raft.is_leader() {
-        return Err(unavailable("the cluster has no leader"));
+        return Err(unavailable(NO_LEADER));
     }
     Ok(match request {
         Request::Status { account } => node.core.state.read(|view| {
@@ -178,7 +206,7 @@ async fn sweep(
     drop(handle);
     match timeout(SWEEP_TIMEOUT, result).await {
         Ok(Ok(result)) => result,
-        Ok(Err(_)) => Err(unavailable("the sweep was interrupted; try again")),
+        Ok(Err(_)) => Err(unavailable(INTERRUPTED)),
         Err(_) => Err(unavailable("the sweep has not finished yet; try again later")),
     }
 }
