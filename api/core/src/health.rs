@@ -70,7 +70,7 @@ impl HealthReport {
             degraded: if follows {
                 older_than(settings.staleness_degraded)
             } else {
-                !has_recent_leader
+                !has_recent_leader || status.are_writes_suspended
             },
             storage: services.storage_status(),
             is_role_wanted: settings.health_ok_for.contains(status.role),

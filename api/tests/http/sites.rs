@@ -64,6 +64,7 @@ async fn passive_voter_forwards_writes_and_serves_without_a_leader_until_it_is_s
 
     *server.consensus.read_barrier_fails.lock().unwrap() = true;
     *server.consensus.age.lock().unwrap() = Some(Duration::from_mins(1));
+    assert_eq!(server.send_as(ADMIN, &Method::POST, SECRET, "refused").await.status, 503);
     assert_eq!(read(&server).await, "forwarded");
     let health = get(&server, "/health").await.json();
     assert_eq!(
@@ -169,4 +170,5 @@ async fn suspended_write_is_refused_without_retries_while_reads_and_logins_conti
     assert_eq!(read(&server).await, "kept");
     let health = get(&server, "/health").await.json();
     assert_eq!(json!([health["ok"], health["writes"]["ok"]]), json!([true, false]));
+    assert_eq!(health["degraded"], true);
 }

@@ -46,7 +46,7 @@ pub async fn status(output: OutputFormat) -> Result<(), Failure> {
         version: info["release"].as_str(),
         ready,
         degraded: health["degraded"] == true,
-        reason: reason.as_deref(),
+        reason: reason.as_deref().or(health["writes"]["message"].as_str()),
         login: identity.iter().flatten().next().map(|identity| identity.username.as_str()),
         login_error: identity.as_ref().err().map(|failure| failure.message.as_str()),
     };

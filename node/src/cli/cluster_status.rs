@@ -149,7 +149,8 @@ fn feature_level_text(status: &AdminStatus) -> Text {
         });
         let behind: Vec<String> = behind.collect();
         let waiting = label("waiting", "waits");
-        text.extend([format!(" of {}, {waiting} for {}", status.level_max, behind.join(", "))]);
+        text.extend([format!(" of {}", status.level_max)]);
+        text.extend((!behind.is_empty()).then(|| format!(", {waiting} for {}", behind.join(", "))));
     }
     let after = status.remove_dead_after_s.filter(|_| status.part == "leader");
     let autopilot =

@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 use conclave_client::output::{OutputFormat, print_note};
+use conclave_client::time_arg;
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use conclave_server::admin::client;
@@ -60,7 +61,8 @@ Examples:
     Lease {
         #[command(flatten)]
         config: ConfigArg,
-        /// Duration of the lease, from 3 to 600 seconds, or 0 to disable it.
+        /// Duration of the lease, from 3 to 600 seconds, or 0 to disable it. A unit is optional, as in 30s or 2m.
+        #[arg(value_parser = lease_seconds)]
         seconds: u32,
     },
 }
@@ -95,6 +97,17 @@ pub(super) async fn run(command: SiteCommand, output: OutputFormat) -> Result<()
             output.show(&json!({ "lease_s": seconds }), || lease_text(seconds))
         }
     }
+}
+
+fn lease_seconds(text: &str) -> Result<u32, &'static str> {
+    let with_unit = || {
+        let lease = time_arg::duration(text).ok().filter(|lease| lease.subsec_nanos() == 0)?;
+        lease.as_secs().try_into().ok()
+    };
+    text.parse()
+        .ok()
+        .or_else(with_unit)
+        .ok_or("expected a whole number of seconds, such as 30, 30s or 2m")
 }
 
 async fn send(config: &ConfigArg, request: Request) -> Result<Response, Failure> {

@@ -33,7 +33,8 @@ fn report_text(report: &LostReport) -> Text {
     let summary = match (&report.promoted_at, report.changes.len()) {
         (None, 0) => Text::line("This node has no record of a promotion."),
         (_, 0) => Text::line("The members that responded have no record of lost changes."),
-        (_, count) => Text::line(format_args!("Lost changes: {count}")).then("The list includes earlier promotions. The version numbers of lost values may have been reused."),
+        (_, count) => Text::line(format_args!("Lost changes: {count}")).then("The list includes earlier promotions. The version numbers of lost values may have been reused.")
+.then(format_args!("Backups of the replaced data are in the `lost` subdirectory of the data directory on: {}", report.saved_by.join(", "))),
     };
     let sections = report.changes.chunk_by(|one, next| one.is_revocation == next.is_revocation);
     sections.fold(summary, |text, changes| {

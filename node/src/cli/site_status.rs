@@ -4,7 +4,7 @@ use conclave_client::output::OutputFormat;
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use conclave_server::admin::client;
-use conclave_server::admin::sites::{Position, Site, SiteSurvey};
+use conclave_server::admin::sites::{Position, SiteSurvey};
 
 use super::config_arg::ConfigArg;
 
@@ -38,21 +38,22 @@ fn summary(survey: &SiteSurvey) -> Text {
     .then(Text::lines(write_problem(survey).map(|problem| format!("writes     {problem}"))))
 }
 
-fn write_problem(survey: &SiteSurvey) -> Option<String> {
-    if survey.leader.is_none() && !survey.fenced {
-        return Some("unavailable without a leader; if the active site is lost, run `conclave site promote` at the other site".to_owned());
+fn write_problem(survey: &SiteSurvey) -> Option<&'static str> {
+    if survey.fenced || survey.conflict.is_some() {
+        None
+    } else if survey.leader.is_none() {
+        Some(
+            "unavailable without a leader; if the active site is lost, run `conclave site promote` at the other site",
+        )
+    } else if survey.writes_suspended && survey.lease_enforced {
+        Some(
+            "suspended because the site lease has expired; if the passive site has not been promoted, run `conclave site lease 0`",
+        )
+    } else {
+        survey
+            .writes_suspended
+            .then_some("suspended; for the reason, run `conclave cluster status`")
     }
-    let lease_ms = u64::from(survey.lease_s) * 1000;
-    let is_behind = |site: &&Site| {
-        let ages = site.voters.iter().filter_map(|voter| voter.position?.staleness_ms);
-        ages.filter(|age| *age < lease_ms).count() * 2 <= site.voters.len()
-    };
-    let site =
-        survey.sites.iter().find(is_behind).filter(|_| survey.lease_enforced && !survey.fenced)?;
-    Some(format!(
-        "suspended after {} s without site {}; if that site has not been promoted, run `conclave site lease 0`",
-        survey.lease_s, site.name
-    ))
 }
 
 fn tables(survey: &SiteSurvey) -> Text {

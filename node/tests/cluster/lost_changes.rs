@@ -11,7 +11,7 @@ use crate::fixture::{ACCOUNT, Client, Daemon, LOOPBACK_NAMES, Machine, wait_for,
 const POLICY: &str = "[!host shop, !variable token, !variable retried, !variable marker]";
 const LOST_VALUE: &str = "only at site a";
 const LOST_READS: usize = 50;
-const EXIT_REFUSED: i32 = 7;
+const EXIT_NOT_FOUND: i32 = 6;
 const EXIT_UNAVAILABLE: i32 = 8;
 
 fn text(path: &Path) -> &str {
@@ -82,7 +82,7 @@ async fn returning_site_reports_its_lost_changes_and_adopts_the_keys_and_audit_c
     let b = with(&format!("[backup]\nto = '{}'\nkey_file = '{}'", text(store), text(&store_key)));
     let cluster_id = json(&a, &["cluster", "init"]).await["cluster_id"].take();
     let server_a = start(&a).await;
-    a.cli(&["site", "lost"]).await.assert_exit_code(EXIT_REFUSED);
+    a.cli(&["site", "lost"]).await.assert_exit_code(EXIT_NOT_FOUND);
     json(&a, &["site", "name", "a"]).await;
     let account = json(&a, &["account", "create", ACCOUNT]).await;
     let api_key = account["api_key"].as_str().unwrap();
@@ -148,6 +148,7 @@ async fn returning_site_reports_its_lost_changes_and_adopts_the_keys_and_audit_c
         if report["missing"][0].is_null() { Ok(report) } else { Err(report) }
     })
     .await;
+    assert_eq!(report["saved_by"], serde_json::json!([a.name(), follower.name()]));
     let changes = report["changes"].as_array().unwrap();
     assert!(changes.iter().all(|change| change["is_committed"] == true), "{report:#}");
     let events = changes.iter().map(|change| change["events"][0]["event"].as_str().unwrap());

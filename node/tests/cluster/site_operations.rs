@@ -82,6 +82,7 @@ async fn mistakes_are_refused(cluster: &DevCluster) {
     let seed = "cluster seed --name new --role voter --out new.seed";
     let replace = format!("{seed} --replace {}", b[0].name());
     expect_refusal(&b[0], "site promote", Exit::Refused, "site switch").await;
+    expect_refusal(&a[0], "site promote", Exit::Refused, "already active").await;
     b[1].promote_site().await.assert_exit_code(Exit::Refused as i32);
     expect_refusal(cluster.follower(), "site promote", Exit::Refused, "not a voter").await;
     expect_refusal(&a[0], "site switch c", Exit::Refused, "a, b").await;
@@ -133,6 +134,21 @@ async fn damaged_passive_site_is_kept_but_not_relied_on(cluster: &DevCluster) {
         })
         .await;
     }
+}
+
+#[tokio::test]
+async fn status_reports_an_expired_lease_until_it_is_disabled() {
+    let cluster = DevCluster::builder().sites(2).voters(1).followers(1).start().await;
+    let (a, b) = cluster.sites();
+    a[0].operator_cli(&["site", "lease", "500ms"]).await.assert_exit_code(Exit::Usage as i32);
+    assert_eq!(succeed(&a[0], "site lease 3s").await["lease_s"], 3);
+    b[0].kill().await;
+    let is_suspended =
+        async || succeed(cluster.follower(), "site status").await["writes_suspended"] == true;
+    wait_until("writes are suspended", &is_suspended).await;
+    succeed(&a[0], "site lease 0").await;
+    assert!(!is_suspended().await);
+    cluster.admin().await.set_secret(SECRET, "resumed").await;
 }
 
 #[tokio::test]

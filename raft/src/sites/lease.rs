@@ -14,8 +14,7 @@ const COLLECT_MAX: Duration = Duration::from_secs(2);
 impl RaftHandle {
     /// Whether this node leads but refuses writes, because its site lease has expired or timelines conflict.
     pub fn are_writes_suspended(&self) -> bool {
-        self.0.is_leader()
-            && self.0.state.sites().is_some_and(|sites| !self.0.sites.may_write(&sites))
+        self.0.are_writes_suspended()
     }
 
     /// Whether the leader should end the suspension of the site lease, because both sites are up to date.
@@ -30,6 +29,10 @@ impl RaftHandle {
 }
 
 impl RaftNode {
+    pub(super) fn are_writes_suspended(&self) -> bool {
+        self.is_leader() && self.state.sites().is_some_and(|sites| !self.sites.may_write(&sites))
+    }
+
     /// The leader checks this before it appends a command, and again before it acknowledges it.
     pub(crate) fn check_site_lease(&self, command: &[u8]) -> Result<(), ProposeError> {
         let Some(sites) = self.state.sites() else { return Ok(()) };

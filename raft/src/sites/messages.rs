@@ -70,6 +70,7 @@ impl RaftNode {
             staleness: self.staleness(),
             leaderless_for: self.leaderless_for(),
             lease: self.state.sites().and_then(|sites| sites.lease()),
+            are_writes_suspended: self.are_writes_suspended(),
             retired_by: record.retired_by.clone(),
             last,
             // A restored cluster starts with the terms of its backup.

@@ -55,6 +55,7 @@ fn report() -> Report {
         staleness: Some(Duration::from_millis(12_500)),
         leaderless_for: Duration::from_secs(11),
         lease: Some(Duration::from_secs(30)),
+        are_writes_suspended: true,
         retired_by: Some("other".to_owned()),
         last: LAST,
         highest_number: 6,

@@ -25,6 +25,8 @@ pub struct Report {
     pub leaderless_for: Duration,
     /// The site lease in its state, if that is enforced.
     pub lease: Option<Duration>,
+    /// Whether it leads, and refuses writes.
+    pub are_writes_suspended: bool,
     /// The ID of the cluster that has replaced its cluster.
     pub retired_by: Option<String>,
     pub(crate) last: Position,

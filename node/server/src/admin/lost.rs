@@ -11,6 +11,8 @@ pub struct LostReport {
     pub promoted_at: Option<String>,
     /// Each change once: revocations first, and otherwise in the order of the log.
     pub changes: Vec<LostChange>,
+    /// The members that had lost changes, and have saved a backup of their replaced data.
+    pub saved_by: Vec<String>,
     /// The members whose lists are not included.
     pub missing: Vec<MissingList>,
     /// Other reasons why the report may be incomplete.

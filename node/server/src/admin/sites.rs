@@ -9,6 +9,7 @@ pub(crate) const COMPLETION_DEADLINE: Duration = Duration::from_mins(1);
 
 /// The sites, as one member sees them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent fields of the JSON output")]
 pub struct SiteSurvey {
     /// The active site. During a switch, the site that is becoming active.
     pub active: String,
@@ -20,6 +21,8 @@ pub struct SiteSurvey {
     pub lease_s: u32,
     /// Whether the lease is enabled and not suspended.
     pub lease_enforced: bool,
+    /// Whether the leader refuses writes, because the lease has expired or timelines conflict.
+    pub writes_suspended: bool,
     /// Whether this member is fenced, so that only the voters' positions are up to date.
     pub fenced: bool,
     /// The name of a voter whose timeline conflicts with this member's.

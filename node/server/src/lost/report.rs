@@ -25,7 +25,7 @@ pub(crate) async fn report(node: &RunningNode) -> Result<LostReport, Failure> {
     let state = &node.core.state;
     if state.sites().is_none() {
         let text = "the cluster has no sites; lost changes are recorded only after `conclave site promote`";
-        return Err(Failure::new(Exit::Refused, text));
+        return Err(Failure::new(Exit::NotFound, text));
     }
     if node.core.raft.timeline_phase() != Phase::Current {
         let text = "this node is not in the current timeline; run the command on a member of the active site";
@@ -44,6 +44,9 @@ pub(crate) async fn report(node: &RunningNode) -> Result<LostReport, Failure> {
     for ((id, member), sizes) in members.into_iter().zip(updates) {
         match async { fetch(node, id, &sizes?).await }.await {
             Ok(lists) => {
+                if lists.iter().any(|list| !list.changes.is_empty()) {
+                    report.saved_by.push(member.name.clone());
+                }
                 for list in lists {
                     report.warnings.extend(
                         list.omissions.iter().map(|omission| warning(&member.name, *omission)),

@@ -134,7 +134,7 @@ fn set_lease(sites: Sites, lease_s: u32) -> Result<Sites, Rejection> {
     if lease_s > 0 && !SITE_LEASE_S.contains(&lease_s) {
         let (min, max) = SITE_LEASE_S.into_inner();
         return invalid(format!(
-            "a site lease of {lease_s} seconds is out of range; specify {min} to {max}, or 0 to disable it"
+            "a site lease of {lease_s} s is out of range; specify {min} to {max} seconds, or 0 to disable it"
         ));
     }
     if lease_s > 0 && sites.names().len() < SITES_MAX {

@@ -32,13 +32,12 @@ pub(in crate::operations) async fn survey(node: &RunningNode) -> Result<SiteSurv
         let position = positions.max_by_key(|position| (position.timeline, position.index));
         Site { name: name.to_owned(), position, voters }
     };
+    let leader = status.reachable_leader().and_then(|id| reports.get_key_value(&id));
     Ok(SiteSurvey {
         active: sites.active.clone(),
         switching,
-        leader: status
-            .reachable_leader()
-            .filter(|id| reports.contains_key(id))
-            .map(|id| member_name(node, id)),
+        leader: leader.map(|(id, _)| member_name(node, *id)),
+        writes_suspended: leader.is_some_and(|(_, report)| report.are_writes_suspended),
         lease_s: sites.lease_s,
         lease_enforced: sites.lease().is_some(),
         fenced: phase.is_fenced(),
