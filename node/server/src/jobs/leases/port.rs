@@ -143,7 +143,7 @@ async fn across_election<T, F: Future<Output = Result<T, LeaseJobError>>>(
             Err(LeaseJobError::Unavailable(reason))
                 if (reason == NO_LEADER || reason == INTERRUPTED) && Instant::now() < deadline =>
             {
-                sleep(RETRY_PAUSE).await
+                sleep(RETRY_PAUSE).await;
             }
             result => return result,
         }
