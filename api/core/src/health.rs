@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::disk_space::StorageStatus;
 use crate::outage::Outage;
-use crate::ports::{ClusterStatus, NodeHealth, ProposeError, RaftRole};
+use crate::ports::{ClusterStatus, NodeHealth, RaftRole};
 use crate::services::Services;
 
 /// A leader without a majority stays ready for this long; by then the others elect a new one. They
@@ -126,11 +126,8 @@ impl HealthReport {
         let age_ms =
             self.status.staleness.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
         let running = if self.not_ready_reason().is_none() { "running" } else { "starting" };
-        let writes_refused = if self.status.are_writes_suspended {
-            Some(ProposeError::WritesSuspended.to_string())
-        } else {
-            self.storage.writes_refused.clone()
-        };
+        let writes_refused =
+            self.status.site_write_refusal().or_else(|| self.storage.writes_refused.clone());
         json!({
             "ok": ok,
             "alive": true,

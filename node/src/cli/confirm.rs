@@ -22,7 +22,7 @@ pub(super) fn confirm_cluster_id(
         }
     };
     if confirmed != cluster_id {
-        let text = format!("{confirmed} is not the ID of {cluster}, {cluster_id}");
+        let text = format!("{confirmed:?} is not the ID of {cluster}, {cluster_id}");
         return Err(Failure::new(Exit::Usage, format!("nothing was changed: {text}")));
     }
     Ok(())

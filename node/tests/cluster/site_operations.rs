@@ -3,6 +3,7 @@
 use std::fs;
 
 use conclave_common::exit::Exit;
+use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::fixture::{DevCluster, Node, wait_for, wait_until};
@@ -149,6 +150,23 @@ async fn status_reports_an_expired_lease_until_it_is_disabled() {
     succeed(&a[0], "site lease 0").await;
     assert!(!is_suspended().await);
     cluster.admin().await.set_secret(SECRET, "resumed").await;
+}
+
+#[tokio::test]
+async fn passive_voter_refuses_writes_once_the_active_site_is_lost() {
+    let cluster = DevCluster::builder().sites(2).voters(1).start().await;
+    let (a, b) = cluster.sites();
+    let admin = b[0].client().login("admin", cluster.admin_key()).await;
+    admin.set_secret(SECRET, "kept").await;
+    admin.wait_for_secret(SECRET, "kept").await;
+    a[0].kill().await;
+    let writes = async || admin.get("/health").send().await.json()["writes"].take();
+    wait_until("the health shows the refusal", async || writes().await["ok"] == false).await;
+    let response =
+        admin.secret_request(Method::POST, SECRET).body("refused").send_once().await.unwrap();
+    response.assert_status(StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(writes().await["message"], response.header("x-conclave-reason"));
+    assert_eq!(admin.secret(SECRET).await, "kept");
 }
 
 #[tokio::test]

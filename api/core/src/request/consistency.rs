@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
-use crate::ports::{ReadError, StateVersion, View};
+use crate::ports::{RaftRole, ReadError, StateVersion, View};
 use crate::request::context::RequestContext;
 use crate::request::run_to_end::Cancellation;
 use crate::services::Services;
@@ -102,6 +102,13 @@ impl RequestContext {
 
     /// The barrier before a write.
     pub async fn write_barrier(&mut self) -> Result<(), ApiError> {
+        // The loss of the active site lasts until an operator acts, so waiting for a leader would not help.
+        if self.services.proposer.role() == RaftRole::Passive {
+            self.wait_for_first_sync().await?;
+            if let Some(reason) = self.services.proposer.status().site_write_refusal() {
+                return Err(ApiError::unavailable(reason));
+            }
+        }
         self.barrier_across_election().await?;
         self.check_client_waits()
     }

@@ -16,7 +16,7 @@ use crate::console::login_changes::changes_login;
 use crate::credentials::api_keys::{api_key_digest, open_api_key};
 use crate::credentials::random::unique_id;
 use crate::error::ApiError;
-use crate::ports::{Cipher, ProposeError, RaftRole};
+use crate::ports::{Cipher, ProposeError};
 use crate::request::context::RequestContext;
 use crate::request::route_info::Access;
 use crate::request::run_to_end::Cancellation;
@@ -29,8 +29,6 @@ const IDEMPOTENCY_KEY_HEADER: &str = "idempotency-key";
 const PAUSE_FIRST: Duration = Duration::from_millis(10);
 /// Longest such pause.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
-/// Long enough for the active site to elect another leader.
-const ACTIVE_SITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl RequestContext {
     /// Whether the client sent an idempotency key.
@@ -168,19 +166,6 @@ impl RequestContext {
 }
 
 impl Services {
-    /// Without this check, each write at a passive voter would time out with an unknown outcome until an operator acts.
-    fn check_active_site(&self) -> Result<(), ApiError> {
-        if self.proposer.role() == RaftRole::Passive
-            && self.proposer.status().staleness.is_some_and(|age| age > ACTIVE_SITE_TIMEOUT)
-        {
-            return Err(ApiError::unavailable(
-                "the write was not applied because this node is out of sync with the active site; \
-                 check `conclave site status`",
-            ));
-        }
-        Ok(())
-    }
-
     /// As [`RequestContext::propose`], for any actor. Also returns the command's log index.
     ///
     /// A command that no leader has received is dropped once its caller is cancelled: the client may
@@ -202,7 +187,6 @@ impl Services {
             );
             return Err(ApiError::unavailable(text));
         }
-        self.check_active_site()?;
         let bytes = command::codec::encode(envelope);
         let promotion = || self.state.read(|view| timeline::promotion(view.state));
         let (mut pause, prepared_after) = (PAUSE_FIRST, promotion());
