@@ -15,7 +15,7 @@
 //!   `waiting`: the proposals and reads that wait for them. `confirmation`: asks a majority for its term.
 //! - `server`: answers requests of peers and checks what they may do. `staleness`: the staleness of the state.
 //! - `discovery`: finds the current members after a long outage. `retention`: when to build snapshots and
-//!   purge the log. `watchers`: small tasks that follow the engine.
+//!   purge the log. `watchers`: small tasks that follow the engine. `cadence`: lets periodic tasks wake up together.
 //! - `isolation`: whether this node has lost its leader, or has been removed; `removal` has the evidence.
 //! - [`resume`]: lets a follower serve after a restart without a leader.
 //! - [`sites`]: switches and promotes sites, with `site_state`. [`timeline`]: keeps a promoted site and the old one apart.
@@ -32,6 +32,7 @@
 //! start at 1 outside the engine.
 
 mod adapter;
+mod cadence;
 mod clock;
 mod codec;
 pub mod config;
@@ -81,6 +82,7 @@ pub mod wire;
 
 pub use adapter::FatalErrorHook;
 pub use adapter::replay::apply_committed;
+pub use cadence::Cadence;
 pub use config::{Config, ConfigError};
 pub use error::{CallError, ChangeError, ProposeError, ReadError, StorageError};
 pub use handle::RaftHandle;

@@ -13,6 +13,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 
 use crate::adapter::Engine;
+use crate::cadence::Cadence;
 use crate::node::RaftNode;
 use crate::types::{TypeConfig, to_log_index};
 
@@ -20,10 +21,10 @@ use crate::types::{TypeConfig, to_log_index};
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Builds snapshots and purges the log until the node stops.
-pub(crate) async fn run(node: Weak<RaftNode>, raft: Engine) {
+pub(crate) async fn run(node: Weak<RaftNode>, raft: Engine, cadence: Cadence) {
     let mut purged_for = 0;
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        cadence.next_round(LOOK_EVERY).await;
         let Some(node) = node.upgrade() else { return };
         let snapshot =
             raft.metrics().borrow_watched().snapshot.map_or(0, |id| to_log_index(id.index));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Weak;
 use std::time::Duration;
 
+use crate::cadence::Cadence;
 use crate::clock::adjust_rate;
 use crate::node::RaftNode;
 use crate::node_info::NodeRole;
@@ -32,7 +33,7 @@ impl RoundTrips {
 }
 
 /// Adjusts the clock to the round trips between this voter and the others.
-pub(crate) async fn run(node: Weak<RaftNode>) {
+pub(crate) async fn run(node: Weak<RaftNode>, cadence: Cadence) {
     let mut distances = RoundTrips::default();
     while let Some(node) = node.upgrade() {
         let (me, list) = (node.config.node_id, node.members.list());
@@ -48,7 +49,7 @@ pub(crate) async fn run(node: Weak<RaftNode>) {
             tracing::info!(node = me, ?round_trip, ?heartbeat, "raft.timings");
         }
         drop(node);
-        tokio::time::sleep(MEASURE_INTERVAL).await;
+        cadence.next_round(MEASURE_INTERVAL).await;
     }
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::sleep;
 
+use crate::cadence::Cadence;
 use crate::handle::RaftHandle;
 use crate::node::RaftNode;
 use crate::types::to_log_index;
@@ -59,10 +60,10 @@ impl RaftNode {
 
 /// Transfers the leadership when this node's sync hangs, but a majority can do without it. No write would be
 /// answered, while the heartbeats would go on and prevent an election.
-pub(crate) async fn watch_syncs(node: Weak<RaftNode>) {
+pub(crate) async fn watch_syncs(node: Weak<RaftNode>, cadence: Cadence) {
     let (mut stuck_at, mut checks) = (None, 0);
     loop {
-        sleep(SYNC_CHECK_EVERY).await;
+        cadence.next_round(SYNC_CHECK_EVERY).await;
         let Some(node) = node.upgrade() else { return };
         let target = node.overtaken_sync();
         checks = if target.is_some() && target == stuck_at { checks + 1 } else { 0 };

@@ -13,6 +13,7 @@ use crate::adapter::{
     AppliedIndex, CommitSync, Engine, FatalErrorHook, Flusher, LogAdapter, Network, StateMachine,
     convert,
 };
+use crate::cadence::Cadence;
 use crate::config::{Config, ConfigError, SiteBug, Tweaks};
 use crate::error::StorageError;
 use crate::handle::RaftHandle;
@@ -176,22 +177,23 @@ impl RaftHandle {
         node.sites.is_checking.store(has_sites, Ordering::Release);
         engine.runtime_config().elect(!has_sites && node.fence.current().is_some());
         engine.run();
+        let cadence = Cadence::start();
         let weak = || Arc::downgrade(&node);
         node.spawn(watchers::watch_members(weak(), engine.clone()));
         node.spawn(watchers::watch_engine(weak(), engine.clone()));
-        node.spawn(watchers::finish_voter_changes(weak(), engine.clone()));
+        node.spawn(watchers::finish_voter_changes(weak(), engine.clone(), cadence));
         node.spawn(watchers::watch_applied(weak()));
-        node.spawn(watchers::watch_time(weak()));
+        node.spawn(watchers::watch_time(weak(), cadence));
         node.spawn(watchers::save_marks(weak()));
-        node.spawn(slow_disk::watch_syncs(weak()));
-        node.spawn(round_trips::run(weak()));
+        node.spawn(slow_disk::watch_syncs(weak(), cadence));
+        node.spawn(round_trips::run(weak(), cadence));
         node.spawn(crash_detection::run(weak(), engine.clone()));
-        node.spawn(sites::exchange_reports(weak()));
-        node.spawn(sites::finish_transitions(weak()));
+        node.spawn(sites::exchange_reports(weak(), cadence));
+        node.spawn(sites::finish_transitions(weak(), cadence));
         node.spawn(discovery::run(weak()));
         node.spawn(read_barrier::run(weak(), Arc::clone(&node.reads)));
         node.spawn(propose::run(weak(), Arc::clone(&node.proposals)));
-        node.spawn(retention::run(weak(), engine));
+        node.spawn(retention::run(weak(), engine, cadence));
         transport.serve(NodeServer::new(&node), Arc::clone(&node.members), own_disk_state);
         Ok(Self(node))
     }

@@ -8,6 +8,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 
 use crate::adapter::{Engine, convert};
+use crate::cadence::Cadence;
 use crate::node::RaftNode;
 use crate::node_info::NOBODY;
 use crate::runtime::run_blocking;
@@ -49,7 +50,7 @@ pub(crate) async fn watch_members(node: Weak<RaftNode>, raft: Engine) {
 
 /// Completes a change of voters that was interrupted between its two entries. The engine would keep the joint
 /// configuration, which needs a majority of the old voters too.
-pub(crate) async fn finish_voter_changes(node: Weak<RaftNode>, raft: Engine) {
+pub(crate) async fn finish_voter_changes(node: Weak<RaftNode>, raft: Engine, cadence: Cadence) {
     let mut seen = None;
     while let Some(node) = node.upgrade() {
         let stored = Arc::clone(&raft.server_metrics().borrow_watched().membership_config);
@@ -60,7 +61,7 @@ pub(crate) async fn finish_voter_changes(node: Weak<RaftNode>, raft: Engine) {
         }
         seen = joint;
         drop(node);
-        tokio::time::sleep(JOINT_CHECK_INTERVAL).await;
+        cadence.next_round(JOINT_CHECK_INTERVAL).await;
     }
 }
 
@@ -110,11 +111,11 @@ pub(crate) async fn save_marks(node: Weak<RaftNode>) {
 }
 
 /// Regularly checks for pauses of the process, and whether the node has lost its cluster.
-pub(crate) async fn watch_time(node: Weak<RaftNode>) {
+pub(crate) async fn watch_time(node: Weak<RaftNode>, cadence: Cadence) {
     while let Some(strong) = node.upgrade() {
         strong.staleness.tick();
         strong.update_isolation();
         drop(strong);
-        tokio::time::sleep(staleness::TICK_INTERVAL).await;
+        cadence.next_round(staleness::TICK_INTERVAL).await;
     }
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use conclave_api_core::timeline::promotion;
 use conclave_domain::site_types::Promotion;
 use conclave_storage::StateStore;
-use tokio::time::sleep;
+
+use crate::process::cadence::next_round;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
@@ -20,7 +21,7 @@ pub(crate) async fn during<T>(state: &StateStore, work: impl Future<Output = T>)
     let timeline = current(state);
     let replaced = async {
         while current(state) == timeline {
-            sleep(CHECK_EVERY).await;
+            next_round(CHECK_EVERY).await;
         }
     };
     tokio::select! {

@@ -1,6 +1,7 @@
 //! Exchanges reports with the members that may know of another timeline, or need to learn of this one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -8,9 +9,10 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, sleep};
 
 use super::messages::Call;
+use crate::cadence::Cadence;
 use crate::handle::RaftHandle;
 use crate::node::RaftNode;
 use crate::status::NodeStatus;
@@ -26,22 +28,22 @@ const CHECK_MAX: Duration = Duration::from_secs(5);
 const ASK_AFTER: Duration = Duration::from_secs(1);
 
 /// Runs until the node stops. An unreachable member does not delay the exchanges with the others.
-pub(crate) async fn run(node: Weak<RaftNode>) {
-    let mut ticks = interval(EXCHANGE_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+pub(crate) async fn run(node: Weak<RaftNode>, cadence: Cadence) {
+    let mut round = pin!(sleep(Duration::ZERO));
     let mut calls = FuturesUnordered::new();
     let (mut pending, mut agreeing) = (BTreeSet::new(), BTreeSet::new());
     loop {
         let finished: Option<(u64, Option<Report>)> = tokio::select! {
             biased;
             Some(finished) = calls.next() => Some(finished),
-            _ = ticks.tick() => None,
+            () = &mut round => None,
         };
         let Some(node) = node.upgrade() else { return };
         if let Some((member, report)) = finished {
             pending.remove(&member);
             agreeing.extend(report.filter(|report| node.shares_timeline(report)).map(|_| member));
         } else {
+            round.set(cadence.next_round(EXCHANGE_INTERVAL));
             for member in node.partners().into_iter().filter(|member| pending.insert(*member)) {
                 node.prepare_to_lead(member);
                 let node = Arc::clone(&node);
@@ -49,7 +51,7 @@ pub(crate) async fn run(node: Weak<RaftNode>) {
                     let is_retired = node.fence.phase() == Phase::Retired;
                     let report = node.exchange(member).await;
                     if is_retired {
-                        tokio::time::sleep(RETIRED_PAUSE).await;
+                        sleep(RETIRED_PAUSE).await;
                     }
                     (member, report)
                 });

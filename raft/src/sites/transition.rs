@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_storage::{LogStore, StorageError};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::founding::Stopped;
 use crate::adapter::replay::damaged;
+use crate::cadence::Cadence;
 use crate::config::SiteBug;
 use crate::error::ChangeError;
 use crate::handle::RaftHandle;
@@ -27,11 +28,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// Finishes whatever the record has begun, and allows elections only in a current timeline.
-pub(crate) async fn run(node: Weak<RaftNode>) {
+pub(crate) async fn run(node: Weak<RaftNode>, cadence: Cadence) {
     while let Some(node) = node.upgrade() {
         let Ok(pause) = node.finish_transition().await else { return };
         drop(node);
-        sleep(pause).await;
+        cadence.next_round(pause).await;
     }
 }
 

@@ -7,6 +7,8 @@ use conclave_raft::RaftHandle;
 use conclave_storage::StateStore;
 use tokio::time::{Instant, sleep};
 
+use crate::process::cadence::next_round;
+
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A scrub rewrites all values, so it is repeated this rarely unless somebody waits for it.
 const PAUSE: Duration = Duration::from_mins(30);
@@ -36,7 +38,7 @@ impl Scrubber {
     pub(crate) async fn run(&self, raft: &RaftHandle) {
         let mut next = Instant::now();
         loop {
-            sleep(CHECK_EVERY).await;
+            next_round(CHECK_EVERY).await;
             let due = if Instant::now() >= next {
                 self.state.last_destroy()
             } else {

@@ -14,13 +14,14 @@ use conclave_domain::state::State;
 use conclave_raft::CallError;
 use conclave_raft::status::NodeState;
 use futures::future::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::disk_space::cluster_disk_space;
 use crate::audit::events::{self, ClusterAuditEvent};
 use crate::cluster::peer_service::PeerStatus;
 use crate::cluster::propose::propose;
 use crate::config::ClusterConfig;
+use crate::process::cadence::next_round;
 use crate::running_node::RunningNode;
 use crate::running_node::peer_client::fetch_status;
 
@@ -36,7 +37,7 @@ const ALIVE_WITHIN: Duration = Duration::from_secs(3);
 pub async fn autopilot(node: Arc<RunningNode>) {
     let mut rest = 0_u32;
     loop {
-        sleep(EVERY).await;
+        next_round(EVERY).await;
         let leads = node.core.raft.is_leader();
         if leads && node.app.is_draining() {
             node.transfer_leadership(None, "this node is drained").await;

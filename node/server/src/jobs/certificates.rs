@@ -31,6 +31,7 @@ use crate::cluster_ca::retry::{ClockSkew, back_off};
 use crate::cluster_ca::tls::{peer_material, server_certificates};
 use crate::cluster_ca::{CertificateError, CertificateWithKey, check};
 use crate::membership::seed::SeedRole;
+use crate::process::cadence::next_round;
 use crate::process::metrics::{
     CERTIFICATE_NOT_LOADED, CERTIFICATE_REVISION, CERTIFICATE_SECONDS_LEFT, CLOCK_AHEAD,
 };
@@ -66,7 +67,7 @@ pub async fn load(node: Arc<RunningNode>) {
     let start = Instant::now();
     let mut loaded_in = None;
     loop {
-        sleep(EVERY).await;
+        next_round(EVERY).await;
         // A new timeline may have other certificates with the same generations.
         let timeline = timeline::current(&node.core.state);
         if (timeline != loaded_in || is_stale(&node))
@@ -289,7 +290,7 @@ fn publish_metrics(
 /// Renews certificates while this node leads.
 pub async fn renew(node: Arc<RunningNode>) {
     loop {
-        sleep(LEADER_EVERY).await;
+        next_round(LEADER_EVERY).await;
         if node.core.raft.status().state != NodeState::Leader {
             continue;
         }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_common::exit::{Exit, Failure};
-use tokio::time::sleep;
 
+use crate::process::cadence::next_round;
 use crate::running_node::RunningNode;
 
 const EVERY: Duration = Duration::from_secs(1);
@@ -31,6 +31,6 @@ pub async fn open_cipher(node: Arc<RunningNode>) -> Failure {
                 format!("{failure}; remove the node and join it again"),
             );
         }
-        sleep(EVERY).await;
+        next_round(EVERY).await;
     }
 }

@@ -12,9 +12,9 @@ use std::time::Duration;
 use conclave_api_core::disk_space::{DiskSpace, StorageStatus};
 use conclave_raft::status::{NodeState, NodeStatus};
 use metrics::gauge;
-use tokio::time::sleep;
 
 use crate::data_dir::disk_space::ClusterDiskSpace;
+use crate::process::cadence::next_round;
 use crate::process::metrics::{DISK_FREE, DISK_RESERVE, WRITES_REFUSED};
 use crate::running_node::RunningNode;
 
@@ -47,7 +47,7 @@ impl VoterDisk {
 pub async fn watch_disk_space(node: Arc<RunningNode>) {
     loop {
         check_disk_space(&node).await;
-        sleep(EVERY).await;
+        next_round(EVERY).await;
     }
 }
 

@@ -11,10 +11,11 @@ use conclave_domain::command::Command;
 use conclave_domain::journal_types::JournalCommand;
 use conclave_domain::time::{Clock, LogIndex, Timestamp};
 use conclave_storage::{StorageError, View};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::cluster::propose::propose;
 use crate::config::HistoryConfig;
+use crate::process::cadence::next_round;
 use crate::running_node::RunningNode;
 
 /// How often the leader checks whether its settings are in effect.
@@ -26,7 +27,7 @@ const SCAN_EVERY: Duration = Duration::from_mins(30);
 pub async fn expire_journal(node: Arc<RunningNode>) {
     let mut last_scan: Option<(Instant, HistoryConfig)> = None;
     loop {
-        sleep(EVERY).await;
+        next_round(EVERY).await;
         let undo_days = node.core.state.read(|view| Some(view.state.retention()?.undo_days));
         let Some(undo_days) = undo_days.filter(|_| node.core.raft.is_leader()) else { continue };
         let config = node.config().history.clone();

@@ -8,8 +8,9 @@ use std::time::Duration;
 use conclave_api::ldap_sync::{due_ldap_syncs, run_ldap_sync};
 use conclave_domain::id::ResourceId;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
+use crate::process::cadence::next_round;
 use crate::running_node::RunningNode;
 
 /// How often the leader checks for due profiles.
@@ -24,7 +25,7 @@ pub async fn ldap_sync(node: Arc<RunningNode>) {
     // If a run cannot be recorded in the state, it must not be repeated at once.
     let mut tried: HashMap<ResourceId, Instant> = HashMap::new();
     loop {
-        sleep(EVERY).await;
+        next_round(EVERY).await;
         while let Some(done) = work.try_join_next() {
             match done {
                 Ok(webservice) => {

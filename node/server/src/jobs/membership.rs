@@ -24,6 +24,7 @@ use tokio::time::sleep;
 use crate::audit::events::{self, ClusterAuditEvent};
 use crate::cluster::propose::propose;
 use crate::membership::members::node_info;
+use crate::process::cadence::next_round;
 use crate::running_node::RunningNode;
 
 /// How often the leader compares the two lists.
@@ -46,7 +47,7 @@ enum MembershipStep {
 /// Runs as long as the node.
 pub async fn membership(node: Arc<RunningNode>) {
     loop {
-        sleep(EVERY).await;
+        next_round(EVERY).await;
         let status = node.core.raft.status();
         if status.state != NodeState::Leader {
             continue;

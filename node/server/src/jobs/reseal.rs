@@ -24,6 +24,7 @@ use tokio::time::sleep;
 use crate::cluster::propose::propose;
 use crate::cluster_ca::inventory::REPORT_TTL;
 use crate::cluster_ca::plan;
+use crate::process::cadence::next_round;
 use crate::running_node::RunningNode;
 use crate::running_node::reseal_progress::ResealState;
 use crate::timeline;
@@ -47,7 +48,7 @@ pub async fn reseal(node: Arc<RunningNode>) {
 
 async fn reseal_in_timeline(node: Arc<RunningNode>) {
     loop {
-        sleep(EVERY).await;
+        next_round(EVERY).await;
         let Some(cipher) = node.core.keys.cipher() else { continue };
         if !node.core.raft.is_leader() {
             continue;

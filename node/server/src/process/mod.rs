@@ -1,5 +1,6 @@
 //! The process around a node: stop signals, systemd, logs, metrics, and the threads of Raft.
 
+pub(crate) mod cadence;
 pub mod host;
 pub mod metrics;
 pub mod raft_runtime;

@@ -14,6 +14,7 @@ use tokio::time::sleep;
 
 use super::records;
 use crate::cluster::propose::{ProposalFailure, propose_as};
+use crate::process::cadence::next_round;
 use crate::process::metrics::LEASE_OPERATIONS;
 use crate::running_node::RunningNode;
 
@@ -49,7 +50,7 @@ impl Term {
             tokio::select! {
                 _ = raft.wait_leader(LONG_WAIT, |leader| leader != self.leadership.leader) => {}
                 () = raft.wait_leadership_change(self.leadership) => return,
-                () = sleep(RETRY_PAUSE) => {}
+                () = next_round(RETRY_PAUSE) => {}
             }
         }
     }

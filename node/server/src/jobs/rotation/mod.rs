@@ -32,10 +32,11 @@ use conclave_storage::View;
 use futures::FutureExt as _;
 use metrics::counter;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use self::plan::{Plan, sibling};
 use crate::cluster::propose::propose;
+use crate::process::cadence::next_round;
 use crate::process::metrics::ROTATIONS;
 use crate::running_node::RunningNode;
 use crate::running_node::rotations::{RotationError, RotationTrigger, SIBLINGS};
@@ -53,7 +54,7 @@ const CLOCK_TOLERANCE: Duration = Duration::from_hours(24);
 pub async fn rotation(node: Arc<RunningNode>) {
     let mut work = JoinSet::new();
     loop {
-        sleep(EVERY).await;
+        next_round(EVERY).await;
         while work.try_join_next().is_some() {}
         if !node.is_writing_leader() {
             // Only one node rotates. The new leader repeats what is cancelled here.
