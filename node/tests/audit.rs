@@ -17,6 +17,7 @@ use conclave_domain::command::{self, Actor, Envelope, codec};
 use conclave_domain::records::RequestId;
 use conclave_domain::time::{Clock, Timestamp};
 use conclave_raft::{PeerIdentity, PeerKind, Service};
+use conclave_server::audit::export_files::verify_files;
 use conclave_server::cluster::join::join;
 use conclave_server::cluster::peer_service::{PeerService, SERVICE_AUDIT};
 use conclave_server::config::Config;
@@ -70,14 +71,39 @@ async fn expired_audit_records_are_pruned_and_lost_ones_leave_a_gap() {
 
     // Records older than a day are deleted after a checkpoint; the rest of the chain still verifies.
     let tend = tokio::spawn(jobs::maintain_audit_chain(node.clone()));
+    let expire = tokio::spawn(jobs::expire_audit_records(node.clone()));
     wait_until("the end of the old ones", || head().first == 5).await;
     assert!(head().last_checkpointed >= 5);
     assert_eq!(verify_chain(&node).gaps(), 0);
     // Spool files whose records are all in the chain are deleted, too, except for the newest.
     node.spool.append(&[record(SystemClock.now())]).await.unwrap();
     wait_until("deletion", || std::fs::read_dir(&node.audit_dir).unwrap().count() == 1).await;
+    expire.abort();
     ship.abort();
     tend.abort();
+    node.core.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_archive_covers_several_deletions_and_no_unexpired_record() {
+    let settings = "retention_days = 1\narchive = true\n[backup]\nto = '.'\nkey_file = 'unused'";
+    let (folder, node) = start_single_node(settings, |_| {}).await;
+    let head = || node.core.state.read(|view| view.state.audit_head());
+    let mut tasks = tokio::task::JoinSet::new();
+    tasks.spawn(jobs::ship_audit(node.clone()));
+    let times = std::iter::repeat_n(Timestamp(0), 9000).chain([SystemClock.now(); 2]);
+    node.spool.append(&times.map(record).collect::<Vec<_>>()).await.unwrap();
+    wait_until("all records", || head().last == 9002).await;
+    tasks.spawn(jobs::maintain_audit_chain(node.clone()));
+    tasks.spawn(jobs::expire_audit_records(node.clone()));
+    wait_until("deletion", || head().first == 9001).await;
+
+    let entries = std::fs::read_dir(folder.path().join("audit")).unwrap();
+    let archives: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+    let chain = verify_files(&archives, None).unwrap().unwrap();
+    assert_eq!((archives.len(), chain.first, chain.last), (1, 1, 9000));
+    assert_eq!(chain.hash, conclave_domain::digest::hex(&head().base.0));
+    tasks.shutdown().await;
     node.core.stop().await;
 }
 

@@ -119,6 +119,13 @@ groups:
     annotations:
       summary: "{{ $labels.instance }} has found no new backup for more than two backup intervals"
       runbook: monitoring.md#overdue-backup
+  - alert: ConclaveAuditRetentionFailing
+    expr: conclave_audit_retention_failing > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.instance }} cannot archive or delete expired audit records"
+      runbook: monitoring.md#failing-audit-retention
   - alert: ConclaveDiskFilling
     # The last condition waits for an hour of samples, so that a node's first writes are not taken for a trend.
     expr: >-

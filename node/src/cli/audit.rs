@@ -1,8 +1,8 @@
 //! `conclave audit …`: verifies and exports the audit chain of the node on this machine.
-//! `verify --file` checks an export without a node.
+//! `verify --file` checks exports and archives without a node.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, BufWriter, Write};
+use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -13,6 +13,7 @@ use conclave_domain::audit::{AuditChainError, AuditCheckpoint, ChainVerifier};
 use conclave_domain::digest::unhex;
 use conclave_server::admin::client;
 use conclave_server::audit::export::{self, VerifiedChain};
+use conclave_server::audit::export_files::verify_files;
 use serde_json::json;
 
 pub use super::audit_search::{QueryArgs, TailArgs};
@@ -33,7 +34,7 @@ pub enum AuditCommand {
     /// Verify that no audit record has been modified, removed, inserted or reordered.
     ///
     /// If verification fails, the command reports the first invalid record and exits with code 1. Run it on a
-    /// node, or use --file to verify an export on any machine.
+    /// node, or use --file to verify exports and archives on any machine.
     Verify(VerifyArgs),
     /// Export the audit trail as a signed JSON Lines file.
     ///
@@ -46,9 +47,11 @@ pub enum AuditCommand {
 pub struct VerifyArgs {
     #[command(flatten)]
     config: ConfigArg,
-    /// Export file to verify instead of the node's audit trail, or - for standard input.
-    #[arg(long, value_name = "FILE")]
-    file: Option<PathBuf>,
+    /// Exports or archives to verify instead of the node's audit trail, or - for standard input.
+    ///
+    /// Multiple files must form one chain without missing records. --key applies to the newest file.
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    file: Vec<PathBuf>,
     /// Expected public audit key in hexadecimal, as printed by an earlier verification.
     #[arg(long, value_name = "HEX", value_parser = parse_key)]
     key: Option<AuditKeyArg>,
@@ -82,9 +85,9 @@ pub async fn audit(command: AuditCommand, output: OutputFormat) -> Result<(), Fa
     match command {
         AuditCommand::Verify(args) => {
             let trusted = args.key.map(|key| key.0);
-            let found = match &args.file {
-                Some(file) => verify_file(file, trusted.as_ref())?,
-                None => verify_node(&args.config.load()?.node.data, trusted.as_ref()).await?,
+            let found = match args.file.as_slice() {
+                [] => verify_node(&args.config.load()?.node.data, trusted.as_ref()).await?,
+                files => verify_files(files, trusted.as_ref())?,
             };
             show_finding(found, output)
         }
@@ -124,20 +127,6 @@ fn show_finding(
             Err(Failure::new(Exit::Failed, message))
         }
     }
-}
-
-fn verify_file(
-    path: &Path,
-    trusted: Option<&[u8; 32]>,
-) -> Result<Result<VerifiedChain, AuditChainError>, Failure> {
-    let what = path.display();
-    let verified = if path == Path::new("-") {
-        export::verify(std::io::stdin().lock().lines(), trusted)
-    } else {
-        let file = File::open(path).context(Exit::Configuration, &what)?;
-        export::verify(BufReader::new(file).lines(), trusted)
-    };
-    verified.context(Exit::Configuration, &what)
 }
 
 async fn verify_node(

@@ -18,7 +18,7 @@ use super::search::{Newest, TimeRange, parse_id};
 
 /// The operations that this version records.
 const OPERATIONS: &str = "\
-    access, add, append, append-audit, ask, authenticate, authorize, backup, bind, change, \
+    access, add, append, append-audit, archive-audit, ask, authenticate, authorize, backup, bind, change, \
     change-intention, change-key, check, configure, connect, create, create-host, create-tokens, create-user, \
     deactivate, delete, destroy, diff, dismiss-exposed, drain, drop-user, enable, expire, fence, fetch, \
     fetch minimum, forget, generate, get, graph, \

@@ -139,7 +139,8 @@ Examples:
   conclave audit tail -f
   conclave audit verify --config n1.toml                     # exits with 1 if the trail was modified
   conclave audit export --config n1.toml --out trail.jsonl
-  conclave audit verify --file trail.jsonl --key PUBLIC_KEY  # verify an export offline"
+  conclave audit verify --file trail.jsonl --key PUBLIC_KEY  # verify an export offline
+  conclave audit verify --file audit/*.jsonl.zst             # verify archives as one chain"
     )]
     Audit(AuditCommand),
     /// Show the change history of resources, roles and cluster members.

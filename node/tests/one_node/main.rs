@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod audit_archive;
 mod feature_level;
 mod history;
 #[expect(dead_code, reason = "each tier uses only a part of it")]

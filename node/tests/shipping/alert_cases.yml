@@ -253,6 +253,19 @@ tests:
   - {alertname: ConclaveBackupOverdue, eval_time: 16m}
 - interval: 1m
   input_series:
+  - {series: 'conclave_audit_retention_failing{instance="n1"}', values: 1x15 0}
+  alert_rule_test:
+  - {alertname: ConclaveAuditRetentionFailing, eval_time: 14m}
+  - alertname: ConclaveAuditRetentionFailing
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: {severity: warning, instance: n1}
+      exp_annotations:
+        summary: "n1 cannot archive or delete expired audit records"
+        runbook: monitoring.md#failing-audit-retention
+  - {alertname: ConclaveAuditRetentionFailing, eval_time: 16m}
+- interval: 1m
+  input_series:
   - {series: 'conclave_disk_free_bytes{instance="n1"}', values: 9000-1x90}
   - {series: 'conclave_disk_reserve_bytes{instance="n1"}', values: 1000x90}
   - {series: 'conclave_disk_free_bytes{instance="n2"}', values: 90000-1x90}

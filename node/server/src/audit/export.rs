@@ -137,6 +137,7 @@ fn parse_record(line: &str) -> Option<(u64, AuditRecord)> {
 
 /// Verifies the lines of an export. `trusted` is the cluster's key, if known from elsewhere.
 /// Without it, the key named in the export is used, and the reader has to compare it.
+/// `observe` is called after each valid line.
 ///
 /// # Errors
 /// [`AuditChainError`] with the number of the first record that differs from what the cluster wrote; 0
@@ -144,11 +145,15 @@ fn parse_record(line: &str) -> Option<(u64, AuditRecord)> {
 pub fn verify<E>(
     lines: impl IntoIterator<Item = Result<String, E>>,
     trusted: Option<&[u8; 32]>,
+    mut observe: impl FnMut(&ChainVerifier),
 ) -> Result<Result<VerifiedChain, AuditChainError>, E> {
     let mut verifier = ExportVerifier { trusted, chain: None, has_ended: false };
     for line in lines {
         if let Err(broken) = verifier.read_line(&line?) {
             return Ok(Err(broken));
+        }
+        if let Some((_, _, chain)) = &verifier.chain {
+            observe(chain);
         }
     }
     Ok(verifier.finish())
@@ -249,7 +254,7 @@ mod tests {
         lines: &[String],
         trusted: Option<&[u8; 32]>,
     ) -> Result<VerifiedChain, AuditChainError> {
-        verify(lines.iter().cloned().map(Ok::<_, Infallible>), trusted).unwrap()
+        verify(lines.iter().cloned().map(Ok::<_, Infallible>), trusted, |_| ()).unwrap()
     }
 
     #[test]

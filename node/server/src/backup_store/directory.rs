@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use conclave_domain::time::Timestamp;
 
 use super::store::Store;
+use crate::config::{NodeConfig, StoreConfig};
 use crate::data_dir::disk_space::effective_reserve;
 
 const PARTIAL: &str = ".partial";
@@ -23,13 +24,20 @@ impl Store for DirectoryStore {
     }
 
     fn put(&self, name: &str, length: u64, content: &mut dyn Read) -> io::Result<()> {
+        let (subdirectory, name) = name.split_once('/').unwrap_or(("", name));
+        // Always at the top, where `discard_unfinished` finds it after a crash.
         let mut file =
             tempfile::Builder::new().prefix(name).suffix(PARTIAL).tempfile_in(&self.0)?;
         if io::copy(content, &mut file)? != length {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         file.as_file().sync_all()?;
-        file.persist(self.0.join(name))?;
+        let directory = self.0.join(subdirectory);
+        if !directory.exists() {
+            fs::create_dir(&directory)?;
+        }
+        file.persist(directory.join(name))?;
+        File::open(directory)?.sync_all()?;
         File::open(&self.0)?.sync_all()
     }
 
@@ -52,6 +60,16 @@ impl Store for DirectoryStore {
             names.iter().filter(|name| name.starts_with(prefix) && name.ends_with(PARTIAL));
         partial.filter(|name| is_old(*name)).try_for_each(|name| self.delete(name))
     }
+}
+
+/// Applies [`ensure_space`] to a store that is a directory.
+pub(super) fn ensure_store_space(
+    store: &StoreConfig,
+    bytes: u64,
+    node: &NodeConfig,
+) -> io::Result<()> {
+    let StoreConfig::Directory(path) = store else { return Ok(()) };
+    ensure_space(path, bytes, &node.data, node.disk_reserve)
 }
 
 /// Fails unless `bytes` fit into `directory`. If it shares a file system with the data directory, the node's disk

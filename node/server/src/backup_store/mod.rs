@@ -1,8 +1,9 @@
-//! Scheduled backups in a directory or an S3 bucket.
+//! Scheduled backups and audit archives in a directory or an S3 bucket.
 //!
 //! The store is the schedule: any member that finds the newest backup too old creates one. There is no lock,
 //! because a duplicate does no harm.
 
+mod audit_archive;
 mod catalog;
 mod directory;
 mod key;
@@ -15,6 +16,7 @@ mod store;
 mod upload;
 mod verify;
 
+pub(crate) use audit_archive::{archive_name, store_archive};
 pub use catalog::{Catalog, StoredBackup};
 pub(crate) use directory::ensure_space;
 pub use key::load_key;

@@ -5,6 +5,7 @@ use std::fmt;
 use conclave_api::events::timeline_id;
 use conclave_api_core::timeline;
 use conclave_domain::digest::unhex;
+use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use time::OffsetDateTime;
 use time::format_description::well_known::Iso8601;
@@ -74,7 +75,11 @@ pub(super) fn prefix(cluster: &str) -> String {
 
 /// The timeline in the names of the backups that a node creates now.
 pub(super) fn timeline_of(node: &RunningNode) -> String {
-    timeline_id(&node.core.state.read(|view| timeline::id(&node.identity.cluster_id, view.state)))
+    node.core.state.read(|view| timeline_in(&node.identity.cluster_id, view.state))
+}
+
+pub(super) fn timeline_in(cluster: &str, state: &State) -> String {
+    timeline_id(&timeline::id(cluster, state))
 }
 
 /// The newest backup of the latest timeline. A replaced site continues its backups until it is fenced, but a promotion

@@ -4,9 +4,9 @@ use std::io::{self, Read};
 
 use conclave_domain::time::Timestamp;
 
-/// A flat collection of named objects. All methods block.
+/// A collection of named objects. A name can begin with one subdirectory. All methods block.
 pub(super) trait Store: Send + Sync {
-    /// The names of all objects.
+    /// The names of all objects that are not in a subdirectory.
     ///
     /// # Errors
     /// When the store cannot be read.

@@ -9,7 +9,7 @@ use conclave_storage::backup::BackupWriter;
 use conclave_storage::seal::MasterKey;
 
 use super::catalog::Catalog;
-use super::directory::ensure_space;
+use super::directory::{ensure_space, ensure_store_space};
 use super::key::load_key;
 use super::name::{BackupName, DATA, day_of, timeline_of};
 use super::retention::prune;
@@ -17,7 +17,7 @@ use super::verify::verify_deeply;
 use crate::admin::protocol::Response;
 use crate::audit::events::{self, ClusterAuditEvent};
 use crate::backup::{self, BackupInfo, Blocks};
-use crate::config::{BackupConfig, NodeConfig, StoreConfig};
+use crate::config::{BackupConfig, NodeConfig};
 use crate::running_node::RunningNode;
 
 /// The subdirectory of the data directory in which a backup is unpacked, by one thread at a time.
@@ -112,9 +112,7 @@ impl Upload {
     }
 
     fn write(&self, writer: BackupWriter) -> io::Result<()> {
-        if let StoreConfig::Directory(path) = &self.config.store {
-            ensure_space(path, self.info.bytes, &self.node.data, self.node.disk_reserve)?;
-        }
+        ensure_store_space(&self.config.store, self.info.bytes, &self.node)?;
         let mut content = Blocks::new(writer);
         self.catalog.store.put(&self.name.object(DATA), self.info.bytes, &mut content)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::checker::Checker;
 use super::error::invalid;
 use super::files::{check_certificates, check_readable};
-use super::raw::{RawAudit, RawOutput};
+use super::raw::{RawAudit, RawBackup, RawOutput};
 use super::values::{parse_name, validate_host_port};
 
 /// What must be done with an audit record before the response is sent.
@@ -33,6 +33,8 @@ pub struct AuditConfig {
     pub durability: AuditDurability,
     /// Retention time of records in the chain; forever if `None`.
     pub retention: Option<Duration>,
+    /// Whether expired records are archived to the backup store before they are deleted.
+    pub archive: bool,
     /// Destinations of copies of this node's records.
     pub outputs: Vec<AuditOutput>,
 }
@@ -76,12 +78,25 @@ const FRAMING_NAMES: [(&str, SyslogFraming); 2] =
     [("octet-counting", SyslogFraming::OctetCounting), ("lines", SyslogFraming::Lines)];
 
 /// Validates the section.
-pub(super) fn validate_audit(raw: RawAudit, checker: &mut Checker<'_>) -> AuditConfig {
+pub(super) fn validate_audit(
+    raw: RawAudit,
+    backup: &RawBackup,
+    checker: &mut Checker<'_>,
+) -> AuditConfig {
     let durability = raw.durability.as_deref();
     let durability = parse_name("audit.durability", durability, &DURABILITY_NAMES);
     if raw.retention_days == Some(0) {
         let fix = "specify a number of days, or remove the setting to keep all records";
         checker.refuse(&invalid("audit.retention_days", 0, fix));
+    }
+    let archive = raw.archive.unwrap_or(false);
+    if archive && raw.retention_days.is_none() && !checker.is_mistyped("audit.retention_days") {
+        let fix = "also set audit.retention_days, because only expired records are archived";
+        checker.refuse(&invalid("audit.archive", archive, fix));
+    }
+    if archive && *backup == RawBackup::default() {
+        let fix = "add a [backup] section, because archives are written to the backup store";
+        checker.refuse(&invalid("audit.archive", archive, fix));
     }
     let mut outputs = Vec::new();
     for (entry, output) in raw.output.into_iter().enumerate() {
@@ -97,6 +112,7 @@ pub(super) fn validate_audit(raw: RawAudit, checker: &mut Checker<'_>) -> AuditC
     AuditConfig {
         durability: checker.check(durability).unwrap_or(AuditDurability::Os),
         retention: raw.retention_days.map(|days| Duration::from_hours(24) * days),
+        archive,
         outputs,
     }
 }

@@ -293,7 +293,7 @@ fn validate(
     let tls = validate_tls(raw.tls.names, checker);
     let cluster = validate_cluster(&raw.cluster, checker);
     let raft = validate_raft(&raw.raft, checker);
-    let audit = validate_audit(raw.audit, checker);
+    let audit = validate_audit(raw.audit, &raw.backup, checker);
     let history = validate_history(&raw.history, checker);
     let backup = validate_backup(&raw.backup, data, checker);
     let policy = validate_policy(&raw.policy, checker);

@@ -127,6 +127,7 @@ pub(super) struct RawReads {
 pub(super) struct RawAudit {
     pub(super) durability: Option<String>,
     pub(super) retention_days: Option<u32>,
+    pub(super) archive: Option<bool>,
     pub(super) output: Vec<RawOutput>,
 }
 

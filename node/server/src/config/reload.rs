@@ -176,6 +176,7 @@ pub(super) fn keys(config: &Config) -> Vec<ConfigKey> {
         fixed("reads.forward_writes", reads.forward_writes.to_string()),
         fixed("audit.durability", text(name_of(&audit.durability, &DURABILITY_NAMES))),
         live("audit.retention_days", days(audit.retention)),
+        live("audit.archive", audit.archive.to_string()),
         live("audit.output", list(&audit.outputs.iter().map(output).collect::<Vec<_>>())),
         live("history.retention_days", days(Some(history.retention))),
         live("history.entries_max", history.entries_max.to_string()),

@@ -24,7 +24,8 @@ const LOCAL: [&str; 11] = [
     "cluster.feature_level_max",
 ];
 /// Sections and keys that only a leader applies.
-const LEADER_ONLY: [&str; 4] = ["tls", "cluster", "history", "audit.retention_days"];
+const LEADER_ONLY: [&str; 5] =
+    ["tls", "cluster", "history", "audit.retention_days", "audit.archive"];
 
 /// Printable values by dotted key. They are those that a reload reports, so none is secret.
 #[derive(Debug, Default, Serialize, Deserialize)]

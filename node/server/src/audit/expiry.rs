@@ -1,0 +1,116 @@
+//! Finds the audit records that are older than the retention period.
+
+use std::ops::ControlFlow;
+
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::audit::{AuditRecord, TRIM_RECORDS_MAX};
+use conclave_domain::records::Digest;
+use conclave_domain::time::Timestamp;
+use conclave_storage::audit::AuditChain;
+use serde::Deserialize;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::archive::ArchiveWriter;
+
+/// The operation of the record that reports a stored archive.
+pub(crate) const ARCHIVE_OPERATION: &str = "archive-audit";
+/// Limits the text of a batch, and with it the time for which a view of the state is held.
+const BATCH_BYTES: usize = 128 << 20;
+
+/// The last of the records that one command deletes.
+#[derive(Clone, Copy)]
+pub(crate) struct Trim {
+    pub(crate) last: u64,
+    pub(crate) hash: Digest,
+}
+
+/// The time of the first record whose expiry starts a batch.
+pub(crate) fn oldest(chain: AuditChain<'_>) -> Result<Option<Timestamp>, Failure> {
+    let mut oldest = None;
+    visit_while(chain, |_, record| {
+        oldest = Fields::of(record).filter(Fields::starts_batch).and_then(|fields| fields.time());
+        oldest.is_none()
+    })?;
+    Ok(oldest)
+}
+
+/// Selects the next batch of records from before `cutoff`, and copies it to the archive.
+pub(crate) fn select_batch(
+    chain: AuditChain<'_>,
+    cutoff: Timestamp,
+    mut archive: Option<&mut ArchiveWriter>,
+) -> Result<Vec<Trim>, Failure> {
+    let (mut trims, mut bytes, mut copied) = (Vec::new(), 0, Ok(()));
+    visit_while(chain, |number, record| {
+        if Fields::of(record).and_then(|fields| fields.time()).is_some_and(|at| at >= cutoff) {
+            return false;
+        }
+        if !(number - chain.head.first).is_multiple_of(TRIM_RECORDS_MAX) {
+            trims.pop();
+        }
+        trims.push(Trim { last: number, hash: record.hash });
+        bytes += record.text.len();
+        let has_room = archive.as_mut().is_none_or(|archive| {
+            copied = archive.push(number, record);
+            copied.is_ok() && !archive.is_full()
+        });
+        has_room && bytes < BATCH_BYTES
+    })?;
+    copied.context(Exit::Failed, "cannot compress audit records")?;
+    Ok(trims)
+}
+
+/// Stops before the record that the newest checkpoint signs, because that one must stay.
+fn visit_while(
+    chain: AuditChain<'_>,
+    mut visit: impl FnMut(u64, &AuditRecord) -> bool,
+) -> Result<(), Failure> {
+    let visited = chain.for_each(chain.head.first, |number, record| {
+        let continues = number < chain.head.last_checkpointed && visit(number, &record);
+        if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    visited.context(Exit::Fault, "cannot read the audit chain")
+}
+
+#[derive(Deserialize)]
+struct Fields<'a> {
+    at: &'a str,
+    #[serde(default)]
+    operation: String,
+}
+
+impl<'a> Fields<'a> {
+    /// Checkpoints and gaps have none, and expire with the records around them.
+    fn of(record: &'a AuditRecord) -> Option<Self> {
+        serde_json::from_str(&record.text).ok()
+    }
+
+    /// Otherwise, the record of each archive would cause another archive, even in an idle cluster.
+    fn starts_batch(&self) -> bool {
+        self.operation != ARCHIVE_OPERATION
+    }
+
+    fn time(&self) -> Option<Timestamp> {
+        let nanos = OffsetDateTime::parse(self.at, &Rfc3339).ok()?.unix_timestamp_nanos();
+        i64::try_from(nanos / 1_000_000).ok().map(Timestamp)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::audit::events::ClusterAuditEvent;
+
+    #[test]
+    fn record_of_an_archive_expires_but_starts_no_batch() {
+        for (operation, starts_batch) in [("backup", true), (ARCHIVE_OPERATION, false)] {
+            let (subject, client_ip, message, error) = Default::default();
+            let event = ClusterAuditEvent { operation, subject, client_ip, message, error };
+            let text = serde_json::to_string(&event.into_record(Timestamp(1234))).unwrap();
+            let fields: Fields<'_> = serde_json::from_str(&text).unwrap();
+            assert_eq!(fields.time(), Some(Timestamp(1234)));
+            assert_eq!(fields.starts_batch(), starts_batch);
+        }
+    }
+}
