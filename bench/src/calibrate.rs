@@ -8,6 +8,7 @@ use std::time::Duration;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::KeySize;
 use aws_lc_rs::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
+use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
 
 use crate::histogram::Histogram;
@@ -69,10 +70,16 @@ fn measure_fdatasync(folder: &Path) -> Result<Histogram, BenchError> {
     Ok(latencies)
 }
 
+fn thread_cpu_seconds() -> f64 {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
+}
+
+/// Per second of CPU time, so that the background work of a running server does not lower the rate.
 fn signatures_per_second(key: &RsaKeyPair) -> f64 {
     let random = SystemRandom::new();
     let mut signature = vec![0; key.public_modulus_len()];
-    let start = Instant::now();
+    let (start, cpu_before) = (Instant::now(), thread_cpu_seconds());
     let mut signed: u64 = 0;
     while start.elapsed() < SIGN_DURATION {
         let message = signed.to_be_bytes();
@@ -81,5 +88,5 @@ fn signatures_per_second(key: &RsaKeyPair) -> f64 {
         }
         signed += 1;
     }
-    signed as f64 / start.elapsed().as_secs_f64()
+    signed as f64 / (thread_cpu_seconds() - cpu_before)
 }

@@ -15,8 +15,8 @@ use crate::scratch::ScratchDir;
 use crate::servers::{BenchConfig, PasswordHash, Peer, ServerSpec, Workload};
 use crate::{BenchError, delivery, events, layers, scale, stalls};
 
-/// An interleaved round has four measurements, and tokens are valid for eight minutes.
-const INTERLEAVED_SECONDS_MAX: u64 = 40;
+/// A round of two servers has four measurements, and tokens are valid for eight minutes.
+const COMPARED_SECONDS_MAX: u64 = 40;
 
 /// Benchmarks Conclave on this machine, alone or in turn with another server.
 #[derive(Debug, Parser)]
@@ -153,8 +153,7 @@ struct CompareArgs {
     /// Rounds for each server.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=20))]
     rounds: u8,
-    /// Keep both servers running, and let their closed loops take turns every second. For machines whose
-    /// speed varies.
+    /// Let the closed loops of the two servers take turns every second. For machines whose speed varies.
     #[arg(long)]
     interleave: bool,
     /// Size of a secret in bytes.
@@ -287,13 +286,6 @@ async fn run_comparison(
     as_json: bool,
     scratch: &ScratchDir,
 ) -> Result<String, BenchError> {
-    if contest.interleave && contest.seconds > INTERLEAVED_SECONDS_MAX {
-        return Err(BenchError::Usage(format!(
-            "--seconds {} with --interleave would outlast the access tokens: use at most \
-             {INTERLEAVED_SECONDS_MAX}, and more --rounds",
-            contest.seconds
-        )));
-    }
     let mut entrants = Vec::new();
     if !contest.peer_alone {
         entrants.push(ServerSpec::Conclave(contest.server.clone()));
@@ -308,6 +300,13 @@ async fn run_comparison(
             return Err(BenchError::Usage(text.to_owned()));
         }
         (_, peer, None) => entrants.extend(peer.map(ServerSpec::Peer)),
+    }
+    if entrants.len() > 1 && contest.seconds > COMPARED_SECONDS_MAX {
+        return Err(BenchError::Usage(format!(
+            "--seconds {} with two servers would outlast the access tokens: use at most \
+             {COMPARED_SECONDS_MAX}, and more --rounds",
+            contest.seconds
+        )));
     }
     let setting = BenchConfig {
         workload,
@@ -329,6 +328,7 @@ async fn run_comparison(
     let line = RunSettings {
         workload,
         clients: setting.clients,
+        hosts: setting.hosts,
         value_bytes: setting.value_bytes,
         seconds: contest.seconds,
         is_interleaved: contest.interleave,

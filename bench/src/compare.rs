@@ -1,7 +1,7 @@
-//! Runs the servers in turn (A/B/A/B). Each is started, driven in a closed loop for its peak rate, then in an open
-//! loop at a share of that rate, and stopped. Noise that lasts longer than a round affects both.
+//! Runs the servers in turn (A/B/A/B). A round starts them, drives each in a closed loop for its peak rate, then each
+//! in an open loop at a share of the lowest peak, and stops them. Noise that lasts longer than a round affects both.
 //!
-//! Interleaved, both run during the whole round, and their closed loops take turns every second.
+//! Interleaved, their closed loops take turns every second.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub struct Timing {
     pub rounds: usize,
     /// Whether the closed loops of a round take turns.
     pub is_interleaved: bool,
-    /// The open loop's rate as a share of the closed loop's.
+    /// The open loop's rate as a share of the slowest server's peak.
     pub open_loop_share: f64,
     /// Generator threads.
     pub threads: usize,
@@ -56,11 +56,11 @@ pub struct RoundResult {
     pub version: String,
     /// How it was set up.
     pub setup: &'static str,
-    /// The machine, just before.
+    /// The machine, just before the closed loops.
     pub calibration: Calibration,
     /// The peak.
     pub closed: Measurement,
-    /// At a share of the peak.
+    /// At the same rate as the other server of the round.
     pub open: Measurement,
 }
 
@@ -72,33 +72,30 @@ pub async fn run(
     scratch: &ScratchDir,
     progress: impl Fn(&str),
 ) -> Result<Vec<RoundResult>, BenchError> {
-    let at_once = if timing.is_interleaved { entrants.len().max(1) } else { 1 };
     let mut results = Vec::new();
     for round in 1..=timing.rounds {
         let progress =
             |text: String| progress(&format!("round {round} of {}, {text}", timing.rounds));
-        for group in entrants.chunks(at_once) {
-            results.extend(run_together(group, setting, timing, scratch, progress).await?);
-        }
+        results.extend(run_round(entrants, setting, timing, scratch, progress).await?);
     }
     Ok(results)
 }
 
 /// Starts the servers, loads one at a time, and stops them.
-async fn run_together(
+async fn run_round(
     entrants: &[ServerSpec],
     setting: BenchConfig,
     timing: Timing,
     scratch: &ScratchDir,
     progress: impl Fn(String),
 ) -> Result<Vec<RoundResult>, BenchError> {
-    let calibration = calibrate(scratch.path())?;
     let folders = entrants.iter().map(|_| ScratchDir::create(Some(scratch.path())));
     let folders = folders.collect::<Result<Vec<_>, _>>()?;
     let mut servers = Vec::new();
     for (entrant, folder) in entrants.iter().zip(&folders) {
         servers.push((RunningServer::start(entrant, setting, folder).await?, Totals::default()));
     }
+    let calibration = calibrate(scratch.path())?;
     let plan = |server: &RunningServer, loop_kind, (warm_up, measured)| LoadPlan {
         clients: server.clients.clone(),
         loop_kind,
@@ -113,10 +110,15 @@ async fn run_together(
             closed.add_load(server, plan(server, LoopKind::Closed, turn)).await?;
         }
     }
-    let mut results = Vec::new();
+    let mut peaks = Vec::new();
     for (server, closed) in servers {
-        let (name, closed) = (server.name, closed.summary(server.name)?);
-        let rate = closed.ops_per_s * timing.open_loop_share;
+        peaks.push((closed.summary(server.name)?, server));
+    }
+    let lowest = peaks.iter().map(|(closed, _)| closed.ops_per_s).fold(f64::INFINITY, f64::min);
+    let rate = lowest * timing.open_loop_share;
+    let mut results = Vec::new();
+    for (closed, server) in peaks {
+        let name = server.name;
         progress(format!("{name}: {:.0}/s; now open loop at {rate:.0}/s …", closed.ops_per_s));
         let mut open = Totals::default();
         let whole = (timing.warm_up, timing.measured);

@@ -65,7 +65,9 @@ pub struct PeerResult {
     pub setup: &'static str,
     /// The median of its closed loops.
     pub ops_per_s: f64,
-    /// Open loop at the same share of its own peak, median.
+    /// The rate that it reached in the open loop, in which both servers are offered the same rate.
+    pub open_ops_per_s: f64,
+    /// Open loop, median.
     pub p50_ms: f64,
     /// The same, 99th percentile.
     pub p99_ms: f64,
@@ -94,6 +96,8 @@ pub struct MachineLimits {
     pub limited_by: String,
     /// Whether other processes used so much of the machine that the numbers are not valid.
     pub disturbed: bool,
+    /// Whether a host may have logged in twice in one second, in which case Conclave reuses its token.
+    pub too_few_hosts: bool,
 }
 
 /// One run of `conclave-bench`.
@@ -123,6 +127,8 @@ pub struct BenchReport {
     pub written_bytes_per_op: f64,
     /// Share of the signing rate of all processors that the logins reached (`authn` only).
     pub share_of_rsa_all_cores: Option<f64>,
+    /// That share in each round, of the rate measured in the same round. The previous field is their median.
+    pub shares_of_rsa_all_cores: Vec<f64>,
     /// Share of the signing rate that the processors could reach had they no generator to feed (`authn` only).
     pub share_of_rsa_without_generator: Option<f64>,
     /// The peer, if there was one.
@@ -131,6 +137,10 @@ pub struct BenchReport {
     pub ratio: Option<f64>,
     /// Each of these ratios.
     pub ratios: Vec<f64>,
+    /// Median of the ratios of the open loops' 99th percentiles, subject to peer. Lower is better.
+    pub p99_ratio: Option<f64>,
+    /// Each of these ratios.
+    pub p99_ratios: Vec<f64>,
     /// Ceilings.
     pub limits: MachineLimits,
     /// Connections.
@@ -154,6 +164,8 @@ pub struct RunSettings {
     pub workload: Workload,
     /// Connections.
     pub clients: usize,
+    /// Hosts that log in.
+    pub hosts: usize,
     /// Bytes of a value.
     pub value_bytes: usize,
     /// Seconds of each measurement.
@@ -187,16 +199,17 @@ impl BenchReport {
         let first = turns.first()?.clone();
         let (own, others): (Vec<&RoundResult>, Vec<&RoundResult>) =
             turns.iter().partition(|turn| turn.name == first.name);
-        let ratios: Vec<f64> = own
-            .iter()
-            .zip(&others)
-            .map(|(ours, theirs)| ours.closed.ops_per_s / theirs.closed.ops_per_s)
-            .collect();
+        let ratios_of = |value: fn(&RoundResult) -> f64| -> Vec<f64> {
+            own.iter().zip(&others).map(|(ours, theirs)| value(ours) / value(theirs)).collect()
+        };
+        let ratios = ratios_of(|turn| turn.closed.ops_per_s);
+        let p99_ratios = ratios_of(|turn| turn.open.p99_ms);
         let peer = others.first().map(|peer| PeerResult {
             name: peer.name,
             version: peer.version.clone(),
             setup: peer.setup,
             ops_per_s: median_closed(&others, |m| m.ops_per_s),
+            open_ops_per_s: median_open(&others, |m| m.ops_per_s),
             p50_ms: median_open(&others, |m| m.p50_ms),
             p99_ms: median_open(&others, |m| m.p99_ms),
             cpu_us_per_op: median_closed(&others, |m| m.cpu_us_per_op),
@@ -209,6 +222,14 @@ impl BenchReport {
         let generator_share = median_closed(&own, |m| m.generator_share);
         // OpenBao signs no tokens: the comparison is of Conclave only.
         let is_authn = line.workload == Workload::Authn && first.name == "conclave";
+        let rsa_shares: Vec<f64> = own
+            .iter()
+            .filter(|_| is_authn)
+            .map(|turn| turn.closed.ops_per_s / turn.calibration.rsa_sign_per_s_all_cores)
+            .collect();
+        let rsa_share = median_if_any(&rsa_shares);
+        let signs_tokens = first.name == "conclave"
+            && matches!(line.workload, Workload::Authn | Workload::Jwt | Workload::Ldap);
         Some(Self {
             workload: line.workload,
             subject: first.name,
@@ -221,11 +242,13 @@ impl BenchReport {
             generator_cpu_us_per_op: median_closed(&own, |m| m.generator_cpu_us_per_op),
             fsyncs_per_op: median_fsyncs(&own),
             written_bytes_per_op: median_closed(&own, |m| m.written_bytes_per_op),
-            share_of_rsa_all_cores: is_authn.then(|| ops_per_s / rsa_all),
-            share_of_rsa_without_generator: is_authn
-                .then(|| ops_per_s / (rsa_all * (1.0 - generator_share))),
-            ratio: (!ratios.is_empty()).then(|| median(ratios.iter().copied())),
+            share_of_rsa_all_cores: rsa_share,
+            shares_of_rsa_all_cores: rsa_shares,
+            share_of_rsa_without_generator: rsa_share.map(|share| share / (1.0 - generator_share)),
+            ratio: median_if_any(&ratios),
             ratios,
+            p99_ratio: median_if_any(&p99_ratios),
+            p99_ratios,
             limits: MachineLimits {
                 rsa_sign_per_s: median_calibration(&turns, |c| c.rsa_sign_per_s),
                 rsa_sign_per_s_all_cores: rsa_all,
@@ -235,6 +258,10 @@ impl BenchReport {
                 disturbed: turns
                     .iter()
                     .any(|turn| other_processes_share(&turn.closed) > MAX_OTHER_PROCESSES_SHARE),
+                too_few_hosts: signs_tokens
+                    && own
+                        .iter()
+                        .any(|turn| turn.closed.ops_per_s * HOSTS_MARGIN > line.hosts as f64),
             },
             peer,
             clients: line.clients,
@@ -276,6 +303,9 @@ impl BenchReport {
         )?;
         if self.limits.disturbed {
             writeln!(out, "DISTURBED: other processes used over 10 % of the machine; run again")?;
+        }
+        if self.limits.too_few_hosts {
+            writeln!(out, "TOO FEW HOSTS: tokens may have been reused; raise --hosts")?;
         }
         writeln!(out)?;
         writeln!(
@@ -329,8 +359,9 @@ impl BenchReport {
         if let Some(share) = self.share_of_rsa_all_cores {
             writeln!(
                 out,
-                "logins reach {:.0} % of the RSA signing rate of all cores, {:.0} % without the generator's share",
+                "logins reach {:.0} % of the RSA signing rate of all cores (per round: {}), {:.0} % without the generator's share",
                 share * 100.0,
+                list(&self.shares_of_rsa_all_cores),
                 self.share_of_rsa_without_generator.unwrap_or_default() * 100.0
             )?;
         }
@@ -340,16 +371,33 @@ impl BenchReport {
                 "{} {} ({}): {:.0}/s. Limited by {}",
                 peer.name, peer.version, peer.setup, peer.ops_per_s, peer.limited_by
             )?;
-            let each: Vec<String> = self.ratios.iter().map(|ratio| format!("{ratio:.2}")).collect();
             writeln!(
                 out,
                 "ratio {:.2} (per round: {})",
                 self.ratio.unwrap_or_default(),
-                each.join(", ")
+                list(&self.ratios)
+            )?;
+            writeln!(
+                out,
+                "p99 at {:.0}/s: {:.2} ms, {} {:.2} ms; ratio {:.2} (per round: {})",
+                self.open_ops_per_s,
+                self.p99_ms,
+                peer.name,
+                peer.p99_ms,
+                self.p99_ratio.unwrap_or_default(),
+                list(&self.p99_ratios)
             )?;
         }
         Ok(())
     }
+}
+
+fn list(ratios: &[f64]) -> String {
+    ratios.iter().map(|ratio| format!("{ratio:.2}")).collect::<Vec<_>>().join(", ")
+}
+
+fn median_if_any(values: &[f64]) -> Option<f64> {
+    (!values.is_empty()).then(|| median(values.iter().copied()))
 }
 
 fn median_closed(turns: &[&RoundResult], of: impl Fn(&Measurement) -> f64) -> f64 {
@@ -362,7 +410,7 @@ fn median_open(turns: &[&RoundResult], of: impl Fn(&Measurement) -> f64) -> f64 
 
 fn median_fsyncs(turns: &[&RoundResult]) -> Option<f64> {
     let counts: Vec<f64> = turns.iter().filter_map(|turn| turn.closed.fsyncs_per_op).collect();
-    (!counts.is_empty()).then(|| median(counts))
+    median_if_any(&counts)
 }
 
 fn median_calibration(turns: &[RoundResult], of: impl Fn(&Calibration) -> f64) -> f64 {
@@ -379,6 +427,8 @@ fn other_processes_share(measured: &Measurement) -> f64 {
 
 /// Above this share of other processes a report is marked as disturbed.
 const MAX_OTHER_PROCESSES_SHARE: f64 = 0.10;
+/// Hosts needed for each login per second. It exceeds 1 because some clients are faster than the average.
+const HOSTS_MARGIN: f64 = 1.5;
 
 /// What limited the server during the closed loops.
 fn limited_by(workload: Workload, turns: &[&RoundResult]) -> String {
@@ -457,6 +507,7 @@ mod tests {
     const SETTINGS: RunSettings = RunSettings {
         workload: Workload::Write,
         clients: 64,
+        hosts: 4096,
         value_bytes: 256,
         seconds: 5,
         is_interleaved: false,
@@ -479,6 +530,28 @@ mod tests {
         assert!((report.ops_per_s - 250.0).abs() < 1e-9);
         assert!(report.text().contains("ratio 2.00"), "{}", report.text());
         assert!(report.limits.limited_by.starts_with("the processors"));
+    }
+
+    #[test]
+    fn p99_ratio_compares_the_open_loops() {
+        let mut peer = turn("etcd", 100.0);
+        peer.open.p99_ms = 8.0;
+        assert_eq!(report(vec![turn("conclave", 300.0), peer]).p99_ratio, Some(0.25));
+    }
+
+    #[test]
+    fn logins_are_compared_with_the_rsa_rate_of_their_round_and_the_number_of_hosts() {
+        let turns = [(1000.0, 4000.0), (2000.0, 2000.0), (6000.0, 8000.0)].map(|(logins, rsa)| {
+            let mut turn = turn("conclave", logins);
+            turn.calibration.rsa_sign_per_s_all_cores = rsa;
+            turn
+        });
+        let [few, many] = [4096, 16_384].map(|hosts| {
+            let settings = RunSettings { workload: Workload::Authn, hosts, ..SETTINGS };
+            BenchReport::from_rounds(settings, turns.to_vec(), Provenance::now()).unwrap()
+        });
+        assert_eq!(many.share_of_rsa_all_cores, Some(0.75));
+        assert!(few.limits.too_few_hosts && !many.limits.too_few_hosts);
     }
 
     #[test]

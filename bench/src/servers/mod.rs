@@ -1,5 +1,4 @@
-//! The servers under test. Each is started fresh for one round and stopped afterwards, so that it does not slow down
-//! the other one and both work on new data.
+//! The servers under test. Each is started fresh for one round and stopped afterwards, so that all work on new data.
 
 pub(crate) mod conclave;
 mod etcd;
