@@ -40,6 +40,8 @@ enum Command {
     Read(CompareArgs),
     /// Log in with API keys, a different host each time.
     Authn(CompareArgs),
+    /// Start applications: each connects, logs in and reads ten secrets; one node, as the peer has.
+    Fleet(CompareArgs),
     /// Log in with JWTs, a different host each time; measured in turn with API keys.
     Jwt(CompareArgs),
     /// Log in with LDAP passwords, a different user each time; measured in turn with simple binds
@@ -159,7 +161,7 @@ struct CompareArgs {
     /// Size of a secret in bytes.
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(16..=65536))]
     value_bytes: u32,
-    /// Number of hosts (`authn`, `jwt`) or users (`ldap`) that log in.
+    /// Number of hosts (`authn`, `fleet`, `jwt`) or users (`ldap`) that log in.
     #[arg(long, default_value_t = 4096, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     hosts: u32,
     /// Password hash of the LDAP server, for `ldap`.
@@ -274,6 +276,7 @@ async fn run(arguments: &Arguments) -> Result<String, BenchError> {
         Command::Write(contest) => compare(Workload::Write, contest).await,
         Command::Read(contest) => compare(Workload::Read, contest).await,
         Command::Authn(contest) => compare(Workload::Authn, contest).await,
+        Command::Fleet(contest) => compare(Workload::Fleet, contest).await,
         Command::Jwt(contest) => compare(Workload::Jwt, contest).await,
         Command::Ldap(contest) => compare(Workload::Ldap, contest).await,
         Command::Sign(contest) => compare(Workload::Sign, contest).await,

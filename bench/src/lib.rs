@@ -23,7 +23,7 @@
 //! | [`figures`] | the reports of `events` and `delivery` |
 //! | `fixture` | the account and policies of `layers` and `scale` |
 //! | [`histogram`] | latencies in buckets of under one per cent |
-//! | [`tls`], [`scratch`] | certificates, temporary files |
+//! | [`tls`], [`scratch`], `random` | certificates, temporary files, repeatable random numbers |
 //!
 //! Nothing here asserts a speed. `results/README.md` explains how to read a report.
 
@@ -44,6 +44,7 @@ pub mod histogram;
 pub mod layers;
 pub mod load;
 pub mod measure;
+mod random;
 pub mod report;
 pub mod scale;
 pub mod scratch;

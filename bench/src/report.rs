@@ -229,7 +229,10 @@ impl BenchReport {
             .collect();
         let rsa_share = median_if_any(&rsa_shares);
         let signs_tokens = first.name == "conclave"
-            && matches!(line.workload, Workload::Authn | Workload::Jwt | Workload::Ldap);
+            && matches!(
+                line.workload,
+                Workload::Authn | Workload::Fleet | Workload::Jwt | Workload::Ldap
+            );
         Some(Self {
             workload: line.workload,
             subject: first.name,

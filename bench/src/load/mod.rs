@@ -38,6 +38,23 @@ pub struct Client {
     pub requests: Vec<Request>,
 }
 
+impl Client {
+    /// Distributes the requests over `count` clients.
+    pub fn distribute(
+        endpoint: &Endpoint,
+        protocol: Protocol,
+        requests: impl IntoIterator<Item = Request>,
+        count: usize,
+    ) -> Vec<Self> {
+        let mut clients =
+            vec![Self { endpoint: endpoint.clone(), protocol, requests: Vec::new() }; count];
+        for (number, request) in requests.into_iter().enumerate() {
+            clients[number % count].requests.push(request);
+        }
+        clients
+    }
+}
+
 /// When requests start.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum LoopKind {

@@ -6,33 +6,34 @@
 
 use std::fmt::Write;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::path::Path;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use conclave::dev::{ClusterOptions, DevCluster, Reexec};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
+use super::fleet;
 use super::jwt::{self, JwtIssuer};
 use super::ldap::{self, LdapServer};
 use super::postgres::{self, Postgres};
 use super::running::{
-    BenchConfig, KEYS_PER_CLIENT, RunningServer, Workload, generate_value, request_ok, wait_ready,
+    BenchConfig, KEYS_PER_CLIENT, RunningServer, Workload, generate_value, request_ok, set_up_each,
+    wait_ready,
 };
 use crate::BenchError;
 use crate::load::Client;
 use crate::scratch::ScratchDir;
 use crate::servers::process::ServerProcess;
 use crate::tls::{self, SERVER_NAME, signing_request};
-use crate::wire::{Endpoint, Protocol, Request};
+use crate::wire::{Endpoint, Protocol, Request, SecretsApi};
 
 const NAME: &str = "conclave";
 const VOTERS: u8 = 3;
 /// The environment variable that turns the service mesh on, for an account.
 const MESH_ACCOUNT: &str = "CONCLAVE_CONNECT_ACCOUNT";
-/// Hosts, or people, in one policy load.
-const HOSTS_PER_LOAD: usize = 512;
+/// Hosts, users or variables in one policy load.
+const RECORDS_PER_LOAD: usize = 512;
 
 const KV_POLICY: &str = "
 - !policy {id: secret, annotations: {kv/version: '2'}, body: [!group writers]}
@@ -71,7 +72,7 @@ pub(crate) async fn start_node(
 
 /// These workloads are compared with a peer of one node.
 fn is_one_node(workload: Workload) -> bool {
-    matches!(workload, Workload::Sign | Workload::Kv | Workload::Credentials)
+    matches!(workload, Workload::Sign | Workload::Kv | Workload::Credentials | Workload::Fleet)
 }
 
 /// As [`start_cluster`], with the service mesh enabled.
@@ -151,6 +152,7 @@ pub(super) async fn start(
         }
         Workload::Kv => client.kv_clients(&admin, setting).await?,
         Workload::Authn => client.api_key_clients(&admin, setting).await?,
+        Workload::Fleet => client.fleet_clients(&admin, setting).await?,
         Workload::Jwt => client.jwt_clients(&admin, setting).await?,
         Workload::Write | Workload::Read => client.secret_clients(&admin, setting).await?,
         Workload::Sign => client.signing_clients(&admin, setting).await?,
@@ -234,10 +236,18 @@ impl ApiClient {
         format!("/authn/{}/{}/authenticate", self.account, encode_segment(login))
     }
 
+    fn login_request(&self, login: &str, key: &str) -> Request {
+        Request::http1("POST", SERVER_NAME, &self.authenticate_path(login), &[], key.as_bytes())
+    }
+
+    pub(crate) fn secret_path(&self, id: &str) -> String {
+        format!("/secrets/{}/variable/{}", self.account, encode_segment(id))
+    }
+
     pub(crate) async fn log_in(&self, login: &str, key: &str) -> Result<AuthHeader, BenchError> {
         let path = self.authenticate_path(login);
         let token = request_ok(NAME, &self.endpoint, "POST", &path, &[], key.as_bytes()).await?;
-        Ok(AuthHeader(format!("Token token=\"{}\"", STANDARD.encode(token))))
+        Ok(AuthHeader(SecretsApi::Conjur.authorization(&token)))
     }
 
     /// Appends to the root policy. Returns login and API key of each host that was created.
@@ -260,6 +270,51 @@ impl ApiClient {
         Ok(keys.collect())
     }
 
+    /// As [`ApiClient::load_policy`], for `count` records that are spread over several loads.
+    async fn load_in_parts(
+        &self,
+        admin: &AuthHeader,
+        count: usize,
+        policy: fn(Range<usize>) -> String,
+    ) -> Result<Vec<(String, String)>, BenchError> {
+        let mut hosts = Vec::new();
+        for first in (0..count).step_by(RECORDS_PER_LOAD) {
+            let text = policy(first..count.min(first + RECORDS_PER_LOAD));
+            hosts.extend(self.load_policy(admin, &text).await?);
+        }
+        Ok(hosts)
+    }
+
+    /// Creates secrets, and hosts that may read all of them. Returns the login and API key of each host.
+    pub(crate) async fn create_fleet(
+        &self,
+        admin: &AuthHeader,
+        hosts: usize,
+        secrets: usize,
+        value_bytes: usize,
+    ) -> Result<Vec<(String, String)>, BenchError> {
+        self.load_policy(admin, fleet::GROUP_POLICY).await?;
+        self.load_in_parts(admin, secrets, fleet::secrets_policy).await?;
+        set_up_each(secrets, async |number| {
+            let value = fleet::secret_value(number, value_bytes);
+            self.set_secret(admin, &fleet::secret_id(number), &value).await
+        })
+        .await?;
+        self.load_in_parts(admin, hosts, fleet::hosts_policy).await
+    }
+
+    async fn fleet_clients(
+        &self,
+        admin: &AuthHeader,
+        setting: BenchConfig,
+    ) -> Result<Vec<Client>, BenchError> {
+        let count = setting.hosts.max(setting.clients);
+        let hosts = self.create_fleet(admin, count, fleet::SECRETS, setting.value_bytes).await?;
+        let logins = hosts.iter().map(|(login, key)| self.login_request(login, key));
+        let path = |id: &str| self.secret_path(id);
+        Ok(fleet::clients(&self.endpoint, SecretsApi::Conjur, logins, path, setting))
+    }
+
     /// A host and some variables of its own for each client; all hosts may use all variables.
     pub(crate) async fn secret_clients(
         &self,
@@ -272,8 +327,7 @@ impl ApiClient {
             let token = self.log_in(login, key).await?;
             let mut requests = Vec::with_capacity(KEYS_PER_CLIENT);
             for index in 0..KEYS_PER_CLIENT {
-                let id = encode_segment(&format!("bench/v{number}-{index}"));
-                let path = format!("/secrets/{}/variable/{id}", self.account);
+                let path = self.secret_path(&format!("bench/v{number}-{index}"));
                 let value = generate_value(setting.value_bytes, number as u64);
                 request_ok(NAME, &self.endpoint, "POST", &path, &[token.header()], &value).await?;
                 let is_read = setting.workload == Workload::Read;
@@ -292,9 +346,7 @@ impl ApiClient {
         let body = json!({ "role_id": login, "secret_id": key }).to_string();
         let path = "/v1/auth/approle/login";
         let response = request_ok(NAME, &self.endpoint, "POST", path, &[], body.as_bytes()).await?;
-        let response: Value = serde_json::from_slice(&response).unwrap_or_default();
-        let token = response["auth"]["client_token"].as_str().unwrap_or_default();
-        Ok(AuthHeader(format!("Bearer {token}")))
+        Ok(AuthHeader(SecretsApi::Vault.authorization(&response)))
     }
 
     async fn kv_clients(
@@ -337,8 +389,7 @@ impl ApiClient {
         id: &str,
         value: &str,
     ) -> Result<(), BenchError> {
-        let path = format!("/secrets/{}/variable/{}", self.account, encode_segment(id));
-        self.request("POST", &path, token, value.as_bytes()).await.map(drop)
+        self.request("POST", &self.secret_path(id), token, value.as_bytes()).await.map(drop)
     }
 
     /// A host and a signing request of its own for each client; all hosts may sign for all services.
@@ -382,16 +433,10 @@ impl ApiClient {
         admin: &AuthHeader,
         setting: BenchConfig,
     ) -> Result<Vec<Client>, BenchError> {
-        let mut requests = Vec::with_capacity(setting.hosts);
-        let hosts = setting.hosts.max(setting.clients);
-        for first in (0..hosts).step_by(HOSTS_PER_LOAD) {
-            let last = hosts.min(first + HOSTS_PER_LOAD);
-            for (login, key) in self.load_policy(admin, &hosts_policy(first..last)).await? {
-                let path = self.authenticate_path(&login);
-                requests.push(Request::http1("POST", SERVER_NAME, &path, &[], key.as_bytes()));
-            }
-        }
-        Ok(self.distribute(requests, setting.clients))
+        let count = setting.hosts.max(setting.clients);
+        let hosts = self.load_in_parts(admin, count, hosts_policy).await?;
+        let requests = hosts.iter().map(|(login, key)| self.login_request(login, key));
+        Ok(self.distribute(requests.collect(), setting.clients))
     }
 
     /// As [`ApiClient::api_key_clients`], but with JWTs. The issuer's keys are stored in a variable.
@@ -410,10 +455,7 @@ impl ApiClient {
         self.request("PATCH", &service, admin, b"enabled=true").await?;
         let path = format!("{service}/authenticate");
         let hosts = setting.hosts.max(setting.clients);
-        for first in (0..hosts).step_by(HOSTS_PER_LOAD) {
-            let last = hosts.min(first + HOSTS_PER_LOAD);
-            self.load_policy(admin, &jwt::hosts_policy(first..last)).await?;
-        }
+        self.load_in_parts(admin, hosts, jwt::hosts_policy).await?;
         let mut requests = Vec::with_capacity(hosts);
         let form = ("Content-Type", "application/x-www-form-urlencoded");
         for host in 0..hosts {
@@ -432,10 +474,7 @@ impl ApiClient {
         directory: &LdapServer,
     ) -> Result<Vec<Client>, BenchError> {
         self.load_policy(admin, &directory.service_policy()).await?;
-        for first in (0..people).step_by(HOSTS_PER_LOAD) {
-            let last = people.min(first + HOSTS_PER_LOAD);
-            self.load_policy(admin, &ldap::users_policy(first..last)).await?;
-        }
+        self.load_in_parts(admin, people, ldap::users_policy).await?;
         for (variable, value) in
             [("tls-ca-cert", directory.ca_pem.as_str()), ("bind-password", ldap::PASSWORD)]
         {
@@ -453,11 +492,7 @@ impl ApiClient {
 
     /// Distributes the requests over the clients.
     fn distribute(&self, requests: Vec<Request>, clients: usize) -> Vec<Client> {
-        let mut shares = vec![Vec::new(); clients];
-        for (number, request) in requests.into_iter().enumerate() {
-            shares[number % clients].push(request);
-        }
-        shares.into_iter().map(|requests| self.client(requests)).collect()
+        Client::distribute(&self.endpoint, Protocol::Http1, requests, clients)
     }
 
     fn client(&self, requests: Vec<Request>) -> Client {
@@ -505,7 +540,7 @@ fn signers_policy(clients: usize) -> String {
     text
 }
 
-fn hosts_policy(numbers: std::ops::Range<usize>) -> String {
+fn hosts_policy(numbers: Range<usize>) -> String {
     let mut text = String::from("- !policy\n  id: bench\n  body:\n");
     for number in numbers {
         let _ = writeln!(text, "  - !host h{number}");

@@ -29,6 +29,7 @@ pub(super) async fn start(
         Workload::Write => PUT,
         Workload::Read => RANGE,
         other @ (Workload::Authn
+        | Workload::Fleet
         | Workload::Jwt
         | Workload::Ldap
         | Workload::Sign
@@ -105,6 +106,7 @@ pub(super) async fn start(
                 Workload::Read => Request::grpc(&range_message(key.as_bytes())),
                 Workload::Write
                 | Workload::Authn
+                | Workload::Fleet
                 | Workload::Jwt
                 | Workload::Ldap
                 | Workload::Sign

@@ -113,15 +113,8 @@ pub(super) async fn start(
 ) -> Result<RunningServer, BenchError> {
     let people = setting.hosts.max(setting.clients);
     let directory = LdapServer::start(people, setting.hash, scratch).await?;
-    let mut shares = vec![Vec::new(); setting.clients];
-    for person in 0..people {
-        let request = Request::bind(&format!("cn=u{person},{BASE}"), PASSWORD);
-        shares[person % setting.clients].push(request);
-    }
-    let endpoint = directory.endpoint;
-    let client =
-        |requests| Client { endpoint: endpoint.clone(), protocol: Protocol::Ldap, requests };
-    let clients = shares.into_iter().map(client).collect();
+    let binds = (0..people).map(|person| Request::bind(&format!("cn=u{person},{BASE}"), PASSWORD));
+    let clients = Client::distribute(&directory.endpoint, Protocol::Ldap, binds, setting.clients);
     Ok(RunningServer {
         name: NAME,
         version: version(),

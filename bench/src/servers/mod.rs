@@ -2,6 +2,7 @@
 
 pub(crate) mod conclave;
 mod etcd;
+pub(crate) mod fleet;
 mod jwt;
 mod ldap;
 mod nginx;

@@ -1,24 +1,24 @@
 //! Starts OpenBao: one node with integrated (Raft) storage, TLS and the KV version 2 engine.
 //!
-//! Requests use a token with a policy, not the root token. No audit device is enabled for reads and logins, while
-//! Conclave audits them; certificates are audited and stored by both. Logins use AppRole with batch tokens, which are
-//! not stored, like Conclave's.
+//! Requests use a token with a policy, not the root token. An audit device is enabled only for `sign` and `fleet`,
+//! while Conclave always audits. Logins use AppRole with batch tokens, which are not stored, like Conclave's.
 
 use std::net::SocketAddr;
 use std::path::Path;
 
 use serde_json::{Value, json};
 
+use super::fleet;
 use super::postgres::{self, Postgres};
 use super::running::{
-    BenchConfig, KEYS_PER_CLIENT, RunningServer, Workload, generate_value, request_ok, wait_ready,
+    BenchConfig, KEYS_PER_CLIENT, RunningServer, Workload, request_ok, set_up_each, wait_ready,
 };
 use crate::BenchError;
 use crate::load::Client;
 use crate::scratch::ScratchDir;
 use crate::servers::process::{self, ServerProcess, free_ports};
 use crate::tls::{self, SERVER_NAME, TlsFiles, signing_request};
-use crate::wire::{Endpoint, Protocol, Request};
+use crate::wire::{Endpoint, Protocol, Request, SecretsApi};
 
 const NAME: &str = "openbao";
 const POLICY: &str = r#"
@@ -48,7 +48,7 @@ pub(super) async fn start(
     let data = folder.join("data");
     std::fs::create_dir(&data).map_err(BenchError::path("make", &data))?;
     let file = folder.join("openbao.hcl");
-    let is_audited = setting.workload == Workload::Sign;
+    let is_audited = matches!(setting.workload, Workload::Sign | Workload::Fleet);
     let text = configuration(&folder.display().to_string(), port, cluster_port, is_audited);
     std::fs::write(&file, text).map_err(BenchError::path("write", &file))?;
     let arguments = ["server".to_owned(), format!("-config={}", file.display())];
@@ -69,37 +69,45 @@ pub(super) async fn start(
         health.is_ok_and(|answer| answer.status == 200)
     })
     .await?;
-    let requests = match setting.workload {
-        Workload::Authn => login_requests(&endpoint, &admin).await?,
-        Workload::Sign => sign_requests(&endpoint, &admin, setting).await?,
+    let policy = json!({ "policy": POLICY });
+    admin.call(&endpoint, "PUT", "/v1/sys/policies/acl/bench", &policy).await?;
+    let shared_by_all = |requests: Vec<Request>| {
+        let clients = (0..setting.clients).map(|client| {
+            // Clients begin at different keys.
+            let mut requests = requests.clone();
+            let begin = client * KEYS_PER_CLIENT % requests.len();
+            requests.rotate_left(begin);
+            Client { endpoint: endpoint.clone(), protocol: Protocol::Http1, requests }
+        });
+        clients.collect()
+    };
+    let clients = match setting.workload {
+        Workload::Fleet => fleet_clients(&endpoint, &admin, setting, &mut daemons).await?,
+        Workload::Authn => shared_by_all(login_requests(&endpoint, &admin, 1).await?),
+        Workload::Sign => shared_by_all(sign_requests(&endpoint, &admin, setting).await?),
         Workload::Credentials => {
             let database = Postgres::start(scratch).await?;
             let request = credentials_request(&endpoint, &admin, &database).await?;
             daemons.push(database.daemon);
-            vec![request]
+            shared_by_all(vec![request])
         }
         Workload::Kv | Workload::Read | Workload::Write | Workload::Jwt | Workload::Ldap => {
-            read_requests(&endpoint, &admin, setting, &mut daemons).await?
+            shared_by_all(read_requests(&endpoint, &admin, setting, &mut daemons).await?)
         }
     };
-    let clients = (0..setting.clients).map(|client| {
-        // Clients begin at different keys.
-        let mut requests = requests.clone();
-        let begin = client * KEYS_PER_CLIENT % requests.len();
-        requests.rotate_left(begin);
-        Client { endpoint: endpoint.clone(), protocol: Protocol::Http1, requests }
-    });
     Ok(RunningServer {
         name: NAME,
         version: version(&program).unwrap_or_default(),
         setup: if setting.workload == Workload::Sign {
             "1 node, integrated storage, TLS, audit device `file`, certificates stored, HTTP/1.1"
+        } else if is_audited {
+            "1 node, integrated storage, TLS, audit device `file`, HTTP/1.1"
         } else {
             "1 node, integrated storage, TLS, no audit device, HTTP/1.1"
         },
         processes: daemons.iter().map(ServerProcess::pid).collect(),
         backends: daemons.iter().skip(1).map(ServerProcess::pid).collect(),
-        clients: clients.collect(),
+        clients,
         fsync_counter: None,
         cluster: None,
         daemons,
@@ -179,8 +187,6 @@ async fn initialize(endpoint: &Endpoint) -> Result<AdminToken, BenchError> {
 
 /// A token that may read and write secrets, and sign certificates.
 async fn client_token(endpoint: &Endpoint, admin: &AdminToken) -> Result<String, BenchError> {
-    let policy = json!({ "policy": POLICY });
-    admin.call(endpoint, "PUT", "/v1/sys/policies/acl/bench", &policy).await?;
     let ask = json!({ "policies": ["bench"], "ttl": "1h" });
     let token = admin.call(endpoint, "POST", "/v1/auth/token/create", &ask).await?;
     Ok(string_at(&token, "/auth/client_token"))
@@ -215,30 +221,58 @@ async fn sign_requests(
     Ok(requests)
 }
 
+fn secret_path(id: &str) -> String {
+    format!("/v1/secret/data/{id}")
+}
+
+/// Mounts the KV engine, and writes a secret for each ID.
+async fn write_secrets(
+    endpoint: &Endpoint,
+    admin: &AdminToken,
+    ids: &[String],
+    value_bytes: usize,
+    daemons: &mut [ServerProcess],
+) -> Result<(), BenchError> {
+    let engine = json!({ "type": "kv", "options": { "version": "2" } });
+    admin.call(endpoint, "POST", "/v1/sys/mounts/secret", &engine).await?;
+    let write = async |id: &str, value: &str| {
+        let body = json!({ "data": { "value": value } });
+        admin.call(endpoint, "POST", &secret_path(id), &body).await
+    };
+    // A new KV engine rejects requests until it has upgraded itself.
+    wait_ready(daemons, async || write("probe", "probe").await.is_ok()).await?;
+    for (number, id) in ids.iter().enumerate() {
+        write(id, &fleet::secret_value(number, value_bytes)).await?;
+    }
+    Ok(())
+}
+
 async fn read_requests(
     endpoint: &Endpoint,
     admin: &AdminToken,
     setting: BenchConfig,
     daemons: &mut [ServerProcess],
 ) -> Result<Vec<Request>, BenchError> {
-    let engine = json!({ "type": "kv", "options": { "version": "2" } });
-    admin.call(endpoint, "POST", "/v1/sys/mounts/secret", &engine).await?;
+    let count = setting.clients * KEYS_PER_CLIENT;
+    let ids: Vec<_> = (0..count).map(|number| format!("bench/s{number}")).collect();
+    write_secrets(endpoint, admin, &ids, setting.value_bytes, daemons).await?;
     let token = client_token(endpoint, admin).await?;
-    // A new KV engine rejects requests until it has upgraded itself.
-    let probe = json!({ "data": { "value": "probe" } });
-    wait_ready(daemons, async || {
-        admin.call(endpoint, "POST", "/v1/secret/data/probe", &probe).await.is_ok()
-    })
-    .await?;
-    let mut requests = Vec::new();
-    for number in 0..setting.clients * KEYS_PER_CLIENT {
-        let path = format!("/v1/secret/data/bench/s{number}");
-        let value = generate_value(setting.value_bytes, number as u64);
-        let body = json!({ "data": { "value": String::from_utf8_lossy(&value) } });
-        admin.call(endpoint, "POST", &path, &body).await?;
-        requests.push(Request::http1("GET", SERVER_NAME, &path, &[("X-Vault-Token", &token)], b""));
-    }
-    Ok(requests)
+    let headers = [("X-Vault-Token", token.as_str())];
+    let reads =
+        ids.iter().map(|id| Request::http1("GET", SERVER_NAME, &secret_path(id), &headers, b""));
+    Ok(reads.collect())
+}
+
+async fn fleet_clients(
+    endpoint: &Endpoint,
+    admin: &AdminToken,
+    setting: BenchConfig,
+    daemons: &mut [ServerProcess],
+) -> Result<Vec<Client>, BenchError> {
+    let ids: Vec<_> = (0..fleet::SECRETS).map(fleet::secret_id).collect();
+    write_secrets(endpoint, admin, &ids, setting.value_bytes, daemons).await?;
+    let logins = login_requests(endpoint, admin, setting.hosts.max(setting.clients)).await?;
+    Ok(fleet::clients(endpoint, SecretsApi::Vault, logins, secret_path, setting))
 }
 
 async fn credentials_request(
@@ -263,22 +297,26 @@ async fn credentials_request(
     Ok(Request::http1("GET", SERVER_NAME, path, &[("X-Vault-Token", &token)], b""))
 }
 
+/// Logins to one role, with a secret ID for each host.
 async fn login_requests(
     endpoint: &Endpoint,
     admin: &AdminToken,
+    hosts: usize,
 ) -> Result<Vec<Request>, BenchError> {
     admin.call(endpoint, "POST", "/v1/sys/auth/approle", &json!({ "type": "approle" })).await?;
-    let role = json!({ "token_type": "batch", "token_ttl": "8m" });
+    let role = json!({ "token_type": "batch", "token_ttl": "8m", "token_policies": ["bench"] });
     admin.call(endpoint, "POST", "/v1/auth/approle/role/bench", &role).await?;
     let role_id =
         admin.call(endpoint, "GET", "/v1/auth/approle/role/bench/role-id", &Value::Null).await?;
-    let path = "/v1/auth/approle/role/bench/secret-id";
-    let secret_id = admin.call(endpoint, "POST", path, &json!({})).await?;
-    let body = json!({
-        "role_id": string_at(&role_id, "/data/role_id"),
-        "secret_id": string_at(&secret_id, "/data/secret_id"),
-    });
-    let body = body.to_string();
-    let path = "/v1/auth/approle/login";
-    Ok(vec![Request::http1("POST", SERVER_NAME, path, &[], body.as_bytes())])
+    set_up_each(hosts, async |_| {
+        let path = "/v1/auth/approle/role/bench/secret-id";
+        let secret_id = admin.call(endpoint, "POST", path, &json!({})).await?;
+        let body = json!({
+            "role_id": string_at(&role_id, "/data/role_id"),
+            "secret_id": string_at(&secret_id, "/data/secret_id"),
+        });
+        let path = "/v1/auth/approle/login";
+        Ok(Request::http1("POST", SERVER_NAME, path, &[], body.to_string().as_bytes()))
+    })
+    .await
 }

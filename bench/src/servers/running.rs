@@ -4,10 +4,12 @@ use std::fmt;
 use std::time::Duration;
 
 use conclave::dev::DevCluster;
+use futures::{StreamExt, TryStreamExt, stream};
 use tokio::time::Instant;
 
 use crate::BenchError;
 use crate::load::Client;
+use crate::random::index_at;
 use crate::servers::process::ServerProcess;
 use crate::wire::Endpoint;
 
@@ -26,6 +28,8 @@ pub enum Workload {
     Read,
     /// Log in with an API key, a different host each time.
     Authn,
+    /// Connect, log in and read ten secrets, as a different host each time.
+    Fleet,
     /// Log in with a JWT, a different host each time.
     Jwt,
     /// Log in with an LDAP password, a different user each time.
@@ -44,6 +48,7 @@ impl fmt::Display for Workload {
             Self::Write => "write",
             Self::Read => "read",
             Self::Authn => "authn",
+            Self::Fleet => "fleet",
             Self::Jwt => "jwt",
             Self::Ldap => "ldap",
             Self::Sign => "sign",
@@ -199,19 +204,19 @@ pub(super) async fn request_ok(
     })
 }
 
+/// Runs a setup step for each number below `count`, several at a time.
+pub(super) async fn set_up_each<T>(
+    count: usize,
+    step: impl AsyncFn(usize) -> Result<T, BenchError>,
+) -> Result<Vec<T>, BenchError> {
+    const AT_ONCE: usize = 16;
+    stream::iter(0..count).map(|number| step(number)).buffered(AT_ONCE).try_collect().await
+}
+
 /// A text that does not compress well and needs no JSON escaping; the same in every run.
 pub(super) fn generate_value(bytes: usize, seed: u64) -> Vec<u8> {
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    // splitmix64: a generator of a few lines is enough for filler.
-    let mut state = seed;
-    (0..bytes)
-        .map(|_| {
-            state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-            let mut mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-            mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-            LETTERS[((mixed ^ (mixed >> 31)) & 63) as usize]
-        })
-        .collect()
+    (0..bytes).map(|position| LETTERS[index_at(seed, position, LETTERS.len())]).collect()
 }
 
 #[cfg(test)]

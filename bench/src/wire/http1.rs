@@ -80,6 +80,11 @@ impl Http1Connection {
         Ok(Response { status: head.status, body })
     }
 
+    /// Ends the TLS session. The server may close its side first, which is not an error.
+    pub(super) async fn close(&mut self) {
+        self.stream.shutdown().await.ok();
+    }
+
     /// Leaves head and body in the buffer; a chunked body is returned apart.
     async fn round_trip(&mut self, request: &[u8]) -> io::Result<(ResponseHead, Option<Vec<u8>>)> {
         self.stream.write_all(request).await?;

@@ -1,8 +1,9 @@
-//! Client connections of the load generator: keep-alive, TLS, one request in flight.
+//! Client connections of the load generator: TLS, one request in flight.
 //!
 //! The generator shares the processors with the servers, so requests must be cheap: their bytes are built in advance,
 //! each is one TLS record, and only the part of a response that shows success is read.
 
+mod fleet;
 mod grpc;
 mod http1;
 mod ldap;
@@ -14,11 +15,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rustls::ClientConfig;
+use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+pub use fleet::{SecretRead, SecretsApi};
 pub use grpc::{put_message, range_message};
 pub use http1::Response;
 pub use outcome::RequestOutcome;
@@ -76,6 +79,8 @@ pub enum Protocol {
     },
     /// Simple binds of LDAP.
     Ldap,
+    /// HTTP/1.1 with a new connection and a full TLS handshake for each [login and its reads](Request::then_read).
+    Fleet(SecretsApi),
 }
 
 /// A request ready to be sent many times.
@@ -83,9 +88,14 @@ pub enum Protocol {
 pub struct Request {
     bytes: Vec<u8>,
     stamp_at: Option<usize>,
+    reads: Arc<[SecretRead]>,
 }
 
 impl Request {
+    fn new(bytes: Vec<u8>) -> Self {
+        Self { bytes, stamp_at: None, reads: Arc::default() }
+    }
+
     /// An HTTP/1.1 request. `Host` and `Content-Length` are added.
     pub fn http1(
         method: &str,
@@ -109,17 +119,23 @@ impl Request {
         head.push_str("\r\n");
         let mut bytes = head.into_bytes();
         bytes.extend_from_slice(body);
-        Self { bytes, stamp_at: None }
+        Self::new(bytes)
     }
 
     /// A unary gRPC request with an encoded message.
     pub fn grpc(message: &[u8]) -> Self {
-        Self { bytes: grpc::frames(message), stamp_at: None }
+        Self::new(grpc::frames(message))
     }
 
     /// A simple bind of LDAP.
     pub fn bind(dn: &str, password: &str) -> Self {
-        Self { bytes: ldap::bind_request(dn, password), stamp_at: None }
+        Self::new(ldap::bind_request(dn, password))
+    }
+
+    /// Adds the secrets that [`Protocol::Fleet`] reads with the token that this login returns.
+    #[must_use]
+    pub fn then_read(self, reads: Arc<[SecretRead]>) -> Self {
+        Self { reads, ..self }
     }
 
     /// Makes each request different: its last 16 bytes are overwritten with a counter.
@@ -149,17 +165,24 @@ pub enum Connection {
     Grpc(grpc::GrpcConnection),
     /// See [`Protocol::Ldap`].
     Ldap(ldap::LdapConnection),
+    /// See [`Protocol::Fleet`]. It is open only during an exchange.
+    Fleet(Endpoint, SecretsApi),
 }
 
 impl Connection {
     /// Connects and completes the TLS handshake (and HTTP/2's preface).
     pub async fn open(endpoint: &Endpoint, protocol: Protocol) -> io::Result<Self> {
-        let stream = endpoint.connect().await?;
         Ok(match protocol {
-            Protocol::Http1 => Self::Http1(http1::Http1Connection::new(stream)),
-            Protocol::Ldap => Self::Ldap(ldap::LdapConnection::new(stream)),
+            Protocol::Http1 => Self::Http1(http1::Http1Connection::new(endpoint.connect().await?)),
+            Protocol::Ldap => Self::Ldap(ldap::LdapConnection::new(endpoint.connect().await?)),
             Protocol::Grpc { path } => {
+                let stream = endpoint.connect().await?;
                 Self::Grpc(grpc::GrpcConnection::start(stream, &endpoint.name, path).await?)
+            }
+            Protocol::Fleet(api) => {
+                let mut endpoint = endpoint.clone();
+                Arc::make_mut(&mut endpoint.tls).resumption = Resumption::disabled();
+                Self::Fleet(endpoint, api)
             }
         })
     }
@@ -170,6 +193,15 @@ impl Connection {
             Self::Http1(connection) => connection.exchange(&request.bytes).await,
             Self::Grpc(connection) => connection.exchange(&mut request.bytes).await,
             Self::Ldap(connection) => connection.exchange(&request.bytes).await,
+            Self::Fleet(endpoint, api) => {
+                let Request { bytes, reads, .. } = request;
+                // Boxed, so that the other protocols do not pay for the size of a TLS session.
+                Box::pin(async {
+                    let connection = http1::Http1Connection::new(endpoint.connect().await?);
+                    api.start_application(connection, &endpoint.name, bytes, reads).await
+                })
+                .await
+            }
         }
     }
 }
