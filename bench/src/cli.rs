@@ -9,11 +9,12 @@ use clap::{Parser, Subcommand};
 use crate::calibrate::calibrate;
 use crate::compare;
 use crate::compare::Timing;
+use crate::figures::{Figure, FigureReport};
 use crate::load::OPEN_LOOP_SHARE;
 use crate::report::{BenchReport, Provenance, RunSettings};
 use crate::scratch::ScratchDir;
 use crate::servers::{BenchConfig, PasswordHash, Peer, ServerSpec, Workload};
-use crate::{BenchError, delivery, events, layers, scale, stalls};
+use crate::{BenchError, audit, delivery, events, idle, layers, scale, stalls};
 
 /// A round of two servers has four measurements, and tokens are valid for eight minutes.
 const COMPARED_SECONDS_MAX: u64 = 40;
@@ -62,7 +63,15 @@ enum Command {
     /// Measure how long costly reads and dry runs delay writes, in a cluster.
     Stalls(StallsArgs),
     /// Measure event latency, the cost of idle streams and queries about past access, in a cluster.
-    Events(EventsArgs),
+    Events(FigureArgs<events::Sizes>),
+    /// Measure how long loading a policy of 20,000 records delays writes, in a cluster.
+    PolicyLoad(FigureArgs<stalls::policy_load::Sizes>),
+    /// Measure the disk space and search time of 10,000,000 audit records, on one node.
+    Audit(FigureArgs<audit::storage::Sizes>),
+    /// Measure reads at followers, and what they cost the leader.
+    Followers(FigureArgs<audit::followers::Sizes>),
+    /// Measure the CPU time of an idle node, alone and in a cluster.
+    Idle(FigureArgs<idle::Sizes>),
     /// Compare KV reads and PostgreSQL credentials with OpenBao, and measure the cost of leases and of `conclave run`.
     Delivery(DeliveryArgs),
 }
@@ -80,12 +89,25 @@ struct DeliveryArgs {
 }
 
 #[derive(Debug, clap::Args)]
-struct EventsArgs {
+struct FigureArgs<Sizes: clap::Args> {
     /// Path of the `conclave` to measure. Default: the one built into this program.
     #[arg(long, value_name = "PATH")]
     server: Option<PathBuf>,
     #[command(flatten)]
-    sizes: events::Sizes,
+    sizes: Sizes,
+}
+
+impl<Sizes: clap::Args + Copy + serde::Serialize> FigureArgs<Sizes> {
+    /// Runs a workload, and formats its figures.
+    async fn report(
+        &self,
+        as_json: bool,
+        figures: impl Future<Output = Result<Vec<Figure>, BenchError>>,
+    ) -> Result<String, BenchError> {
+        let provenance = Provenance::now();
+        let report = FigureReport { provenance, sizes: self.sizes, figures: figures.await? };
+        if as_json { to_json(&report) } else { Ok(report.text()) }
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -217,6 +239,7 @@ async fn wait_for_signal() -> Result<String, BenchError> {
 async fn run(arguments: &Arguments) -> Result<String, BenchError> {
     let scratch = ScratchDir::create(arguments.folder.as_deref())?;
     let compare = |workload, contest| run_comparison(workload, contest, arguments.json, &scratch);
+    let say = |line: String| eprintln!("{line}");
     match &arguments.command {
         Command::Calibrate => {
             let found = calibrate(scratch.path())?;
@@ -246,24 +269,38 @@ async fn run(arguments: &Arguments) -> Result<String, BenchError> {
         }
         Command::Certificates(args) => {
             let server = args.server.as_deref();
-            let say = |line| eprintln!("{line}");
             let report = scale::certificates::run(args.most, server, &scratch, say).await?;
             if arguments.json { to_json(&report) } else { Ok(report.text()) }
         }
         Command::Capacity(args) => {
-            let (server, say) = (args.server.as_deref(), |line| eprintln!("{line}"));
+            let server = args.server.as_deref();
             let report = scale::capacity::run(args.secrets, server, &scratch, say).await?;
             if arguments.json { to_json(&report) } else { Ok(report.text()) }
         }
         Command::Stalls(args) => {
-            let (server, say) = (args.server.as_deref(), |line| eprintln!("{line}"));
+            let server = args.server.as_deref();
             let report = stalls::run(args.scale.into(), server, &scratch, say).await?;
             if arguments.json { to_json(&report) } else { Ok(report.text()) }
         }
         Command::Events(args) => {
-            let (server, say) = (args.server.as_deref(), |line| eprintln!("{line}"));
-            let report = events::run(args.sizes, server, &scratch, say).await?;
-            if arguments.json { to_json(&report) } else { Ok(report.text()) }
+            let run = events::run(args.sizes, args.server.as_deref(), &scratch, say);
+            args.report(arguments.json, Box::pin(run)).await
+        }
+        Command::PolicyLoad(args) => {
+            let run = stalls::policy_load::run(args.sizes, args.server.as_deref(), &scratch);
+            args.report(arguments.json, Box::pin(run)).await
+        }
+        Command::Audit(args) => {
+            let run = audit::storage::run(args.sizes, args.server.as_deref(), &scratch, say);
+            args.report(arguments.json, Box::pin(run)).await
+        }
+        Command::Followers(args) => {
+            let run = audit::followers::run(args.sizes, args.server.as_deref(), &scratch, say);
+            args.report(arguments.json, Box::pin(run)).await
+        }
+        Command::Idle(args) => {
+            let run = idle::run(args.sizes, args.server.as_deref(), &scratch);
+            args.report(arguments.json, Box::pin(run)).await
         }
         Command::Delivery(args) => {
             let server = args.server.as_deref();

@@ -17,10 +17,12 @@
 //! | [`report`] | medians, ratios and limits, as text and as JSON |
 //! | [`layers`] | single layers without network |
 //! | [`scale`] | growth over three decades of secrets and roles |
-//! | [`stalls`] | how long costly reads and dry runs delay writes |
+//! | [`stalls`] | how long costly reads, dry runs and policy loads delay writes |
+//! | [`audit`] | size and search time of the audit trail, and what reads at followers cost the leader |
+//! | [`idle`] | CPU time of nodes without requests |
 //! | [`events`] | latency and cost of event streams, and of queries about the past |
 //! | [`delivery`] | KV reads, database credentials, the cost of leases, and `conclave run` |
-//! | [`figures`] | the reports of `events` and `delivery` |
+//! | [`figures`] | reports that compare each result with its limit |
 //! | `fixture` | the account and policies of `layers` and `scale` |
 //! | [`histogram`] | latencies in buckets of under one per cent |
 //! | [`tls`], [`scratch`], `random` | certificates, temporary files, repeatable random numbers |
@@ -32,6 +34,7 @@
     reason = "counts and times of a run stay far below 2^52, where a float is exact"
 )]
 
+pub mod audit;
 pub mod calibrate;
 pub mod cli;
 pub mod compare;
@@ -41,6 +44,7 @@ pub mod events;
 pub mod figures;
 mod fixture;
 pub mod histogram;
+pub mod idle;
 pub mod layers;
 pub mod load;
 pub mod measure;

@@ -1,8 +1,11 @@
-//! Reads processor time and bytes written from `/proc`, for the servers, this generator and the whole machine.
+//! Reads the processor time, bytes written and disk space that the servers, this generator and the machine use.
 
-use std::fs;
+use std::collections::{HashMap, HashSet};
 use std::ops::AddAssign;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::time::Duration;
+use std::{fs, io};
 
 /// Sums over a set of processes, since each began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,6 +86,49 @@ pub fn process_tree(roots: &[u32]) -> Vec<u32> {
         }
     }
     family
+}
+
+/// The CPU time of each thread of some processes, in nanoseconds. The clock ticks of [`Usage`] are too coarse for an
+/// idle process.
+pub struct ThreadTimes(HashMap<u32, u64>);
+
+impl ThreadTimes {
+    /// The times now; `None` if the kernel does not report them.
+    pub fn of(pids: &[u32]) -> Option<Self> {
+        let threads = pids.iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task")));
+        let times = threads.flatten().flatten().filter_map(|thread| {
+            let text = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            Some((
+                thread.file_name().to_str()?.parse().ok()?,
+                text.split(' ').next()?.parse().ok()?,
+            ))
+        });
+        Some(Self(times.collect())).filter(|times| !times.0.is_empty())
+    }
+
+    /// The time used since `earlier`, except by threads that have exited.
+    pub fn since(&self, earlier: &Self) -> Duration {
+        let before = |thread| earlier.0.get(thread).copied().unwrap_or(0);
+        let used = self.0.iter().map(|(thread, time)| time.saturating_sub(before(thread)));
+        Duration::from_nanos(used.sum())
+    }
+}
+
+/// The size of all files below a directory. A file with several hard links is counted once.
+pub fn directory_bytes(root: &Path) -> io::Result<u64> {
+    let (mut bytes, mut seen, mut pending) = (0, HashSet::new(), vec![root.to_owned()]);
+    while let Some(directory) = pending.pop() {
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            let metadata = entry.metadata()?;
+            if metadata.is_dir() {
+                pending.push(entry.path());
+            } else if seen.insert(metadata.ino()) {
+                bytes += metadata.len();
+            }
+        }
+    }
+    Ok(bytes)
 }
 
 /// Two fields of `/proc/<pid>/stat`.
@@ -196,6 +242,24 @@ mod tests {
         assert!((shares.busy - 0.5).abs() < 1e-9, "{shares:?}");
         assert!((shares.idle - 0.45).abs() < 1e-9, "{shares:?}");
         assert!((shares.stolen - 0.05).abs() < 1e-9, "{shares:?}");
+    }
+
+    #[test]
+    fn thread_that_exits_does_not_reduce_the_time_of_the_others() {
+        let before = ThreadTimes([(1, 10), (2, 500)].into());
+        let after = ThreadTimes([(1, 30), (3, 5)].into());
+        assert_eq!(after.since(&before), Duration::from_nanos(25));
+    }
+
+    #[test]
+    fn hard_links_are_counted_once() {
+        let root = tempfile::tempdir().unwrap();
+        let path = |name| root.path().join(name);
+        fs::create_dir(path("snapshot")).unwrap();
+        fs::write(path("table"), [0; 100]).unwrap();
+        fs::write(path("snapshot/manifest"), [0; 7]).unwrap();
+        fs::hard_link(path("table"), path("snapshot/table")).unwrap();
+        assert_eq!(directory_bytes(root.path()).unwrap(), 107);
     }
 
     #[test]

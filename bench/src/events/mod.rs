@@ -10,10 +10,9 @@ use std::path::Path;
 use self::session::Session;
 pub use self::sizes::Sizes;
 use crate::BenchError;
-use crate::figures::{Figure, FigureReport};
-use crate::report::Provenance;
+use crate::figures::Figure;
 use crate::scratch::ScratchDir;
-use crate::servers::conclave::start_with_follower;
+use crate::servers::conclave::start_with_followers;
 
 /// Measures all figures, and reports progress through `say`.
 ///
@@ -24,9 +23,8 @@ pub async fn run(
     server: Option<&Path>,
     scratch: &ScratchDir,
     say: impl Fn(String),
-) -> Result<FigureReport<Sizes>, BenchError> {
-    let provenance = Provenance::now();
-    let (cluster, leader) = start_with_follower(server, scratch).await?;
+) -> Result<Vec<Figure>, BenchError> {
+    let (cluster, leader) = start_with_followers(1, server, scratch).await?;
     let report = async {
         let session = Session::start(&cluster, leader).await?;
         let mut figures = Vec::new();
@@ -37,7 +35,7 @@ pub async fn run(
         record(streams::latency(&session, sizes).await?);
         record(streams::idle_cost(&session, sizes).await?);
         record(past::access(&session, sizes).await?);
-        Ok(FigureReport { provenance, sizes, figures })
+        Ok(figures)
     };
     let report = report.await;
     cluster.stop().await;

@@ -47,11 +47,7 @@ pub(super) async fn access(session: &Session<'_>, sizes: Sizes) -> Result<Vec<Fi
         }
         queries.push(to_millis(took));
         during.push(maximum(&latencies));
-        let pause = async {
-            sleep(took).await;
-            Ok(())
-        };
-        between.push(maximum(&writer.during(pause).await?.1));
+        between.push(maximum(&writer.alone(took).await?));
     }
     Ok(vec![
         Figure::worst("slowest query about past access (ms)", queries).below(1000.0),

@@ -19,7 +19,7 @@ use super::ldap::{self, LdapServer};
 use super::postgres::{self, Postgres};
 use super::running::{
     BenchConfig, KEYS_PER_CLIENT, RunningServer, Workload, generate_value, request_ok, set_up_each,
-    wait_ready,
+    sum_metric, wait_ready,
 };
 use crate::BenchError;
 use crate::load::Client;
@@ -83,12 +83,13 @@ pub(crate) async fn start_mesh_cluster(
     start_members(VOTERS, 0, true, server, scratch).await
 }
 
-/// As [`start_cluster`], with a follower as the last node.
-pub(crate) async fn start_with_follower(
+/// As [`start_cluster`], with followers as the last nodes.
+pub(crate) async fn start_with_followers(
+    followers: u8,
     server: Option<&Path>,
     scratch: &ScratchDir,
 ) -> Result<(DevCluster, ApiClient), BenchError> {
-    start_members(VOTERS, 1, false, server, scratch).await
+    start_members(VOTERS, followers, false, server, scratch).await
 }
 
 async fn start_for(
@@ -179,6 +180,29 @@ pub(crate) fn server_error(what: &impl std::fmt::Display) -> BenchError {
     BenchError::Server { name: NAME.to_owned(), what: what.to_string(), log: String::new() }
 }
 
+/// The indexes of a cluster's nodes, by their current role.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Roles {
+    pub(crate) leader: usize,
+    pub(crate) standbys: Vec<usize>,
+    pub(crate) followers: Vec<usize>,
+}
+
+impl Roles {
+    pub(crate) async fn of(cluster: &DevCluster) -> Result<Self, BenchError> {
+        let leader = cluster.leader().await.ok_or_else(|| server_error(&"has no leader"))?;
+        let others = (0..cluster.len()).filter(|node| *node != leader);
+        let (standbys, followers) = others.partition(|node| *node < usize::from(VOTERS));
+        Ok(Self { leader, standbys, followers })
+    }
+}
+
+/// The process IDs of nodes, which must be running.
+pub(crate) fn pids(cluster: &DevCluster, nodes: &[usize]) -> Result<Vec<u32>, BenchError> {
+    let exited = |node| server_error(&format!("node {} has exited", cluster.name(node)));
+    nodes.iter().map(|&node| cluster.pid(node).ok_or_else(|| exited(node))).collect()
+}
+
 /// A client of one node's HTTP API.
 pub(crate) struct ApiClient {
     endpoint: Endpoint,
@@ -194,7 +218,7 @@ impl AuthHeader {
     }
 }
 
-fn encode_segment(id: &str) -> String {
+pub(crate) fn encode_segment(id: &str) -> String {
     utf8_percent_encode(id, NON_ALPHANUMERIC).to_string()
 }
 
@@ -230,6 +254,37 @@ impl ApiClient {
         body: &[u8],
     ) -> Result<Vec<u8>, BenchError> {
         request_ok(NAME, &self.endpoint, method, path, &[token.header()], body).await
+    }
+
+    /// The values of metrics; `None` for those that this server does not export.
+    pub(crate) async fn metrics<const COUNT: usize>(
+        &self,
+        names: [&str; COUNT],
+    ) -> Result<[Option<f64>; COUNT], BenchError> {
+        let body = request_ok(NAME, &self.endpoint, "GET", "/metrics", &[], b"").await?;
+        let text = String::from_utf8_lossy(&body);
+        Ok(names.map(|name| sum_metric(&text, name)))
+    }
+
+    /// Visits the records on all pages of an audit search, and returns the number of requests. `cursor` is the
+    /// parameter that selects the next page.
+    pub(crate) async fn search_audit(
+        &self,
+        token: &AuthHeader,
+        path: &str,
+        cursor: &str,
+        mut visit: impl FnMut(&Value),
+    ) -> Result<u32, BenchError> {
+        let (mut page_path, mut requests) = (path.to_owned(), 0);
+        loop {
+            let page = self.request("GET", &page_path, token, b"").await?;
+            requests += 1;
+            let page: Value =
+                serde_json::from_slice(&page).map_err(|error| server_error(&error))?;
+            page["records"].as_array().into_iter().flatten().for_each(&mut visit);
+            let Some(next) = page["next"].as_u64() else { return Ok(requests) };
+            page_path = format!("{path}&{cursor}={next}");
+        }
     }
 
     fn authenticate_path(&self, login: &str) -> String {

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::error::stall_error;
 use super::policies::{self, Sizes};
 use super::session::Session;
 use super::writer::exchange;
@@ -33,7 +32,7 @@ fn dry_run_path(session: &Session<'_>, branch: &str) -> String {
 
 async fn records(session: &mut Session<'_>, sizes: Sizes) -> Result<(), BenchError> {
     let Sizes { variables, members, .. } = sizes;
-    let (path, text) = (dry_run_path(session, "wide"), policies::wide(sizes));
+    let (path, text) = (dry_run_path(session, "wide"), policies::wide(variables, members));
     let case = format!("dry run that loads {} records", variables + members);
     session.measure_request(case, ("POST", &path, &text), None).await?;
     session.load("wide", &text).await?;
@@ -115,19 +114,8 @@ async fn audit(session: &mut Session<'_>, sizes: Sizes) -> Result<(), BenchError
     let search = async |session: &Session<'_>| {
         // A search is audited with its words, so a repeated word would have a hit.
         round += 1;
-        search_audit(session, &format!("absent{round}")).await
+        let path = format!("/audit?paged=true&words=absent{round}");
+        session.leader.search_audit(&session.admin, &path, "before", |_| {}).await.map(drop)
     };
     session.measure(case, None, search).await
-}
-
-/// Follows the pages back to the oldest record.
-async fn search_audit(session: &Session<'_>, word: &str) -> Result<(), BenchError> {
-    let mut before = String::new();
-    loop {
-        let path = format!("/audit?paged=true&words={word}{before}");
-        let page = session.leader.request("GET", &path, &session.admin, b"").await?;
-        let page: Value = serde_json::from_slice(&page).map_err(stall_error)?;
-        let Some(next) = page.get("next").and_then(Value::as_u64) else { return Ok(()) };
-        before = format!("&before={next}");
-    }
 }

@@ -5,10 +5,12 @@
 //! - `cases`: the requests; `policies`: the data that they work on
 //! - `session`: prepares the cluster and times the requests; `writer`: the steady writer
 //! - `report`: the results and their limits
+//! - [`policy_load`]: a separate workload, in which a large policy is applied
 
 mod cases;
 mod error;
 mod policies;
+pub mod policy_load;
 mod report;
 mod session;
 pub(crate) mod writer;

@@ -41,12 +41,12 @@ pub(super) const BASE: &str = "\
 ";
 
 /// Variables that `readers` may fetch, and users in `staff`.
-pub(super) fn wide(sizes: Sizes) -> String {
+pub(super) fn wide(variables: usize, members: usize) -> String {
     let mut text =
         String::from("- !group readers\n- !group staff\n- !user newcomer\n- &variables\n");
-    text.extend((0..sizes.variables).map(|at| format!("  - !variable app/db/password{at}\n")));
+    text.extend((0..variables).map(|at| format!("  - !variable app/db/password{at}\n")));
     text.push_str("- &members\n");
-    text.extend((0..sizes.members).map(|at| format!("  - !user u{at}\n")));
+    text.extend((0..members).map(|at| format!("  - !user u{at}\n")));
     text.push_str("- !grant {role: !group staff, members: *members}\n");
     text + "- !permit {role: !group readers, privileges: [read, execute], resources: *variables}\n"
 }

@@ -138,11 +138,7 @@ impl<'a> Session<'a> {
         let path = format!("/secrets/{}/variable/written", self.leader.account());
         let request = self.request("POST", &path, &[b'v'; 64]).stamped();
         let writer = Writer { endpoint: self.standby.endpoint().clone(), request };
-        let pause = async {
-            sleep(IDLE).await;
-            Ok(())
-        };
-        let ((), idle) = writer.during(pause).await?;
+        let idle = writer.alone(IDLE).await?;
         let (mut request_ms, mut write_max_ms) = (Vec::new(), Vec::new());
         for _ in 0..ROUNDS {
             let timed = async {

@@ -43,6 +43,15 @@ impl Writer {
         Ok((outcome?, latencies?))
     }
 
+    /// The latencies of writes while nothing else happens.
+    pub(crate) async fn alone(&self, length: Duration) -> Result<Vec<f64>, BenchError> {
+        let pause = async {
+            sleep(length).await;
+            Ok(())
+        };
+        Ok(self.during(pause).await?.1)
+    }
+
     async fn write(
         mut self,
         started: oneshot::Sender<()>,
@@ -72,6 +81,8 @@ pub(crate) async fn exchange(
 ) -> Result<(), BenchError> {
     match connection.exchange(request).await.map_err(BenchError::io("send a request"))? {
         RequestOutcome::Success => Ok(()),
-        RequestOutcome::Failure(response) => Err(stall_error(response)),
+        RequestOutcome::Failure(response) => {
+            Err(BenchError::Usage(format!("a request failed: {response}")))
+        }
     }
 }

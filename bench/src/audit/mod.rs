@@ -1,0 +1,10 @@
+//! Measures what auditing costs, with reads whose records are then looked up in the chain.
+//!
+//! - [`storage`]: disk space and search time, on one node
+//! - [`followers`]: what reads at followers cost the leader
+//! - `readers`: the hosts that read; `wait`: waits for their records
+
+pub mod followers;
+mod readers;
+pub mod storage;
+mod wait;

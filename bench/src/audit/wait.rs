@@ -1,0 +1,60 @@
+//! Waits for the work that a cluster does in the background.
+
+use std::time::Duration;
+
+use conclave::dev::DevCluster;
+use tokio::time::{Instant, sleep};
+
+use crate::BenchError;
+use crate::servers::conclave::{ApiClient, server_error};
+
+const CHAIN_RECORDS: &str = "conclave_audit_chain_records";
+const UNINDEXED_RECORDS: &str = "conclave_audit_unindexed_records";
+const TIMEOUT: Duration = Duration::from_mins(10);
+const POLL: Duration = Duration::from_millis(100);
+/// A node updates [`UNINDEXED_RECORDS`] once per second.
+const GAUGE_DELAY: Duration = Duration::from_millis(1100);
+/// A node leaves its newest records unindexed until there are this many.
+const INDEXED_AT_ONCE: f64 = 8192.0;
+
+/// Polls until `is_done` returns true. `action` completes the sentence "conclave did not …".
+pub(super) async fn until(
+    action: &str,
+    mut is_done: impl AsyncFnMut() -> Result<bool, BenchError>,
+) -> Result<(), BenchError> {
+    let deadline = Instant::now() + TIMEOUT;
+    while !is_done().await? {
+        if Instant::now() >= deadline {
+            return Err(server_error(&format!("did not {action} within {TIMEOUT:?}")));
+        }
+        sleep(POLL).await;
+    }
+    Ok(())
+}
+
+/// Waits until all audit records are in the chain of every node, and indexed if the server has an index. Returns the
+/// length of the chain.
+pub(super) async fn for_records(cluster: &DevCluster) -> Result<f64, BenchError> {
+    let nodes = (0..cluster.len()).map(|node| ApiClient::of_node(cluster, node));
+    let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
+    for node in &nodes {
+        until("ship its audit records", async || {
+            Ok(node.metrics(["conclave_audit_spool_lag_records"]).await? == [Some(0.0)])
+        })
+        .await?;
+    }
+    sleep(GAUGE_DELAY).await;
+    let mut length = 0.0;
+    for node in &nodes {
+        let [records] = node.metrics([CHAIN_RECORDS]).await?;
+        length = records.unwrap_or_default().max(length);
+    }
+    for node in &nodes {
+        until("replicate and index its audit records", async || {
+            let [records, unindexed] = node.metrics([CHAIN_RECORDS, UNINDEXED_RECORDS]).await?;
+            Ok(records >= Some(length) && unindexed.is_none_or(|count| count < INDEXED_AT_ONCE))
+        })
+        .await?;
+    }
+    Ok(length)
+}
