@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::metrics::RaftMetrics;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::types::TypeConfig;
+use crate::types::{TypeConfig, to_log_index};
 
-type Metrics =
-    openraft::alias::WatchReceiverOf<TypeConfig, openraft::metrics::RaftMetrics<TypeConfig>>;
+type Metrics = openraft::alias::WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>;
 
 /// How long other peers are preferred to one that has failed to confirm the term.
 const AVOID_FOR: Duration = Duration::from_secs(1);
@@ -64,10 +64,18 @@ impl QuorumTracker {
 
     /// Whether this node has applied an entry of the term in which it leads.
     pub(crate) fn has_applied_own_term(&self) -> bool {
-        let Some(metrics) = self.metrics.get() else { return false };
-        let metrics = metrics.borrow_watched();
-        metrics.state == ServerState::Leader
-            && metrics.last_applied.is_some_and(|id| id.leader_id.term == metrics.current_term)
+        self.metrics.get().is_some_and(|metrics| own_applied(&metrics.borrow_watched()).is_some())
+    }
+
+    /// Whether this node is a majority by itself.
+    pub(crate) fn is_only_voter(&self) -> bool {
+        self.metrics.get().is_some_and(|metrics| is_only_voter(&metrics.borrow_watched()))
+    }
+
+    /// The last applied entry, if this node is the only voter and leads in that entry's term.
+    pub(crate) fn applied_by_only_voter(&self) -> Option<u64> {
+        let metrics = self.metrics.get()?.borrow_watched();
+        own_applied(&metrics).filter(|_| is_only_voter(&metrics))
     }
 
     /// Time since a majority acknowledged this leader; `None` if it is not the leader or has had no
@@ -143,6 +151,19 @@ impl QuorumTracker {
             .map(|voters| majority_instant(voters.iter().map(|id| at(*id)).collect()))
             .min()?
     }
+}
+
+/// The last applied entry, if this node leads in that entry's term.
+fn own_applied(metrics: &RaftMetrics<TypeConfig>) -> Option<u64> {
+    let applied = metrics.last_applied.filter(|id| id.leader_id.term == metrics.current_term)?;
+    (metrics.state == ServerState::Leader).then(|| to_log_index(applied.index))
+}
+
+/// The voters of the committed configuration still matter while a change is pending.
+fn is_only_voter(metrics: &RaftMetrics<TypeConfig>) -> bool {
+    [&metrics.membership_config, &metrics.committed_membership_config]
+        .iter()
+        .all(|stored| stored.membership().get_joint_config().iter().flatten().eq([&metrics.id]))
 }
 
 /// The latest time that more than half of them have reached; `None` if there is none.

@@ -3,6 +3,8 @@
 //!
 //! A read that arrives during a round waits for the next one, because a round only covers what was committed
 //! when it started. Under load the rounds are spaced out, so that their number does not grow with the reads.
+//!
+//! A single voter has nobody to ask. Its rounds are never spaced out, and most of its reads need none.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -31,7 +33,11 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(1);
 pub(crate) async fn run(node: Weak<RaftNode>, reads: Arc<WaitingList<PendingRead>>) {
     let mut pacer = Pacer::new(ROUND_READS, ROUND_INTERVAL);
     loop {
-        pacer.next_group(&reads).await;
+        if node.upgrade().is_some_and(|node| node.quorum.is_only_voter()) {
+            reads.wait_for(1).await;
+        } else {
+            pacer.next_group(&reads).await;
+        }
         let waiting = reads.take_all();
         let Some(node) = node.upgrade() else { return };
         let answer = node.remote_read_index().await;
@@ -46,6 +52,12 @@ pub(crate) async fn run(node: Weak<RaftNode>, reads: Arc<WaitingList<PendingRead
 impl RaftNode {
     /// Waits for an index that covers everything committed before this call.
     pub(crate) async fn wait_read_index(&self) -> Result<u64, ReadError> {
+        // Nothing is committed, not even a change of voters, before the only voter has synced it.
+        if let Some(applied) = self.quorum.applied_by_only_voter()
+            && !self.flusher.is_synced(applied + 1)
+        {
+            return Ok(applied);
+        }
         let (read, answer) = oneshot::channel();
         self.reads.push(read);
         answer.await.unwrap_or(Err(ReadError::Closed))

@@ -74,3 +74,25 @@ async fn interrupted_change_of_voters_is_completed() {
     assert!(leader.members().members[&id].voter);
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn reads_need_no_round_until_there_is_a_second_voter() {
+    let mut cluster = TestCluster::start(1).await;
+    let leader = cluster.node(1).handle().clone();
+    let written = cluster.write(1, next_tag()).await.index;
+    // This runtime has one thread, so no round can run during a poll.
+    let immediate = async {
+        loop {
+            match leader.read_barrier().now_or_never() {
+                Some(index) => return index.unwrap(),
+                None => tokio::task::yield_now().await,
+            }
+        }
+    };
+    assert_eq!(tokio::time::timeout(Duration::from_secs(20), immediate).await, Ok(written));
+
+    let second = cluster.add(NodeRole::Voter).await;
+    cluster.node_mut(second).stop().await;
+    assert!(leader.read_barrier().await.is_err());
+    cluster.stop().await;
+}
