@@ -7,14 +7,14 @@
 //! A wrong or forged refusal counts only while a heartbeat is overdue. It leaves that standby without
 //! the lease for the rest of the term, which can cost an election. No read or write depends on the lease.
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::raft::TransferLeaderRequest;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::adapter::Engine;
 use crate::clock::to_real_time;
@@ -44,7 +44,8 @@ pub(crate) async fn run(node: Weak<RaftNode>, raft: Engine) {
     while let Some(node) = node.upgrade() {
         let heartbeat = to_real_time(node.config.heartbeat);
         let overdue = heartbeat * 3 / 2;
-        if let Some(followed) = node.followed() {
+        let followed = node.followed();
+        if let Some(followed) = &followed {
             if connected_at.is_none_or(|at| at.elapsed() >= CONNECT_EVERY) {
                 node.connect(&followed.standbys);
                 connected_at = Some(Instant::now());
@@ -56,16 +57,21 @@ pub(crate) async fn run(node: Weak<RaftNode>, raft: Engine) {
                 may_probe = !is_refused().await;
             } else if may_probe && is_overdue() && is_refused().await && is_overdue() {
                 may_probe = false;
-                if node.replace_leader(&followed, heartbeat).await.is_err() {
+                if node.replace_leader(followed, heartbeat).await.is_err() {
                     return;
                 }
             }
         }
         let until_overdue = overdue.saturating_sub(node.leader_silence());
+        let appends = Arc::clone(&node.appends);
         drop(node);
         let pause = if until_overdue.is_zero() { heartbeat / 2 } else { until_overdue };
-        if let Ok(Err(_stopped)) = timeout(pause, changes.changed()).await {
-            return;
+        tokio::select! {
+            biased;
+            result = changes.changed() => if result.is_err() { return },
+            // Restarting the timer while the thread is awake saves a wake-up for each heartbeat.
+            () = appends.notified() => {}
+            () = sleep(pause), if followed.is_some() => {}
         }
     }
 }

@@ -9,7 +9,7 @@ use conclave_storage::{LogStore, StateStore};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
@@ -59,6 +59,8 @@ pub(crate) struct RaftNode {
     pub(crate) removal: Removal,
     /// When the last append or heartbeat arrived.
     pub(crate) last_append: Mutex<Instant>,
+    /// Notified whenever one arrives.
+    pub(crate) appends: Arc<Notify>,
     pub(crate) service: ArcSwapOption<RegisteredService>,
     /// Held while a snapshot is received.
     pub(crate) snapshot_import_lock: tokio::sync::Mutex<()>,
@@ -203,6 +205,7 @@ impl RaftNode {
 
     pub(crate) fn record_append(&self) {
         *self.last_append.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        self.appends.notify_one();
     }
 
     /// Time since the last append or heartbeat.

@@ -31,7 +31,7 @@ use crate::transport::Transport;
 use crate::types::EngineLogId;
 use crate::{
     crash_detection, discovery, disk_state, propose, read_barrier, retention, round_trips, sites,
-    slow_disk, watchers,
+    slow_disk, ticks, watchers,
 };
 
 /// The components and settings of a member.
@@ -151,6 +151,7 @@ impl RaftHandle {
             mark_file,
             removal: Removal::default(),
             last_append: Mutex::new(Instant::now()),
+            appends: Arc::default(),
             service: ArcSwapOption::empty(),
             snapshot_import_lock: tokio::sync::Mutex::new(()),
             snapshot_build_lock,
@@ -187,6 +188,7 @@ impl RaftHandle {
         node.spawn(watchers::save_marks(weak()));
         node.spawn(slow_disk::watch_syncs(weak(), cadence));
         node.spawn(round_trips::run(weak(), cadence));
+        node.spawn(ticks::run(weak(), engine.clone(), cadence));
         node.spawn(crash_detection::run(weak(), engine.clone()));
         node.spawn(sites::exchange_reports(weak(), cadence));
         node.spawn(sites::finish_transitions(weak(), cadence));
