@@ -41,6 +41,8 @@ use crate::schedule::{self, Step};
 
 /// How often waiting clients are told of changes.
 const WAKE_EVERY: Duration = Duration::from_millis(50);
+/// The same while no entry is applied. A drain or an outage also ends their wait.
+const IDLE_WAKE_EVERY: Duration = Duration::from_millis(250);
 /// How often the leader looks for what is due.
 const ROUND_EVERY: Duration = Duration::from_millis(500);
 /// How often it contacts a Vault.
@@ -95,9 +97,12 @@ pub async fn maintain(node: Arc<Node>, service: Arc<CaService>) {
     };
     let waking = async {
         loop {
-            sleep(WAKE_EVERY).await;
+            let seen = node.state().applied_index();
             if let Some(ca) = mesh_ca(node) {
                 node.services().publish_ca_index(changes(node, Some(&ca)).0);
+            }
+            if node.wait_applied(seen + 1, IDLE_WAKE_EVERY).await.is_ok() {
+                sleep(WAKE_EVERY).await;
             }
         }
     };

@@ -89,7 +89,7 @@ fn successor(node: &RunningNode) -> Option<u64> {
 }
 
 /// Whether a member that should vote has no vote yet.
-fn has_pending_voter(node: &RunningNode) -> bool {
+pub(super) fn has_pending_voter(node: &RunningNode) -> bool {
     let status = node.core.raft.status();
     node.core.state.read(|view| {
         let mut voters = view.state.cluster_members().iter();

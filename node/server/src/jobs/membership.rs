@@ -17,10 +17,11 @@ use std::time::Duration;
 use conclave_domain::command::Command;
 use conclave_domain::records::MemberRole;
 use conclave_domain::site_types::SiteCommand;
-use conclave_raft::status::NodeState;
+use conclave_raft::status::{NodeState, NodeStatus};
 use conclave_raft::{ChangeError, NodeInfo};
 use tokio::time::sleep;
 
+use super::autopilot::has_pending_voter;
 use crate::audit::events::{self, ClusterAuditEvent};
 use crate::cluster::propose::propose;
 use crate::membership::members::node_info;
@@ -29,6 +30,8 @@ use crate::running_node::RunningNode;
 
 /// How often the leader compares the two lists.
 const EVERY: Duration = Duration::from_millis(50);
+/// The same while they match and no entry is applied.
+const IDLE_EVERY: Duration = Duration::from_secs(5);
 /// Pause after a failed step.
 const AFTER_FAILURE: Duration = Duration::from_millis(200);
 /// How long a promotion waits for the last entries.
@@ -48,8 +51,10 @@ enum MembershipStep {
 pub async fn membership(node: Arc<RunningNode>) {
     loop {
         next_round(EVERY).await;
-        let status = node.core.raft.status();
-        if status.state != NodeState::Leader {
+        let (seen, status) = (node.core.raft.applied_index(), node.core.raft.status());
+        if status.state != NodeState::Leader || is_settled(&node, &status) {
+            // An election also ends this wait, because each new leader commits an entry.
+            node.core.raft.wait_applied(seen + 1, IDLE_EVERY).await.ok();
             continue;
         }
         // Each gets a turn in every round, so that one that keeps failing does not block the others.
@@ -66,6 +71,14 @@ pub async fn membership(node: Arc<RunningNode>) {
             resume_site_lease(&node).await;
         }
     }
+}
+
+/// Whether only a new entry can give the leader something to do.
+fn is_settled(node: &RunningNode, status: &NodeStatus) -> bool {
+    next_step(node, status).is_none()
+        && !has_pending_voter(node)
+        && !node.core.raft.is_switching_sites()
+        && node.core.state.sites().is_none_or(|sites| !sites.is_lease_suspended)
 }
 
 async fn take_step(node: &RunningNode, step: &MembershipStep) {
@@ -107,10 +120,7 @@ async fn resume_site_lease(node: &RunningNode) {
     events::record(&node.spool, event).await;
 }
 
-fn next_step(
-    node: &RunningNode,
-    status: &conclave_raft::status::NodeStatus,
-) -> Option<MembershipStep> {
+fn next_step(node: &RunningNode, status: &NodeStatus) -> Option<MembershipStep> {
     node.core.state.read(|view| {
         let admitted = view.state.cluster_members();
         // Until the first node is admitted, the list in the log is empty.
