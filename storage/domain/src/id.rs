@@ -4,16 +4,26 @@
 //! any UTF-8 text, case sensitive and never normalised. All constructors validate, so an id is
 //! always valid.
 
+use std::cell::RefCell;
+use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// Longest identifier, in bytes. Limits the size of database keys and messages.
 pub const IDENTIFIER_BYTES_MAX: usize = 4096;
 /// Longest account name, in bytes.
 pub const ACCOUNT_BYTES_MAX: usize = 255;
+
+thread_local! {
+    /// The id of each kind that [`Id::parse_shared`] has returned last.
+    static RECENT: RefCell<[ParsedId; ResourceKind::ALL.len()]> = RefCell::default();
+}
+
+/// The text of an id, and the id.
+type ParsedId = (String, Option<Id>);
 
 /// Why a text is not a valid id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -33,7 +43,7 @@ pub enum IdError {
 }
 
 /// The name of an account (tenant): no space, no `:`, no `/`; `!` is the internal one.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct AccountName(Arc<str>);
 
@@ -62,6 +72,19 @@ impl AccountName {
     /// The name as text.
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+}
+
+impl Ord for AccountName {
+    fn cmp(&self, other: &Self) -> Ordering {
+        // Every comparison of ids begins here, and most ids share their account's string.
+        if Arc::ptr_eq(&self.0, &other.0) { Ordering::Equal } else { self.0.cmp(&other.0) }
+    }
+}
+
+impl PartialOrd for AccountName {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 
@@ -163,8 +186,7 @@ impl FromStr for ResourceKind {
 }
 
 /// A full id, `account:kind:identifier`, of a resource and, for some kinds, a role.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Id {
     account: AccountName,
     kind: ResourceKind,
@@ -210,6 +232,26 @@ impl Id {
             }
             _ => Err(IdError::TooFewTokens(text.to_owned())),
         }
+    }
+
+    /// Parses a full id, and shares its strings with recently parsed ids. Consecutive events and rows mostly name
+    /// the same account, owner and policy.
+    ///
+    /// # Errors
+    /// As [`Id::parse`].
+    pub fn parse_shared(text: &str) -> Result<Self, IdError> {
+        RECENT.with_borrow_mut(|recent| {
+            if let Some((_, Some(id))) = recent.iter().find(|(known, _)| known == text) {
+                return Ok(id.clone());
+            }
+            let mut id = Self::parse(text, None)?;
+            let (last_text, last) = &mut recent[id.kind as usize];
+            if let Some(last) = last.take().filter(|last| last.account == id.account) {
+                id.account = last.account;
+            }
+            text.clone_into(last_text);
+            Ok(last.insert(id).clone())
+        })
     }
 
     /// Parses a login: `alice` is a user, `host/app/web` a host, `user/alice` equals `alice`.
@@ -314,5 +356,48 @@ impl TryFrom<String> for Id {
 impl From<Id> for String {
     fn from(id: Id) -> Self {
         id.to_text()
+    }
+}
+
+impl Serialize for Id {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.to_text())
+    }
+}
+
+impl<'de> Deserialize<'de> for Id {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Visitor;
+        impl de::Visitor<'_> for Visitor {
+            type Value = Id;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a string")
+            }
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<Id, E> {
+                Id::parse_shared(text).map_err(E::custom)
+            }
+        }
+        deserializer.deserialize_str(Visitor)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn earlier_ids_do_not_affect_the_result_of_parsing() {
+        for text in ["", "a:user:x", "a:user:x", "a:user:", "b:user:x", "b:host:x", "a:user:x", ""]
+        {
+            assert_eq!(Id::parse_shared(text), Id::parse(text, None));
+        }
+    }
+
+    #[test]
+    fn recent_ids_share_their_strings() {
+        let [first, _, same, next] = ["a:user:x", "a:host:x", "a:user:x", "a:user:y"]
+            .map(|text| Id::parse_shared(text).unwrap());
+        assert!(Arc::ptr_eq(&first.identifier, &same.identifier));
+        assert!(Arc::ptr_eq(&first.account.0, &next.account.0));
     }
 }
