@@ -169,4 +169,15 @@ impl Delta {
             policies.find(|policy| state.resource(policy).is_some_and(|row| row.created_at <= at));
         Some(found.cloned().unwrap_or_else(|| root_policy(id.account())))
     }
+
+    /// The governing policies of all rows.
+    pub(super) fn governing_policies(&self, state: &State, at: Timestamp) -> BTreeSet<ResourceId> {
+        // Rows with the same declaring policy and account have the same result.
+        let mut previous = None;
+        let rows = self.changes.iter().flat_map(RowChange::rows).filter(|&row| {
+            let origin = declaring_policy(row).zip(subject(row).map(ResourceId::account));
+            origin.is_none_or(|origin| previous.replace(origin) != Some(origin))
+        });
+        rows.filter_map(|row| self.governing_policy(state, row, at)).collect()
+    }
 }

@@ -1,10 +1,11 @@
 //! Computes the delta, the trash and the summary of an entry from its effects.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::archive::{Archive, Decision, Write};
 use super::delta::{Delta, Origin, RowChange, Summary};
-use super::rows::{attached_row, attachment, policy_row, subject};
+use super::rows::{attached_row, attachment, is_policy_row, policy_row, subject};
 use crate::command::{Actor, Envelope};
 use crate::effect::{Effect, Row, RowKey};
 use crate::id::RoleId;
@@ -62,19 +63,28 @@ impl Applied<'_> {
     }
 
     fn delta(&self, deleted: &BTreeSet<&RowKey>) -> Delta {
-        let mut keys: Vec<RowKey> = self.effects.iter().map(Effect::key).collect();
+        // Each key has the position of its effect, so that the last write to a row sorts first.
+        let positions = (0..self.effects.len()).map(|at| Reverse(Some(at)));
+        let mut writes: Vec<_> = self.effects.iter().map(Effect::key).zip(positions).collect();
+        let keys = || writes.iter().map(|(key, _)| key);
         let is_new = |key: &&RowKey| {
             attached_row(self.after, key).is_some()
                 && (deleted.contains(key) || attached_row(self.before, key).is_none())
         };
-        let attached = keys.iter().filter(is_new).filter_map(attachment).collect();
-        let context = self.context(&keys);
-        keys.extend(context.iter().cloned());
-        keys.sort_unstable();
-        keys.dedup();
-        let changes = keys.into_iter().filter_map(|key| {
-            let [before, after] =
-                [self.before, self.after].map(|state| policy_row(state, &key).map(Box::new));
+        let attached = keys().filter(is_new).filter_map(attachment).collect();
+        let context = self.context(keys());
+        writes.extend(context.iter().map(|key| (key.clone(), Reverse(None))));
+        writes.sort_unstable();
+        writes.dedup_by(|(one, _), (other, _)| one == other);
+        let changes = writes.into_iter().filter_map(|(key, Reverse(position))| {
+            let row_in = |state| policy_row(state, &key).map(Box::new);
+            let before = row_in(self.before);
+            // A lookup in the state costs several cache misses.
+            let after = match position.map(|at| &self.effects[at]) {
+                Some(Effect::Put(row)) if is_policy_row(row) => Some(row.clone()),
+                _ => row_in(self.after),
+            };
+            debug_assert_eq!(after, row_in(self.after));
             let is_context =
                 || before.is_some() && (deleted.contains(&key) || context.contains(&key));
             (before != after || is_context()).then_some(RowChange { key, before, after })
@@ -84,9 +94,9 @@ impl Applied<'_> {
 
     /// An undo can move the values of a variable that stays. To move them back, the next undo must know who had
     /// access to them.
-    fn context(&self, keys: &[RowKey]) -> BTreeSet<RowKey> {
+    fn context<'k>(&self, keys: impl Iterator<Item = &'k RowKey>) -> BTreeSet<RowKey> {
         let mut context = BTreeSet::new();
-        for key in keys.iter().filter(|_| matches!(self.origin, Origin::Undo(_))) {
+        for key in keys.filter(|_| matches!(self.origin, Origin::Undo(_))) {
             if let RowKey::SecretVersion(id, _) = key
                 && context.insert(RowKey::Resource(id.clone()))
             {
@@ -121,10 +131,6 @@ impl Applied<'_> {
                 .filter(|change| (change.before.is_some(), change.after.is_some()) == sides)
                 .count()
         };
-        let mut policies = BTreeSet::new();
-        policies.extend(
-            rows().filter_map(|row| delta.governing_policy(self.after, row, self.envelope.at)),
-        );
         Some(Summary {
             index: self.index,
             at: self.envelope.at,
@@ -132,7 +138,7 @@ impl Applied<'_> {
             request_id: self.envelope.request_id.0,
             origin: self.origin.clone(),
             account: target.account().clone(),
-            policies,
+            policies: delta.governing_policies(self.after, self.envelope.at),
             added: count((false, true)),
             changed: count((true, true)),
             removed: count((true, false)),

@@ -32,6 +32,18 @@ pub fn policy_row(state: &State, key: &RowKey) -> Option<Row> {
     })
 }
 
+/// Whether [`policy_row`] returns this row unchanged.
+pub(super) fn is_policy_row(row: &Row) -> bool {
+    matches!(
+        row,
+        Row::Role(..)
+            | Row::Resource(..)
+            | Row::Membership(..)
+            | Row::Permission(..)
+            | Row::Annotation(..)
+    )
+}
+
 /// A row that goes to the trash when it is deleted. Values do, too, but they are not in the state.
 pub(super) fn attached_row(state: &State, key: &RowKey) -> Option<Row> {
     Some(match key {
