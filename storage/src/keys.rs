@@ -7,6 +7,7 @@
 //! To change a row's encoding: add it to a module for the new version, write that version, keep reading
 //! the old ones, and add golden bytes. Never edit the encodings of an old version.
 
+pub(crate) mod audit;
 pub(crate) mod journal;
 mod layout;
 mod parser;
@@ -18,7 +19,7 @@ use conclave_domain::effect::Row;
 use conclave_domain::records::{Sealed, Version};
 
 pub use self::layout::{Table, certificate_der_key, put_key, secret_value_key};
-pub(crate) use self::layout::{audit_block_key, history_key, is_secret_value_key, split_privilege};
+pub(crate) use self::layout::{audit_key, history_key, is_secret_value_key, split_privilege};
 use self::parser::{Parser, RecentIds};
 use crate::engine::Batch;
 use crate::error::StorageError;

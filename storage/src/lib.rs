@@ -14,6 +14,7 @@
 //! - [`log`]: the vote and the log entries, with group commit; `log_size` counts their bytes, `synced_mark`
 //!   tells lost data from a torn, unsynced tail.
 //! - [`state`]: the state machine; effects, history and applied mark go into one atomic batch.
+//! - [`audit`]: the stored audit chain; compression, index and search.
 //! - [`snapshot`]: checkpoints with checksums; export, resumable import, crash-safe install.
 //! - [`seal`]: encryption and decryption.
 //! - [`backup`]: a snapshot as one encrypted file.
@@ -23,6 +24,7 @@
 //! is never used; after the first write error nothing more is written.
 
 mod applied_mark;
+pub mod audit;
 mod background;
 pub mod backup;
 mod compaction_pacer;

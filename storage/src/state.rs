@@ -30,6 +30,7 @@ use conclave_domain::audit::AuditRecord;
 use conclave_domain::codec::DecodeError;
 use conclave_domain::command::Envelope;
 use conclave_domain::effect::Row;
+use conclave_domain::feature_level;
 use conclave_domain::id::ResourceId;
 use conclave_domain::journal::{Archive, reads_archive};
 use conclave_domain::pki::records::CertificateId;
@@ -51,6 +52,7 @@ use self::history::{decode_history, decode_history_head};
 pub use self::journal::{Journal, Visited};
 use self::load::{load_and_check, load_state};
 use crate::applied_mark::AppliedMark;
+use crate::audit::AuditChain;
 use crate::datadir::Datadir;
 use crate::engine::{Batch, Durability, Engine, EngineCounters, EngineSnapshot};
 use crate::error::StorageError;
@@ -94,6 +96,11 @@ impl View<'_> {
     /// The history, the deltas and the trash.
     pub fn journal(&self) -> Journal<'_> {
         Journal(self.engine)
+    }
+
+    /// The audit records.
+    pub fn audit_chain(&self) -> AuditChain<'_> {
+        AuditChain { head: self.state.audit_head(), rows: self.engine }
     }
 
     /// A certificate that a service CA issued, as DER; `None` if it is not in the inventory.
@@ -519,6 +526,16 @@ impl StateStore {
         }
         batch.clear();
         batch.put(&[Table::Mark as u8], &mark.encode());
+        self.write_and_republish(&current, batch, mark)
+    }
+
+    /// Writes rows that are not kept in memory. The caller holds the writer's lock.
+    fn write_and_republish(
+        &self,
+        current: &StateVersion,
+        batch: &Batch,
+        mark: AppliedMark,
+    ) -> Result<(), StorageError> {
         let written = current.generation.engine().write(batch, Durability::Buffered);
         self.stop_on_error(written)?;
         let state = current.state.snapshot_after(&current.state);
@@ -531,8 +548,8 @@ impl StateStore {
     /// # Errors
     /// [`StorageError::Corrupt`], [`StorageError::Database`].
     pub fn state_hash(&self) -> Result<StateHash, StorageError> {
-        let engine = self.engine();
-        hash_state(&*engine, self.fail_points().has_bug(SeededBug::StateHashSkipsTable))
+        let skips_secret_values = self.fail_points().has_bug(SeededBug::StateHashSkipsTable);
+        hash_state(self.current().view().audit_chain(), skips_secret_values)
     }
 
     /// History from entry `from` on, at most `limit` entries. Entries without events are not in it.
@@ -587,44 +604,56 @@ impl StateStore {
         Ok(is_any_gone.then(|| retained.front().copied().unwrap_or(next)))
     }
 
-    /// Records of the audit chain from number `from` on: at most `limit` records and about `bytes` of
-    /// text, but at least one record if there is any.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`], [`StorageError::TooNew`], [`StorageError::Database`].
+    /// [`AuditChain::records`] of the newest version.
     pub fn audit_records(
         &self,
         from: u64,
         limit: usize,
         bytes: usize,
     ) -> Result<Vec<(u64, AuditRecord)>, StorageError> {
-        let mut records = Vec::new();
-        let mut bytes_left = bytes;
-        if limit == 0 {
-            return Ok(records);
+        self.read(|view| view.audit_chain().records(from, limit, bytes))
+    }
+
+    /// Performs one step of [audit compaction](crate::audit), and returns whether one was due. Entries are applied
+    /// meanwhile.
+    ///
+    /// # Errors
+    /// [`StorageError::Corrupt`], [`StorageError::Database`].
+    pub fn compact_audit_chain(&self) -> Result<bool, StorageError> {
+        let planned_on = self.current();
+        if planned_on.state.feature_level() < feature_level::AUDIT_SEGMENTS {
+            return Ok(false);
         }
-        let from = from.max(self.read(|view| view.state.audit_head().first));
-        let (_, end) = Table::AuditBlock.bounds();
-        // The key of a row is the number of its last record, so the first row may begin before `from`.
-        self.engine().scan(&keys::audit_block_key(from), &end, &mut |key, value| {
-            let Row::AuditBlock(last, block) = keys::decode_row(key, value)? else {
-                return Err(StorageError::corrupt(
-                    "audit records",
-                    "the stored row has an unexpected type",
-                ));
-            };
-            for (number, record) in block.records(last).filter(|(number, _)| *number >= from) {
-                let size = record.text.len();
-                if records.len() >= limit || !records.is_empty() && size > bytes_left {
-                    return Ok(ControlFlow::Break(()));
-                }
-                bytes_left = bytes_left.saturating_sub(size);
-                records.push((number, record));
-            }
-            let is_full = records.len() >= limit;
-            Ok(if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-        })?;
-        Ok(records)
+        let Some(batch) = planned_on.view().audit_chain().plan_compaction()? else {
+            return Ok(false);
+        };
+        let _writer = self.writer();
+        self.check_running()?;
+        let current = self.current();
+        // Only an installed snapshot or another step can invalidate the plan.
+        let position = |version: &StateVersion| {
+            version
+                .view()
+                .audit_chain()
+                .progress()
+                .map(|progress| (version.generation.number, progress))
+        };
+        if position(&current)? == position(&planned_on)?
+            && let Some(mark) = current.mark.clone()
+        {
+            let _long = self.long_step();
+            self.write_and_republish(&current, &batch, mark)?;
+        }
+        Ok(true)
+    }
+
+    /// Releases the disk space of compacted audit blocks now, instead of when the database next rewrites their files.
+    ///
+    /// # Errors
+    /// [`StorageError::Database`].
+    pub fn release_audit_blocks(&self) -> Result<(), StorageError> {
+        let (from, to) = Table::AuditBlock.bounds();
+        self.engine().rewrite(&from[..]..&to[..]).map(drop)
     }
 
     /// Makes everything durable that has been applied, so that the next start need not replay it.

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use conclave_api_core::wire::time::parse_iso8601;
 use conclave_domain::audit::{AuditCheckpoint, gap_text};
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::feature_level;
 use conclave_domain::records::Digest;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -154,6 +156,47 @@ async fn audit_search_is_bounded_and_reports_where_it_stopped() {
     assert_eq!((record_numbers(&reply), reply.header("x-conclave-audit-from")), (vec![], "501"));
     let reply = ask("/audit?auth@43868/user=demo:user:alice&before=501").await;
     assert_eq!((record_numbers(&reply), reply.header("x-conclave-audit-from")), (vec![1], "1"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn indexed_search_finds_an_old_record_with_one_request() {
+    let mut records = vec![audit_record("demo:host:web", "demo:variable:y", 1)];
+    records.extend((2..=27_100).map(|at| audit_record("demo:user:bob", "demo:variable:x", at)));
+    let server = server_with_records(&records).await;
+    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::AUDIT_SEGMENTS });
+    while server.state.compact_audit_chain().unwrap() {}
+    let ask = async |path: &str| server.send_as("demo/alice", &Method::GET, path, "").await;
+    for path in [
+        "/audit?auth@43868/user=demo:host:web",
+        "/audit?subject@43868/resource=demo:variable:y",
+        "/audit?user=host/web&subject=y",
+        "/audit/resources/demo:variable:y",
+        "/audit/entities/demo:variable:y",
+        "/audit/entities/demo:host:web",
+    ] {
+        assert_eq!(record_numbers(&ask(path).await), [1], "{path}");
+    }
+    for (query, count) in
+        [("subject=variable:y", 1), ("subject=group:y", 0), ("since=2026-11-23", 0)]
+    {
+        let page = ask(&format!("/audit/records?{query}")).await.json();
+        assert_eq!(
+            (page["records"].as_array().unwrap().len(), &page["next"]),
+            (count, &Value::Null),
+            "{query}"
+        );
+    }
+
+    let (hash, at) = (Digest([0; 32]), parse_iso8601("2026-11-23").unwrap());
+    let checkpoint = AuditCheckpoint { number: 27_100, hash, at, key: [0; 32], signature: [0; 64] };
+    server.propose(Actor::Node, Command::CheckpointAudit { checkpoint });
+    server.propose(Actor::Node, Command::TrimAudit { first: 5, base: hash });
+    for (second, has_gaps) in [(1, json!(true)), (6, Value::Null)] {
+        let page = ask(&format!("/audit?paged=true&subject=y&since=2026-11-22T05:28:0{second}Z"))
+            .await
+            .json();
+        assert_eq!((&page["records"], &page["has_gaps"]), (&json!([]), &has_gaps), "{second}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -37,6 +37,8 @@ LIBRARIES = {
                                  "jemalloc/ChangeLog", r"\* (\d+)\.(\d+)\.(\d+) "),
     "aws-lc-sys": Library("aws-lc", "aws/aws-lc", "",
                           "aws-lc/include/openssl/base.h", r'AWSLC_VERSION_NUMBER_STRING "(\d+)\.(\d+)\.(\d+)'),
+    "zstd-sys": Library("zstd", "facebook/zstd", "BSD-3-Clause",
+                        "zstd/lib/zstd.h", r"MAJOR +(\d+).*?MINOR +(\d+).*?RELEASE +(\d+)"),
     "lz4-sys": Library("lz4", "lz4/lz4", "BSD-2-Clause",
                        "liblz4/lib/lz4.h", r"MAJOR +(\d+).*?MINOR +(\d+).*?RELEASE +(\d+)"),
 }

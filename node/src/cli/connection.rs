@@ -96,8 +96,12 @@ impl Connection {
     pub(super) async fn audit(&mut self, filter: &AuditFilter) -> Result<ChainPage, Failure> {
         match self {
             Self::Socket(data) => {
-                let page = client::audit_page(data, filter.from).await?;
-                Ok(filter.select(None, page.records, page.head.last))
+                let response =
+                    client::send(data, &Request::SearchAudit(Box::new(filter.clone()))).await?;
+                let Response::AuditRecords(page) = response else {
+                    return Err(response.into_failure());
+                };
+                Ok(page)
             }
             Self::Https(reports) => reports.get(AUDIT, "/audit/records", filter).await,
         }

@@ -7,6 +7,7 @@ Run it before a release: python3 earlier_release.py CURRENT_PROGRAM DIRECTORY EA
 import base64
 import json
 import os
+import re
 import subprocess
 import sys
 import threading
@@ -29,6 +30,7 @@ CA_POLICY = b"""
 - !webservice conjur/audit
 """
 JOURNAL_LEVEL = 11
+SEGMENT_RECORDS = 8192
 COUNTER = f"/secrets/{ACCOUNT}/variable/counter"
 
 
@@ -130,6 +132,22 @@ def check_earlier_variables_become_a_kv_path(admin, machine):
     assert pki(admin, machine, "old/data/db?version=1")["data"]["data"] == {"user": "shop"}
 
 
+def check_earlier_audit_records_are_indexed(admin, machine, export):
+    def is_indexed():
+        metrics = admin.ask(machine.url, "/metrics").decode()
+        return int(re.search(r"^conclave_audit_unindexed_records (\d+)", metrics, re.MULTILINE)[1]) < SEGMENT_RECORDS
+
+    until("the audit index", is_indexed)
+    earlier, current = export.read_text().splitlines()[1:-1], WORK / "current.jsonl"
+    assert len(earlier) > SEGMENT_RECORDS
+    machine.run("audit", "export", "--out", current)
+    assert current.read_text().splitlines()[1:len(earlier) + 1] == earlier
+    expected = [line for line in earlier if f"{ACCOUNT}:variable:bulk/1234" in line]
+    matches = client(TODAY, machine, admin, "audit", "query", "--subject", "bulk/1234", "--output", "json")
+    assert expected and matches.splitlines() == expected, (matches, expected)
+    print(f"{len(earlier)} earlier audit records are indexed and unchanged")
+
+
 def main():
     machines.CONCLAVE = EARLIER
     if EARLIER != TODAY:
@@ -144,6 +162,9 @@ def main():
     admin.ask(n1.url, f"/policies/{ACCOUNT}/policy/root", CA_POLICY, admin.token(n1.url))
     admin.ask(n1.url, f"/policies/{ACCOUNT}/policy/root", b"- !variable old/db/user", admin.token(n1.url))
     admin.ask(n1.url, f"/secrets/{ACCOUNT}/variable/old/db/user", b"shop", admin.token(n1.url))
+    bulk = "".join(f"- !variable bulk/{number}\n" for number in range(SEGMENT_RECORDS))
+    admin.ask(n1.url, f"/policies/{ACCOUNT}/policy/root", bulk.encode(), admin.token(n1.url))
+    until("the audit records of the load", lambda: b"\nconclave_audit_spool_lag_records 0\n" in admin.ask(n1.url, "/metrics"))
     certificate, roots = issue(admin, host, n1)
     backup, export = WORK / "earlier.backup", WORK / "earlier.jsonl"
     n1.run("backup", "create", "--out", backup)
@@ -182,6 +203,7 @@ def main():
     level([n1, n2, n3, n4])
     assert host.read(n4.url) == b"third"
     subprocess.run([TODAY, "audit", "verify", "--file", export], check=True)
+    check_earlier_audit_records_are_indexed(admin, n1, export)
     assert intact(n1, "join")
 
     for machine in (n1, n2, n3, n4):

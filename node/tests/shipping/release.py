@@ -38,7 +38,7 @@ text = next(first.glob("*.cdx.json")).read_text()
 problem = JsonStrictValidator(SchemaVersion.V1_5).validate_str(text)
 assert problem is None, problem
 listed = {component["name"] for component in json.loads(text)["components"]}
-libraries = {"RocksDB", "jemalloc", "aws-lc", "lz4"}
+libraries = {"RocksDB", "jemalloc", "aws-lc", "lz4", "zstd"}
 assert libraries | {"rustls", "openraft"} <= listed and "proptest" not in listed
 # Takes the image of this machine's architecture, as a container runtime does.
 run("skopeo", "copy", f"oci-archive:{next(first.glob('*.oci.tar'))}", f"oci:{SCRATCH}/image")

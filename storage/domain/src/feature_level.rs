@@ -15,7 +15,7 @@ use crate::command::{Actor, Command, Envelope};
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 13;
+pub const NEWEST: u32 = 14;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -70,6 +70,10 @@ pub const SECRET_DELIVERY: u32 = 12;
 
 /// Voters can be divided into an active and a passive site.
 pub const SITES: u32 = 13;
+
+/// Members compact their audit chain into indexed segments, which their snapshots then contain, and the leader groups
+/// audit batches.
+pub const AUDIT_SEGMENTS: u32 = 14;
 
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.

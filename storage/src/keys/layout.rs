@@ -42,6 +42,10 @@ use conclave_domain::time::LogIndex;
 /// | 21 | audit block | number of its last record (u64) | `AuditBlockV2`; `AuditRecordV1`: one record |
 /// | 22 | audit head | | `AuditHeadV1` |
 /// | 23 | audit source | node id (u64) | `AuditSourceV1` |
+/// | 24 | audit page | number of its last record (u64) | see `audit.rs` |
+/// | 25 | audit segment | as table 24 | see `audit.rs` |
+/// | 26 | its index | as table 24, and the shard (1 byte) | see `audit.rs` |
+/// | 27 | progress of audit compaction | | see `audit.rs` |
 /// | 30 | certificate | name NUL generation (u32) | `CertificateV1` |
 /// | 31 | service CA | account NUL name | `ServiceCa` |
 /// | 32 | generation of one | account NUL name NUL number (u32) | `CaGeneration` |
@@ -100,6 +104,10 @@ pub enum Table {
     AuditBlock = 0x21,
     AuditHead = 0x22,
     AuditSource = 0x23,
+    AuditPage = 0x24,
+    AuditSegment = 0x25,
+    AuditIndex = 0x26,
+    AuditProgress = 0x27,
     Certificate = 0x30,
     ServiceCa = 0x31,
     CaGeneration = 0x32,
@@ -173,6 +181,15 @@ impl Table {
         Self::Sites,
     ];
 
+    /// Tables that store the audit records. Members with the same records can have different rows in them.
+    pub const AUDIT_STORAGE: [Self; 5] = [
+        Self::AuditBlock,
+        Self::AuditPage,
+        Self::AuditSegment,
+        Self::AuditIndex,
+        Self::AuditProgress,
+    ];
+
     /// Whether the rows are also kept in memory; of [`Table::Secret`] only the records are.
     pub fn is_in_memory(self) -> bool {
         !matches!(self, Self::SecretValueV1 | Self::AuditBlock | Self::CaCertificateDer)
@@ -204,7 +221,7 @@ pub fn put_key(out: &mut Vec<u8>, key: &RowKey) {
         RowKey::HostFactoryToken(digest) => host_factory_token_key(out, digest),
         RowKey::AuthenticatorConfig(id) => id_key(out, Table::AuthenticatorConfig, id),
         RowKey::Issuer(key) => issuer_key(out, key),
-        RowKey::AuditBlock(last) => out.extend_from_slice(&audit_block_key(*last)),
+        RowKey::AuditBlock(last) => u64_key(out, Table::AuditBlock, *last),
         RowKey::AuditHead => out.push(Table::AuditHead as u8),
         RowKey::AuditSource(node) => u64_key(out, Table::AuditSource, *node),
         RowKey::Certificate(key) => certificate_key(out, key),
@@ -246,9 +263,9 @@ pub(crate) fn history_key(index: u64) -> [u8; 9] {
     key
 }
 
-/// The key of the records of the audit chain that end with number `last`.
-pub(crate) fn audit_block_key(last: u64) -> [u8; 9] {
-    let mut key = [Table::AuditBlock as u8; 9];
+/// The key of the audit block, page or segment that ends with record `last`.
+pub(crate) fn audit_key(table: Table, last: u64) -> [u8; 9] {
+    let mut key = [table as u8; 9];
     key[1..].copy_from_slice(&last.to_be_bytes());
     key
 }

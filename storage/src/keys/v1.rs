@@ -383,7 +383,15 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
 pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row, StorageError> {
     let table = parser.table;
     Ok(match table {
-        Table::Mark | Table::History | Table::Summary | Table::Delta | Table::Trash => {
+        Table::Mark
+        | Table::History
+        | Table::Summary
+        | Table::Delta
+        | Table::Trash
+        | Table::AuditPage
+        | Table::AuditSegment
+        | Table::AuditIndex
+        | Table::AuditProgress => {
             return Err(parser.damaged("it is not a valid row"));
         }
         Table::Account => {

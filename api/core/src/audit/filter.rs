@@ -2,11 +2,15 @@
 //! Their field names are those of the query parameters. Times are in the format of
 //! [`crate::wire::time::milliseconds`], whose order is that of the text.
 
+use std::ops::ControlFlow;
+
 pub use conclave_api_types::audit::{ChainPage, ChainRecord};
 use conclave_domain::audit::AuditRecord;
 use conclave_domain::digest::hex;
 use conclave_domain::id::AccountName;
-use serde::Serialize;
+use conclave_storage::StorageError;
+use conclave_storage::audit::{AuditChain, AuditQuery, IdField, Order};
+use serde::{Deserialize, Serialize};
 
 use super::stored_record::StoredRecord;
 pub use crate::ports::HistoryFilter;
@@ -22,7 +26,7 @@ const VIEW_OPERATIONS: [&str; 10] =
     ["access", "check", "generate", "get", "graph", "list", "list-cas", "read", "show", "watch"];
 
 /// Selects audit records. Absent fields match everything.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditFilter {
     /// From this record number on.
     pub from: u64,
@@ -47,28 +51,53 @@ pub struct AuditFilter {
     /// With all of these words in the message or client address, ignoring case.
     pub words: Option<String>,
     /// Without the requests that the web console sends to display a page.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hide_page_views: bool,
 }
 
 impl AuditFilter {
-    /// Filters the records that were read at `self.from` of a chain that ends at `last`. With an account, only
-    /// the records that concern it remain.
-    pub fn select(
+    /// Searches the next section of the chain. With an account, only the records that concern it match.
+    ///
+    /// # Errors
+    /// When the chain cannot be read.
+    pub fn search(
         &self,
+        chain: AuditChain<'_>,
         account: Option<&AccountName>,
-        records: Vec<(u64, AuditRecord)>,
-        last: u64,
-    ) -> ChainPage {
-        let next = records.last().map(|(number, _)| number + 1).filter(|next| *next <= last);
-        let records = records
-            .into_iter()
-            .filter(|(number, record)| *number <= last && self.matches(account, record))
-            .map(|(number, record)| {
+    ) -> Result<ChainPage, StorageError> {
+        let (mut records, mut examined, mut bytes) = (Vec::new(), 0, 0);
+        let visit = |number, record: AuditRecord| {
+            examined += 1;
+            bytes += record.text.len();
+            if self.matches(account, &record) {
                 let (node, sequence) = record.origin();
-                ChainRecord { number, node, sequence, hash: hex(&record.hash.0), text: record.text }
-            });
-        ChainPage { last, next, records: records.collect() }
+                records.push(ChainRecord {
+                    number,
+                    node,
+                    sequence,
+                    hash: hex(&record.hash.0),
+                    text: record.text,
+                });
+            }
+            let is_full = examined >= PAGE_RECORDS_MAX || bytes >= PAGE_BYTES_MAX;
+            if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        let remaining =
+            chain.search(&self.query(), self.from..u64::MAX, Order::OldestFirst, visit)?.remaining;
+        Ok(ChainPage { last: chain.head.last, next: remaining.min(), records })
+    }
+
+    /// The conditions that the index can evaluate.
+    pub fn query(&self) -> AuditQuery<'_> {
+        let ids = [(&[IdField::Actor], &self.user), (&[IdField::Subject], &self.subject)];
+        AuditQuery {
+            since: self.since.as_deref(),
+            until: self.until.as_deref(),
+            ids: ids
+                .into_iter()
+                .filter_map(|(fields, id)| Some((&fields[..], id.as_deref()?)))
+                .collect(),
+        }
     }
 
     fn matches(&self, account: Option<&AccountName>, record: &AuditRecord) -> bool {

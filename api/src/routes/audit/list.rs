@@ -2,6 +2,7 @@
 //! account, newest first, within a limit for each request.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use conclave_api_core::audit::StoredRecord;
@@ -12,10 +13,10 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::time::milliseconds;
 use conclave_api_types::audit::{AuditPage, AuditRecord};
-use conclave_domain::audit::{AuditCheckpoint, AuditHead};
+use conclave_domain::audit::{self, AuditCheckpoint};
 use conclave_domain::id::AccountName;
-use conclave_domain::rbac::Permit;
-use conclave_storage::{StateStore, StorageError};
+use conclave_storage::StorageError;
+use conclave_storage::audit::{AuditChain, AuditQuery, IdField, Order};
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 
@@ -26,10 +27,8 @@ const SEARCHED_FROM_HEADER: HeaderName = HeaderName::from_static("x-conclave-aud
 
 /// Most records in a response, and the default.
 const LIMIT_MAX: usize = 1000;
-/// Most records searched for one request.
-const SEARCHED_MAX: u64 = 20_000;
-/// Records read from storage at a time.
-const PAGE: u64 = 256;
+/// Most records examined for one request. Those that the index rules out do not count.
+const EXAMINED_MAX: usize = 20_000;
 /// How far the clock of a node may be ahead of the leader's without a search missing its records.
 const CLOCK_SKEW_MAX: Duration = Duration::from_hours(1);
 /// The suffix of structured data element names.
@@ -42,18 +41,8 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let mut search = Search::from_query(account.clone(), call.route.name, about, &call.query)?;
     let access = request::authorize(call)?;
     search.filter.since = access.since(search.filter.since);
-    let request::Access { permit, head, .. } = access;
-    let state = call.services.state.clone();
-    let found = tokio::task::spawn_blocking(move || search.run(&state, head, &permit)).await;
-    let Found { records, from, from_time, is_complete, has_gaps } = match found {
-        Ok(Ok(found)) => found,
-        Ok(Err(fault)) => {
-            return Err(ApiError::Internal(format!("cannot read the audit chain: {fault}")));
-        }
-        Err(error) => {
-            return Err(ApiError::Internal(format!("cannot search the audit chain: {error}")));
-        }
-    };
+    let Found { records, from, from_time, is_complete, has_gaps } =
+        access.read_chain(move |chain| search.run(chain)).await?;
     if call.query.is_true("paged") {
         let next = (!is_complete).then_some(from);
         return Ok(ApiResponse::json(&AuditPage {
@@ -143,60 +132,84 @@ impl Search {
     }
 
     /// Searches from the newest record to the oldest.
-    fn run(
-        &self,
-        state: &StateStore,
-        head: AuditHead,
-        _may: &Permit,
-    ) -> Result<Found, StorageError> {
-        let end = self.before.map_or(head.last + 1, |before| before.min(head.last + 1));
-        let stop = head.first.max(end.saturating_sub(SEARCHED_MAX));
-        let mut found = Found { from: end.max(stop), ..Found::default() };
-        let mut skip = self.offset;
-        'search: while found.from > stop {
-            let from = stop.max(found.from.saturating_sub(PAGE));
-            let count = usize::try_from(found.from - from).unwrap_or(0);
-            let records = state.audit_records(from, count, usize::MAX)?;
-            for (number, record) in records.into_iter().rev() {
-                found.from = number;
-                let Some(stored) = StoredRecord::from_text(&record.text) else {
-                    match AuditCheckpoint::from_text(&record.text) {
-                        Some(checkpoint) if self.starts_after(&checkpoint) => {
-                            return Ok(Found { is_complete: true, ..found });
-                        }
-                        Some(_) => {}
-                        None => found.has_gaps = true,
-                    }
-                    continue;
-                };
-                found.from_time.clone_from(&stored.at);
-                if !stored.concerns(&self.account)
-                    || !self.matches_subject(&stored)
-                    || !self.filter.matches_content(&stored)
-                    || self.except.contains(&stored.msgid)
-                {
-                    continue;
+    fn run(&self, chain: AuditChain<'_>) -> Result<Found, StorageError> {
+        let mut found = Found::default();
+        let (mut skip, mut examined) = (self.offset, 0);
+        let visit = |number, record: audit::AuditRecord| {
+            examined += 1;
+            if let Some(stored) = StoredRecord::from_text(&record.text) {
+                match self.matching_document(&stored, record.origin(), number) {
+                    Some(_) if skip > 0 => skip -= 1,
+                    document => found.records.extend(document),
                 }
-                let (node, sequence) = record.origin();
-                let document = document(&stored, node, sequence, number);
-                if !self.matches_fields(&document) {
-                    continue;
-                }
-                if skip > 0 {
-                    skip -= 1;
-                    continue;
-                }
-                found.records.push(document);
-                if found.records.len() == self.limit {
-                    break 'search;
-                }
+                found.from_time = stored.at;
+            } else if let Some(checkpoint) = AuditCheckpoint::from_text(&record.text) {
+                found.is_complete = self.starts_after(&checkpoint);
+            } else {
+                found.has_gaps = true;
             }
-            found.from = from;
+            let is_over =
+                found.is_complete || found.records.len() == self.limit || examined == EXAMINED_MAX;
+            if is_over { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        let progress = chain.search(
+            &self.query(),
+            0..self.before.unwrap_or(u64::MAX),
+            Order::NewestFirst,
+            visit,
+        )?;
+        found.from = progress.remaining.end.max(chain.head.first);
+        if let Some(time) = progress.segment_time
+            && (found.from_time.is_empty() || time < found.from_time)
+        {
+            found.from_time = time;
         }
-        found.is_complete = found.from <= head.first;
-        // The time range reaches into records that the retention limit has deleted.
-        found.has_gaps |= found.is_complete && head.first > 1;
+        if progress.remaining.is_empty() && !found.is_complete {
+            found.is_complete = true;
+            // The oldest segment can start with deleted records, and the time range can reach into them.
+            if chain.head.first > 1 {
+                found.from_time = oldest_time(chain)?;
+                found.has_gaps |= found.from_time.is_empty()
+                    || self.filter.since.as_ref() <= Some(&found.from_time);
+            }
+        }
         Ok(found)
+    }
+
+    fn query(&self) -> AuditQuery<'_> {
+        let mut query = self.filter.query();
+        match &self.subject {
+            Some(SubjectFilter::Resource(id) | SubjectFilter::Role(id)) => {
+                query.ids.push((&[IdField::Subject], id));
+            }
+            Some(SubjectFilter::Entity(id)) => {
+                query.ids.push((&[IdField::Actor, IdField::Subject], id));
+            }
+            None => {}
+        }
+        for (name, id) in &self.fields {
+            match name.split_once(ELEMENT_SUFFIX) {
+                Some(("auth", "/user")) => query.ids.push((&[IdField::Actor], id)),
+                Some(("subject", _)) => query.ids.push((&[IdField::Subject], id)),
+                _ => {}
+            }
+        }
+        query
+    }
+
+    fn matching_document(
+        &self,
+        record: &StoredRecord,
+        (node, sequence): (u64, u64),
+        number: u64,
+    ) -> Option<AuditRecord> {
+        let matches = record.concerns(&self.account)
+            && self.matches_subject(record)
+            && self.filter.matches_content(record)
+            && !self.except.contains(&record.msgid);
+        matches
+            .then(|| document(record, node, sequence, number))
+            .filter(|document| self.matches_fields(document))
     }
 
     /// Records can arrive late, so only a checkpoint shows that all records before it are too old.
@@ -241,6 +254,16 @@ impl Search {
             value == Some(expected)
         })
     }
+}
+
+/// The time of the oldest record that has one, or an empty string.
+fn oldest_time(chain: AuditChain<'_>) -> Result<String, StorageError> {
+    let mut time = None;
+    chain.for_each(0, |_, record| {
+        time = StoredRecord::from_text(&record.text).map(|record| record.at);
+        if time.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    Ok(time.unwrap_or_default())
 }
 
 /// A record in Conjur's format, with its position in the chain.

@@ -1,6 +1,6 @@
 //! `GET /audit/records`: the audit records of the caller's account as they are stored, oldest first.
 
-use conclave_api_core::audit::filter::{AuditFilter, PAGE_BYTES_MAX, PAGE_RECORDS_MAX};
+use conclave_api_core::audit::filter::AuditFilter;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
@@ -20,8 +20,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         since: access.since(common.since),
         ..common
     };
-    let records = call.services.state.audit_records(filter.from, PAGE_RECORDS_MAX, PAGE_BYTES_MAX);
-    let records = records
-        .map_err(|fault| ApiError::Internal(format!("cannot read the audit chain: {fault}")))?;
-    Ok(ApiResponse::json(&filter.select(Some(&call.caller()?.account), records, access.head.last)))
+    let account = call.caller()?.account.clone();
+    let page = access.read_chain(move |chain| filter.search(chain, Some(&account))).await?;
+    Ok(ApiResponse::json(&page))
 }

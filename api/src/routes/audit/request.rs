@@ -2,6 +2,7 @@
 //! They need `read` on the account's webservice `conjur/audit`, since records are about everybody.
 
 use std::str::FromStr;
+use std::sync::Arc;
 
 use conclave_api_core::audit::filter::{AuditFilter, RESULTS};
 use conclave_api_core::error::ApiError;
@@ -9,8 +10,9 @@ use conclave_api_core::request::authorize::require_privilege;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::time::{milliseconds, parse_iso8601};
-use conclave_domain::audit::AuditHead;
 use conclave_domain::rbac::{Permit, audit_resource};
+use conclave_storage::audit::AuditChain;
+use conclave_storage::{StateVersion, StorageError};
 use http::StatusCode;
 
 /// Records that the caller lists `what`, and with which parameters.
@@ -30,8 +32,8 @@ pub(super) fn add_audit_event(call: &mut RequestContext, what: &str) {
 
 /// What the caller may read.
 pub(super) struct Access {
-    pub(super) permit: Permit,
-    pub(super) head: AuditHead,
+    _permit: Permit,
+    version: Arc<StateVersion>,
     account_created_at: String,
 }
 
@@ -40,16 +42,29 @@ impl Access {
     pub(super) fn since(&self, requested: Option<String>) -> Option<String> {
         requested.max(Some(self.account_created_at.clone()))
     }
+
+    /// Reads, on a blocking thread, the records that existed when the caller was authorized.
+    pub(super) async fn read_chain<T: Send + 'static>(
+        self,
+        read: impl FnOnce(AuditChain<'_>) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let result =
+            tokio::task::spawn_blocking(move || read(self.version.view().audit_chain())).await;
+        result
+            .map_err(|error| ApiError::Internal(format!("cannot search the audit chain: {error}")))?
+            .map_err(|fault| ApiError::Internal(format!("cannot read the audit chain: {fault}")))
+    }
 }
 
 pub(super) fn authorize(call: &mut RequestContext) -> Result<Access, ApiError> {
+    let version = call.services.state.current();
     call.with_view(|view, caller| {
         let webservice = audit_resource(&caller.account);
         let permit = require_privilege(view.state, caller.as_subject(), "read", &webservice)?;
         let account =
             view.state.account(&caller.account).ok_or(ApiError::Empty(StatusCode::NOT_FOUND))?;
         let account_created_at = milliseconds(account.created_at);
-        Ok(Access { permit, head: view.state.audit_head(), account_created_at })
+        Ok(Access { _permit: permit, version, account_created_at })
     })
 }
 

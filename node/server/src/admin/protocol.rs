@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-pub use conclave_api_core::audit::filter::HistoryFilter;
+pub use conclave_api_core::audit::filter::{AuditFilter, ChainPage, HistoryFilter};
 use conclave_domain::audit::{AuditHead, AuditRecord};
 use conclave_domain::digest::{hex, unhex};
 use conclave_domain::records::Digest;
@@ -160,6 +160,8 @@ pub enum Request {
         /// Number of the first record.
         from: u64,
     },
+    /// A page of the audit records that match a filter.
+    SearchAudit(Box<AuditFilter>),
     /// A page of the change history.
     History(HistoryFilter),
     /// All certificates.
@@ -285,6 +287,8 @@ pub enum Response {
     Reloaded(ReloadResult),
     /// To [`Request::Audit`].
     Audit(Box<AuditResponse>),
+    /// To [`Request::SearchAudit`].
+    AuditRecords(ChainPage),
     /// To [`Request::History`].
     History(HistoryPage),
     /// To [`Request::Certificates`].
@@ -383,6 +387,7 @@ impl Response {
             | Self::Resolved { .. }
             | Self::Reloaded(_)
             | Self::Audit(_)
+            | Self::AuditRecords(_)
             | Self::History(_)
             | Self::Certificates { .. }
             | Self::RootPrepared { .. }

@@ -205,6 +205,14 @@ async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failur
             let page = audit_page(node, from).await?;
             Ok(Response::Audit(Box::new(page.into())))
         }
+        Request::SearchAudit(filter) => {
+            let version = node.core.state.current();
+            let page = tokio::task::spawn_blocking(move || {
+                filter.search(version.view().audit_chain(), None)
+            });
+            let page = page.await.context(Exit::Failed, "cannot search the audit chain")?;
+            Ok(Response::AuditRecords(page.context(Exit::Fault, "cannot read the audit chain")?))
+        }
         Request::Certificates => list_certificates(node).await,
         Request::RenewCertificate { name } => renew_certificate(node, &name).await,
         Request::ActivateRoot => activate_root(node).await,

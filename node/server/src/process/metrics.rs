@@ -38,8 +38,14 @@ pub const CERTIFICATE_REVISION: &str = "conclave_certificate_revision";
 pub const CERTIFICATE_NOT_LOADED: &str = "conclave_certificate_not_loaded";
 /// Seconds by which a member's clock is ahead of the leader's, by node id.
 pub const CLOCK_AHEAD: &str = "conclave_clock_ahead_seconds";
+/// Records of the audit chain that this member has not compressed and indexed yet.
+pub const AUDIT_UNINDEXED: &str = "conclave_audit_unindexed_records";
+/// Groups of audit batches that this node has proposed as the leader.
+pub const AUDIT_GROUPS: &str = "conclave_audit_groups_total";
 /// Records of the audit chain that an output has not processed yet.
 pub const AUDIT_OUTPUT_LAG: &str = "conclave_audit_output_lag_records";
+/// 1 if the last attempt to archive or delete audit records failed; on the leader, else 0.
+pub const AUDIT_RETENTION_FAILING: &str = "conclave_audit_retention_failing";
 
 /// Bytes that this node can still write to the disk of its data directory.
 pub const DISK_FREE: &str = "conclave_disk_free_bytes";
@@ -149,7 +155,14 @@ fn describe() {
         "Database users that could not be dropped (leader only)"
     );
     conclave_pki::metrics::describe();
+    describe_gauge!(AUDIT_UNINDEXED, Unit::Count, "Audit records not yet compressed and indexed");
+    describe_counter!(AUDIT_GROUPS, Unit::Count, "Groups of audit batches proposed as the leader");
     describe_gauge!(AUDIT_OUTPUT_LAG, Unit::Count, "Audit records not yet delivered, by output");
+    describe_gauge!(
+        AUDIT_RETENTION_FAILING,
+        Unit::Count,
+        "1 if expired audit records cannot be archived or deleted, 0 otherwise"
+    );
 }
 
 #[cfg(test)]
