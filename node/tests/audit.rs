@@ -19,7 +19,7 @@ use conclave_domain::time::{Clock, Timestamp};
 use conclave_raft::{PeerIdentity, PeerKind, Service};
 use conclave_server::audit::export_files::verify_files;
 use conclave_server::cluster::join::join;
-use conclave_server::cluster::peer_service::{PeerService, SERVICE_AUDIT};
+use conclave_server::cluster::peer_service::{PeerService, SERVICE_AUDIT, SERVICE_AUDIT_GROUPED};
 use conclave_server::config::Config;
 use conclave_server::jobs;
 use conclave_server::membership::seed::{Seed, SeedRole};
@@ -212,5 +212,23 @@ async fn forged_audit_batch_from_peer_is_refused_and_recorded_with_its_address()
     ship.abort();
     membership.abort();
     follower.core.stop().await;
+    node.core.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn grouped_batches_wait_for_their_group_and_are_appended_once() {
+    let (_folder, node) = start_single_node("", |_| {}).await;
+    let caller =
+        PeerIdentity { who: PeerKind::Member(1), follower_certificate: false, address: None };
+    let send = |kind, first| node.core.peer_service.call(caller, kind, batch(1, first, &["{}"]));
+    let mut grouped =
+        futures::future::try_join_all([2, 3, 3, 4].map(|first| send(SERVICE_AUDIT_GROUPED, first)));
+    assert!(futures::poll!(&mut grouped).is_pending());
+    // The others would be ignored if they were appended before record 1.
+    assert_eq!(send(SERVICE_AUDIT, 1).await.unwrap(), 1_u64.to_be_bytes());
+    let ship = tokio::spawn(jobs::ship_audit(node.clone()));
+    assert_eq!(grouped.await.unwrap(), [2, 3, 3, 4].map(u64::to_be_bytes));
+    assert_eq!(verify_chain(&node).next_number(), 5);
+    ship.abort();
     node.core.stop().await;
 }

@@ -15,6 +15,7 @@ use crate::error::{CallError, ChangeError, ProposeError, ReadError};
 use crate::members::MemberList;
 use crate::node::{Leadership, RaftNode, RegisteredService};
 use crate::node_info::NodeInfo;
+use crate::proposal_group::ProposalGroup;
 use crate::propose::HOPS_MAX;
 use crate::runtime::run_blocking;
 use crate::service::Service;
@@ -50,8 +51,25 @@ impl RaftHandle {
     /// # Errors
     /// [`ProposeError`]; except for [`ProposeError::Unknown`] the command was not applied.
     pub async fn propose(&self, command: Vec<u8>) -> Result<CommittedCommand, ProposeError> {
+        self.propose_with(command, None).await
+    }
+
+    /// Appends the proposals of a group together, as far as they fit into one append.
+    pub fn release_group(&self, group: &ProposalGroup) {
+        self.0.proposals.extend(group.0.take_all());
+    }
+
+    /// As [`Self::propose`]. If this node leads, the command first waits in `group`.
+    ///
+    /// # Errors
+    /// As [`Self::propose`].
+    pub async fn propose_with(
+        &self,
+        command: Vec<u8>,
+        group: Option<&ProposalGroup>,
+    ) -> Result<CommittedCommand, ProposeError> {
         let timeline = self.0.fence.current();
-        let committed = self.0.propose(command.into(), HOPS_MAX).await?;
+        let committed = self.0.propose(command.into(), HOPS_MAX, group).await?;
         if self.is_passive() {
             // Its reads take no barrier, and would miss the write.
             let applied = self.wait_applied(committed.index, self.0.config.read_timeout).await;

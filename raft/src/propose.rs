@@ -22,6 +22,7 @@ use crate::clock::to_real_time;
 use crate::error::ProposeError;
 use crate::node::RaftNode;
 use crate::pacer::Pacer;
+use crate::proposal_group::ProposalGroup;
 use crate::runtime::run_blocking;
 use crate::transport::Priority;
 use crate::types::{Opaque, TypeConfig, to_log_index};
@@ -157,6 +158,7 @@ impl RaftNode {
         &self,
         command: Bytes,
         hops: u8,
+        group: Option<&ProposalGroup>,
     ) -> Result<CommittedCommand, ProposeError> {
         if let Some(failure) = self.failure() {
             return Err(ProposeError::Storage(failure));
@@ -176,7 +178,7 @@ impl RaftNode {
         let timeline = self.fence.current().ok_or(ProposeError::NoLeader { leader: None })?;
         let committed = match self.leader() {
             Some(id) if id != self.config.node_id => self.forward(id, command, hops).await,
-            Some(_) | None => self.propose_locally(command, hops).await,
+            Some(_) | None => self.propose_locally(command, hops, group).await,
         }?;
         if self.fence.accepts(timeline) { Ok(committed) } else { Err(ProposeError::Unknown) }
     }
@@ -196,15 +198,16 @@ impl RaftNode {
         &self,
         command: Bytes,
         hops: u8,
+        group: Option<&ProposalGroup>,
     ) -> Result<CommittedCommand, ProposeError> {
         if self.is_disk_full() {
             return Err(ProposeError::DiskFull);
         }
         self.check_site_lease(&command)?;
-        let mut outcome = self.propose_in_group(&command).await?;
+        let mut outcome = self.propose_in_group(&command, group).await?;
         if matches!(outcome, ProposalOutcome::NotLeader(None)) && self.is_leader() {
             self.wait_majority_ack().await;
-            outcome = self.propose_in_group(&command).await?;
+            outcome = self.propose_in_group(&command, group).await?;
         }
         match outcome {
             ProposalOutcome::Committed(committed) => self
@@ -222,10 +225,15 @@ impl RaftNode {
         }
     }
 
-    /// Proposes with the next group. The clone of the command is cheap and allows a retry.
-    async fn propose_in_group(&self, command: &Bytes) -> Result<ProposalOutcome, ProposeError> {
+    /// Proposes with the given group, or else the next one. The clone of the command is cheap and allows a retry.
+    async fn propose_in_group(
+        &self,
+        command: &Bytes,
+        group: Option<&ProposalGroup>,
+    ) -> Result<ProposalOutcome, ProposeError> {
         let (outcome, answer) = oneshot::channel();
-        self.proposals.push(PendingProposal { command: command.clone(), outcome });
+        let waiting = group.map_or(&*self.proposals, |group| &group.0);
+        waiting.push(PendingProposal { command: command.clone(), outcome });
         match tokio::time::timeout(self.config.propose_timeout, answer).await {
             Ok(outcome) => Ok(outcome.unwrap_or(ProposalOutcome::Unknown)),
             Err(_) => Err(ProposeError::Unknown),
@@ -299,7 +307,7 @@ impl RaftNode {
 
     /// Handles a proposal that another member has forwarded.
     pub(crate) async fn handle_forwarded(&self, hops_left: u8, command: Bytes) -> Response {
-        match self.propose(command, hops_left.min(HOPS_MAX)).await {
+        match self.propose(command, hops_left.min(HOPS_MAX), None).await {
             Ok(CommittedCommand { index, reply }) => {
                 Response::Committed { index, reply: reply.into() }
             }

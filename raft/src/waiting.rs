@@ -56,12 +56,18 @@ impl<T> WaitingList<T> {
     }
 
     pub(crate) fn push(&self, item: T) {
-        let count = {
+        self.extend([item]);
+    }
+
+    /// Adds items atomically.
+    pub(crate) fn extend(&self, new: impl IntoIterator<Item = T>) {
+        let counts = {
             let mut items = self.items();
-            items.push(item);
-            items.len()
+            let before = items.len();
+            items.extend(new);
+            before + 1..=items.len()
         };
-        if count == self.awaited.load(Ordering::Relaxed) {
+        if counts.contains(&self.awaited.load(Ordering::Relaxed)) {
             self.wake.notify_one();
         }
     }

@@ -24,9 +24,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::audit_groups::{AuditGroups, Urgency};
 use super::join::JoinService;
 use super::monitor::Observations;
-use super::propose::propose_audit;
 use super::retirement::{RetirementService, Verdict};
 use super::scrubber::Scrubber;
 use crate::admin::protocol::BackupStatus;
@@ -46,6 +46,8 @@ pub(crate) const SERVICE_TRANSFER: u8 = 2;
 /// [`Command::AppendAudit`] with at most one batch. Response: number of the caller's last record in
 /// the chain (u64, big-endian).
 pub const SERVICE_AUDIT: u8 = 3;
+/// As [`SERVICE_AUDIT`], but the batch waits for the next group.
+pub const SERVICE_AUDIT_GROUPED: u8 = 13;
 /// Tells the leader which certificates the caller has loaded. Body: a [`CertificateReport`], JSON.
 /// Response: the reports of all members ([`ReportSnapshot`]), JSON.
 pub(crate) const SERVICE_CERTIFICATES: u8 = 5;
@@ -112,6 +114,7 @@ pub struct PeerService {
     /// The disk space of all members as the leader last sent it, and when.
     disk_space: Mutex<Option<(ClusterDiskSpace, Instant)>>,
     pub(crate) backup_status: Arc<ArcSwapOption<BackupStatus>>,
+    pub(crate) audit_groups: AuditGroups,
     pub(crate) scrubber: Scrubber,
 }
 
@@ -134,6 +137,7 @@ impl PeerService {
         Arc::new(Self {
             join_service,
             retirement,
+            audit_groups: AuditGroups::new(raft.clone()),
             raft,
             refusals,
             app: OnceLock::new(),
@@ -154,6 +158,7 @@ impl PeerService {
         from: PeerIdentity,
         caller: u64,
         body: &[u8],
+        urgency: Urgency,
     ) -> Result<Vec<u8>, ServiceError> {
         let envelope = codec::decode(body).map_err(|error| ServiceError(error.to_string()))?;
         let command = envelope.body;
@@ -168,7 +173,7 @@ impl PeerService {
         if self.raft.status().state != NodeState::Leader {
             return Err(ServiceError("this node is not the leader".to_owned()));
         }
-        let last = propose_audit(&self.raft, command).await;
+        let last = self.audit_groups.append(command, urgency).await;
         let last = last.map_err(|failure| ServiceError(failure.message))?;
         Ok(last.to_be_bytes().to_vec())
     }
@@ -348,7 +353,10 @@ impl Service for PeerService {
                 (SERVICE_MEMBERS, PeerKind::Member(_)) => self.observations(),
                 (SERVICE_STATUS, PeerKind::Member(caller)) => self.status(caller, &body),
                 (SERVICE_AUDIT, PeerKind::Member(caller)) => {
-                    self.append_audit(from, caller, &body).await
+                    self.append_audit(from, caller, &body, Urgency::Immediate).await
+                }
+                (SERVICE_AUDIT_GROUPED, PeerKind::Member(caller)) => {
+                    self.append_audit(from, caller, &body, Urgency::NextGroup).await
                 }
                 (SERVICE_CERTIFICATES, PeerKind::Member(id)) => self.certificates(id, &body),
                 (kind, _) => Err(ServiceError(format!("no service {kind} for this caller"))),

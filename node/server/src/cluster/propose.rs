@@ -11,7 +11,7 @@ use conclave_domain::feature_level;
 use conclave_domain::outcome::{self, Outcome, Rejection};
 use conclave_domain::records::RequestId;
 use conclave_domain::time::Clock;
-use conclave_raft::{ProposeError, RaftHandle};
+use conclave_raft::{ProposalGroup, ProposeError, RaftHandle};
 use conclave_storage::StateStore;
 use tokio::time::{Instant, sleep};
 
@@ -40,7 +40,7 @@ pub async fn propose_from(
     body: Command,
 ) -> Result<Outcome, Failure> {
     let envelope = envelope(Actor::Node, client_ip, body)?;
-    let committed = propose_until_committed(raft, &envelope).await;
+    let committed = propose_until_committed(raft, &envelope, None).await;
     committed.map(|(_, outcome)| outcome).map_err(Failure::from)
 }
 
@@ -80,20 +80,7 @@ pub async fn propose_at(
         );
         return Err(Failure::new(Exit::Unavailable, text).into());
     }
-    propose_until_committed(raft, &envelope).await
-}
-
-/// Adds a batch of audit records to the chain, on the leader; returns the number of that node's last
-/// record in the chain.
-///
-/// # Errors
-/// As [`propose`].
-pub async fn propose_audit(raft: &RaftHandle, batch: Command) -> Result<u64, Failure> {
-    let outcome = propose(raft, batch).await?;
-    if let Outcome::AuditAppended { last } = outcome {
-        return Ok(last);
-    }
-    Err(Failure::new(Exit::Fault, format!("unexpected reply to an audit batch: {outcome:?}")))
+    propose_until_committed(raft, &envelope, None).await
 }
 
 /// Why a command was not committed.
@@ -131,9 +118,10 @@ pub(crate) fn envelope(
     Ok(Envelope { request_id, actor, at, client_ip, body })
 }
 
-async fn propose_until_committed(
+pub(super) async fn propose_until_committed(
     raft: &RaftHandle,
     envelope: &Envelope,
+    group: Option<&ProposalGroup>,
 ) -> Result<(u64, Outcome), ProposalFailure> {
     let bytes = codec::encode(envelope);
     let deadline = Instant::now() + PROPOSE_DEADLINE;
@@ -145,7 +133,7 @@ async fn propose_until_committed(
         if timeline() != prepared_in {
             return Err(Failure::new(Exit::Unavailable, ProposeError::Unknown).into());
         }
-        let error = match raft.propose(bytes.clone()).await {
+        let error = match raft.propose_with(bytes.clone(), group).await {
             Ok(committed) => {
                 let reply = outcome::codec::decode(&committed.reply)
                     .context(Exit::Fault, "cannot decode the result of the command")?;

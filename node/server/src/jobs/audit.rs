@@ -1,5 +1,5 @@
 //! Ships this node's audit records to the cluster's chain. The leader also signs checkpoints of the
-//! chain and deletes its old records.
+//! chain.
 //!
 //! A batch is sent again until the chain's response says how many of this node's records it has;
 //! the next batch starts there. So lost batches, lost responses and restarts do no harm.
@@ -10,15 +10,17 @@ use std::time::Duration;
 use conclave_api_core::audit::{SpoolBatch, SpoolReader};
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::audit::{AuditRecord, AuditTexts, BATCH_RECORDS_MAX};
+use conclave_domain::audit::{AuditTexts, BATCH_RECORDS_MAX};
 use conclave_domain::command::Command;
 use conclave_domain::feature_level;
-use conclave_domain::time::{Clock, Timestamp};
+use conclave_domain::time::Clock;
 use conclave_raft::status::NodeState;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::propose::{propose, propose_audit};
+use crate::cluster::audit_groups::Urgency;
+use crate::cluster::propose::propose;
 use crate::config::AuditDurability;
+use crate::process::cadence::next_round;
 use crate::running_node::RunningNode;
 use crate::running_node::peer_client::send_audit;
 use crate::timeline;
@@ -36,19 +38,22 @@ const ANSWER_DEADLINE: Duration = Duration::from_secs(12);
 const AFTER_FAILURE: Duration = Duration::from_millis(50);
 const AFTER_FAILURE_MAX: Duration = Duration::from_secs(2);
 
-/// How often the leader maintains the chain.
+/// How often the leader checks whether a checkpoint is due.
 const MAINTAIN_EVERY: Duration = Duration::from_secs(1);
 /// A checkpoint is written after this many records, or after this time if there are new ones.
 const CHECKPOINT_RECORDS: u64 = 10_000;
 const CHECKPOINT_EVERY: Duration = Duration::from_mins(1);
-/// Maximum number and size of the records that are checked for their age at a time.
-const OLD_RECORDS_MAX: usize = 4096;
-const OLD_BYTES_MAX: usize = 8 << 20;
 
 /// Ships records as long as the node runs. Those that a new timeline lacks are shipped again if the spool still has
-/// them, and become a gap record otherwise.
+/// them, and become a gap record otherwise. On the leader, this also releases the groups of all members' batches.
 pub async fn ship_audit(node: Arc<RunningNode>) {
-    while timeline::during(&node.core.state, ship_in_timeline(&node)).await.is_none() {}
+    let ship = async {
+        while timeline::during(&node.core.state, ship_in_timeline(&node)).await.is_none() {}
+    };
+    tokio::select! {
+        () = ship => {}
+        () = node.core.peer_service.audit_groups.run() => {}
+    }
 }
 
 async fn ship_in_timeline(node: &Arc<RunningNode>) {
@@ -102,26 +107,44 @@ async fn ship_once(
     let mut taken = reader.take().unwrap_or_else(|| SpoolReader::new(node.audit_dir.clone()));
     let id = node.identity.node_id;
     let level = node.core.state.read(|view| view.state.feature_level());
+    let durability = node.config().audit.durability;
     let read = tokio::task::spawn_blocking(move || {
         // Before sending, so that it also happens on a node that is far behind.
         let read = taken
             .delete_through(from - 1)
             .and_then(|()| taken.read(from, through, BATCH_RECORDS_MAX));
-        (taken, read.map(|batch| to_command(id, level, batch)))
+        (
+            taken,
+            read.map(|batch| {
+                (urgency(&batch, through, durability, level), to_command(id, level, batch))
+            }),
+        )
     });
     let (taken, batch) = read.await.context(Exit::Failed, "audit spool")?;
     *reader = Some(taken);
-    let batch = batch.context(Exit::Failed, "audit spool")?;
+    let (urgency, batch) = batch.context(Exit::Failed, "audit spool")?;
     let raft = &node.core.raft;
     let status = raft.status();
     let last = match status.leader {
-        _ if status.state == NodeState::Leader => propose_audit(raft, batch).await?,
-        Some(leader) => send_audit(raft, leader, batch, ANSWER_DEADLINE).await?,
+        _ if status.state == NodeState::Leader => {
+            node.core.peer_service.audit_groups.append(batch, urgency).await?
+        }
+        Some(leader) => send_audit(raft, leader, batch, urgency, ANSWER_DEADLINE).await?,
         None => return Err(Failure::new(Exit::Unavailable, "no leader is known")),
     };
     // Lost records that the chain does not have are noted there in a record of its own.
     tracing::trace!(from, last, "audit.ship");
     Ok(last)
+}
+
+/// A node has one batch in flight, so a full batch that waited for a group would limit its request rate.
+fn urgency(batch: &SpoolBatch, through: u64, durability: AuditDurability, level: u32) -> Urgency {
+    let is_full = batch.first + batch.records.len() as u64 <= through;
+    if is_full || durability == AuditDurability::Quorum || level < feature_level::AUDIT_SEGMENTS {
+        Urgency::Immediate
+    } else {
+        Urgency::NextGroup
+    }
 }
 
 fn to_command(node: u64, level: u32, batch: SpoolBatch) -> Command {
@@ -134,22 +157,20 @@ fn to_command(node: u64, level: u32, batch: SpoolBatch) -> Command {
     }
 }
 
-/// Maintains the chain while this node leads.
+/// Signs checkpoints while this node leads.
 pub async fn maintain_audit_chain(node: Arc<RunningNode>) {
     let mut vouched_at = Instant::now();
     loop {
-        sleep(MAINTAIN_EVERY).await;
+        next_round(MAINTAIN_EVERY).await;
         if node.core.raft.status().state != NodeState::Leader {
             continue;
         }
-        let tended = async {
-            if write_checkpoint(&node, vouched_at.elapsed()).await? {
-                vouched_at = Instant::now();
+        match write_checkpoint(&node, vouched_at.elapsed()).await {
+            Ok(true) => vouched_at = Instant::now(),
+            Ok(false) => {}
+            Err(failure) => {
+                tracing::debug!(error = %failure, "audit.checkpoint failed; will retry");
             }
-            trim_old_records(&node).await
-        };
-        if let Err(failure) = tended.await {
-            tracing::debug!(error = %failure, "audit.tend failed; will retry");
         }
     }
 }
@@ -169,44 +190,22 @@ async fn write_checkpoint(node: &RunningNode, since: Duration) -> Result<bool, F
     Ok(is_due)
 }
 
-/// Deletes the oldest records, a part at a time, if they are older than the configured retention.
-async fn trim_old_records(node: &RunningNode) -> Result<(), Failure> {
-    let Some(retention) = node.config().audit.retention else { return Ok(()) };
-    let retention = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
-    let before = Timestamp(SystemClock.now().0.saturating_sub(retention));
-    let head = node.core.state.read(|view| view.state.audit_head());
-    // The record that the newest checkpoint signs must stay.
-    let is_old = move |number: u64, record: &AuditRecord| {
-        number < head.last_checkpointed && recorded_at(&record.text).is_none_or(|at| at < before)
-    };
-    let state = node.core.state.clone();
-    let expired = tokio::task::spawn_blocking(move || {
-        // Usually none is old enough, so check one first.
-        let mut expired = None;
-        for most in [1, OLD_RECORDS_MAX] {
-            let oldest = state.audit_records(head.first, most, OLD_BYTES_MAX)?;
-            expired =
-                oldest.into_iter().take_while(|(number, record)| is_old(*number, record)).last();
-            if expired.is_none() {
-                break;
-            }
-        }
-        Ok::<_, conclave_storage::StorageError>(expired)
-    });
-    let expired = expired.await.context(Exit::Failed, "audit chain")?;
-    let Some((number, record)) = expired.context(Exit::Fault, "audit chain")? else {
-        return Ok(());
-    };
-    let trim = Command::TrimAudit { first: number + 1, base: record.hash };
-    propose(&node.core.raft, trim).await?;
-    Ok(())
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// When a record was created; none for the chain's own records.
-fn recorded_at(text: &str) -> Option<Timestamp> {
-    let record: serde_json::Value = serde_json::from_str(text).ok()?;
-    let at = record.get("at")?.as_str()?;
-    let at = time::OffsetDateTime::parse(at, &time::format_description::well_known::Rfc3339);
-    let at = at.ok()?.unix_timestamp_nanos() / 1_000_000;
-    i64::try_from(at).ok().map(Timestamp)
+    #[test]
+    fn batch_waits_for_a_group_unless_records_or_requests_wait_for_it() {
+        use AuditDurability::{Os, Quorum};
+        let batch = SpoolBatch { first: 5, lost: 0, records: vec![String::new(); 2] };
+        let level = feature_level::AUDIT_SEGMENTS;
+        assert_eq!(urgency(&batch, 6, Os, level), Urgency::NextGroup);
+        assert_eq!(urgency(&batch, 7, Os, level), Urgency::Immediate);
+        assert_eq!(urgency(&batch, 6, Quorum, level), Urgency::Immediate);
+        assert_eq!(
+            urgency(&batch, 6, Os, level - 1),
+            Urgency::Immediate,
+            "the leader may not know groups"
+        );
+    }
 }

@@ -9,9 +9,10 @@ use conclave_domain::records::RequestId;
 use conclave_domain::time::Clock;
 use conclave_raft::{CallError, RaftHandle};
 
+use crate::cluster::audit_groups::Urgency;
 use crate::cluster::peer_service::{
-    CertificateReportRequest, PeerStatus, SERVICE_AUDIT, SERVICE_CERTIFICATES, SERVICE_STATUS,
-    SERVICE_TRANSFER, decode_u64,
+    CertificateReportRequest, PeerStatus, SERVICE_AUDIT, SERVICE_AUDIT_GROUPED,
+    SERVICE_CERTIFICATES, SERVICE_STATUS, SERVICE_TRANSFER, decode_u64,
 };
 use crate::cluster_ca::inventory::{CertificateReport, REPORT_TTL, ReportSnapshot};
 use crate::data_dir::disk_space::ClusterDiskSpace;
@@ -42,10 +43,11 @@ pub async fn request_transfer(
 ///
 /// # Errors
 /// When the leader does not respond, or refuses.
-pub async fn send_audit(
+pub(crate) async fn send_audit(
     raft: &RaftHandle,
     leader: u64,
     batch: Command,
+    urgency: Urgency,
     within: Duration,
 ) -> Result<u64, Failure> {
     // The leader writes its own envelope and uses only the body of this one.
@@ -56,8 +58,12 @@ pub async fn send_audit(
         client_ip: String::new(),
         body: batch,
     };
+    let service = match urgency {
+        Urgency::Immediate => SERVICE_AUDIT,
+        Urgency::NextGroup => SERVICE_AUDIT_GROUPED,
+    };
     let answer = raft
-        .call(leader, SERVICE_AUDIT, codec::encode(&envelope), within)
+        .call(leader, service, codec::encode(&envelope), within)
         .await
         .context(Exit::Unavailable, "audit records")?;
     decode_u64(&answer)
