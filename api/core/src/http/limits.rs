@@ -18,6 +18,8 @@ use crate::error::ApiError;
 
 /// Most open connections; more wait in the listener's backlog.
 pub const CONNECTIONS_MAX: usize = 16_384;
+/// Most connections that wait to be accepted. Linux lowers it to `net.core.somaxconn`.
+pub const BACKLOG_MAX: u32 = 16_384;
 /// Most open streams of one HTTP/2 connection.
 pub const STREAMS_MAX: u32 = 256;
 /// Most bytes in a request's headers.

@@ -21,15 +21,15 @@ use hyper_util::server::graceful::GracefulShutdown;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Notify, Semaphore};
 use tokio_rustls::TlsAcceptor;
 
 use crate::http::client_certificates::AnyClientCertificate;
 use crate::http::disconnect::Disconnect;
 use crate::http::limits::{
-    CONNECTIONS_MAX, DRAIN_TIME_MAX, HANDSHAKE_TIME_MAX, HEADER_BYTES_MAX, HEADER_TIME_MAX,
-    STREAMS_MAX,
+    BACKLOG_MAX, CONNECTIONS_MAX, DRAIN_TIME_MAX, HANDSHAKE_TIME_MAX, HEADER_BYTES_MAX,
+    HEADER_TIME_MAX, STREAMS_MAX,
 };
 use crate::http::proxy_protocol::ProxyProtocol;
 use crate::http::service::{HttpService, Peer};
@@ -148,6 +148,18 @@ impl ServerTls {
 /// key. The authenticators decide which certificates they trust.
 pub fn accept_any_client_certificate() -> Arc<dyn rustls::server::danger::ClientCertVerifier> {
     Arc::new(AnyClientCertificate::new())
+}
+
+/// Binds a listener with a backlog for many clients that start at the same time. `TcpListener::bind` has room for
+/// 128 connections, and any further client retries only after a second.
+///
+/// # Errors
+/// When the address is in use or not available.
+pub fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG_MAX)
 }
 
 /// Serves HTTPS until `shutdown` completes, then gives running requests limited time to finish.
@@ -337,5 +349,21 @@ async fn serve_connection<S>(
     };
     if let Err(error) = ended {
         tracing::debug!(%address, %error, "http.connection");
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn burst_of_connections_waits_in_the_backlog() {
+        let system_max = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
+        let listener = bind(([127, 0, 0, 1], 0).into()).unwrap();
+        // A connection keeps its place after the client has closed it.
+        for _ in 0..system_max.trim().parse::<u32>().unwrap().min(500) {
+            let connecting = TcpStream::connect(listener.local_addr().unwrap());
+            tokio::time::timeout(Duration::from_secs(30), connecting).await.unwrap().unwrap();
+        }
     }
 }

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use arc_swap::ArcSwapOption;
 use conclave_api::App;
 use conclave_api_core::audit::{Durability, Spool};
-use conclave_api_core::http::server::{ServerTls, accept_any_client_certificate};
+use conclave_api_core::http::server::{ServerTls, accept_any_client_certificate, bind};
 use conclave_api_core::ports::RaftProposer;
 use conclave_api_core::services::{Dependencies, MetricsText};
 use conclave_common::clock::SystemClock;
@@ -26,7 +26,6 @@ use conclave_raft::transport::{Quic, QuicSettings, Tls};
 use conclave_raft::{Identity, RaftHandle, apply_committed};
 use conclave_storage::seal::MasterKey;
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::api_settings::settings;
@@ -210,13 +209,11 @@ impl RunningNode {
             .context(Exit::Fault, "audit spool")?;
         let spool = Arc::new(spool);
         // Bound before Raft starts, so that a port in use is reported first.
-        let listener = TcpListener::bind(config.api.listen)
-            .await
+        let listener = bind(config.api.listen)
             .context(Exit::Configuration, format_args!("api.listen {}", config.api.listen))?;
         let health_listener = match config.api.health_listen {
             Some(address) => Some(
-                TcpListener::bind(address)
-                    .await
+                bind(address)
                     .context(Exit::Configuration, format_args!("api.health_listen {address}"))?,
             ),
             None => None,
