@@ -19,7 +19,7 @@ use std::net::IpAddr;
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::KeyPair as RsaKeyPair;
-use aws_lc_rs::signature::RSA_PKCS1_SHA256;
+use aws_lc_rs::signature::{ParsedPublicKey, RSA_PKCS1_SHA256};
 use conclave_domain::digest::{hex, sha256, unhex};
 use conclave_domain::id::{AccountName, Id, ResourceKind, RoleId};
 use conclave_domain::lease_types::TokenId;
@@ -30,7 +30,6 @@ use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
 use ipnet::IpNet;
-use jsonwebtoken::{Algorithm, DecodingKey};
 use serde_json::Value;
 
 use crate::error::ApiError;
@@ -250,14 +249,9 @@ impl TokenParts {
     }
 
     /// Verifies the signature over both parts, encoded again.
-    pub(super) fn is_signed_by(&self, key: &DecodingKey) -> bool {
-        if self.signature.len() != SIGNATURE_BYTES {
-            return false;
-        }
-        let message = self.signed_text();
-        let signature = base64::encode_url(&self.signature);
-        jsonwebtoken::crypto::verify(&signature, message.as_bytes(), key, Algorithm::RS256)
-            .unwrap_or(false)
+    pub(super) fn is_signed_by(&self, key: &ParsedPublicKey) -> bool {
+        self.signature.len() == SIGNATURE_BYTES
+            && key.verify_sig(self.signed_text().as_bytes(), &self.signature).is_ok()
     }
 }
 

@@ -11,11 +11,11 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 
 use arc_swap::ArcSwap;
 use aws_lc_rs::rsa::KeyPair as RsaKeyPair;
+use aws_lc_rs::signature::{ParsedPublicKey, RSA_PKCS1_2048_8192_SHA256};
 use conclave_domain::digest::sha256;
 use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::records::SigningKey;
 use conclave_domain::time::Timestamp;
-use jsonwebtoken::DecodingKey;
 use tokio::sync::{OnceCell, oneshot};
 
 use crate::credentials::access_token::{
@@ -26,7 +26,6 @@ use crate::credentials::seal_labels::signing_key_label;
 use crate::credentials::work_queue::QueueSlot;
 use crate::error::ApiError;
 use crate::ports::Cipher;
-use crate::wire::base64;
 
 /// Longest token accepted, in bytes.
 const TOKEN_BYTES_MAX: usize = 16 << 10;
@@ -45,7 +44,7 @@ pub struct TokenService {
     /// Tokens issued in the current second.
     minted: Vec<Mutex<IssuedThisSecond>>,
     signers: ArcSwap<HashMap<String, Arc<RsaKeyPair>>>,
-    verifiers: ArcSwap<HashMap<String, Arc<DecodingKey>>>,
+    verifiers: ArcSwap<HashMap<String, Arc<ParsedPublicKey>>>,
     jobs: mpsc::Sender<SigningJob>,
     waiting: AtomicUsize,
     waiting_max: usize,
@@ -159,15 +158,11 @@ impl TokenService {
         Ok(verified)
     }
 
-    fn verifying_key(&self, key_id: &str, public: &[u8]) -> Option<Arc<DecodingKey>> {
+    fn verifying_key(&self, key_id: &str, public: &[u8]) -> Option<Arc<ParsedPublicKey>> {
         if let Some(known) = self.verifiers.load().get(key_id) {
             return Some(known.clone());
         }
-        let pem = format!(
-            "-----BEGIN PUBLIC KEY-----\n{}\n-----END PUBLIC KEY-----\n",
-            base64::encode(public)
-        );
-        let key = Arc::new(DecodingKey::from_rsa_pem(pem.as_bytes()).ok()?);
+        let key = Arc::new(ParsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, public).ok()?);
         self.verifiers.rcu(|known| {
             let mut known = HashMap::clone(known);
             known.insert(key_id.to_owned(), key.clone());
