@@ -189,14 +189,17 @@ fn log_request(
     status: StatusCode,
     took: Duration,
 ) {
-    let path = redact_path(path);
-    let path = &path[..path.floor_char_boundary(LOGGED_PATH_BYTES_MAX)];
+    // Called only if the line is logged.
+    let path = || {
+        let path = redact_path(path);
+        &path[..path.floor_char_boundary(LOGGED_PATH_BYTES_MAX)]
+    };
     let status = status.as_u16();
     let ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
     if status >= 400 {
-        tracing::info!(%request_id, %ip, %method, path, status, ms, "http.request");
+        tracing::info!(%request_id, %ip, %method, path = path(), status, ms, "http.request");
     } else {
-        tracing::debug!(%request_id, %ip, %method, path, status, ms, "http.request");
+        tracing::debug!(%request_id, %ip, %method, path = path(), status, ms, "http.request");
     }
 }
 
