@@ -20,7 +20,7 @@ use conclave_domain::records::{Sealed, Version};
 
 pub use self::layout::{Table, certificate_der_key, put_key, secret_value_key};
 pub(crate) use self::layout::{audit_key, history_key, is_secret_value_key, split_privilege};
-use self::parser::{Parser, RecentIds};
+use self::parser::Parser;
 use crate::engine::Batch;
 use crate::error::StorageError;
 
@@ -50,34 +50,23 @@ pub fn put_row_value(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError> {
 /// # Errors
 /// [`StorageError::Corrupt`] for invalid bytes, [`StorageError::TooNew`] for a newer version.
 pub fn decode_row(key: &[u8], value: &[u8]) -> Result<Row, StorageError> {
-    RowDecoder::default().decode(key, value)
-}
-
-/// Decodes consecutive rows faster than [`decode_row`].
-#[derive(Default)]
-pub(crate) struct RowDecoder(RecentIds);
-
-impl RowDecoder {
-    /// As [`decode_row`].
-    pub(crate) fn decode(&self, key: &[u8], value: &[u8]) -> Result<Row, StorageError> {
-        let damaged = |detail: &str| StorageError::corrupt("a row of the state", detail);
-        let (table, rest) = key.split_first().ok_or_else(|| damaged("its key is empty"))?;
-        let table = Table::ROWS
-            .into_iter()
-            .find(|known| *known as u8 == *table)
-            .ok_or_else(|| damaged("its table is unknown"))?;
-        let (version, body) = value.split_first().ok_or_else(|| damaged("its value is empty"))?;
-        let parser = Parser { table, recent: &self.0 };
-        match *version {
-            VERSION => v1::decode_row(&parser, rest, body),
-            v2::VERSION if v2::has_table(table) => v2::decode_row(&parser, rest, body),
-            0 => Err(damaged("its version is 0")),
-            found => Err(StorageError::TooNew {
-                what: format!("a row of table {table:?}"),
-                found: found.into(),
-                known: VERSION.into(),
-            }),
-        }
+    let damaged = |detail: &str| StorageError::corrupt("a row of the state", detail);
+    let (table, rest) = key.split_first().ok_or_else(|| damaged("its key is empty"))?;
+    let table = Table::ROWS
+        .into_iter()
+        .find(|known| *known as u8 == *table)
+        .ok_or_else(|| damaged("its table is unknown"))?;
+    let (version, body) = value.split_first().ok_or_else(|| damaged("its value is empty"))?;
+    let parser = Parser { table };
+    match *version {
+        VERSION => v1::decode_row(&parser, rest, body),
+        v2::VERSION if v2::has_table(table) => v2::decode_row(&parser, rest, body),
+        0 => Err(damaged("its version is 0")),
+        found => Err(StorageError::TooNew {
+            what: format!("a row of table {table:?}"),
+            found: found.into(),
+            known: VERSION.into(),
+        }),
     }
 }
 

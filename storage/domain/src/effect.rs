@@ -1,6 +1,8 @@
 //! Effects: the writes that an event causes. A [`Row`] is a record with its key. Effects are
 //! applied both to the database and to [`crate::state::State`], which therefore agree.
 
+use std::sync::Arc;
+
 use crate::audit::{AuditBlock, AuditHead};
 use crate::cluster_ca::{CertificateKey, CertificateRecord};
 use crate::id::{AccountName, ResourceId, RoleId};
@@ -144,7 +146,7 @@ impl Row {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
     /// Insert or overwrite.
-    Put(Box<Row>),
+    Put(Arc<Row>),
     /// Delete, if the row exists.
     Delete(RowKey),
 }
@@ -160,6 +162,6 @@ impl Effect {
 
     /// Insert or overwrite this row.
     pub fn put(row: Row) -> Self {
-        Self::Put(Box::new(row))
+        Self::Put(Arc::new(row))
     }
 }

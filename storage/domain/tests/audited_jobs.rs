@@ -69,7 +69,7 @@ fn change_and_audit_records_are_committed_together_in_a_verifiable_chain() {
     let mut verifier = ChainVerifier::new(1, Digest([0; 32]));
     for effect in effects {
         let Effect::Put(row) = effect else { continue };
-        let Row::AuditBlock(last, block) = *row else { continue };
+        let Row::AuditBlock(last, block) = row.as_ref().clone() else { continue };
         for (number, record) in block.records(last) {
             assert_eq!((record.node, node_of_source(record.node)), (job_source(NODE), NODE));
             verifier.verify_next(number, &record, |_| false).unwrap();

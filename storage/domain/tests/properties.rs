@@ -975,7 +975,7 @@ fn audit_chain(batches: &[(u8, usize, usize)]) -> (Vec<(u64, AuditRecord)>, Stat
         };
         for effect in history.execute(Actor::Node, body).effects {
             if let Effect::Put(row) = effect
-                && let Row::AuditBlock(last, block) = *row
+                && let Row::AuditBlock(last, block) = row.as_ref().clone()
             {
                 chain.extend(block.records(last));
             }

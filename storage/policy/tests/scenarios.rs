@@ -169,7 +169,7 @@ impl ScenarioRunner {
         for effect in execution.effects {
             match effect {
                 Effect::Put(row) => {
-                    if let Row::AuditBlock(last, block) = *row {
+                    if let Row::AuditBlock(last, block) = row.as_ref().clone() {
                         self.chain.extend(block.records(last));
                     }
                 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::layout::{Table, audit_key};
-use super::parser::{Parser, RecentIds, put};
+use super::parser::{Parser, put};
 use crate::encoding::Reader;
 use crate::engine::Batch;
 use crate::error::StorageError;
@@ -92,7 +92,7 @@ pub(crate) fn decode_row<'a, T: Deserialize<'a>>(
 ) -> Result<T, StorageError> {
     let mut value = Reader::new(value, WHAT);
     value.version(VERSION)?;
-    Parser { table, recent: &RecentIds::default() }.body(value.into_rest())
+    Parser { table }.body(value.into_rest())
 }
 
 /// By default, serde writes a slice one element at a time.

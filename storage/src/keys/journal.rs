@@ -7,8 +7,8 @@ use conclave_domain::time::LogIndex;
 use serde::Deserialize;
 
 use super::layout::{Table, put_key};
-use super::parser::{Parser, RecentIds, put};
-use super::{RowDecoder, put_row_value};
+use super::parser::{Parser, put};
+use super::{decode_row, put_row_value};
 use crate::encoding::{Reader, len_u32, put_bytes};
 use crate::engine::Batch;
 use crate::error::StorageError;
@@ -103,14 +103,13 @@ pub(crate) fn decode_delta(
     value: &[u8],
     is_wanted: impl Fn(&[u8]) -> bool,
 ) -> Result<Delta, StorageError> {
-    let (mut reader, decoder, mut delta) =
-        (Reader::new(value, WHAT), RowDecoder::default(), Delta::default());
+    let (mut reader, mut delta) = (Reader::new(value, WHAT), Delta::default());
     reader.version(VERSION)?;
     for _ in 0..reader.u32()? {
         let (key, before, after) = (reader.bytes()?, reader.bytes()?, reader.bytes()?);
         if is_wanted(key) {
             let side = |value: &[u8]| {
-                (!value.is_empty()).then(|| decoder.decode(key, value).map(Box::new)).transpose()
+                (!value.is_empty()).then(|| decode_row(key, value).map(Into::into)).transpose()
             };
             let (before, after) = (side(before)?, side(after)?);
             let row = before.as_ref().or(after.as_ref());
@@ -125,5 +124,5 @@ pub(crate) fn decode_delta(
 }
 
 fn decode_body<'a, T: Deserialize<'a>>(table: Table, bytes: &'a [u8]) -> Result<T, StorageError> {
-    Parser { table, recent: &RecentIds::default() }.body(bytes)
+    Parser { table }.body(bytes)
 }

@@ -1,10 +1,9 @@
 //! Reads the parts of keys and the bodies of rows, and writes bodies.
 
 use std::borrow::Cow;
-use std::cell::RefCell;
 
 use bincode::config::{Configuration, Limit, standard};
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::id::Id;
 use conclave_domain::records::MemberRole;
 use serde::{Deserialize, Serialize};
 
@@ -13,13 +12,6 @@ use crate::error::StorageError;
 
 /// Longest body read, so that damaged lengths cannot ask for memory.
 const BODY_BYTES_MAX: usize = 64 << 20;
-
-/// The text of an id, and the id.
-type ParsedId = (Vec<u8>, Option<Id>);
-
-/// The last id of each kind. Consecutive rows mostly name the same resource, owner and policy.
-#[derive(Default)]
-pub(super) struct RecentIds(RefCell<[ParsedId; ResourceKind::ALL.len()]>);
 
 fn config()
 -> Configuration<bincode::config::LittleEndian, bincode::config::Varint, Limit<BODY_BYTES_MAX>> {
@@ -32,12 +24,11 @@ pub(super) fn put<T: Serialize>(out: &mut Vec<u8>, body: &T) -> Result<(), Stora
         .map_err(|error| StorageError::corrupt("a row to be written", error.to_string()))
 }
 
-pub(super) struct Parser<'r> {
+pub(super) struct Parser {
     pub(super) table: Table,
-    pub(super) recent: &'r RecentIds,
 }
 
-impl Parser<'_> {
+impl Parser {
     pub(super) fn damaged(&self, detail: impl std::fmt::Display) -> StorageError {
         StorageError::corrupt(format!("a row of table {:?}", self.table), format!("{detail}"))
     }
@@ -53,15 +44,7 @@ impl Parser<'_> {
     }
 
     pub(super) fn id(&self, bytes: &[u8]) -> Result<Id, StorageError> {
-        let mut recent = self.recent.0.borrow_mut();
-        if let Some((_, Some(id))) = recent.iter().find(|(text, _)| text == bytes) {
-            return Ok(id.clone());
-        }
-        let id = Id::parse(self.text(bytes)?, None).map_err(|error| self.damaged(error))?;
-        let (text, parsed) = &mut recent[id.kind() as usize];
-        bytes.clone_into(text);
-        *parsed = Some(id.clone());
-        Ok(id)
+        Id::parse_shared(self.text(bytes)?).map_err(|error| self.damaged(error))
     }
 
     pub(super) fn policy(&self, text: Option<Cow<'_, str>>) -> Result<Option<Id>, StorageError> {

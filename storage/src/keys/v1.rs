@@ -229,7 +229,7 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
         Row::Resource(_, resource) => put(
             out,
             &ResourceV1 {
-                owner: resource.owner.to_string().into(),
+                owner: resource.owner.to_text().into(),
                 created_at: resource.created_at.0,
                 policy: policy_text(resource.policy.as_ref()),
             },
@@ -679,7 +679,7 @@ fn certificate(body: CertificateV1<'_>) -> CertificateRecord {
 }
 
 fn policy_text(policy: Option<&ResourceId>) -> Option<Cow<'static, str>> {
-    policy.map(|id| id.to_string().into())
+    policy.map(|id| id.to_text().into())
 }
 
 pub(super) fn member_role_byte(role: MemberRole) -> u8 {

@@ -12,7 +12,7 @@ use conclave_domain::state::State;
 use crate::applied_mark::AppliedMark;
 use crate::engine::{Batch, BatchWrite, Durability, Engine};
 use crate::error::StorageError;
-use crate::keys::{self, RowDecoder, Table};
+use crate::keys::{self, Table};
 
 /// Bytes per batch when old rows are migrated.
 const MIGRATION_BATCH_BYTES: usize = 1 << 20;
@@ -120,9 +120,9 @@ pub(super) fn load_state(
         Ok(())
     };
     let decode = move || {
-        let (mut state, decoder) = (State::new(), RowDecoder::default());
+        let mut state = State::new();
         for chunk in chunks {
-            put_rows(&mut state, &decoder, &chunk)?;
+            put_rows(&mut state, &chunk)?;
         }
         Ok::<_, StorageError>(state)
     };
@@ -132,7 +132,7 @@ pub(super) fn load_state(
 
 /// Decodes consecutive rows into the state. Most are permissions that differ from the row before only in
 /// their privilege, and of those only the privilege is decoded.
-fn put_rows(state: &mut State, decoder: &RowDecoder, rows: &Batch) -> Result<(), StorageError> {
+fn put_rows(state: &mut State, rows: &Batch) -> Result<(), StorageError> {
     let mut last = None;
     for write in rows.iter() {
         let BatchWrite::Put(key, value) = write else { continue };
@@ -141,7 +141,7 @@ fn put_rows(state: &mut State, decoder: &RowDecoder, rows: &Batch) -> Result<(),
             (Some((same, Row::Permission(key, _))), Some(privilege)) if *same == (rest, value) => {
                 privilege.clone_into(&mut key.privilege);
             }
-            _ => last = Some(((rest, value), decoder.decode(key, value)?)),
+            _ => last = Some(((rest, value), keys::decode_row(key, value)?)),
         }
         if let Some((_, row)) = &last {
             state.put(row);

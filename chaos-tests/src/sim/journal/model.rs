@@ -197,7 +197,7 @@ impl Model {
             .map_err(|rejection| format!("the model rejects the command: {rejection}"))?;
         for effect in execution.effects {
             match effect {
-                Effect::Put(row) => rows.insert(*row),
+                Effect::Put(row) => rows.insert(row.as_ref().clone()),
                 Effect::Delete(key) => rows.remove(&key),
             }
         }

@@ -1,6 +1,7 @@
 //! The records of the journal. [`Summary`] is stored as it is declared, so its fields never change.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -73,9 +74,9 @@ pub struct RowChange {
     /// The key of the row.
     pub key: RowKey,
     /// `None` if the entry added the row.
-    pub before: Option<Box<Row>>,
+    pub before: Option<Arc<Row>>,
     /// `None` if the entry removed the row.
-    pub after: Option<Box<Row>>,
+    pub after: Option<Arc<Row>>,
 }
 
 impl RowChange {

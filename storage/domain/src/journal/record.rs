@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::archive::{Archive, Decision, Write};
 use super::delta::{Delta, Origin, RowChange, Summary};
@@ -77,11 +78,11 @@ impl Applied<'_> {
         writes.sort_unstable();
         writes.dedup_by(|(one, _), (other, _)| one == other);
         let changes = writes.into_iter().filter_map(|(key, Reverse(position))| {
-            let row_in = |state| policy_row(state, &key).map(Box::new);
+            let row_in = |state| policy_row(state, &key).map(Arc::new);
             let before = row_in(self.before);
             // A lookup in the state costs several cache misses.
             let after = match position.map(|at| &self.effects[at]) {
-                Some(Effect::Put(row)) if is_policy_row(row) => Some(row.clone()),
+                Some(Effect::Put(row)) if is_policy_row(row) => Some(Arc::clone(row)),
                 _ => row_in(self.after),
             };
             debug_assert_eq!(after, row_in(self.after));

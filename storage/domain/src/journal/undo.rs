@@ -1,6 +1,7 @@
 //! Plans an undo. The API uses the plan for dry runs, and the log computes it again before it applies it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::archive::{Archive, Changes, Decision, Write};
 use super::delta::{Delta, RowChange, Summary};
@@ -175,7 +176,7 @@ impl<'a> Planner<'a> {
 
     fn revert(&mut self, change: &RowChange) {
         let RowChange { key, before, after } = change;
-        let current = policy_row(self.current, key).map(Box::new);
+        let current = policy_row(self.current, key).map(Arc::new);
         let is_as_left = current == *after && before != after;
         if !is_as_left && is_equivalent(current.as_deref(), before.as_deref()) {
             return;
