@@ -7,6 +7,7 @@
 pub mod acme;
 pub mod audit;
 pub mod authenticator_names;
+pub mod blocking;
 pub mod capacity;
 pub mod console;
 pub mod credentials;

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 
 use conclave_api_core::audit::{AuditEvent, Record};
+use conclave_api_core::blocking::off_runtime_if_many;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::route_info::Auth;
@@ -39,7 +40,7 @@ pub(super) fn records(
         }
         event.into_record(call.now, &call.request_id, &ip, reason.as_deref())
     });
-    records.collect()
+    off_runtime_if_many(records.len(), || records.collect())
 }
 
 fn default_event(

@@ -34,6 +34,7 @@ use tokio::time::timeout;
 
 use super::record::Record;
 use super::spool_reader::{line_number, spool_files};
+use crate::blocking::off_runtime_if_many;
 
 /// Longest time between a write and its fsync.
 const SYNC_INTERVAL: Duration = Duration::from_millis(100);
@@ -126,6 +127,8 @@ struct SpoolState {
 #[derive(Default)]
 struct Queue {
     lines: Vec<u8>,
+    /// Exempt from the limit, so that the records of a large policy load do not make other requests fail.
+    largest_append: usize,
     last: u64,
     /// Whether the writer thread has been asked to write.
     is_handed_over: bool,
@@ -201,38 +204,7 @@ impl Spool {
             return Ok(());
         }
         self.check()?;
-        let mut bodies = Vec::with_capacity(512 * records.len());
-        let mut ends = Vec::with_capacity(records.len());
-        for record in records {
-            // Overwrite the opening brace with a comma: the sequence number goes in front.
-            let start = bodies.len();
-            serde_json::to_writer(&mut bodies, record).map_err(|_broken| SpoolError::Failed)?;
-            // A record that is too long would be lost, and clients must not be able to cause that.
-            if bodies.len() - start > BODY_BYTES_MAX {
-                bodies.truncate(start);
-                serde_json::to_writer(&mut bodies, &record.truncated())
-                    .map_err(|_broken| SpoolError::Failed)?;
-            }
-            bodies[start] = b',';
-            ends.push(bodies.len());
-        }
-        let (last_number, is_first) = {
-            let mut queue = lock(&self.shared.queue);
-            if queue.lines.len() > WAITING_BYTES_MAX {
-                return Err(SpoolError::Overloaded);
-            }
-            let (is_first, mut start) = (queue.lines.is_empty(), 0);
-            for end in ends {
-                queue.last += 1;
-                let number = queue.last;
-                // Writing to memory cannot fail.
-                let _infallible = write!(queue.lines, "{{\"seq\":{number}");
-                queue.lines.extend_from_slice(&bodies[start..end]);
-                queue.lines.push(b'\n');
-                start = end;
-            }
-            (queue.last, is_first)
-        };
+        let (last_number, is_first) = off_runtime_if_many(records.len(), || self.enqueue(records))?;
         if is_first {
             let _write = WriteOnDrop(&self.shared);
             tokio::task::yield_now().await;
@@ -254,6 +226,41 @@ impl Spool {
             Ok(_) => self.check().and(Err(SpoolError::DiskFull)),
             Err(_gone) => Err(SpoolError::Failed),
         }
+    }
+
+    /// Returns the number of the last record, and whether the queue was empty.
+    fn enqueue(&self, records: &[Record]) -> Result<(u64, bool), SpoolError> {
+        let mut bodies = Vec::with_capacity(512 * records.len());
+        let mut ends = Vec::with_capacity(records.len());
+        for record in records {
+            // Overwrite the opening brace with a comma: the sequence number goes in front.
+            let start = bodies.len();
+            serde_json::to_writer(&mut bodies, record).map_err(|_broken| SpoolError::Failed)?;
+            // A record that is too long would be lost, and clients must not be able to cause that.
+            if bodies.len() - start > BODY_BYTES_MAX {
+                bodies.truncate(start);
+                serde_json::to_writer(&mut bodies, &record.truncated())
+                    .map_err(|_broken| SpoolError::Failed)?;
+            }
+            bodies[start] = b',';
+            ends.push(bodies.len());
+        }
+        let mut queue = lock(&self.shared.queue);
+        if queue.lines.len() > WAITING_BYTES_MAX + queue.largest_append {
+            return Err(SpoolError::Overloaded);
+        }
+        let (is_first, mut start) = (queue.lines.is_empty(), 0);
+        queue.largest_append = bodies.len().max(if is_first { 0 } else { queue.largest_append });
+        for end in ends {
+            queue.last += 1;
+            let number = queue.last;
+            // Writing to memory cannot fail.
+            let _infallible = write!(queue.lines, "{{\"seq\":{number}");
+            queue.lines.extend_from_slice(&bodies[start..end]);
+            queue.lines.push(b'\n');
+            start = end;
+        }
+        Ok((queue.last, is_first))
     }
 
     /// Stops or resumes accepting records, to save the remaining disk space.
@@ -591,6 +598,17 @@ mod tests {
             text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect::<Vec<_>>()
         };
         files.iter().flat_map(whole).collect()
+    }
+
+    #[test]
+    fn one_large_append_does_not_overload_the_queue_but_two_do() {
+        let folder = tempfile::tempdir().unwrap();
+        let spool = Spool::open(folder.path(), Durability::Os, Timestamp(0)).unwrap();
+        let large = vec![record(&"x".repeat(WAITING_BYTES_MAX / 100)); 101];
+        assert_eq!(spool.enqueue(&large), Ok((101, true)));
+        assert_eq!(spool.enqueue(&[record("small")]), Ok((102, false)));
+        assert_eq!(spool.enqueue(&large), Ok((203, false)));
+        assert_eq!(spool.enqueue(&[record("small")]), Err(SpoolError::Overloaded));
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,26 +2,15 @@
 
 use conclave_domain::budget::Budget;
 use serde::Serialize;
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 
+pub use crate::blocking::off_runtime;
 use crate::capacity::{Client, RESPONSE_BYTES_MAX, Share, response_too_large};
 use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
 use crate::ports::View;
 use crate::request::context::RequestContext;
 use crate::wire::json;
-
-/// Runs work that may take long. The other tasks of this thread, such as Raft's, move to another
-/// thread meanwhile.
-pub fn off_runtime<R>(work: impl FnOnce() -> R) -> R {
-    let has_many_threads = |handle: Handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread;
-    if Handle::try_current().is_ok_and(has_many_threads) {
-        tokio::task::block_in_place(work)
-    } else {
-        work()
-    }
-}
 
 impl RequestContext {
     fn client(&self) -> Client {

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use conclave_api_core::audit::AuditEvent;
+use conclave_api_core::blocking::off_runtime_if_many;
 use conclave_api_core::credentials::access_token::VerifiedToken;
 use conclave_api_core::credentials::api_keys::{api_key_digest, open_api_key};
 use conclave_api_core::credentials::random::fill_random;
@@ -149,7 +150,9 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
         let (warnings, ignored) = (plan.warnings.clone(), plan.ignored.clone());
         let based_on = plan.based_on;
         let (changes, keys) = complete_plan(&call.services, &cipher, plan).await?;
-        let events = audit_events::events_for_changes(&user, &target, &changes);
+        let events = off_runtime_if_many(changes.len(), || {
+            audit_events::events_for_changes(&user, &target, &changes)
+        });
         let removes = changes.iter().any(undo_header::is_removal);
         let command = Command::LoadPolicy {
             policy: target.clone(),
