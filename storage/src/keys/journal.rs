@@ -1,5 +1,7 @@
 //! The keys and values of the journal's tables. Indexes are inverted, so that a scan begins with the newest entry.
 
+use std::sync::Arc;
+
 use conclave_domain::effect::{Effect, RowKey};
 use conclave_domain::id::ResourceId;
 use conclave_domain::journal::{Delta, RowChange, Summary, Write};
@@ -109,7 +111,7 @@ pub(crate) fn decode_delta(
         let (key, before, after) = (reader.bytes()?, reader.bytes()?, reader.bytes()?);
         if is_wanted(key) {
             let side = |value: &[u8]| {
-                (!value.is_empty()).then(|| decode_row(key, value).map(Into::into)).transpose()
+                (!value.is_empty()).then(|| decode_row(key, value).map(Arc::new)).transpose()
             };
             let (before, after) = (side(before)?, side(after)?);
             let row = before.as_ref().or(after.as_ref());
