@@ -196,6 +196,10 @@ async fn indexed_search_finds_an_old_record_with_one_request() {
             .await
             .json();
         assert_eq!((&page["records"], &page["has_gaps"]), (&json!([]), &has_gaps), "{second}");
+        let page = ask(&format!("/audit/records?subject=y&since=2026-11-22T05:28:0{second}Z"))
+            .await
+            .json();
+        assert_eq!(page["has_expired"], has_gaps, "{second}");
     }
 }
 

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 /// The matching records from one section of the audit chain.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ChainPage {
+    /// Whether the searched range may include records that retention has deleted. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_expired: bool,
     /// The number of the newest record in the chain.
     pub last: u64,
     /// The value of `from` that continues the search, or null if the search is complete.

@@ -112,6 +112,12 @@ pub(super) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
     let mut shown = 0;
     loop {
         let page = connection.audit(&filter).await?;
+        if page.has_expired {
+            print_note(
+                "The results may be incomplete, because older records in this time range have been \
+                 deleted (audit.retention_days). Archives are not searched.",
+            );
+        }
         for record in &page.records {
             if limit != 0 && shown == limit {
                 print_note(format_args!(

@@ -49,8 +49,10 @@ pub(super) fn parse_id(text: &str) -> Result<String, String> {
         *kind = "variable";
         return parse_id(&parts.join(":"));
     }
-    // Serial numbers, IPv6 addresses and URLs can be subjects too.
-    let is_other = text.contains("://") || text.chars().all(|c| c == ':' || c.is_ascii_hexdigit());
+    // Host logins, serial numbers, IPv6 addresses and URLs can contain colons too.
+    let is_other = text.starts_with("host/")
+        || text.contains("://")
+        || text.chars().all(|c| c == ':' || c.is_ascii_hexdigit());
     if text.trim().is_empty() || text.ends_with(':') || text.contains(':') && !has_kind && !is_other
     {
         return Err(

@@ -84,7 +84,28 @@ impl AuditFilter {
         };
         let remaining =
             chain.search(&self.query(), self.from..u64::MAX, Order::OldestFirst, visit)?.remaining;
-        Ok(ChainPage { last: chain.head.last, next: remaining.min(), records })
+        let has_expired = self.from < chain.head.first && self.retention_boundary(chain)?.is_some();
+        Ok(ChainPage { has_expired, last: chain.head.last, next: remaining.min(), records })
+    }
+
+    /// If the time range reaches into records that retention has deleted, returns the time of the oldest remaining
+    /// record. It is empty if only checkpoints remain.
+    ///
+    /// # Errors
+    /// When the chain cannot be read.
+    pub fn retention_boundary(
+        &self,
+        chain: AuditChain<'_>,
+    ) -> Result<Option<String>, StorageError> {
+        if chain.head.first == 1 {
+            return Ok(None);
+        }
+        let mut oldest = None;
+        chain.for_each(0, |_, record| {
+            oldest = StoredRecord::from_text(&record.text).map(|record| record.at);
+            if oldest.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        Ok((oldest.is_none() || self.since <= oldest).then(|| oldest.unwrap_or_default()))
     }
 
     /// The conditions that the index can evaluate.

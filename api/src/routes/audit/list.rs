@@ -166,11 +166,8 @@ impl Search {
         }
         if progress.remaining.is_empty() && !found.is_complete {
             found.is_complete = true;
-            // The oldest segment can start with deleted records, and the time range can reach into them.
-            if chain.head.first > 1 {
-                found.from_time = oldest_time(chain)?;
-                found.has_gaps |= found.from_time.is_empty()
-                    || self.filter.since.as_ref() <= Some(&found.from_time);
+            if let Some(oldest) = self.filter.retention_boundary(chain)? {
+                (found.has_gaps, found.from_time) = (true, oldest);
             }
         }
         Ok(found)
@@ -254,16 +251,6 @@ impl Search {
             value == Some(expected)
         })
     }
-}
-
-/// The time of the oldest record that has one, or an empty string.
-fn oldest_time(chain: AuditChain<'_>) -> Result<String, StorageError> {
-    let mut time = None;
-    chain.for_each(0, |_, record| {
-        time = StoredRecord::from_text(&record.text).map(|record| record.at);
-        if time.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })?;
-    Ok(time.unwrap_or_default())
 }
 
 /// A record in Conjur's format, with its position in the chain.

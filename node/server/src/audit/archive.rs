@@ -123,6 +123,16 @@ mod tests {
     }
 
     #[test]
+    fn skippable_frames_and_trailing_blank_lines_are_accepted() {
+        let key = key();
+        let bytes = archive(&key, 1..=3, gap);
+        let text = zstd::decode_all(&bytes[..]).unwrap();
+        for parts in [[&b"\x50\x2a\x4d\x18\0\0\0\0"[..], &bytes], [&text, b"\r\n\n"]] {
+            assert_eq!(verify(&[parts.concat()], &key).unwrap().last, 3);
+        }
+    }
+
+    #[test]
     fn archives_link_in_any_order_and_overlaps_count_once() {
         let key = key();
         let ranges = [15..=18, 3..=10, 17..=30, 11..=20, 3..=10];

@@ -176,6 +176,9 @@ impl ExportVerifier<'_> {
             reason: reason.to_owned(),
         };
         if self.has_ended {
+            if line.trim().is_empty() {
+                return Ok(());
+            }
             return Err(broken("unexpected data after the end of the export"));
         }
         if let Some(end) = AuditCheckpoint::from_text(line) {

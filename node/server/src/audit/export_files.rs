@@ -24,7 +24,9 @@ pub(super) fn lines<'a>(
 ) -> io::Result<impl Iterator<Item = io::Result<String>> + 'a> {
     let mut magic = Vec::new();
     input.by_ref().take(4).read_to_end(&mut magic)?;
-    let is_compressed = magic == zstd::zstd_safe::MAGICNUMBER.to_le_bytes();
+    // Parallel compressors start with a skippable frame (RFC 8878, section 3.1.2).
+    let is_compressed = matches!(magic[..], [0x50..=0x5f, 0x2a, 0x4d, 0x18])
+        || magic == zstd::zstd_safe::MAGICNUMBER.to_le_bytes();
     let input = io::Cursor::new(magic).chain(input);
     let text: Box<dyn Read + 'a> =
         if is_compressed { Box::new(zstd::Decoder::new(input)?) } else { Box::new(input) };
