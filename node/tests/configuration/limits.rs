@@ -72,6 +72,7 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Time to process", vec![defaults.request_time_max.as_secs()]),
         ("Response body", vec![core("capacity", "RESPONSE_BYTES_MAX")]),
         ("Open connections", vec![connections, core("http/limits", "STREAMS_MAX")]),
+        ("Connections waiting", vec![core("http/limits", "BACKLOG_MAX")]),
         ("Requests in progress", vec![defaults.requests_in_flight_max as u64]),
         ("Waiting requests", vec![defaults.waiting_per_client_max as u64, connections]),
         ("Concurrent scans", vec![core("capacity", "SCANS_MIN")]),

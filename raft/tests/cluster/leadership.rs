@@ -94,5 +94,6 @@ async fn reads_need_no_round_until_there_is_a_second_voter() {
     let second = cluster.add(NodeRole::Voter).await;
     cluster.node_mut(second).stop().await;
     assert!(leader.read_barrier().await.is_err());
+    drop(leader);
     cluster.stop().await;
 }
