@@ -71,7 +71,7 @@ async fn expired_audit_records_are_pruned_and_lost_ones_leave_a_gap() {
 
     // Records older than a day are deleted after a checkpoint; the rest of the chain still verifies.
     let tend = tokio::spawn(jobs::maintain_audit_chain(node.clone()));
-    let expire = tokio::spawn(jobs::expire_audit_records(node.clone()));
+    let expire = tokio::spawn(conclave_server::audit_retention::expire_audit_records(node.clone()));
     wait_until("the end of the old ones", || head().first == 5).await;
     assert!(head().last_checkpointed >= 5);
     assert_eq!(verify_chain(&node).gaps(), 0);
@@ -95,7 +95,7 @@ async fn one_archive_covers_several_deletions_and_no_unexpired_record() {
     node.spool.append(&times.map(record).collect::<Vec<_>>()).await.unwrap();
     wait_until("all records", || head().last == 9002).await;
     tasks.spawn(jobs::maintain_audit_chain(node.clone()));
-    tasks.spawn(jobs::expire_audit_records(node.clone()));
+    tasks.spawn(conclave_server::audit_retention::expire_audit_records(node.clone()));
     wait_until("deletion", || head().first == 9001).await;
 
     let entries = std::fs::read_dir(folder.path().join("audit")).unwrap();

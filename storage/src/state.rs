@@ -549,7 +549,12 @@ impl StateStore {
     /// [`StorageError::Corrupt`], [`StorageError::Database`].
     pub fn state_hash(&self) -> Result<StateHash, StorageError> {
         let skips_secret_values = self.fail_points().has_bug(SeededBug::StateHashSkipsTable);
-        hash_state(self.current().view().audit_chain(), skips_secret_values)
+        // The lock keeps the database at this version, and holding the version makes a scrub wait for the hash.
+        let writer = self.writer();
+        let (version, rows) = (self.current(), self.engine().snapshot());
+        drop(writer);
+        let chain = AuditChain { head: version.state.audit_head(), rows: &*rows };
+        hash_state(chain, skips_secret_values)
     }
 
     /// History from entry `from` on, at most `limit` entries. Entries without events are not in it.

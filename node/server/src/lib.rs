@@ -28,6 +28,7 @@
 
 pub mod admin;
 pub mod audit;
+pub mod audit_retention;
 pub mod backup;
 pub mod backup_store;
 pub mod cluster;

@@ -12,7 +12,6 @@ mod audit;
 mod audit_compaction;
 mod audit_marks;
 mod audit_outputs;
-mod audit_retention;
 mod audit_sink;
 mod autopilot;
 mod certificates;
@@ -33,7 +32,6 @@ pub use addresses::remember_addresses;
 pub use audit::{maintain_audit_chain, ship_audit};
 pub use audit_compaction::compact_audit_chain;
 pub use audit_outputs::audit_outputs;
-pub use audit_retention::expire_audit_records;
 pub use audit_sink::check_output;
 pub use autopilot::autopilot;
 pub use certificates::{

@@ -111,7 +111,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     jobs.spawn(conclave_pki::job::maintain(node.clone(), service_cas));
     jobs.spawn(jobs::maintain_audit_chain(node.clone()));
     jobs.spawn(jobs::compact_audit_chain(node.clone()));
-    jobs.spawn(jobs::expire_audit_records(node.clone()));
+    jobs.spawn(crate::audit_retention::expire_audit_records(node.clone()));
     jobs.spawn(jobs::load_certificates(node.clone()));
     jobs.spawn(jobs::renew_certificates(node.clone()));
     jobs.spawn(reload_on(hang_ups, node.clone()));
