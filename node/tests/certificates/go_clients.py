@@ -1,4 +1,4 @@
-"""Starts the programs of `go_build.sh`, whose folder is the first argument of each script."""
+"""Starts the installed Go programs, whose directory is the first argument of each script."""
 
 import contextlib
 import os

@@ -1,4 +1,4 @@
-"""Runs the tests of conjur-api-go, which `go_tests.sh` has built, against a cluster. All must pass except LEFT_OUT,
+"""Runs the tests of conjur-api-go, which the installer has built, against a cluster. All must pass except LEFT_OUT,
 which need external services. Runs inside `conclave dev --run`, without access to other networks; its arguments are the
 program and the directory of the tests."""
 

@@ -2,11 +2,10 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
 
 use conclave_toolbox::{installed, program};
 
-use crate::scripts::{python_environment, require, run};
+use crate::scripts::{python_environment, run};
 
 fn scripts_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/connect")
@@ -60,44 +59,30 @@ fn nodes_keep_the_ca_and_its_rotation_while_others_fail() {
     run_script(3, 1, "cluster.py", &[&program("bao").unwrap()]);
 }
 
-/// The services that are written with Consul's Go module, built once in a run.
-fn go_program() -> &'static Path {
-    static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
-    PROGRAM.get_or_init(|| {
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("mesh-go");
-        let mut build = Command::new("sh");
-        build.arg(scripts_dir().join("go_build.sh")).arg(&folder);
-        run(&mut build, "this test needs the Go module proxy, and Go could not build from there");
-        folder.join("mesh")
-    })
+/// The services that are written with Consul's Go module.
+fn go_program() -> PathBuf {
+    installed("go-debug/mesh/mesh").unwrap()
 }
 
 #[test]
 fn calls_of_the_go_module_work() {
-    run_script(1, 0, "go_client.py", &[go_program()]);
+    run_script(1, 0, "go_client.py", &[&go_program()]);
 }
 
 #[test]
 fn services_with_short_certificates_never_hold_an_invalid_one() {
-    run_script(1, 0, "short_lives.py", &[go_program()]);
+    run_script(1, 0, "short_lives.py", &[&go_program()]);
 }
 
 #[test]
 fn services_keep_talking_through_ten_rotations_while_leaders_are_killed() {
     let (rotations, kills) = (Path::new("10"), Path::new("3"));
-    run_script(3, 0, "mutual_tls.py", &[go_program(), &program("bao").unwrap(), rotations, kills]);
+    run_script(3, 0, "mutual_tls.py", &[&go_program(), &program("bao").unwrap(), rotations, kills]);
 }
 
 #[test]
 fn calls_of_the_rust_crate_work() {
-    require(&["pkg-config"]);
-    installed("/usr/include/openssl/ssl.h").unwrap();
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("mesh-rust");
-    let mut build = Command::new(env!("CARGO"));
-    build.args(["build", "--locked", "--quiet", "--manifest-path"]);
-    build.arg(scripts_dir().join("rust/Cargo.toml")).arg("--target-dir").arg(&folder);
-    run(&mut build, "this test builds a program with the crate `consul`");
-    run_script(1, 0, "rust_client.py", &[&folder.join("debug/mesh-client")]);
+    run_script(1, 0, "rust_client.py", &[&installed("rust/mesh/bin/mesh-client").unwrap()]);
 }
 
 #[test]

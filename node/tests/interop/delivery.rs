@@ -2,7 +2,8 @@
 
 use std::process::Command;
 
-use crate::issuing::build_go_clients;
+use conclave_toolbox::installed;
+
 use crate::scripts::{python_environment, run, test_file};
 
 const CONCLAVE: &str = env!("CARGO_BIN_EXE_conclave");
@@ -31,7 +32,7 @@ fn run_in_cluster(voters: u8, followers: u8, script: &str, settings: &[(&str, &s
 
 #[test]
 fn vault_clients_read_and_write_with_the_documented_configurations() {
-    let consul_template = build_go_clients("clients").join("consul-template");
+    let consul_template = installed("go-debug/certificates/consul-template").unwrap();
     let settings = [("CONSUL_TEMPLATE", consul_template.to_str().unwrap())];
     run_in_cluster(3, 1, "vault_clients.py", &settings);
 }

@@ -13,11 +13,6 @@ fn scripts_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/certificates")
 }
 
-/// A directory for the client programs that the tests build.
-fn packages_dir(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_TARGET_TMPDIR")).join(name)
-}
-
 fn conclave() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_conclave"))
 }
@@ -113,37 +108,28 @@ fn certbot_asks_three_voters_in_turn_and_sees_no_bad_nonce() {
     run_script(3, 0, "acme_by_turns.py", &[]);
 }
 
-/// Builds the programs of one of the Go modules; returns their folder.
-pub(crate) fn build_go_clients(module: &str) -> PathBuf {
-    let folder = packages_dir("issuing-go");
-    let mut build = Command::new("sh");
-    build.arg(scripts_dir().join("go_build.sh")).arg(module).arg(&folder);
-    run(&mut build, "this test needs the Go module proxy, and Go could not build from there");
-    folder
-}
-
 fn run_go_clients(voters: u8, module: &str, script: &str) {
-    run_script(voters, 0, script, &[&build_go_clients(module)]);
+    run_script(voters, 0, script, &[&installed(&format!("go-debug/{module}")).unwrap()]);
 }
 
 #[test]
 fn lego_proves_names_in_three_ways_and_renews() {
-    run_go_clients(1, "clients", "lego.py");
+    run_go_clients(1, "certificates", "lego.py");
 }
 
 #[test]
 fn workloads_with_go_trust_each_other_and_no_other_domain() {
-    run_go_clients(1, "clients", "go_spiffe.py");
+    run_go_clients(1, "certificates", "go_spiffe.py");
 }
 
 #[test]
 fn zlint_finds_nothing_in_any_profile_or_kind_of_key() {
-    run_go_clients(1, "clients", "zlint.py");
+    run_go_clients(1, "certificates", "zlint.py");
 }
 
 #[test]
 fn consul_template_renews_files() {
-    run_go_clients(1, "clients", "consul_template.py");
+    run_go_clients(1, "certificates", "consul_template.py");
 }
 
 #[test]
@@ -158,12 +144,8 @@ fn controllers_of_cert_manager_get_certificates_while_a_leader_is_killed() {
 
 #[test]
 fn rust_clients_of_vault_and_acme_get_certificates() {
-    let folder = packages_dir("issuing-rust");
-    let mut build = Command::new(env!("CARGO"));
-    build.args(["build", "--locked", "--quiet", "--manifest-path"]);
-    build.arg(scripts_dir().join("rust/Cargo.toml")).arg("--target-dir").arg(&folder);
-    run(&mut build, "this test builds a program with public Rust clients");
-    let clients = [&folder.join("debug"), Path::new("vault"), Path::new("acme")];
+    let programs = installed("rust/certificates/bin").unwrap();
+    let clients = [&programs, Path::new("vault"), Path::new("acme")];
     run_script(1, 0, "rust_clients.py", &clients);
 }
 
@@ -176,5 +158,5 @@ fn java_client_changes_its_account_key() {
 #[test]
 fn curl_java_go_and_chromium_connect_to_servers_with_each_kind_of_key() {
     require(&["curl", "javac", "chromium", "certutil"]);
-    run_go_clients(1, "clients", "tls_servers.py");
+    run_go_clients(1, "certificates", "tls_servers.py");
 }

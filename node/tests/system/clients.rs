@@ -1,31 +1,16 @@
 //! Tests of public Conjur clients that must run in namespaces of their own.
 
-use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use conclave_toolbox::installed;
 
 use crate::scripts::{python_environment, require, run, test_file};
 
-/// Builds the tests of conjur-api-go, once per version, and returns their directory.
-fn build_conjur_api_go_tests(version: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("conjur-api-go-{version}"));
-    let ready = folder.join("ready");
-    if !ready.exists() {
-        let mut build = Command::new("sh");
-        build.arg(test_file("clients/go_tests.sh"));
-        build.args(["github.com/cyberark/conjur-api-go", version]).arg(&folder);
-        run(&mut build, "this test needs the Go module proxy, and Go could not build from there");
-        std::fs::write(ready, "").unwrap();
-    }
-    folder
-}
-
 /// Runs the tests of a version of conjur-api-go against a cluster. Some of them use external host names, so they run
 /// in a network namespace that has only loopback.
-fn run_conjur_api_go_tests(version: &str) {
-    let tests = build_conjur_api_go_tests(version);
-    require(&["python3"]);
+fn run_conjur_api_go_tests(minor_version: u8) {
+    let tests = installed(&format!("go-tests/conjur-api-go-{minor_version}")).unwrap();
+    require(&["python3", "ip", "openssl"]);
     let alone = "ip link set lo up; exec \"$@\"";
     let mut command = Command::new("unshare");
     command.args(["--map-root-user", "--net", "sh", "-euc", alone, "sh"]);
@@ -41,12 +26,12 @@ fn run_conjur_api_go_tests(version: &str) {
 
 #[test]
 fn conjur_api_go_0_15_tests_pass() {
-    run_conjur_api_go_tests("v0.15.7");
+    run_conjur_api_go_tests(15);
 }
 
 #[test]
 fn conjur_api_go_0_13_tests_pass() {
-    run_conjur_api_go_tests("v0.13.18");
+    run_conjur_api_go_tests(13);
 }
 
 #[test]

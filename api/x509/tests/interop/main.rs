@@ -93,10 +93,9 @@ fn openssl_accepts(case: &Path, options: &[&str]) -> bool {
 }
 
 fn go_verdicts(cases: &Path, count: usize) -> Vec<bool> {
-    let output = Command::new(conclave_toolbox::program("go").unwrap())
-        .args(["run", "-buildvcs=false", ".", &NOW.to_string(), &count.to_string()])
+    let output = Command::new(conclave_toolbox::installed("go/x509/verify").unwrap())
+        .args([NOW.to_string(), count.to_string()])
         .arg(cases)
-        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/go"))
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
