@@ -2,12 +2,12 @@
 
 use std::fs;
 use std::io::Write as _;
-use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use conclave_toolbox::{program, slapd_preamble};
 use ldap3::LdapConnAsync;
+use tokio::net::TcpSocket;
 use tokio::time::Instant;
 
 use crate::harness::pki::create_ca_and_server;
@@ -29,6 +29,7 @@ pub(crate) struct Slapd {
     pub(crate) plain_port: u16,
     pub(crate) tls_port: u16,
     pub(crate) ca_pem: String,
+    _reservations: [TcpSocket; 2],
 }
 
 impl Drop for Slapd {
@@ -39,8 +40,12 @@ impl Drop for Slapd {
     }
 }
 
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+/// A socket that is bound but does not listen. It keeps its port from everyone but a server that reuses addresses.
+fn reserve_port() -> TcpSocket {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    socket
 }
 
 /// The directory as LDIF: users with special characters in their names, users who may not log in,
@@ -161,7 +166,9 @@ impl Slapd {
             .unwrap();
         add.stdin.take().unwrap().write_all(ldif.as_bytes()).unwrap();
         assert!(add.wait().unwrap().success(), "slapadd");
-        let (plain_port, tls_port) = (free_port(), free_port());
+        let reservations = [reserve_port(), reserve_port()];
+        let [plain_port, tls_port] =
+            reservations.each_ref().map(|one| one.local_addr().unwrap().port());
         let urls = format!("ldap://127.0.0.1:{plain_port} ldaps://127.0.0.1:{tls_port}");
         let log = fs::File::create(at.join("log")).unwrap();
         let server = Command::new(program("slapd").unwrap())
@@ -171,7 +178,14 @@ impl Slapd {
             .stdin(Stdio::null())
             .spawn()
             .unwrap();
-        let slapd = Self { server, plain_port, tls_port, ca_pem: ca.pem(), dir };
+        let slapd = Self {
+            server,
+            plain_port,
+            tls_port,
+            ca_pem: ca.pem(),
+            dir,
+            _reservations: reservations,
+        };
         let began = Instant::now();
         while std::net::TcpStream::connect(("127.0.0.1", tls_port)).is_err() {
             assert!(began.elapsed() < START_TIME_MAX, "slapd: {}", slapd.log());

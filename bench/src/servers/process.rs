@@ -2,7 +2,7 @@
 //! if this process dies.
 
 use std::fs::{self, File};
-use std::net::TcpListener;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -118,16 +118,12 @@ fn signal(pid: u32, signal: Signal) {
     }
 }
 
-/// Finds different free loopback ports. They are not reserved: another process could bind one first.
+/// Reserves different loopback ports.
 pub(crate) fn free_ports<const COUNT: usize>() -> Result<[u16; COUNT], BenchError> {
-    // Keep all listeners open until the end, or the same port could be returned twice.
-    let mut held = Vec::with_capacity(COUNT);
     let mut ports = [0; COUNT];
     for port in &mut ports {
-        let listener =
-            TcpListener::bind(("127.0.0.1", 0)).map_err(BenchError::io("no free loopback port"))?;
-        *port = listener.local_addr().map_err(BenchError::io("no free loopback port"))?.port();
-        held.push(listener);
+        *port = conclave::dev::reserve_port(Ipv4Addr::LOCALHOST.into())
+            .map_err(BenchError::io("no free loopback port"))?;
     }
     Ok(ports)
 }

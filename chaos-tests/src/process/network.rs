@@ -6,6 +6,8 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::command::{CleanupCommands, HarnessError, run_command};
@@ -23,6 +25,17 @@ pub struct NodeNetwork {
     /// Numbers that have a namespace.
     created: BTreeSet<u8>,
     undo: CleanupCommands,
+    _claim: UnixDatagram,
+}
+
+/// Finds a subnet that no concurrent drill uses. It is taken for as long as the returned socket is open.
+fn claim_subnet(id: u32) -> Result<(u8, UnixDatagram), HarnessError> {
+    let claim = |subnet: u8| {
+        let name = SocketAddr::from_abstract_name(format!("conclave-subnet-{subnet}")).ok()?;
+        Some((subnet, UnixDatagram::bind_addr(&name).ok()?))
+    };
+    let mut subnets = (1..=250).cycle().skip(id as usize % 250).take(250);
+    subnets.find_map(claim).ok_or_else(|| HarnessError("all subnets are in use".to_owned()))
 }
 
 /// A network fault of one node.
@@ -64,7 +77,7 @@ impl NodeNetwork {
         conclave_toolbox::program("iptables")?;
         // Process IDs have at most 22 bits.
         let id = std::process::id() + ((NETWORKS.fetch_add(1, Ordering::Relaxed) % 2) << 22);
-        let subnet = u8::try_from(id % 250).unwrap_or(0) + 1;
+        let (subnet, claim) = claim_subnet(id)?;
         // Interface names have 15 characters at most.
         let tag = format!("cc{id:x}");
         let mut undo = CleanupCommands::default();
@@ -80,7 +93,8 @@ impl NodeNetwork {
         run_command(&["ip", "-n", &hub, "link", "set", "up0", "master", "br0", "up"])?;
         run_command(&["ip", "addr", "add", &format!("10.99.{subnet}.254/24"), "dev", &harness])?;
         run_command(&["ip", "link", "set", &harness, "up"])?;
-        let mut network = Self { subnet, tag, nodes: 0, created: BTreeSet::new(), undo };
+        let mut network =
+            Self { subnet, tag, nodes: 0, created: BTreeSet::new(), undo, _claim: claim };
         for node in 1..=nodes {
             network.add(node)?;
             network.nodes = node;

@@ -1,13 +1,15 @@
 //! The files of a development cluster: a directory per node with its configuration, and `dev.json` with the ports and
 //! the admin's API key, so that another run with the same directory continues the same cluster.
 
-use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use conclave_client::settings::replace_private_file;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_server::membership::seed::SeedRole;
 use serde::{Deserialize, Serialize};
+
+use super::ports::reserve_port;
 
 /// Fixed ports for nodes in network namespaces, where this process cannot find free ones.
 const PEER_PORT: u16 = 7443;
@@ -156,21 +158,10 @@ impl Layout {
 
 /// Finds distinct addresses for `binds`: free ports on loopback, fixed ones elsewhere.
 pub(super) fn free_addresses(binds: &[IpAddr]) -> Result<Vec<(SocketAddr, SocketAddr)>, Failure> {
-    // Keep all sockets open until the end, so that no port is chosen twice.
-    let mut sockets = Vec::new();
-    let mut found = Vec::new();
-    for &bind in binds {
-        if bind.is_loopback() {
-            let tcp = TcpListener::bind((bind, 0)).context(Exit::Failed, "no free TCP port")?;
-            let udp = UdpSocket::bind((bind, 0)).context(Exit::Failed, "no free UDP port")?;
-            let api = tcp.local_addr().context(Exit::Failed, "port")?;
-            let peer = udp.local_addr().context(Exit::Failed, "port")?;
-            found.push((peer, api));
-            sockets.push((tcp, udp));
-        } else {
-            found.push((SocketAddr::new(bind, PEER_PORT), SocketAddr::new(bind, API_PORT)));
-        }
-    }
-    drop(sockets);
-    Ok(found)
+    let address = |bind: IpAddr, fixed_port: u16| {
+        let port = if bind.is_loopback() { reserve_port(bind) } else { Ok(fixed_port) };
+        port.map(|port| SocketAddr::new(bind, port))
+            .context(Exit::Failed, format!("cannot find a free port on {bind}"))
+    };
+    binds.iter().map(|&bind| Ok((address(bind, PEER_PORT)?, address(bind, API_PORT)?))).collect()
 }

@@ -5,7 +5,9 @@ mod banner;
 mod cluster;
 mod command;
 mod layout;
+mod ports;
 
 pub use cluster::{ClusterOptions, DevCluster, NodeOptions, NodeSnapshot, Reexec};
 pub use command::{DevOptions, command};
 pub use layout::RaftTiming;
+pub use ports::reserve_port;

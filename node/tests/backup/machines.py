@@ -4,7 +4,6 @@ import base64
 import json
 import pathlib
 import signal
-import socket
 import ssl
 import subprocess
 import sys
@@ -16,6 +15,7 @@ import urllib.request
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
 from cases import Case, run_all  # noqa: E402, F401
+from ports import free_port  # noqa: E402
 
 CONCLAVE = sys.argv[1]
 ACCOUNT = "acme"
@@ -27,12 +27,6 @@ UNAVAILABLE = 8  # The exit code for temporary errors.
 VARIABLE = f"/secrets/{ACCOUNT}/variable/app%2Fpassword"
 
 machines = []
-
-
-def free_port(kind):
-    with socket.socket(type=kind) as one:
-        one.bind(("127.0.0.1", 0))
-        return one.getsockname()[1]
 
 
 def until(what, holds):
@@ -55,8 +49,8 @@ class Machine:
         self.home.mkdir()
         self.config, self.data = self.home / "conclave.toml", self.home / "data"
         self.key = self.home / "master.key"
-        self.peer = f"127.0.0.1:{free_port(socket.SOCK_DGRAM)}"
-        api = free_port(socket.SOCK_STREAM)
+        self.peer = f"127.0.0.1:{free_port()}"
+        api = free_port()
         self.url = f"https://localhost:{api}"
         self.config.write_text(
             f'[node]\nname = "{name}"\ndata = "data"\nmaster_key_file = "master.key"\n{DISK_RESERVE}'

@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 
 import policy
-from server import ACCOUNT, call, certificates, program, run_all, sans, wait
+from server import ACCOUNT, call, certificates, free_port, program, run_all, sans, wait
 
 CONFIGURATION = """
 global
@@ -36,12 +36,6 @@ admin.load("""
   annotations: {ca/ip: 127.0.0.1}
 - !permit {role: !host app/web, privileges: [issue], resource: !webservice conjur/internal/ca/local}
 """)
-
-
-def free_port():
-    with socket.socket() as found:
-        found.bind(("127.0.0.1", 0))
-        return found.getsockname()[1]
 
 
 def voters():

@@ -12,15 +12,10 @@ from cryptography import x509
 
 import go_clients
 import policy
-from server import ACCOUNT, END, URL, call, run_all, sans, wait
+from server import ACCOUNT, END, URL, call, free_port, run_all, sans, wait
 
 NAME = "www.corp.example"
 admin, web, db, stranger = policy.load()
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return server.getsockname()[1]
 
 
 def config(port, folder):

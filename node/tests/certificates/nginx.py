@@ -12,7 +12,7 @@ import threading
 from cryptography import x509
 
 import policy
-from server import ACCOUNT, program, wait
+from server import ACCOUNT, free_port, program, wait
 
 NGINX = program("nginx")
 NAME = "shop.corp.example"
@@ -55,9 +55,7 @@ def ask(port, roots):
 
 
 def main(work):
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
+    port = free_port()
     configuration, roots = os.path.join(work, "nginx.conf"), os.path.join(work, "tls/ca.crt")
     with open(configuration, "w", encoding="ascii") as file:
         file.write(CONFIGURATION.format(work=work, port=port))

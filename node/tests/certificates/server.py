@@ -20,6 +20,7 @@ from cryptography.x509.oid import NameOID
 
 sys.path.append(os.path.join(os.path.dirname(__file__), "../support"))
 from cases import Case, run_all  # noqa: E402, F401
+from ports import free_port  # noqa: E402, F401
 from toolbox import program  # noqa: E402
 
 ACCOUNT = os.environ["CONJUR_ACCOUNT"]

@@ -19,6 +19,7 @@ import urllib.request
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
 import toolbox  # noqa: E402
+from ports import free_port  # noqa: E402
 
 CONCLAVE = sys.argv[1]
 FOLDER = pathlib.Path(os.environ["CONCLAVE_DEV_DIR"])
@@ -42,12 +43,6 @@ def unprivileged(*command):
 def as_postgres(*command, **more):
     return subprocess.run(unprivileged(*command), check=True, capture_output=True, text=True,
                           timeout=90, cwd=WORK, **more)
-
-
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
 
 
 def openssl(*words):

@@ -16,18 +16,15 @@ import time
 import urllib.error
 import urllib.request
 
+sys.path.append(os.path.join(os.path.dirname(__file__), "../support"))
+from ports import free_port  # noqa: E402
+
 CONCLAVE = sys.argv[1]
 FOLDER = pathlib.Path(tempfile.mkdtemp())
 SOCKET = FOLDER / "local.sock"
 
 
-def free_port(kind):
-    with socket.socket(socket.AF_INET, kind) as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
-
-
-PEER, API = free_port(socket.SOCK_DGRAM), free_port(socket.SOCK_STREAM)
+PEER, API = free_port(), free_port()
 URL = f"https://127.0.0.1:{API}"
 TEXT = f"""
 [node]

@@ -7,7 +7,6 @@ import json
 import os
 import pathlib
 import signal
-import socket
 import ssl
 import subprocess
 import sys
@@ -18,6 +17,7 @@ import urllib.request
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
 from cases import Case, run_all  # noqa: E402, F401
+from ports import free_port  # noqa: E402
 from toolbox import installed, program  # noqa: E402, F401
 
 ACCOUNT = os.environ["CONJUR_ACCOUNT"]
@@ -123,12 +123,6 @@ def paused_voters(path, headers):
     finally:
         for pid in voters:
             os.kill(pid, signal.SIGCONT)
-
-
-def free_port(kind=socket.SOCK_STREAM):
-    with socket.socket(type=kind) as one:
-        one.bind(("127.0.0.1", 0))
-        return one.getsockname()[1]
 
 
 def address(node):

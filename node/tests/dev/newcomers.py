@@ -6,7 +6,6 @@ import json
 import os
 import pathlib
 import signal
-import socket
 import subprocess
 import tempfile
 import time
@@ -99,7 +98,7 @@ name = "{name}"
 data = "data"
 master_key_file = "master.key"
 [peer]
-listen = "127.0.0.1:{free_port(socket.SOCK_DGRAM)}"
+listen = "127.0.0.1:{free_port()}"
 [api]
 listen = "127.0.0.1:{api}"
 url = "https://127.0.0.1:{api}"

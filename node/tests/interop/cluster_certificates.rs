@@ -2,7 +2,10 @@
 //! rotation without failed requests, external CAs, imported certificates, and clock skew.
 
 use std::ffi::OsStr;
+use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
+
+use conclave::dev::reserve_port;
 
 use crate::scripts::{require, scratch_dir};
 
@@ -79,7 +82,9 @@ fn run_in_dev_cluster_with_env(environment: &[(&str, &OsStr)], size: [&str; 2], 
         }
         calm() { touch stop; wait $!; rm stop; test "$(cat failed)" = 0 || { cat failed; exit 1; }; wc -l < asked; }
     "#;
-    let script = format!("set -eE\n{REPORT_FAILURE}\n{helpers}\n{script}");
+    let ports =
+        [(); 4].map(|()| reserve_port(Ipv4Addr::LOCALHOST.into()).unwrap().to_string()).join(" ");
+    let script = format!("set -eE\n{REPORT_FAILURE}\nspare_ports=({ports})\n{helpers}\n{script}");
     let scratch = scratch_dir();
     let output = Command::new(env!("CARGO_BIN_EXE_conclave"))
         .stdin(Stdio::null())
@@ -181,8 +186,7 @@ fn name_of_joined_voter_is_added_to_certificates_of_all_nodes() {
     run_in_dev_cluster(
         ["1", "1"],
         r#"
-        free() { python3 -c "import socket; s = socket.socket(type=socket.SOCK_$1); s.bind(('127.0.0.1', 0)); print(s.getsockname()[1])"; }
-        peer=$(free DGRAM) api=$(free STREAM) host=n9.localhost
+        peer=${spare_ports[0]} api=${spare_ports[1]} host=n9.localhost
         mkdir n9
         cat > n9/conclave.toml <<END
 [node]
@@ -395,14 +399,13 @@ fn new_certificates_are_accepted_despite_one_hour_of_clock_skew() {
     run_in_dev_cluster(
         ["1", "1"],
         r#"
-        free() { python3 -c "import socket; s = socket.socket(type=socket.SOCK_$1); s.bind(('127.0.0.1', 0)); print(s.getsockname()[1])"; }
         library=$(ls /usr/lib/*/faketime/libfaketimeMT.so.1)
         # In the background; it becomes the program, so that whoever ends it ends that.
         off() { FAKETIME=$1 FAKETIME_DONT_FAKE_MONOTONIC=1 LD_PRELOAD=$library exec "${@:2}"; }
         root=old.pem; cp $CONJUR_CERT_FILE old.pem
         for clock in -1h +1h; do
             name=n$(test $clock = -1h && echo 8 || echo 9)
-            peer=$(free DGRAM) api=$(free STREAM)
+            peer=${spare_ports[0]} api=${spare_ports[1]} spare_ports=("${spare_ports[@]:2}")
             mkdir $name
             cat > $name/conclave.toml <<END
 [node]

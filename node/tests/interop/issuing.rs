@@ -1,10 +1,11 @@
 //! Tests of certificates that hosts ask for and policies declare, against clusters of `conclave dev`, with the public
 //! clients that people have.
 
-use std::net::UdpSocket;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use conclave::dev::reserve_port;
 use conclave_toolbox::installed;
 
 use crate::scripts::{python_environment, require, run};
@@ -20,9 +21,7 @@ fn conclave() -> &'static Path {
 /// Runs a script in a cluster of this many voters and followers. A script that proves names starts its own DNS server,
 /// at an address that the cluster knows.
 fn run_script(voters: u8, followers: u8, script: &str, arguments: &[&Path]) {
-    let free = UdpSocket::bind("127.0.0.1:0").unwrap();
-    let dns_server = free.local_addr().unwrap().to_string();
-    drop(free);
+    let dns_server = format!("127.0.0.1:{}", reserve_port(Ipv4Addr::LOCALHOST.into()).unwrap());
     let mut command = Command::new(conclave());
     command.stdin(Stdio::null()).env("CONCLAVE_ACME_DNS_SERVER", dns_server);
     command.args(["dev", "--voters", &voters.to_string(), "--followers", &followers.to_string()]);

@@ -8,15 +8,14 @@ import json
 import os
 import re
 import signal
-import socket
 import ssl
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from s3_service import CERTIFICATE, KEY_ID, SECRET, Relay, bucket_request, free_ports, seaweedfs
-from tools import CONCLAVE, SCRATCH, Case, background, refusal, require, run, run_all, until
+from s3_service import CERTIFICATE, KEY_ID, SECRET, Relay, bucket_request, seaweedfs
+from tools import CONCLAVE, SCRATCH, Case, background, free_port, refusal, require, run, run_all, until
 
 MIB = 1 << 20
 PERIOD_SECONDS = 3
@@ -30,8 +29,7 @@ class Node:
         self.directory = SCRATCH / name
         self.directory.mkdir()
         self.config = self.directory / "conclave.toml"
-        [self.api] = free_ports(1)
-        [self.peer] = free_ports(1, socket.SOCK_DGRAM)
+        self.api, self.peer = free_port(), free_port()
         self.api_key = ""
         self.headers: dict[str, str] = {}
         self.set_credentials(KEY_ID, SECRET)

@@ -4,25 +4,16 @@ import contextlib
 import http.client
 import http.server
 import json
-import socket
 import ssl
 import threading
 from collections.abc import Iterator
 from pathlib import Path
 
-from tools import SCRATCH, background, from_conda, run, until
+from tools import SCRATCH, background, free_port, from_conda, run, until
 
 KEY_ID = "AKIACONCLAVETEST"
 SECRET = "secret/of+the/test/bucket"
 CERTIFICATE = SCRATCH / "relay.pem"
-
-
-def free_ports(count: int, kind: socket.SocketKind = socket.SOCK_STREAM) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket(type=kind)) for _ in range(count)]
-        for one in sockets:
-            one.bind(("127.0.0.1", 0))
-        return [one.getsockname()[1] for one in sockets]
 
 
 def bucket_request(port: int, method: str, path: str, body: str = "") -> str:
@@ -42,7 +33,7 @@ def seaweedfs() -> Iterator[int]:
     identity = {"name": "test", "credentials": [{"accessKey": KEY_ID, "secretKey": SECRET}], "actions": ["Admin"]}
     (data / "s3.json").write_text(json.dumps({"identities": [identity]}))
     names = [f"{part}.{port}" for part in ("s3", "master", "volume", "filer") for port in ("port", "port.grpc")]
-    ports = free_ports(len(names))
+    ports = [free_port() for _ in names]
     options = [f"-{name}={port}" for name, port in zip(names, ports, strict=True)]
     options += ["-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-master.peers=none"]
     options += [f"-dir={data}", "-volume.max=30", "-volume.minFreeSpace=64MiB", f"-filer.localSocket={data}/filer.sock"]

@@ -15,6 +15,7 @@ sys.path.append(str(Path(__file__).parent.parent / "support"))
 import toolbox as toolbox  # noqa: E402
 from cases import Case as Case  # noqa: E402
 from cases import run_all as run_all  # noqa: E402
+from ports import free_port as free_port  # noqa: E402
 
 T = TypeVar("T")
 

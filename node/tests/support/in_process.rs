@@ -27,12 +27,12 @@ pub(crate) async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 /// Writes the configuration of a node, with a free port.
 pub(crate) fn write_config(folder: &Path, name: &str, audit: &str) -> PathBuf {
     let path = folder.join("conclave.toml");
-    let peer = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let peer = conclave::dev::reserve_port(std::net::Ipv4Addr::LOCALHOST.into()).unwrap();
     let text = format!(
         "[node]\ndisk_reserve_mb = 64\n\
          name = \"{name}\"\ndata = \"data\"\nmaster_key_file = \"master.key\"\n\
          [api]\nlisten = \"127.0.0.1:0\"\nurl = \"https://localhost:1\"\n\
-         [peer]\nlisten = \"{peer}\"\n[audit]\n{audit}\n"
+         [peer]\nlisten = \"127.0.0.1:{peer}\"\n[audit]\n{audit}\n"
     );
     std::fs::write(&path, text).unwrap();
     path

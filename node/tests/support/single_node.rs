@@ -1,6 +1,6 @@
 //! Test fixture: a cluster of one real node in a temporary directory.
 
-use std::net::{TcpListener, UdpSocket};
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::OnceLock;
@@ -26,11 +26,8 @@ pub(crate) struct SingleNode {
 
 impl SingleNode {
     pub(crate) fn new(unseal: &str) -> Self {
-        // Keep both open until the end, so that the ports differ.
-        let free = || TcpListener::bind("127.0.0.1:0").unwrap();
-        let ports = [free(), free()];
-        let [api, health] = ports.each_ref().map(|one| one.local_addr().unwrap().port());
-        let peer = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let [api, health, peer] =
+            [(); 3].map(|()| conclave::dev::reserve_port(Ipv4Addr::LOCALHOST.into()).unwrap());
         let node = Self {
             folder: tempfile::tempdir().unwrap(),
             api,
