@@ -41,11 +41,10 @@ fn conjur_cli_from_pypi_works() {
 #[test]
 fn conjur_cli_from_pypi_logs_in_ldap_users() {
     let followers = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/haproxy/followers.cfg");
-    run_python_in_dev_cluster(
-        &python_environment("conjur-cli"),
-        "cli_by_directory.py",
-        &[&followers],
-    );
+    let mut command = conclave();
+    command.args(["dev", "--voters", "1", "--followers", "0", "--run"]);
+    command.arg(python_environment("conjur-cli")).arg(scripts_dir().join("cli_by_directory.py"));
+    run(command.arg(followers), "cli_by_directory.py");
 }
 
 #[test]
