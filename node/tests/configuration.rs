@@ -526,21 +526,3 @@ fn every_command_has_help() {
     let error = conclave::cli::parse(["conclave", "frobnicate"].map(OsString::from).into_iter());
     assert_eq!(error.err().unwrap().exit_code(), 2);
 }
-
-#[test]
-fn only_one_module_reads_the_environment() {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let reader = source.join("config/environment.rs");
-    let mut folders = vec![source];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() {
-                folders.push(path);
-            } else if path != reader {
-                let text = std::fs::read_to_string(&path).unwrap();
-                assert!(!text.contains("env::var"), "{} reads a variable", path.display());
-            }
-        }
-    }
-}

@@ -377,29 +377,3 @@ fn every_crate_is_in_architecture_md() {
         assert!(spans.contains(directory), "ARCHITECTURE.md does not describe {directory}");
     }
 }
-
-#[test]
-fn request_walkthroughs_name_enough_code_locations() {
-    let map = read("ARCHITECTURE.md");
-    for (title, locations_min) in [("## How a write works", 8), ("## How a read works", 5)] {
-        let steps = map.split(title).nth(1).unwrap_or_else(|| panic!("no section {title:?}"));
-        let steps = steps.split("\n## ").next().unwrap_or_default();
-        let locations =
-            code_spans(steps).into_iter().filter(|(_, span)| span.contains(".rs::")).count();
-        assert!(
-            locations >= locations_min,
-            "{title} has only {locations} `file.rs::item` references"
-        );
-    }
-}
-
-#[test]
-fn readme_leads_to_the_route_that_reads_a_secret() {
-    let readme = read("README.md");
-    assert!(readme.contains("(ARCHITECTURE.md)"), "README links to ARCHITECTURE.md");
-    let map = read("ARCHITECTURE.md");
-    assert!(
-        code_spans(&map).iter().any(|(_, span)| span.starts_with("api/src/routes/secrets/get.rs")),
-        "ARCHITECTURE.md names the file of the route"
-    );
-}

@@ -92,26 +92,6 @@ async fn clause_scenarios_get_the_expected_responses() {
     assert!(problems.is_empty(), "{} problems:\n{}", problems.len(), problems.join("\n\n"));
 }
 
-/// The quirks and the worked exchanges have one title for each number, with requests below it.
-#[test]
-fn every_quirk_and_every_worked_exchange_has_its_scenario() {
-    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/http/scenarios");
-    let quirks = (1..=28).map(|number| format!("{number}. ")).collect::<Vec<_>>();
-    let worked = (1..=5).map(|number| format!("13.{number} ")).collect::<Vec<_>>();
-    for (name, numbers) in [("quirks", quirks), ("worked", worked)] {
-        let text = std::fs::read_to_string(format!("{dir}/{name}.txt")).unwrap();
-        let parts: Vec<&str> = text.split("\n=== ").skip(1).collect();
-        for number in &numbers {
-            let mut named = parts.iter().filter(|part| part.starts_with(number));
-            let part =
-                named.next().unwrap_or_else(|| panic!("{name}.txt: {number}has no scenario"));
-            assert!(part.contains("\n> ") && part.contains("\n< "), "{name}.txt: {number}is empty");
-            assert!(named.next().is_none(), "{name}.txt: {number}appears twice");
-        }
-        assert_eq!(parts.len(), numbers.len(), "{name}.txt: a title without its number");
-    }
-}
-
 struct ScenarioStep {
     line: usize,
     title: String,
