@@ -94,7 +94,7 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
     }
 }
 
-/// Whether `data` holds a node of an earlier version; `None` if the node cannot be asked.
+/// Whether `data` holds a node below the newest feature level; `None` if the node cannot be asked.
 async fn is_upgrade(data: &Path) -> Option<bool> {
     if !NodeDir::new(data).is_set_up() {
         let is_hidden =
@@ -102,7 +102,7 @@ async fn is_upgrade(data: &Path) -> Option<bool> {
         return (!is_hidden).then_some(false);
     }
     let status = tokio::time::timeout(STATUS_TIMEOUT, client::status(data)).await.ok()?.ok()?;
-    Some(status.version != env!("CARGO_PKG_VERSION") || status.level < feature_level::NEWEST)
+    Some(status.level < feature_level::NEWEST)
 }
 
 fn text(reloaded: &ReloadResult) -> Text {
