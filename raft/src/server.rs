@@ -348,7 +348,11 @@ impl RaftNode {
                 if !append.entries.is_empty() {
                     node.throttle(bytes).await;
                 }
-                let appended = convert::engine_append(append).ok()?;
+                let appended = convert::engine_append(append)
+                    .inspect_err(
+                        |error| tracing::warn!(?from, %error, "invalid append from a peer"),
+                    )
+                    .ok()?;
                 notes.lock().unwrap_or_else(PoisonError::into_inner).push_back(info);
                 node.fence.accepts(timeline).then_some((appended, (None, incoming)))
             }

@@ -89,6 +89,11 @@ pub(crate) fn append(
 pub(crate) fn engine_append(
     append: wire::Append,
 ) -> Result<AppendEntriesRequest<TypeConfig>, DecodeError> {
+    // Before openraft 0.10.2, a replication task that outlives its leadership can pair its old vote
+    // with a later term's commit, and the receiver would apply entries that have been overwritten.
+    if append.commit.is_some_and(|commit| commit.term > append.vote.term) {
+        return Err(DecodeError::Inconsistent { what: "terms of the vote and the commit" });
+    }
     Ok(AppendEntriesRequest {
         vote: engine_vote(append.vote),
         prev_log_id: append.previous.map(engine_log_id),

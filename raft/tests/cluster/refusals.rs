@@ -116,6 +116,35 @@ async fn vote_requests_and_appends_of_follower_are_refused_and_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn append_with_commit_of_later_term_is_refused_and_replication_continues() {
+    let mut cluster = TestCluster::start(1).await;
+    let follower = cluster.add(NodeRole::Follower).await;
+    let term = cluster.node(1).handle().status().term;
+    let quic = cluster.node(1).running.as_ref().unwrap().quic.clone();
+    let to = Peer { id: follower, address: cluster.node(follower).address.to_string() };
+
+    // Version, vote, no previous entry, commit, age, no entries.
+    let mut append = vec![1];
+    append.extend([term, 1].map(u64::to_be_bytes).concat());
+    append.extend([1, 0, 1]);
+    append.extend([term + 1, 1000].map(u64::to_be_bytes).concat());
+    append.extend([0; 8]);
+    let mut pipe = quic.open(&to, Lane::Append).await.unwrap();
+    pipe.outgoing.send(heartbeat_bytes(term, 1)).await.unwrap();
+    pipe.outgoing.send(append.into()).await.unwrap();
+    assert!(matches!(pipe.incoming.recv().await, Some(Ok(_))), "the valid append was refused");
+    let reply = pipe.incoming.recv().await;
+    assert!(!matches!(reply, Some(Ok(_))), "the invalid append was accepted: {reply:?}");
+
+    let tag = next_tag();
+    drop(cluster.write(1, tag).await);
+    cluster.wait_converged().await;
+    assert!(cluster.has_write(follower, tag));
+    drop((pipe, quic));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshot_from_outdated_leader_is_removed_from_disk() {
     let cluster = TestCluster::start(3).await;
     let leader = cluster.leader().await;
