@@ -118,7 +118,7 @@ export function editsBeforeSync(draft) {
   const { uri, bind_dn, user_base_dn: base_dn } = settings;
   const variables = (/** @type {string} */ parent) => secrets(draft, parent).map(([id]) => `variable:${id}`);
   const [users, admins] = [`group:${login}/users`, `group:${login}/admins`];
-  const loginAnnotations = prefixed('ldap-authn', { uri, bind_dn, base_dn, branch, filter_template: filterTemplate(draft) });
+  const loginAnnotations = prefixed('ldap-authn', { uri, bind_dn, base_dn, branch, filter_template: filterTemplate(draft), api_key_recheck: 'PT5M' });
   const syncAnnotations = prefixed('ldap-sync', { ...settings, removal: 'disable' });
   const marks = { [SETUP_ANNOTATION]: 'incomplete', 'console/preset': draft.preset };
   return [

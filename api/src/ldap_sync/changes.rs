@@ -26,6 +26,10 @@ const ANY_ADDRESS: &str = "any";
 const NO_ADDRESS: &str = "0.0.0.0/32";
 /// How many names the guard lists.
 const GUARD_NAMES_MAX: usize = 20;
+/// The default guard allows this percentage of removals, or [`GUARD_FEW`] if that is more.
+const GUARD_PERCENT: u32 = 10;
+/// In a small team, a single person who leaves exceeds any useful percentage.
+const GUARD_FEW: usize = 3;
 
 /// What a run would change.
 #[derive(Debug, Default)]
@@ -166,7 +170,7 @@ pub(super) fn compute_changes(
     }
     // Memberships follow the directory. For groups that are gone, the removal setting decides.
     let nobody = BTreeSet::new();
-    let mut current_count = 0;
+    let (mut current_count, mut expected_count) = (0, 0);
     let mut revoked: Vec<(&str, MemberId)> = Vec::new();
     for (member, id) in known
         .iter()
@@ -183,6 +187,7 @@ pub(super) fn compute_changes(
         };
         let required = required.iter().filter(|member| desired.contains_key(*member));
         let expected: BTreeSet<&MemberId> = required.collect();
+        expected_count += expected.len();
         whole.grant(group, expected.iter().copied());
         part.grant(group, expected.iter().copied().filter(|member| !current.contains(*member)));
         for removed in current.into_iter().filter(|member| !expected.contains(member)) {
@@ -207,7 +212,9 @@ pub(super) fn compute_changes(
             .filter(|(_, one)| !one.disabled || profile.removal == RemovalPolicy::Delete);
         proposal.removed = removed.map(|(_, one)| one.id.clone()).collect();
     }
-    proposal.guard = guard_reason(profile, &known, &proposal, current_count);
+    let guard = Guard { profile, known: &known, desired: &desired };
+    let memberships = guard.membership_loss(&revoked, current_count, expected_count);
+    proposal.guard = guard.reason(&proposal.removed, &memberships);
     (proposal.policy, proposal.changes) = (whole.0, part.0);
     proposal
 }
@@ -313,42 +320,93 @@ fn is_up_to_date(
     number && keys && stated.annotations.iter().all(is_said)
 }
 
-/// Why a run needs confirmation; `None` if it does not.
-fn guard_reason(
-    profile: &SyncProfile,
-    known: &BTreeMap<MemberId, SyncedRecord>,
-    proposal: &SyncChanges,
-    memberships: usize,
-) -> Option<String> {
-    let percent = profile.guard_percent;
-    let is_much = |removed: usize, of: usize| {
-        removed > 0 && removed as u128 * 100 > u128::from(percent) * of as u128
-    };
-    let mut reasons = Vec::new();
-    for (kind, what) in [(ResourceKind::User, "users"), (ResourceKind::Group, "groups")] {
-        let removed: Vec<&str> =
-            (proposal.removed.iter()).filter(|id| id.kind() == kind).map(Id::identifier).collect();
-        let all = known.keys().filter(|(known, _)| *known == kind).count();
-        if is_much(removed.len(), all) {
-            let mut names = removed[..removed.len().min(GUARD_NAMES_MAX)].join(", ");
-            if removed.len() > GUARD_NAMES_MAX {
-                names.push_str(", and more");
+/// What a run takes away from the users, the groups or the memberships.
+struct Loss {
+    removed: usize,
+    total: usize,
+    /// How many separate changes in the directory explain it.
+    causes: usize,
+    /// Whether nothing remains, as after a wrong filter or a lost permission in the directory.
+    is_complete: bool,
+}
+
+/// Decides whether a run removes so much that it needs confirmation.
+struct Guard<'a> {
+    profile: &'a SyncProfile,
+    known: &'a BTreeMap<MemberId, SyncedRecord>,
+    desired: &'a BTreeMap<MemberId, ResourceId>,
+}
+
+impl Guard<'_> {
+    fn reason(&self, removed: &[ResourceId], memberships: &Loss) -> Option<String> {
+        let verb = if self.profile.removal == RemovalPolicy::Delete { "delete" } else { "disable" };
+        let mut reasons = Vec::new();
+        for (kind, what) in [(ResourceKind::User, "users"), (ResourceKind::Group, "groups")] {
+            let names: Vec<&str> =
+                removed.iter().filter(|id| id.kind() == kind).map(Id::identifier).collect();
+            let removed = names.len();
+            let total = self.known.keys().filter(|(known, _)| *known == kind).count();
+            let is_complete = self.are_all_gone(kind);
+            if self.is_exceeded_by(&Loss { removed, total, causes: removed, is_complete }) {
+                let mut names = names[..removed.min(GUARD_NAMES_MAX)].join(", ");
+                if removed > GUARD_NAMES_MAX {
+                    names.push_str(", and more");
+                }
+                reasons.push(format!("{verb} {removed} of {total} {what} ({names})"));
             }
-            let word = if profile.removal == RemovalPolicy::Delete { "delete" } else { "disable" };
-            reasons.push(format!("{word} {} of {all} {what} ({names})", removed.len()));
+        }
+        if self.is_exceeded_by(memberships) {
+            let Loss { removed, total, .. } = memberships;
+            reasons.push(format!("revoke {removed} of {total} memberships"));
+        }
+        (!reasons.is_empty()).then(|| {
+            let limit = match self.profile.guard_percent {
+                Some(percent) => format!("ldap-sync/guard_percent = {percent}"),
+                None => format!(
+                    "the default limit (ldap-sync/guard_percent = {GUARD_PERCENT} or {GUARD_FEW} \
+                     removals, whichever is more, but never all)"
+                ),
+            };
+            format!(
+                "the run would {}, which exceeds {limit}; to run it anyway, use `conclave \
+                 ldap-sync apply {} --force`",
+                reasons.join(" and "),
+                self.profile.name
+            )
+        })
+    }
+
+    fn is_exceeded_by(&self, loss: &Loss) -> bool {
+        let exceeds =
+            |percent: u32| loss.removed as u128 * 100 > u128::from(percent) * loss.total as u128;
+        match self.profile.guard_percent {
+            Some(percent) => exceeds(percent),
+            None if loss.is_complete => loss.removed > 0,
+            None => loss.causes > GUARD_FEW && exceeds(GUARD_PERCENT),
         }
     }
-    if is_much(proposal.revoked, memberships) {
-        reasons.push(format!("revoke {} of {memberships} memberships", proposal.revoked));
+
+    /// Records that earlier runs disabled are ignored, because they accumulate.
+    fn are_all_gone(&self, kind: ResourceKind) -> bool {
+        let active = self.known.iter().filter(|(member, one)| member.0 == kind && !one.disabled);
+        let mut active = active.peekable();
+        active.peek().is_some() && active.all(|(member, _)| !self.desired.contains_key(member))
     }
-    (!reasons.is_empty()).then(|| {
-        format!(
-            "the run would {}, which exceeds ldap-sync/guard_percent = {percent}; to run it \
-             anyway, use `conclave ldap-sync apply {} --force`",
-            reasons.join(" and "),
-            profile.name
-        )
-    })
+
+    /// A member is one cause, however many groups it leaves. A record that the run removes is none, because it is
+    /// counted as a user or group.
+    fn membership_loss(&self, revoked: &[(&str, MemberId)], total: usize, left: usize) -> Loss {
+        let exists = |member: &MemberId| self.desired.contains_key(member);
+        let members: BTreeSet<&MemberId> = revoked
+            .iter()
+            .filter(|(group, _)| exists(&(ResourceKind::Group, (*group).to_owned())))
+            .map(|(_, member)| member)
+            .filter(|member| exists(member) || self.profile.removal == RemovalPolicy::Keep)
+            .collect();
+        let are_groups_emptied = left == 0 && members.iter().copied().any(exists);
+        let is_complete = are_groups_emptied || self.are_all_gone(ResourceKind::User);
+        Loss { removed: revoked.len(), total, causes: members.len(), is_complete }
+    }
 }
 
 /// Policy text.

@@ -29,8 +29,6 @@ const GROUP_FILTER: &str =
     "(|(objectClass=groupOfNames)(objectClass=groupOfUniqueNames)(objectClass=posixGroup))";
 /// Entries per page. Most directories return no more than a thousand.
 const PAGE_SIZE: u32 = 500;
-/// Percentage of records that a run may remove without confirmation.
-const GUARD_PERCENT: u32 = 10;
 /// The variable that stores past runs.
 const RUNS_VARIABLE: &str = "runs";
 const SETTING_NAMES: [&str; 19] = [
@@ -92,7 +90,8 @@ pub(super) struct SyncProfile {
     pub(super) groups: (String, String),
     pub(super) mapping: AttributeMapping,
     pub(super) removal: RemovalPolicy,
-    pub(super) guard_percent: u32,
+    /// `None` selects the default guard, which is more than a percentage.
+    pub(super) guard_percent: Option<u32>,
     pub(super) page_size: i32,
 }
 
@@ -281,10 +280,10 @@ impl ProfileBuilder<'_> {
         let account = self.webservice.account().clone();
         let branch = Id::new(account, ResourceKind::Policy, &branch)
             .map_err(|error| invalid_profile(format!("ldap-sync/branch: {error}")))?;
-        let page = self.number("page_size", PAGE_SIZE, 1..=5000)?;
+        let page = self.number("page_size", 1..=5000)?.unwrap_or(PAGE_SIZE);
         Ok(SyncProfile {
             mapping: self.mapping()?,
-            guard_percent: self.number("guard_percent", GUARD_PERCENT, 0..=100)?,
+            guard_percent: self.number("guard_percent", 0..=100)?,
             page_size: i32::try_from(page).map_err(invalid_profile)?,
             directory: LdapClient {
                 servers,
@@ -310,11 +309,10 @@ impl ProfileBuilder<'_> {
     fn number(
         &self,
         name: &str,
-        usual: u32,
         within: std::ops::RangeInclusive<u32>,
-    ) -> Result<u32, LdapSyncError> {
-        let Some(text) = self.annotation(name) else { return Ok(usual) };
-        text.parse().ok().filter(|number| within.contains(number)).ok_or_else(|| {
+    ) -> Result<Option<u32>, LdapSyncError> {
+        let Some(text) = self.annotation(name) else { return Ok(None) };
+        text.parse().ok().filter(|number| within.contains(number)).map(Some).ok_or_else(|| {
             let (low, high) = (within.start(), within.end());
             invalid_profile(format!(
                 "{ANNOTATION_PREFIX}{name} must be a number from {low} to {high}, got {text:?}"

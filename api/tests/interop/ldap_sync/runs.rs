@@ -10,14 +10,68 @@ use conclave_domain::id::ResourceId;
 use http::{Method, StatusCode};
 use serde_json::Value;
 
-use super::{LdapSyncFixture, small_directory_ldif};
+use super::{BASE_LDIF, LdapSyncFixture, group_ldif, person_ldif, small_directory_ldif};
 use crate::mocks::ClosedPort;
 use crate::tcp_relay::TcpRelay;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn default_guard_allows_a_few_removals_unless_nothing_would_remain() {
+    let people = ["uid=ann", "uid=ben", "uid=cat", "uid=dan", "uid=eve", "uid=fay"];
+    let mut ldif = BASE_LDIF.to_owned();
+    ldif.extend((1..).zip(people).map(|(number, name)| person_ldif(&name[4..], number)));
+    ldif.extend(["all", "old"].map(|name| group_ldif(name, &people)));
+    ldif.extend(["a", "b", "c", "d"].map(|name| group_ldif(name, &people[..2])));
+    let fixture = LdapSyncFixture::new(Some(ldif)).await;
+    let profiles = ["disable", "delete", "keep"];
+    for removal in profiles {
+        fixture.add_profile(removal, &[("removal", removal)]).await;
+    }
+    let expect = async |status: StatusCode, change: &str| {
+        for name in profiles {
+            let reply = fixture.send(&Method::POST, &format!("/ldap-sync/demo/{name}"), "").await;
+            assert_eq!(reply.status, status, "{change}, removal = {name}: {}", reply.text());
+        }
+    };
+    let filter_users = async |filter: &str| {
+        for name in profiles {
+            fixture.set_annotations(name, &[("user_filter", filter)]).await;
+        }
+    };
+    expect(StatusCode::OK, "the import").await;
+
+    fixture.delete_entry("uid=ann").await;
+    expect(StatusCode::OK, "a member of six groups leaves").await;
+    let ann = fixture.annotations("user", "ann@ldap-sync-disable").await.unwrap();
+    assert_eq!(ann["ldap-sync/disabled"], "true");
+    assert_eq!(fixture.annotations("user", "ann@ldap-sync-delete").await, None);
+    assert_eq!(fixture.group_members("ldap-sync/keep/a").await, ["user:ben@ldap-sync-keep"]);
+    fixture.delete_entry("cn=old").await;
+    expect(StatusCode::OK, "a group of five is deleted").await;
+
+    fixture.set_directory_members("all", &["uid=ben"]).await;
+    expect(StatusCode::CONFLICT, "four members leave a group").await;
+    fixture.set_directory_members("all", &people).await;
+    filter_users("(uid=ben)").await;
+    expect(StatusCode::CONFLICT, "four users leave").await;
+    filter_users("(|(uid=ben)(uid=cat))").await;
+    expect(StatusCode::OK, "three users leave").await;
+
+    filter_users("(uid=nobody)").await;
+    expect(StatusCode::CONFLICT, "the last two users leave").await;
+    filter_users("(|(uid=ben)(uid=cat))").await;
+    for group in ["all", "a", "b", "c", "d"] {
+        fixture.set_directory_members(group, &["uid=nobody"]).await;
+    }
+    expect(StatusCode::CONFLICT, "all groups are empty").await;
+    fixture.set_directory_members("a", &["uid=cat"]).await;
+    expect(StatusCode::OK, "one new membership replaces all others").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sync_that_fails_or_removes_too_many_users_changes_nothing() {
     let fixture = LdapSyncFixture::new(Some(small_directory_ldif())).await;
-    fixture.add_profile("corp", &[("removal", "delete"), ("page_size", "2")]).await;
+    let settings = [("removal", "delete"), ("page_size", "2"), ("guard_percent", "10")];
+    fixture.add_profile("corp", &settings).await;
     assert_eq!(fixture.run_sync("corp").await["outcome"], "applied");
     // One of four users is more than the allowed ten percent.
     fixture.set_directory_members("ops", &["uid=ann"]).await;

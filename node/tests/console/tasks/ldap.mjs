@@ -170,6 +170,8 @@ await inBrowser(async (browser) => {
 
     assert.deepEqual((await json(`/ldap-sync/${account}/${user.mode}/runs`)).map((run) => run.outcome), ['applied']);
     assert.equal((await json(`/ldap-sync/${account}/${user.mode}`)).changes, '');
+    const { annotations } = await json(`/resources/${account}/webservice/conjur/authn-ldap/${user.mode}`);
+    assert.equal(annotations.find(({ name }) => name === 'ldap-authn/api_key_recheck')?.value, 'PT5M');
     const own = await browser.openAs(carol, '#/ldap-sync');
     await row(own, 'Profiles', new RegExp(`${user.mode}.*Every hour`)).waitFor();
     await link(own, 'Set up LDAP').waitFor();
