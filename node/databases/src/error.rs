@@ -17,7 +17,7 @@ pub enum ErrorKind {
     Undone,
 }
 
-/// A failed step. Its text never contains an address, a name, a password, or the server's own message, which may
+/// A failed step. Its text never contains an address, a username, a password, or the server's own message, which may
 /// contain any of them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]

@@ -31,6 +31,30 @@ def role_inherits_the_tables_of_a_dropped_user(cluster, database):
         assert database.sql(owner_and_rows, database=name) == [("shop_rw", 7)]
 
 
+def role_that_can_log_in_is_not_granted(cluster, database):
+    issuer = Issuer(cluster, database, "login")
+    database.sql("CREATE ROLE app", "CREATE ROLE team", "CREATE ROLE staff NOINHERIT IN ROLE team",
+                 "GRANT app, staff TO issuer WITH ADMIN OPTION")
+    cluster.load(f"- !policy {{id: conjur/issuers/{issuer.name}, annotations: {{issuer/roles: shop_rw app staff}}}}")
+    for role in ["app", "staff"]:
+        variable = f"data/dynamic/{issuer.name}/{role}"
+        annotations = f"dynamic/issuer: {issuer.name}, dynamic/role: {role}"
+        cluster.load(f"- !variable {{id: {variable}, annotations: {{{annotations}}}}}\n"
+                     f"- !permit {{role: !host {issuer.name}, privilege: execute, resource: !variable {variable}}}")
+    lease, login = issuer.take("app")
+    session = database.connect(*login)
+    database.sql("ALTER ROLE app LOGIN", "GRANT app TO team")
+    for role in ["app", "staff"]:
+        assert refusal(issuer.take, role) is hvac.exceptions.BadGateway
+        until("the reason", lambda role=role: f'dynamic/role "{role}"' in (issuer.status()["last_error"] or ""))
+    assert issuer.users() == {login[0]}
+    issuer.revoke(lease)
+    assert not session.is_open()
+    until("the user is gone", lambda: not issuer.users())
+    database.sql("ALTER ROLE app NOLOGIN")
+    assert database.accepts(*issuer.take("staff")[1])
+
+
 def user_that_cannot_be_dropped_stays_locked_and_is_named(cluster, database):
     issuer = Issuer(cluster, database, "leftover")
     lease, login = issuer.take()
@@ -149,7 +173,9 @@ def main():
             Case(wrong_password_of_the_issuer_is_reported_until_it_is_corrected, cluster, old),
             Case(user_that_cannot_be_dropped_stays_locked_and_is_named, cluster, old),
             Case(role_inherits_the_tables_of_a_dropped_user, cluster, old, name="ownership_15"),
+            Case(role_that_can_log_in_is_not_granted, cluster, old, name="login_role_15"),
             Case(outage.result, name="outage"),
+            Case(role_that_can_log_in_is_not_granted, cluster, new, name="login_role_18", needs=["outage"]),
             Case(role_inherits_the_tables_of_a_dropped_user, cluster, new, name="ownership_18", needs=["outage"]),
             Case(deposed_leader_spares_users_that_it_does_not_know, cluster, new, needs=["outage"]),
             Case(leader_is_killed_at_each_step, cluster, new, needs=["outage"]),

@@ -86,6 +86,7 @@ impl Driver for PostgreSql {
         login: &mut Login,
         user: &NewUser<'_>,
     ) -> Result<(), DatabaseError> {
+        refuse_login_role(login, user.role).await?;
         let (name, role) = (escape_identifier(user.name), escape_identifier(user.role));
         let verifier = self.target.verifier(user.password)?;
         let nanoseconds = i128::from(user.valid_until.0) * 1_000_000;
@@ -167,6 +168,28 @@ impl Driver for PostgreSql {
     ) -> Result<(), DatabaseError> {
         password::change(&self.target, login, current, next).await
     }
+}
+
+/// A session can change the password of any role that it acts as, and would keep that login after its lease.
+///
+/// Memberships without the `SET` option count too, because an inherited ownership can run code as the owner.
+async fn refuse_login_role(login: &mut Login, role: &str) -> Result<(), DatabaseError> {
+    // Unlike `pg_has_role`, this does not visit every user of every lease.
+    let query = format!(
+        "WITH RECURSIVE granted (id) AS ( \
+             SELECT oid FROM pg_roles WHERE rolname = {}::name \
+             UNION SELECT roleid FROM pg_auth_members JOIN granted ON member = id) \
+         SELECT id FROM granted WHERE (SELECT rolcanlogin FROM pg_roles WHERE oid = id)",
+        escape_literal(role)
+    );
+    if login.transact(&query).await?.is_empty() {
+        return Ok(());
+    }
+    Err(DatabaseError::refused(format!(
+        "dynamic/role {role:?} can log in, or is a member of a role that can, so a leased user \
+         could change that login's password and keep access; grant the privileges to a NOLOGIN \
+         role, and use that role instead"
+    )))
 }
 
 /// An existing user, quoted for statements. Its connections keep the OID after it is dropped.
