@@ -78,6 +78,8 @@ pub enum ApiError {
     IssuerRefused(String),
     /// An issuer cannot be changed in this way while it has leases.
     IssuerInUse(String),
+    /// A repeated request cannot get the credential that its first attempt created.
+    AlreadyApplied(String),
     /// A variable has as many leases as it allows.
     LeaseLimit(String),
     /// An authenticator cannot be used.
@@ -282,6 +284,7 @@ impl ApiError {
             | Self::Conflict { .. }
             | Self::UndoConflict { .. }
             | Self::IssuerInUse(_)
+            | Self::AlreadyApplied(_)
             | Self::ConfirmationRequired(_) => StatusCode::CONFLICT,
             Self::Directory { is_slow: true, .. } => StatusCode::GATEWAY_TIMEOUT,
             Self::Directory { is_slow: false, .. } => StatusCode::BAD_GATEWAY,
@@ -308,6 +311,7 @@ impl ApiError {
             | Self::Unprocessable(text)
             | Self::IssuerRefused(text)
             | Self::IssuerInUse(text)
+            | Self::AlreadyApplied(text)
             | Self::LeaseLimit(text)
             | Self::MethodNotAllowed(text) => text.into(),
             Self::ReauthenticationRequired => {
@@ -395,7 +399,7 @@ impl ApiError {
                 "target": "accounts",
             }}),
             Self::Unprocessable(_) | Self::IssuerRefused(_) => plain("unprocessable_entity"),
-            Self::IssuerInUse(_) => plain("conflict"),
+            Self::IssuerInUse(_) | Self::AlreadyApplied(_) => plain("conflict"),
             Self::LeaseLimit(_) => plain("too_many_leases"),
             Self::InvalidField { field, message } => json!({"error": {
                 "code": "validation_failed",

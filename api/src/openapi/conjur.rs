@@ -357,7 +357,7 @@ pub(super) fn operations() -> Vec<Operation> {
                 "The target role. Defaults to the caller, which requires HTTP Basic authentication",
             )
             .responds(200, Text, "The new API key")
-            .errors([401, 403, 404, 405, 422, 429]),
+            .errors([401, 403, 404, 405, 409, 422, 429]),
         operation("authn.key_age", "Get the creation time of a role's API key")
             .query(
                 "role",
@@ -477,7 +477,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .accepts(Form("Parameters"), "The same fields as the query parameters")
             .accepts(Json("Parameters"), "the equivalent JSON document")
             .responds(200, json::<Vec<HostFactoryToken>>(), "The tokens")
-            .errors([400, 403, 404, 422, 503]),
+            .errors([400, 403, 404, 409, 422, 503]),
         operation("host_factories.revoke_token", "Revoke a host factory token")
             .responds(204, Empty, "Revoked")
             .errors([403, 404]),
@@ -490,7 +490,7 @@ pub(super) fn operations() -> Vec<Operation> {
         .accepts(Form("Parameters"), "Form fields `id` and `annotations[name]=value`")
         .accepts(Json("Parameters"), "a JSON object with the fields `id` and `annotations`")
         .responds(201, json::<ResourceDocument>(), "The host, including its API key")
-        .errors([400, 401, 403, 422]),
+        .errors([400, 401, 403, 409, 422]),
         operation(
             "seeds.follower",
             "Create a single-use seed for joining a follower to the cluster",

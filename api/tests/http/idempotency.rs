@@ -1,12 +1,13 @@
 //! Writes that are repeated, sent to two nodes, or whose client or reply is lost.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use conclave_domain::command::{Actor, Command};
 use http::{Method, StatusCode};
 use serde_json::Value;
 
-use crate::harness::TestServer;
+use crate::harness::{Reply, TestServer};
 
 const POLICY: &str = "- !variable x\n- !group g\n- !user bob\n";
 
@@ -121,6 +122,83 @@ async fn repeated_account_creation_returns_the_same_api_key() {
     let other = [headers[0], ("idempotency-key", "k2")];
     let other = server.send(&Method::POST, "/accounts?id=acme", &other, "").await;
     assert_eq!(other.status, StatusCode::CONFLICT);
+}
+
+/// Sends `METHOD PATH` with the same idempotency key every time. Unlike `send`, it leaves the status to the test.
+async fn send_once(server: &TestServer, authorization: &str, request: &str, body: &str) -> Reply {
+    let (method, uri) = request.split_once(' ').unwrap();
+    let (method, body) = (method.parse().unwrap(), body.to_owned());
+    let headers = [("authorization", authorization), ("idempotency-key", "once")];
+    server.send_unlisted("192.0.2.7", Arc::default(), &method, uri, &headers, body).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repeated_request_returns_only_the_credential_that_it_created() {
+    const TOKENS: &str =
+        "/host_factory_tokens?host_factory=demo:host_factory:f&expiration=2050-01-01&max_uses=1";
+    // The clock stands still, so the time of a key cannot tell which request created it.
+    let server = TestServer::new();
+    let level = conclave_domain::feature_level::NEWEST;
+    server.propose(Actor::Node, Command::RaiseLevel { level });
+    let policy =
+        "[!user bob, !host web, !policy app, !layer l, !host-factory {id: f, layers: !layer l}]";
+    server.load_policy("demo", policy).await;
+    let (admin, root) =
+        (server.auth_header("demo/admin").await, server.auth_header("!/admin").await);
+    let change = async |authorization: &str, request: &str, body: &'static str| {
+        let (method, uri) = request.split_once(' ').unwrap();
+        let headers = [("authorization", authorization)];
+        let reply = server.send(&method.parse().unwrap(), uri, &headers, body).await;
+        assert!(reply.status.is_success(), "{request}: {} {}", reply.status, reply.text());
+        reply
+    };
+    let create_tokens = format!("POST {TOKENS}");
+    let tokens = change(&admin, &create_tokens, "").await.json();
+    let factory = format!("Token token=\"{}\"", tokens[0]["token"].as_str().unwrap());
+
+    let mut faults = Vec::new();
+    let rotate_bob = "PUT /authn/demo/api_key?role=user:bob";
+    // A request, and the changes that end its credential. `{}` stands for the credential's ID.
+    for (caller, request, owner, changes) in [
+        (
+            &factory,
+            "POST /host_factories/hosts?id=h1",
+            &admin,
+            &["PUT /authn/demo/api_key?role=host:h1"][..],
+        ),
+        (&admin, rotate_bob, &admin, &[rotate_bob]),
+        (&root, "POST /accounts?id=a", &root, &["DELETE /accounts/a", "POST /accounts?id=a"]),
+        (&admin, create_tokens.as_str(), &admin, &["DELETE /host_factory_tokens/{}"]),
+        (&admin, "POST /acme/demo/bindings?host=web", &admin, &["DELETE /acme/demo/bindings/{}"]),
+    ] {
+        let first = send_once(&server, caller, request, "").await;
+        assert!(first.status.is_success(), "{request}: {} {}", first.status, first.text());
+        if send_once(&server, caller, request, "").await.body != first.body {
+            faults.push(format!("{request}: a different response while the credential is valid"));
+        }
+        let created: Value = serde_json::from_slice(&first.body).unwrap_or_default();
+        let id = created["kid"].as_str().or(created[0]["token"].as_str()).unwrap_or_default();
+        for request in changes {
+            change(owner, &request.replace("{}", id), "").await;
+        }
+        let again = send_once(&server, caller, request, "").await;
+        if again.status != StatusCode::CONFLICT || again.json()["error"]["code"] != "conflict" {
+            faults.push(format!("{request}: {} after the credential was replaced", again.status));
+        }
+    }
+
+    // The new policy has the same name and version as the deleted one.
+    let load = "POST /policies/demo/policy/app";
+    let first = send_once(&server, &admin, load, "- !host h").await.json();
+    assert!(first["created_roles"]["demo:host:app/h"].is_object(), "{first}");
+    change(&admin, "PATCH /policies/demo/policy/root", "- !delete {record: !policy app}").await;
+    server.load_policy("demo", "- !policy app").await;
+    change(&admin, load, "- !host h").await;
+    let again = send_once(&server, &admin, load, "- !host h").await.json();
+    if again["created_roles"] != serde_json::json!({}) {
+        faults.push(format!("{load}: the API key of another load"));
+    }
+    assert!(faults.is_empty(), "{faults:#?}");
 }
 
 /// Sends a write and disconnects while the node retries it. Returns the result in its audit record, and the status of

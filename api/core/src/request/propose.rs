@@ -6,17 +6,14 @@ use std::time::Duration;
 use conclave_domain::command::{self, Actor, Command, Envelope};
 use conclave_domain::digest::sha256;
 use conclave_domain::feature_level;
-use conclave_domain::id::RoleId;
 use conclave_domain::outcome::{self, Rejection, Reply};
 use conclave_domain::records::RequestId;
 use tokio::time::Instant;
-use zeroize::Zeroizing;
 
 use crate::console::login_changes::changes_login;
-use crate::credentials::api_keys::{api_key_digest, open_api_key};
 use crate::credentials::random::unique_id;
 use crate::error::ApiError;
-use crate::ports::{Cipher, ProposeError};
+use crate::ports::ProposeError;
 use crate::request::context::RequestContext;
 use crate::request::route_info::Access;
 use crate::request::run_to_end::Cancellation;
@@ -34,27 +31,6 @@ impl RequestContext {
     /// Whether the client sent an idempotency key.
     pub fn has_idempotency_key(&self) -> bool {
         self.headers.contains_key(IDEMPOTENCY_KEY_HEADER)
-    }
-
-    /// The role's API key after this command: `fresh`, unless the log had already applied this
-    /// request. In that case it is the key from the first attempt.
-    pub async fn active_api_key(
-        &mut self,
-        cipher: &Cipher,
-        role: &RoleId,
-        fresh: Zeroizing<String>,
-    ) -> Result<Zeroizing<String>, ApiError> {
-        if !self.has_idempotency_key() {
-            return Ok(fresh);
-        }
-        self.wait_for_index(self.log_index).await?;
-        let stored =
-            self.with_unauthenticated_view(|view| Ok(view.state.credential(role).cloned()))?;
-        let digest = api_key_digest(fresh.as_bytes());
-        let Some(stored) = stored.filter(|stored| stored.api_key_digest != digest) else {
-            return Ok(fresh);
-        };
-        open_api_key(cipher, role, &stored.api_key)
     }
 
     /// The reply to an earlier attempt of this request, if this node's state has it; `None` without

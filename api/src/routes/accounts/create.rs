@@ -3,19 +3,17 @@
 
 use std::sync::Arc;
 
-use conclave_api_core::credentials::api_keys::{new_account, open_api_key};
+use conclave_api_core::credentials::api_keys::new_account;
 use conclave_api_core::credentials::error::CredentialError;
 use conclave_api_core::error::ApiError;
-use conclave_api_core::ports::Cipher;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_types::authn::Account;
 use conclave_domain::command::Actor;
 use conclave_domain::digest::sha256;
-use conclave_domain::id::{AccountName, RoleId};
+use conclave_domain::id::AccountName;
 use conclave_domain::rbac::admin_role;
 use http::StatusCode;
-use zeroize::Zeroizing;
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     super::add_audit_event(call, "add", None);
@@ -31,10 +29,8 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let cipher: Arc<_> = call.services.cipher()?;
     let admin = admin_role(&account);
     let id = call.command_id(&sha256(text.as_bytes()))?;
-    if let Some(Ok(_made)) = call.previous_reply(&id)?
-        && let Some(key) = initial_api_key(call, &cipher, &admin)?
-    {
-        return Ok(response(text, &key));
+    if let Some(Ok(_made)) = call.previous_reply(&id)? {
+        return Ok(response(text, &call.valid_api_key_of_command(&cipher, &id, &admin)?));
     }
     // Check before generating the RSA key, which is slow.
     call.check_write(|view, caller| {
@@ -53,30 +49,8 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let (command, key) = created?;
     let actor = Actor::Role(call.caller()?.role.clone());
     call.propose(id, actor, command).await??;
-    let key = call.active_api_key(&cipher, &admin, key).await?;
+    let key = call.created_api_key(&cipher, &id, &admin, key).await?;
     Ok(response(text, &key))
-}
-
-/// The first API key of the new account's administrator, if it is still active.
-fn initial_api_key(
-    call: &mut RequestContext,
-    cipher: &Cipher,
-    admin: &RoleId,
-) -> Result<Option<Zeroizing<String>>, ApiError> {
-    let sealed_key = call.with_view(|view, caller| {
-        // The account may have been deleted and created again by somebody else.
-        let resource = view.state.resource(admin);
-        if resource.is_none_or(|resource| resource.owner != caller.role) {
-            return Ok(None);
-        }
-        let account = view.state.account(admin.account());
-        let credential = view.state.credential(admin);
-        let is_first = |at| account.is_some_and(|account| account.created_at == at);
-        Ok(credential
-            .filter(|credential| is_first(credential.rotated_at))
-            .map(|credential| credential.api_key.clone()))
-    })?;
-    sealed_key.map(|sealed| open_api_key(cipher, admin, &sealed)).transpose()
 }
 
 /// The account's name and key, zeroized after sending.

@@ -6,17 +6,20 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::Secret;
 use conclave_api_core::request::authorize::require_privilege;
 use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::repetition::already_applied;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::base64;
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_api_types::certificates;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::duration;
+use conclave_domain::event::Event;
 use conclave_domain::id::{Id, ResourceKind, RoleId};
-use conclave_domain::pki::acme::command::AcmeCommand;
+use conclave_domain::pki::acme::command::{AcmeCommand, AcmeEvent};
 use conclave_domain::pki::acme::records::{AcmeBinding, AcmeId};
-use conclave_domain::pki::command::CaCommand;
+use conclave_domain::pki::command::{CaCommand, CaEvent};
 use conclave_domain::rbac::Subject;
+use conclave_domain::records::RequestId;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
@@ -88,15 +91,54 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let expires_at =
         Timestamp(call.now.0 + i64::try_from(life.as_millis()).unwrap_or(i64::MAX / 2));
     let binding = AcmeBinding { host, key: sealed, uses_left: count, expires_at };
-    submit(call, AcmeCommand::AddBinding { id: id.clone(), binding }).await?;
+    let command_id = submit(call, AcmeCommand::AddBinding { id: id.clone(), binding }).await?;
+    if call.has_idempotency_key() {
+        call.wait_for_index(call.log_index).await?;
+        let created = call.events_of_command(&command_id)?.into_iter().find_map(created_binding);
+        if created.as_ref() != Some(&id) {
+            return repeated_response(call, created);
+        }
+    }
+    Ok(response(id, &*key, expires_at))
+}
+
+fn created_binding(event: Event) -> Option<AcmeId> {
+    let Event::ServiceCa(event) = event else { return None };
+    let CaEvent::Acme(AcmeEvent::BindingSet { id, .. }) = *event else { return None };
+    Some(id)
+}
+
+/// The binding that the first attempt of this request created, while it can be used.
+fn repeated_response(
+    call: &mut RequestContext,
+    created: Option<AcmeId>,
+) -> Result<ApiResponse, ApiError> {
+    let gone = || already_applied("the external account binding");
+    let (id, now) = (created.ok_or_else(gone)?, call.now);
+    let binding = call.with_view(|view, caller| {
+        let found = view.state.service_cas().acme().binding(&id);
+        let usable = found.filter(|found| found.uses_left > 0 && found.expires_at > now);
+        let binding = usable.ok_or_else(gone)?;
+        require_right(view.state, caller.as_subject(), &binding.host)?;
+        Ok(binding.clone())
+    })?;
+    #[expect(clippy::disallowed_methods, reason = "the caller has created this key")]
+    let opened = call.services.cipher()?.open_labelled(&id.binding_label(), &binding.key);
+    let key = opened.map_err(|fault| {
+        ApiError::Internal(format!("cannot decrypt the external account binding: {fault}"))
+    })?;
+    Ok(response(id, key.expose_secret(), binding.expires_at))
+}
+
+fn response(id: AcmeId, key: &[u8], expires_at: Timestamp) -> ApiResponse {
     let document = certificates::AcmeBinding {
         kid: id.id,
-        hmac_key: base64::encode_url(&*key).into(),
+        hmac_key: base64::encode_url(key).into(),
         expires: whole_seconds(expires_at),
     };
-    Ok(ApiResponse::secret_json(&document)
+    ApiResponse::secret_json(&document)
         .status(StatusCode::CREATED)
-        .header(CACHE_CONTROL, HeaderValue::from_static("no-store")))
+        .header(CACHE_CONTROL, HeaderValue::from_static("no-store"))
 }
 
 pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
@@ -119,10 +161,10 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 
-async fn submit(call: &mut RequestContext, command: AcmeCommand) -> Result<(), ApiError> {
+async fn submit(call: &mut RequestContext, command: AcmeCommand) -> Result<RequestId, ApiError> {
     let actor = Actor::Role(call.caller()?.role.clone());
     let command = Command::ServiceCa(CaCommand::Acme(Box::new(command)));
     let id = call.command_id(&[0; 32])?;
     call.propose(id, actor, command).await??;
-    Ok(())
+    Ok(id)
 }

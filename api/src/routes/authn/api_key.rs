@@ -53,7 +53,7 @@ pub(crate) async fn rotate(
     let command =
         Command::RotateApiKey { role: entitled.target.clone(), key, proof: entitled.proof };
     call.propose(id, Actor::Role(entitled.caller), command).await??;
-    let key = call.active_api_key(&cipher, &entitled.target, fresh).await?;
+    let key = call.created_api_key(&cipher, &id, &entitled.target, fresh).await?;
     Ok(ApiResponse::text(into_wiped_bytes(Zeroizing::new(key.as_bytes().to_vec()))))
 }
 

@@ -5,6 +5,7 @@ use conclave_api_core::credentials::api_keys::{api_key_digest, new_api_key};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::repetition::already_applied;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::secret_value::open_host_factory_token;
 use conclave_api_core::wire::query::Query;
@@ -78,6 +79,9 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             .filter_map(|digest| open_host_factory_token(view, &cipher, &permit, digest));
         Ok(stored_tokens.collect::<Vec<_>>())
     })?;
+    if stored_tokens.is_empty() {
+        return Err(already_applied("the host factory token"));
+    }
     Ok(response(
         &request,
         stored_tokens.iter().filter_map(|token| std::str::from_utf8(token.expose_secret()).ok()),

@@ -75,13 +75,13 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         call.audit_reason = Some(if is_used_up { USED_UP } else { NO_LONGER_VALID }.into());
     }
     done.map_err(to_api_error)?;
+    let key = call.created_api_key(&cipher, &id, &host, fresh).await?;
     // The document is read from this node, which may be behind the leader.
     call.wait_for_index(call.log_index).await?;
     let document = call.with_unauthenticated_view(|view| {
         let document = documents::resource(view.state, &host, now).map(|one| json::to_vec(&one));
         document.ok_or_else(|| ApiError::not_found(&host))
     })?;
-    let key = call.active_api_key(&cipher, &host, fresh).await?;
     Ok(response(&document, &key))
 }
 

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use conclave_api_core::audit::AuditEvent;
 use conclave_api_core::blocking::off_runtime_if_many;
 use conclave_api_core::credentials::access_token::VerifiedToken;
-use conclave_api_core::credentials::api_keys::{api_key_digest, open_api_key};
+use conclave_api_core::credentials::api_keys::api_key_digest;
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
-use conclave_api_core::ports::{Cipher, View};
+use conclave_api_core::ports::View;
 use conclave_api_core::request::authorize;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
@@ -130,7 +130,10 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
             for event in &mut call.audit_events {
                 event.policy = Some((target.to_string(), version));
             }
-            let active_keys = active_keys_of_load(call, &cipher, &target, version)?;
+            call.with_view(|view, caller| {
+                check_load_permission(view.state, caller, &target, mode)
+            })?;
+            let active_keys = call.valid_api_keys_of_command(&cipher, &command_id)?;
             let answer = response(call, &active_keys, version, &[]);
             return Ok(undo_header::add(call, &command_id, answer).await);
         }
@@ -173,8 +176,8 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
                     call.wait_for_index(call.log_index).await?;
                     // If the same request ran twice at once, the keys of the other one may be the
                     // active ones.
-                    if active_keys.is_empty() || !are_keys_active(call, &active_keys)? {
-                        active_keys = active_keys_of_load(call, &cipher, &target, version)?;
+                    if !are_keys_active(call, &active_keys)? {
+                        active_keys = call.valid_api_keys_of_command(&cipher, &command_id)?;
                     }
                 }
                 let mut answer = response(call, &active_keys, version, &warnings);
@@ -221,43 +224,6 @@ fn are_keys_active(call: &mut RequestContext, keys: &[FreshKey]) -> Result<bool,
             })
         }))
     })
-}
-
-/// The API keys that a load created and that are still active: of roles that the load added and
-/// whose key has not changed since.
-fn active_keys_of_load(
-    call: &mut RequestContext,
-    cipher: &Cipher,
-    target: &ResourceId,
-    version: u32,
-) -> Result<Vec<FreshKey>, ApiError> {
-    let sealed_keys = call.with_view(|view, caller| {
-        let versions = view.state.policy_versions(target);
-        let Some(load) = versions.and_then(|versions| versions.get(&version)) else {
-            return Ok(Vec::new());
-        };
-        // Rows have a time, but not the load that added them: if two loads have the same time, this
-        // cannot be decided.
-        let at = load.created_at;
-        let at_once =
-            versions.into_iter().flatten().filter(|(_, one)| one.created_at == at).count();
-        if load.role != caller.role || at_once > 1 {
-            return Ok(Vec::new());
-        }
-        let brought = view.state.declared_by(target).roles.into_iter().filter_map(|id| {
-            let is_new = view.state.role(&id)?.created_at == at;
-            let credential = view.state.credential(&id).filter(|one| one.rotated_at == at)?;
-            is_new.then(|| (id, credential.api_key.clone()))
-        });
-        Ok(brought.collect())
-    })?;
-    sealed_keys
-        .into_iter()
-        .map(|(role, sealed)| {
-            let key = open_api_key(cipher, &role, &sealed)?;
-            Ok((role, key))
-        })
-        .collect()
 }
 
 /// The error after too many conflicts. The random delay keeps clients from colliding again.
