@@ -96,6 +96,7 @@ pub(crate) async fn apply(call: &mut RequestContext) -> Result<ApiResponse, ApiE
         at: call.now,
         deadline: call.deadline,
     };
+    call.refuse_ignored_input().await?;
     let services = call.services.clone();
     let found = ldap_sync::fetch_directory(&services, &webservice, call.deadline).await;
     let (run, deeds, result) = ldap_sync::finish_run(&services, &order, found).await;

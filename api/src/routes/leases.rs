@@ -106,7 +106,7 @@ pub(crate) async fn sweep(call: &mut RequestContext) -> Result<ApiResponse, ApiE
         let _permit = require_privilege(view.state, caller.as_subject(), "update", &policy)?;
         DatabaseIssuer::of(view.state, &key).ok_or_else(missing)
     })?;
-    call.refuse_ignored_protections()?;
+    call.refuse_ignored_input().await?;
     call.release_view();
     let result = call.services.lease_port()?.sweep(key.account, key.issuer, all).await;
     Ok(ApiResponse::json(&result.map_err(job_error)?))

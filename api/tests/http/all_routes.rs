@@ -59,8 +59,8 @@ const EXPECTED_ERRORS: &[(&str, u16)] = &[
     ("ldap_sync.show", 422),
     ("ldap_sync.apply", 422),
     ("ldap_sync.test", 422),
-    // It refuses the body that these tests send.
-    ("secrets.destroy", 422),
+    // The version in the table does not exist.
+    ("secrets.destroy", 404),
     ("ca.sign", 404),
     ("ca.rotate", 404),
     ("ca.request", 404),
@@ -99,6 +99,11 @@ const V2: (&str, &str) = ("accept", "application/x.secretsmgr.v2beta+json");
 /// The body for routes that need JSON; `other` for the rest.
 fn body_of(name: &str, other: &'static str) -> &'static str {
     request_of(name).1.unwrap_or(other)
+}
+
+/// Whether the body is a value or a policy, and not a set of parameters.
+fn takes_any_text(route: &Route) -> bool {
+    matches!(route.name, "secrets.set" | "policies.append" | "policies.update" | "policies.replace")
 }
 
 /// These servers are no members of a cluster; node/tests/console.rs has real ones.
@@ -237,7 +242,7 @@ async fn every_route_serves_and_records_the_account_owner() {
         let before = server.audit_records().len();
         let headers = [("authorization", token.as_str()), V2];
         // Replacing the policy with the same text keeps it for the next routes.
-        let body = body_of(route.name, POLICY);
+        let body = body_of(route.name, if takes_any_text(route) { POLICY } else { "" });
         let reply = server.send(&route.method, path_of(route.name), &headers, body).await;
         if SERVER_ADMIN_ONLY.contains(&route.name) {
             assert_eq!(reply.status, StatusCode::FORBIDDEN, "{route:?}");
@@ -253,6 +258,27 @@ async fn every_route_serves_and_records_the_account_owner() {
         assert!(records.iter().all(|record| record["result"] == "success"), "{route:?}");
         assert!(!format!("{records:?}").contains("canary"), "{route:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_route_makes_its_change_with_a_dry_run_in_the_body() {
+    let server = start_server().await;
+    let token = server.auth_header("demo/admin").await;
+    let headers = [("authorization", token.as_str()), V2];
+    let mut changed = Vec::new();
+    for route in conjur_routes().filter(|route| route.access == Access::Write) {
+        let (path, before) = (path_of(route.name), server.state.applied_index());
+        if !takes_any_text(route) {
+            let reply = server.send(&route.method, path, &headers, r#"{"dryRun":true}"#).await;
+            if reply.status.is_success() || server.state.applied_index() != before {
+                changed.push(route.name);
+            }
+        }
+        // Later routes need what this one creates.
+        let body = body_of(route.name, if takes_any_text(route) { POLICY } else { "" });
+        server.send(&route.method, path, &headers, body).await;
+    }
+    assert!(changed.is_empty(), "{changed:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
+use crate::request::ignored::is_blank;
 use crate::wire::query::{PARAMETERS_MAX, Query};
 
 /// Deepest nesting to read; none of our parameters is deeper.
@@ -25,6 +26,8 @@ impl RequestContext {
         let body = self.take_body(self.services.settings().body_bytes_max).await?;
         let malformed = || ApiError::Empty(StatusCode::BAD_REQUEST);
         let text = || text::decode(&body).map_err(|_not_text| malformed());
+        // curl labels JSON as a form unless it is told otherwise, and as a form it has no usable field.
+        let is_json = body.trim_ascii_start().starts_with(b"{");
         // An invalid media type counts as none.
         let sent = match media_type.as_str() {
             "application/json" if body.iter().all(u8::is_ascii_whitespace) => Query::default(),
@@ -38,9 +41,9 @@ impl RequestContext {
                 flatten("", &value, 0, &mut pairs)?;
                 Query::from_pairs(pairs)
             }
-            "" | "application/x-www-form-urlencoded" => Query::parse(&text()?),
-            other if other.contains('/') => {
-                if !body.is_empty() {
+            "" | "application/x-www-form-urlencoded" if !is_json => Query::parse(&text()?),
+            other if is_json || other.contains('/') => {
+                if !is_blank(&body) {
                     self.unread.add_body();
                 }
                 Query::default()

@@ -23,7 +23,7 @@ use crate::error::ApiError;
 use crate::http::limits;
 use crate::ports::StateVersion;
 use crate::request::credential::Conditions;
-use crate::request::route_info::RouteInfo;
+use crate::request::route_info::{Access, RouteInfo};
 use crate::request::run_to_end::Cancellation;
 use crate::services::Services;
 use crate::wire::query::Query;
@@ -187,9 +187,21 @@ impl RequestContext {
         self.headers.get(name)?.to_str().ok()
     }
 
+    /// A query parameter, unless it is blank. A write refuses a blank one: with `?dryRun` or
+    /// `?expected_version=`, the client did not mean the default.
+    fn parameter(&self, name: &str, expected: &str) -> Result<Option<&str>, ApiError> {
+        let value = self.query.non_blank(name);
+        if value.is_none() && self.route.access == Access::Write && self.query.has(name) {
+            return Err(ApiError::BadRequest(format!(
+                "the parameter '{name}' has no value; set it to {expected}, or remove it"
+            )));
+        }
+        Ok(value)
+    }
+
     /// A query parameter that is a whole number in a range.
     pub fn number(&self, name: &str, range: RangeInclusive<u32>) -> Result<Option<u32>, ApiError> {
-        let Some(text) = self.query.non_blank(name) else { return Ok(None) };
+        let Some(text) = self.parameter(name, "a number")? else { return Ok(None) };
         let number = text.trim().parse().ok().filter(|number| range.contains(number));
         number.map(Some).ok_or_else(|| {
             let (min, max) = range.into_inner();
@@ -201,9 +213,10 @@ impl RequestContext {
 
     /// A query parameter that is `true` or `false`, which is the default.
     pub fn boolean(&self, name: &str) -> Result<bool, ApiError> {
-        match self.query.value(name).map(|value| value.trim().to_ascii_lowercase()).as_deref() {
+        let value = self.parameter(name, "true or false")?;
+        match value.map(|value| value.trim().to_ascii_lowercase()).as_deref() {
             Some("true") => Ok(true),
-            Some("false" | "") | None => Ok(false),
+            Some("false") | None => Ok(false),
             Some(other) => Err(ApiError::InvalidArgument(format!(
                 "'{name}' must be true or false, got {other:?}"
             ))),

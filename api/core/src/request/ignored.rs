@@ -1,13 +1,14 @@
 //! Reports the fields of a request that its handler has not read: as warnings, or as an error if the
-//! client evidently asked for a limit or a protection.
+//! client evidently asked for a limit or a protection, or if a write would ignore the whole body.
 
-use http::header::{HeaderValue, WARNING};
+use http::header::{CONTENT_TYPE, HeaderValue, WARNING};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
 use crate::request::response::ApiResponse;
+use crate::request::route_info::Access;
 
 /// Fields that restrict a change or a credential, in lower case without separators.
 const PROTECTIONS: [&str; 17] = [
@@ -34,6 +35,8 @@ const FUZZY_LETTERS_MIN: usize = 6;
 /// Most fields that warnings name, and the most characters of each name.
 const WARNINGS_MAX: usize = 16;
 const NAME_CHARS_MAX: usize = 64;
+/// Longest body that is read only to see whether it is blank.
+const BLANK_BODY_BYTES_MAX: usize = 64;
 
 impl RequestContext {
     /// Parses a JSON object, and records the fields that `T` does not have.
@@ -55,10 +58,31 @@ impl RequestContext {
         Ok(parsed)
     }
 
-    /// Refuses a request with an unread field that looks like a protection. Everything that changes the
-    /// state or issues a credential calls this first, so a handler must read its fields before that.
+    /// Refuses a write whose body the handler has not read, and otherwise acts as
+    /// [`Self::refuse_ignored_protections`]. Everything that changes the state calls this first.
+    pub async fn refuse_ignored_input(&mut self) -> Result<(), ApiError> {
+        // The length cannot tell: clients send `{}` for nothing, and chunked bodies can be empty.
+        if self.route.access == Access::Write
+            && !self.take_body(BLANK_BODY_BYTES_MAX).await.is_ok_and(|body| is_blank(&body))
+        {
+            self.unread.add_body();
+        }
+        self.refuse_ignored_protections()
+    }
+
+    /// Refuses a request with an unread field that looks like a protection, or with a body that is known to be
+    /// ignored. Everything that issues a credential calls this first, so a handler must read its fields before that.
     pub fn refuse_ignored_protections(&self) -> Result<(), ApiError> {
         let names = self.unread.to_vec();
+        if names.contains(&None) {
+            let media_type = self.header(CONTENT_TYPE.as_str()).unwrap_or("none");
+            return Err(ApiError::BadRequest(format!(
+                "this request does not read its body (Content-Type {}), and ignoring it could \
+                 weaken a limit or a protection; remove the body and send parameters in the query, \
+                 or correct the Content-Type if the route accepts a body",
+                quoted(media_type)
+            )));
+        }
         let Some(name) = names.iter().flatten().find(|name| is_protection(name)) else {
             return Ok(());
         };
@@ -100,6 +124,15 @@ pub fn quoted(name: &str) -> String {
     let is_plain = |c: char| c.is_ascii_graphic() && !"\"'\\".contains(c) || c == ' ';
     let shown = name.chars().take(NAME_CHARS_MAX).map(|c| if is_plain(c) { c } else { '?' });
     format!("'{}'", shown.collect::<String>())
+}
+
+/// Whether a body asks for nothing.
+pub(super) fn is_blank(body: &[u8]) -> bool {
+    match body.trim_ascii() {
+        b"" | b"null" => true,
+        [b'{', inside @ .., b'}'] => inside.trim_ascii().is_empty(),
+        _ => false,
+    }
 }
 
 fn is_protection(name: &str) -> bool {

@@ -91,7 +91,7 @@ impl RequestContext {
         actor: Actor,
         body: Command,
     ) -> Result<Reply, ApiError> {
-        self.refuse_ignored_protections()?;
+        self.refuse_ignored_input().await?;
         if self.needs_reauthentication() && changes_login(&body) {
             return Err(ApiError::ReauthenticationRequired);
         }

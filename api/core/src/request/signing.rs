@@ -31,8 +31,8 @@ impl RequestContext {
     }
 
     /// The issuer for the CAs that policy declares.
-    pub fn certificate_issuer(&self) -> Result<Arc<dyn CertificateIssuer>, ApiError> {
-        self.refuse_ignored_protections()?;
+    pub async fn certificate_issuer(&mut self) -> Result<Arc<dyn CertificateIssuer>, ApiError> {
+        self.refuse_ignored_input().await?;
         self.services.certificate_issuer()
     }
 

@@ -90,7 +90,7 @@ pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, Api
         return Err(problem(400, "badRevocationReason", text));
     }
     let caller = host.map(|host| caller_of(call, &host));
-    let issuer = call.certificate_issuer()?;
+    let issuer = call.certificate_issuer().await?;
     issuer.revoke(caller, id, Some(certificate), sent.reason).await.map_err(
         |error| match error {
             CaError::BadRequest(text) | CaError::Rejected(Rejection::Invalid(text)) => {

@@ -100,7 +100,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     call.warn_of_omissions(&asked, grant.profile.usage);
     let caller = caller_of(call, &account.host);
     call.check_certificate_quota(&directory.ca)?;
-    let signer = call.certificate_issuer()?;
+    let signer = call.certificate_issuer().await?;
     let issued = signer.issue(
         caller,
         IssueOrder {

@@ -38,13 +38,13 @@ async fn require_update(
 
 pub(crate) async fn rotate(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (ca, caller) = require_update(call, "rotate", "rotated the key of").await?;
-    call.certificate_issuer()?.rotate(caller, ca).await?;
+    call.certificate_issuer().await?.rotate(caller, ca).await?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 
 pub(crate) async fn request(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (ca, caller) = require_update(call, "request", "generated a CSR for").await?;
-    let pem = call.certificate_issuer()?.signing_request(caller, ca).await?;
+    let pem = call.certificate_issuer().await?.signing_request(caller, ca).await?;
     Ok(with_type(pem.into_bytes(), "application/x-pem-file"))
 }
 
@@ -65,6 +65,6 @@ pub(crate) async fn import(call: &mut RequestContext) -> Result<ApiResponse, Api
     if chain.iter().filter(is_lowest).any(|ca| ca.signs_crls == Some(false)) {
         call.warn("the key usage of the CA lacks cRLSign, so clients will reject its CRLs");
     }
-    call.certificate_issuer()?.import_chain(caller, ca, chain).await?;
+    call.certificate_issuer().await?.import_chain(caller, ca, chain).await?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }

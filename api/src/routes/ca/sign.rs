@@ -98,7 +98,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     };
     call.check_certificate_quota(&order.ca)?;
     let caller = call.ca_caller()?;
-    let issued = call.certificate_issuer()?.issue(caller, order).await?;
+    let issued = call.certificate_issuer().await?.issue(caller, order).await?;
     call.log_index = call.log_index.max(issued.index);
     call.warn_if_capped(wanted_end, &issued.certificate);
     let certificate = issued.certificate.to_pem();

@@ -43,7 +43,7 @@ pub(crate) async fn renew(call: &mut RequestContext) -> Result<ApiResponse, ApiE
     })
     .await?;
     let caller = call.ca_caller()?;
-    call.certificate_issuer()?.renew(caller, policy).await?;
+    call.certificate_issuer().await?.renew(caller, policy).await?;
     Ok(ApiResponse::empty(StatusCode::ACCEPTED))
 }
 
@@ -74,7 +74,7 @@ pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, Api
         })
         .await?;
     let caller = call.ca_caller()?;
-    let revoked = call.certificate_issuer()?.revoke(Some(caller), id, None, reason).await;
+    let revoked = call.certificate_issuer().await?.revoke(Some(caller), id, None, reason).await;
     revoked.map_err(|error| match error {
         CaError::BadRequest(text) => ApiError::Unprocessable(text),
         other @ (CaError::Rejected(_)

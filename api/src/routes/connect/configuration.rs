@@ -131,7 +131,7 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
             .and_then(|ca| serde_json::from_str(&ca.config.settings).ok());
         Ok(stored.is_some_and(|stored| has_key(&stored)))
     })?;
-    let signer = call.certificate_issuer()?;
+    let signer = call.certificate_issuer().await?;
     signer.configure(caller, order).await?;
     if is_own_root && !keeps_key {
         call.warn(
@@ -147,6 +147,6 @@ pub(crate) async fn rotate(call: &mut RequestContext) -> Result<ApiResponse, Api
     let (_, ca) = connect(call)?;
     add_event(call, "rotate", "connect", "rotated the root certificate of");
     let caller = require(call, "update", OPERATOR_WRITE, &ca, None)?;
-    call.certificate_issuer()?.rotate(caller, ca).await?;
+    call.certificate_issuer().await?.rotate(caller, ca).await?;
     Ok(ApiResponse::empty(StatusCode::OK))
 }

@@ -164,7 +164,7 @@ impl LeafRequest {
             replaces,
             ..IssueOrder::of_service(ca, profile, names, KeySource::New(KeyType::EcP256))
         };
-        let signer = call.certificate_issuer().map_err(unavailable)?;
+        let signer = call.certificate_issuer().await.map_err(unavailable)?;
         let issued = signer.issue(self.caller.clone(), order).await?;
         call.log_index = call.log_index.max(issued.index);
         call.wait_for_index(issued.index).await.map_err(unavailable)

@@ -42,7 +42,7 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
     let id = CertificateId { ca, serial };
     call.with_view(|view, caller| rules::check_revocation(view.state, caller.as_subject(), &id))?;
     let caller = call.ca_caller()?;
-    call.certificate_issuer()?.revoke(Some(caller), id, None, sent.reason).await?;
+    call.certificate_issuer().await?.revoke(Some(caller), id, None, sent.reason).await?;
     Ok(ApiResponse::empty(StatusCode::OK))
 }
 

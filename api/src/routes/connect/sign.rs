@@ -101,7 +101,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let order =
         IssueOrder::of_service(ca, name.clone(), names, KeySource::Client(Box::new(requested.csr)));
     call.check_certificate_quota(&order.ca)?;
-    let issued = call.certificate_issuer()?.issue(caller, order).await?;
+    let issued = call.certificate_issuer().await?.issue(caller, order).await?;
     call.log_index = call.log_index.max(issued.index);
     let signed = SignedDocument {
         serial_number: serial_text(&issued.serial),

@@ -18,7 +18,7 @@ use crate::routes::v2::{PlannedChange, plan_and_commit};
 pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let key = issuer_key_in_path(call)?;
     add_audit_event(call, "remove", &key, "removed", "remove");
-    let keep = call.query.value("keep_secrets") == Some("true");
+    let keep = call.boolean("keep_secrets")?;
     let base = issuer_policy(&key.account, None)?;
     let own = issuer_policy(&key.account, Some(&key.issuer))?;
     plan_and_commit(call, &key.account.clone(), &[0; 32], |view, caller| {

@@ -74,11 +74,6 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
         entries_with_values(view, &id, budget)
     });
     let entries = entries.await?;
-    if !call.take_body(1024).await?.is_empty() {
-        return Err(ApiError::InvalidArgument(
-            "this request takes no body; specify the version in the query".into(),
-        ));
-    }
     let has_deleted_values = scope != Scope::Deleted && !entries.is_empty();
     let command = match scope {
         Scope::All => JournalCommand::Destroy(id, None),

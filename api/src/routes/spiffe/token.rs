@@ -64,7 +64,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let (issued, life) = (call.now.seconds(), life.min(LIFE_MAX).as_secs());
     let expires = issued + i64::try_from(life).unwrap_or(i64::MAX);
     let claims = json!({ "sub": id, "aud": audience, "iat": issued, "exp": expires });
-    let token = call.certificate_issuer()?.sign_token(TokenOrder { ca, claims }).await?;
+    let token = call.certificate_issuer().await?.sign_token(TokenOrder { ca, claims }).await?;
     let document = WorkloadToken {
         spiffe_id: id,
         svid: token.into(),

@@ -230,7 +230,7 @@ impl Request {
             Lifetime::For(ttl) => call.now.after(ttl),
             Lifetime::OfMesh => call.now,
         };
-        let issued = call.certificate_issuer()?.issue(self.caller.clone(), order).await;
+        let issued = call.certificate_issuer().await?.issue(self.caller.clone(), order).await;
         let issued = issued.map_err(|error| match error {
             CaError::Rejected(Rejection::Invalid(text)) => refused(text),
             CaError::Rejected(_) => denied("permission denied"),

@@ -52,7 +52,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let at = if let Some(at) = revoked_at(call)? {
         at
     } else {
-        let issuer = call.certificate_issuer()?;
+        let issuer = call.certificate_issuer().await?;
         issuer.revoke(Some(caller), id.clone(), shown, 0).await.map_err(|error| match error {
             CaError::BadRequest(text) | CaError::Rejected(Rejection::Invalid(text)) => {
                 refused(text)
