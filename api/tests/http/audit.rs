@@ -48,6 +48,42 @@ fn record_numbers(reply: &Reply) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_role_and_resource_ids_assign_a_record_to_an_account() {
+    let server = TestServer::new();
+    server.load_policy("demo", POLICY).await;
+    let before = server.audit_records().len();
+    let policy = "
+- !variable {id: db, annotations: {'demo:cost-center': '1', 'demo:variable:x': '2'}}
+- !group g
+- !permit {role: !group g, privilege: 'demo:user:alice', resource: !variable db}
+";
+    server.load_policy("other", policy).await;
+    for path in [
+        "/resources/other?search=demo:variable:x",
+        "/resources/other/variable/db?check&privilege=read&role=demo:g",
+        "/roles/other/group/demo:user:alice?members",
+        "/secrets/other/variable/db?version=demo:variable:x",
+        // Only this request is about something in `demo`.
+        "/secrets?variable_ids=demo:variable:x",
+    ] {
+        server.send_as("other/admin", &Method::GET, path, "").await;
+    }
+    let records = server.audit_records().split_off(before);
+    server.append_audit_records(&records.iter().map(Value::to_string).collect::<Vec<_>>());
+
+    let expected = [json!({"resource": "demo:variable:x"})];
+    let page = server.send_as("demo/alice", &Method::GET, "/audit/records", "").await.json();
+    let subjects = page["records"].as_array().unwrap().iter().map(|record| {
+        serde_json::from_str::<Value>(record["text"].as_str().unwrap()).unwrap()["subject"].take()
+    });
+    assert_eq!(subjects.collect::<Vec<_>>(), expected);
+    for path in ["/audit", "/audit/entities/demo:variable:x"] {
+        let reply = server.send_as("demo/alice", &Method::GET, path, "").await;
+        assert_eq!(record_numbers(&reply), [records.len() as u64], "{path}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn audit_search_filters_the_records_of_the_account() {
     let server = server_with_records(&[
         audit_record("demo:user:alice", "demo:variable:x", 1),

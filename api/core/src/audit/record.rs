@@ -17,6 +17,8 @@ const FAILURE_NAME_BYTES_MAX: usize = 512;
 const FAILURE_MESSAGE_BYTES_MAX: usize = 1024;
 /// Most subjects in the record of a failure.
 const FAILURE_SUBJECTS_MAX: usize = 12;
+/// The subjects whose value is the ID of a role or resource. All others can contain any text.
+const ID_SUBJECTS: [&str; 6] = ["acting_as", "member", "owner", "policy", "resource", "role"];
 
 /// The outcome of a decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -264,16 +266,22 @@ impl AuditEvent {
     }
 }
 
-/// Whether the user or a subject of a record belongs to the account.
+/// Whether the user of a record, or a role or resource that it is about, belongs to the account.
 pub(super) fn names_account<'a>(
     user: Option<&str>,
     mut subjects: impl Iterator<Item = (&'a str, &'a str)>,
     account: &AccountName,
 ) -> bool {
     let account = account.as_str();
-    let is_of = |id: &str| id.strip_prefix(account).is_some_and(|rest| rest.starts_with(':'));
+    // A client may send `KIND:ID`, and an account may have the name of a kind.
+    let is_of = |id: &str| {
+        id.split_once(':').is_some_and(|(first, rest)| first == account && rest.contains(':'))
+    };
     user.is_some_and(is_of)
-        || subjects.any(|(name, value)| is_of(value) || name == "account" && value == account)
+        || subjects.any(|(name, value)| match name {
+            "account" => value == account,
+            _ => ID_SUBJECTS.contains(&name) && is_of(value),
+        })
 }
 
 #[cfg(test)]
