@@ -344,8 +344,11 @@ impl TestServer {
         files
             .iter()
             .flat_map(|path| {
-                let text = std::fs::read_to_string(path).unwrap();
-                text.lines().map(|line| serde_json::from_str(line).unwrap()).collect::<Vec<_>>()
+                let bytes = std::fs::read(path).unwrap();
+                // A request that outlives its client may be writing the last line.
+                let lines = bytes.split_inclusive(|byte| *byte == b'\n');
+                let complete = lines.filter(|line| line.ends_with(b"\n"));
+                complete.map(|line| serde_json::from_slice(line).unwrap()).collect::<Vec<_>>()
             })
             .collect()
     }
