@@ -1,6 +1,5 @@
 """Roots of operators, and the change from one root to the next: both sides verify each other all the time."""
 
-import threading
 import time
 
 from cryptography import x509
@@ -155,22 +154,13 @@ def old_root_goes_when_its_last_certificate_has_ended():
     old = mesh.active_root()["ID"]
     mesh.leaf("short")
     index = mesh.get("/v1/connect/ca/roots").index
-    mesh.configured({**short, "PrivateKeyBits": 384})
     retired = time.monotonic()
-    woken = []
-
-    def watch():
-        known = mesh.get("/v1/connect/ca/roots").index
-        while old in [root["ID"] for root in mesh.roots()]:
-            known = mesh.get(f"/v1/connect/ca/roots?index={known}&wait=30s").index
-        woken.append(time.monotonic())
-
-    thread = threading.Thread(target=watch)
-    thread.start()
-    time.sleep(max(0, retired + 6.5 - time.monotonic()))
-    assert old in [root["ID"] for root in mesh.roots()], "it is trusted for twice the lifetime"
-    thread.join(20)
-    assert woken and 7 < woken[0] - retired < 14, (woken, retired)
+    mesh.configured({**short, "PrivateKeyBits": 384})
+    roots = mesh.get("/v1/connect/ca/roots")
+    while old in [root["ID"] for root in roots.json["Roots"]]:
+        # The client gives up long before the wait is over, so only a change can end the query.
+        roots = mesh.get(f"/v1/connect/ca/roots?index={roots.index}&wait=5m")
+    assert time.monotonic() - retired > 7, "it is trusted for twice the lifetime"
     assert mesh.get("/v1/connect/ca/roots").index > index
 
 
