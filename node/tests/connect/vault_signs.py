@@ -154,7 +154,12 @@ def revoked_token_is_replaced_by_a_login():
 def short_token_is_renewed_before_it_ends():
     token = bao.token_with(SUDO + RULES.replace("mesh-root", "mesh-root-2"), period="15s")
     mesh.configured(settings(token, RootPKIPath="mesh-root-2"), "vault")
-    time.sleep(25)
+    renewals, end = set(), time.monotonic() + 60
+    while len(renewals - {None}) < 2:
+        assert time.monotonic() < end, renewals
+        time.sleep(0.2)
+        # The lookup fails once the token has expired.
+        renewals.add(bao.call("POST", "auth/token/lookup", {"token": token})["data"].get("last_renewal_time"))
     assert mesh.leaf("later")["Service"] == "later"
 
 

@@ -12,9 +12,9 @@ import databases
 from around import FOLDER, until
 from cases import Case, run_all
 
-TOKEN_TTL_S = 15
+TOKEN_TTL_S = 12
 # A lease that is not renewed after the first TTL of the token expires before the third one has passed.
-LEASE_TTL_S = 25
+LEASE_TTL_S = 20
 # Spring's defaults assume TTLs of minutes.
 SPRING_TIMING = f"""
 spring.cloud.vault.session.lifecycle.refresh-before-expiry={TOKEN_TTL_S // 2 - 1}s

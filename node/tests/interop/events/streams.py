@@ -25,7 +25,8 @@ ROOTS = WORK / "roots.pem"
 NODES = around.by_name()
 LEADER = NODES["n1"]["url"]
 CLIENTS = ["curl", "httpx-sse", "eventsource"]
-IDLE_S = 120
+# Longer than `timeout client` and `timeout server` in both files, and than any timeout of a node.
+IDLE_S = 65
 WAIT_S = 60
 VARIABLES = ["idle", "paused", "web/tls.crt", "web/tls.key", *CLIENTS]
 ADMIN, _ = around.set_up(LEADER, "".join(f"- !variable {name}\n" for name in VARIABLES), {}, [])
@@ -171,7 +172,7 @@ def idle_streams_stay_open_and_their_cursors_advance(streams, opened):
     for stream in streams:
         assert versions(stream.wait_for("change")) == [1] and stream.process.poll() is None, stream
         indexes = [int(message["id"].rpartition(".")[2]) for message in stream.messages("progress")]
-        assert len(indexes) >= 10 and indexes == sorted(indexes) and indexes[0] < indexes[-1], stream
+        assert len(indexes) >= 5 and indexes == sorted(indexes) and indexes[0] < indexes[-1], stream
 
 
 def main():
