@@ -2,10 +2,12 @@
 by node under load, with its configuration files, CAs, a seed, a backup and an audit export. It also tests that the
 earlier client works with the current server.
 
-Run it before a release: python3 earlier_release.py CURRENT_PROGRAM DIRECTORY EARLIER_PROGRAM"""
+The interop tier runs it with the previous release. To test an older program:
+python3 earlier_release.py CURRENT_PROGRAM DIRECTORY EARLIER_PROGRAM"""
 
 import base64
 import json
+import mmap
 import os
 import re
 import subprocess
@@ -116,11 +118,12 @@ def check_journal_is_unavailable(admin, machine):
     machine.run("backup", "create", "--out", WORK / "mixed.backup")
 
 
-def check_undo_of_earlier_data(admin, host, machine):
+def check_undo_of_earlier_data(admin, host, machine, had_journal):
     (WORK / "delete.yml").write_text("- !delete {record: !variable app/password}\n")
     client(EARLIER, machine, admin, "policy", "update", "-b", "root", "-f", WORK / "delete.yml")
     listed = json.loads(admin.ask(machine.url, f"/undo/{ACCOUNT}", token=admin.token(machine.url)))["entries"]
-    assert EARLIER == TODAY or len(listed) == 1, listed
+    # The earlier program's policy loads are listed only if it recorded them.
+    assert (len(listed) > 1) == had_journal, listed
     client(TODAY, machine, admin, "undo", str(listed[0]["index"]))
     assert host.read(machine.url) == b"second"
 
@@ -148,15 +151,20 @@ def check_earlier_audit_records_are_indexed(admin, machine, export):
     print(f"{len(earlier)} earlier audit records are indexed and unchanged")
 
 
+def knows_setting(program, name):
+    with open(program, "rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as content:
+        return content.find(name) >= 0
+
+
 def main():
     machines.CONCLAVE = EARLIER
-    if EARLIER != TODAY:
-        # The first release does not know the setting.
+    if not knows_setting(EARLIER, b"disk_reserve_mb"):
         machines.DISK_RESERVE = ""
     os.environ["CONCLAVE_CONNECT_ACCOUNT"] = ACCOUNT
     n1, admin, host = found("n1")
     n2, n3 = n1.bring_in("n2"), n1.bring_in("n3")
     level([n1, n2, n3])
+    had_journal = n1.status()["level_max"] >= JOURNAL_LEVEL
     admin.write(n1.url, b"first")
     admin.write(n1.url, b"second")
     admin.ask(n1.url, f"/policies/{ACCOUNT}/policy/root", CA_POLICY, admin.token(n1.url))
@@ -184,7 +192,7 @@ def main():
             lead(leader)
             load.wait_for_progress()
             assert issue(admin, host, leader)[1] == roots
-        if machine is n2 and n1.status()["level_max"] < JOURNAL_LEVEL:
+        if machine is n2 and not had_journal:
             check_journal_is_unavailable(admin, machine)
             load.running.clear()
             level([n1, n2, n3])
@@ -194,7 +202,7 @@ def main():
     until("the newest feature level", lambda: n1.status()["level"] == n1.status()["level_max"])
     assert issue(admin, host, n2)[1] == roots
     assert pki(admin, n1, "internal/revoke", {"serial_number": certificate["serial_number"]})["data"]["revocation_time"]
-    check_undo_of_earlier_data(admin, host, n1)
+    check_undo_of_earlier_data(admin, host, n1, had_journal)
     check_earlier_variables_become_a_kv_path(admin, n1)
     admin.write(n2.url, b"third")
     assert client(EARLIER, n1, admin, "variable", "get", "-i", "app/password").strip() == "third"

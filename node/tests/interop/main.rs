@@ -22,3 +22,4 @@ mod shipping;
 mod softhsm;
 mod systemd;
 mod terminal;
+mod upgrade;
