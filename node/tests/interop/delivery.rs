@@ -43,6 +43,11 @@ fn run_delivers_secrets_as_summon_does_and_keeps_nginx_and_psql_working() {
 }
 
 #[test]
+fn run_on_a_terminal_delivers_each_signal_once() {
+    run_in_cluster(1, 0, "run_terminal.py", &[]);
+}
+
+#[test]
 fn application_moves_from_openbao_with_the_migration_page() {
     run_in_cluster(1, 0, "migration_page.py", &[]);
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use conclave_common::environment::path_var;
 use conclave_common::exit::{Context, Exit, Failure};
+use nix::unistd;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, timeout_at};
@@ -89,6 +90,13 @@ impl Process {
         if let Err(error) = kill_process(pid, signal) {
             print_note(format_args!("conclave: warning: cannot signal the command: {error}"));
         }
+    }
+
+    /// Programs such as `timeout` and `setsid` leave the process group, and then miss the terminal's signals.
+    pub(super) fn is_in_our_group(&self) -> bool {
+        self.child.id().is_some_and(|id| {
+            unistd::getpgid(Some(unistd::Pid::from_raw(id.cast_signed()))) == Ok(unistd::getpgrp())
+        })
     }
 
     /// Asks the command to exit. [`Self::wait`] kills it after the grace period.
