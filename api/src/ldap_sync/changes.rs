@@ -172,6 +172,7 @@ pub(super) fn compute_changes(
     let nobody = BTreeSet::new();
     let (mut current_count, mut expected_count) = (0, 0);
     let mut revoked: Vec<(&str, MemberId)> = Vec::new();
+    let mut of_deleted_groups: Vec<MemberId> = Vec::new();
     for (member, id) in known
         .iter()
         .map(|(member, one)| (member, &one.id))
@@ -183,7 +184,11 @@ pub(super) fn compute_changes(
         let required = match (desired.contains_key(member), profile.removal) {
             (true, _) => snapshot.members.get(group).unwrap_or(&nobody),
             (false, RemovalPolicy::Disable) => &nobody,
-            (false, RemovalPolicy::Keep | RemovalPolicy::Delete) => continue,
+            (false, RemovalPolicy::Keep) => continue,
+            (false, RemovalPolicy::Delete) => {
+                of_deleted_groups.extend(current);
+                continue;
+            }
         };
         let required = required.iter().filter(|member| desired.contains_key(*member));
         let expected: BTreeSet<&MemberId> = required.collect();
@@ -213,7 +218,12 @@ pub(super) fn compute_changes(
         proposal.removed = removed.map(|(_, one)| one.id.clone()).collect();
     }
     let guard = Guard { profile, known: &known, desired: &desired };
-    let memberships = guard.membership_loss(&revoked, current_count, expected_count);
+    let mut lost: Vec<MemberId> = revoked.into_iter().map(|(_, member)| member).collect();
+    // An explicit percentage applies to deleted groups only as groups.
+    if profile.guard_percent.is_none() {
+        lost.append(&mut of_deleted_groups);
+    }
+    let memberships = guard.membership_loss(&lost, current_count, expected_count);
     proposal.guard = guard.reason(&proposal.removed, &memberships);
     (proposal.policy, proposal.changes) = (whole.0, part.0);
     proposal
@@ -393,19 +403,16 @@ impl Guard<'_> {
         active.peek().is_some() && active.all(|(member, _)| !self.desired.contains_key(member))
     }
 
-    /// A member is one cause, however many groups it leaves. A record that the run removes is none, because it is
-    /// counted as a user or group.
-    fn membership_loss(&self, revoked: &[(&str, MemberId)], total: usize, left: usize) -> Loss {
-        let exists = |member: &MemberId| self.desired.contains_key(member);
-        let members: BTreeSet<&MemberId> = revoked
-            .iter()
-            .filter(|(group, _)| exists(&(ResourceKind::Group, (*group).to_owned())))
-            .map(|(_, member)| member)
-            .filter(|member| exists(member) || self.profile.removal == RemovalPolicy::Keep)
-            .collect();
-        let are_groups_emptied = left == 0 && members.iter().copied().any(exists);
-        let is_complete = are_groups_emptied || self.are_all_gone(ResourceKind::User);
-        Loss { removed: revoked.len(), total, causes: members.len(), is_complete }
+    /// `lost` has the member of each membership that ends. A member is one cause, however many groups it leaves. One
+    /// that the run removes is none, because it is counted as a user or group.
+    fn membership_loss(&self, lost: &[MemberId], total: usize, left: usize) -> Loss {
+        let members: BTreeSet<&MemberId> = lost.iter().collect();
+        let remaining = members.iter().filter(|member| self.desired.contains_key(**member)).count();
+        let causes =
+            if self.profile.removal == RemovalPolicy::Keep { members.len() } else { remaining };
+        // A single person can be the last member of the only group.
+        let is_complete = left == 0 && remaining > 1 || self.are_all_gone(ResourceKind::User);
+        Loss { removed: lost.len(), total, causes, is_complete }
     }
 }
 

@@ -19,7 +19,7 @@ async fn default_guard_allows_a_few_removals_unless_nothing_would_remain() {
     let people = ["uid=ann", "uid=ben", "uid=cat", "uid=dan", "uid=eve", "uid=fay"];
     let mut ldif = BASE_LDIF.to_owned();
     ldif.extend((1..).zip(people).map(|(number, name)| person_ldif(&name[4..], number)));
-    ldif.extend(["all", "old"].map(|name| group_ldif(name, &people)));
+    ldif.extend([group_ldif("all", &people), group_ldif("old", &people[..4])]);
     ldif.extend(["a", "b", "c", "d"].map(|name| group_ldif(name, &people[..2])));
     let fixture = LdapSyncFixture::new(Some(ldif)).await;
     let profiles = ["disable", "delete", "keep"];
@@ -46,7 +46,7 @@ async fn default_guard_allows_a_few_removals_unless_nothing_would_remain() {
     assert_eq!(fixture.annotations("user", "ann@ldap-sync-delete").await, None);
     assert_eq!(fixture.group_members("ldap-sync/keep/a").await, ["user:ben@ldap-sync-keep"]);
     fixture.delete_entry("cn=old").await;
-    expect(StatusCode::OK, "a group of five is deleted").await;
+    expect(StatusCode::OK, "a group of three is deleted").await;
 
     fixture.set_directory_members("all", &["uid=ben"]).await;
     expect(StatusCode::CONFLICT, "four members leave a group").await;
@@ -65,6 +65,25 @@ async fn default_guard_allows_a_few_removals_unless_nothing_would_remain() {
     expect(StatusCode::CONFLICT, "all groups are empty").await;
     fixture.set_directory_members("a", &["uid=cat"]).await;
     expect(StatusCode::OK, "one new membership replaces all others").await;
+    fixture.set_directory_members("a", &["uid=nobody"]).await;
+    expect(StatusCode::OK, "one person loses the last membership").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn default_guard_stops_a_group_filter_that_loses_a_large_group() {
+    let people = ["uid=ann", "uid=ben", "uid=cat", "uid=dan"];
+    let mut ldif = BASE_LDIF.to_owned();
+    ldif.extend((1..).zip(people).map(|(number, name)| person_ldif(&name[4..], number)));
+    ldif.extend([group_ldif("staff", &people), group_ldif("ops", &people[..1])]);
+    let fixture = LdapSyncFixture::new(Some(ldif)).await;
+    for removal in ["disable", "delete"] {
+        fixture.add_profile(removal, &[("removal", removal)]).await;
+        fixture.run_sync(removal).await;
+        fixture.set_annotations(removal, &[("group_filter", "(cn=ops)")]).await;
+        let reply = fixture.send(&Method::POST, &format!("/ldap-sync/demo/{removal}"), "").await;
+        assert_eq!(reply.status, StatusCode::CONFLICT, "{removal}: {}", reply.text());
+        assert_eq!(fixture.group_members(&format!("ldap-sync/{removal}/staff")).await.len(), 4);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
