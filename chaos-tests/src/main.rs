@@ -65,9 +65,13 @@ struct DrillArgs {
     /// Comma-separated scenarios of the drill sites. Default: switch, site-loss, partition and lease.
     #[arg(long, value_enum, value_delimiter = ',')]
     scenarios: Vec<drill::site_scenario::Scenario>,
-    /// Use longer Raft timeouts, which suit a debug build or a busy machine. For sites and witness.
+    /// Use longer Raft timeouts, which suit a debug build or a busy machine.
     #[arg(long)]
     slow_elections: bool,
+    /// Allow for other work on this machine: wait longer for responses, and report times without
+    /// checking them against their targets.
+    #[arg(long)]
+    shared_machine: bool,
     /// Login methods: `key` for API keys only, or `mixed` for API keys, JWTs, LDAP passwords and client
     /// certificates in turn, including some invalid ones. For leader-kill, leader-pause,
     /// leader-isolate, restart-all, power-cut, failover, hand-over and jobs.
@@ -151,6 +155,7 @@ fn drill_command(args: &DrillArgs) -> ExitCode {
         faults: args.faults.clone(),
         scenarios: args.scenarios.clone(),
         slow_elections: args.slow_elections,
+        shared_machine: args.shared_machine,
         old_binary: args.old_binary.clone(),
         mixed_logins: args.logins == "mixed",
         busy: args.busy,

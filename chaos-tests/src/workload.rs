@@ -149,6 +149,20 @@ impl Load {
         recent.iter().cloned().collect()
     }
 
+    /// Waits until that many writes are acknowledged. False on timeout.
+    pub async fn wait_acknowledged(&self, count: u64, max_wait: Duration) -> bool {
+        let acknowledged = async {
+            loop {
+                let changed = self.shared.changed.notified();
+                if self.acknowledged() >= count {
+                    return;
+                }
+                changed.await;
+            }
+        };
+        timeout(max_wait, acknowledged).await.is_ok()
+    }
+
     /// How many writes have been acknowledged so far.
     pub fn acknowledged(&self) -> u64 {
         self.shared.history.lock().unwrap_or_else(PoisonError::into_inner).acknowledged()

@@ -20,9 +20,12 @@ use super::results::AuditResult;
 use super::steps::{DrillOptions, finish, secret_names, write_secret};
 use crate::checker::Violation;
 use crate::node_client::{Asked, Identity, NodeClient};
-use crate::process::cluster::{ACCOUNT, Cluster, ClusterConfig, Environment, run_conclave};
+use crate::process::cluster::{
+    ACCOUNT, Cluster, ClusterConfig, Environment, HEALTH_TIMEOUT, run_conclave,
+};
 use crate::process::command::HarnessError;
 use crate::process::node::Program;
+use crate::process::poll::poll_until;
 use crate::rng::Rng;
 
 /// Concurrent clients.
@@ -37,8 +40,8 @@ const DEADLINE: Duration = Duration::from_secs(5);
 const CHAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the chain is read while waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// With fewer responses per fault the result is inconclusive.
-const ANSWERS_PER_FAULT_MIN: usize = 20;
+/// A fault follows only after this many further responses.
+const ANSWERS_PER_FAULT_MIN: usize = 25;
 
 /// A mode of `audit.durability`, and whether it must survive power cuts.
 #[derive(Debug, Clone, Copy)]
@@ -91,12 +94,8 @@ async fn run_mode(
     report: &mut DrillReport,
 ) -> Result<AuditResult, HarnessError> {
     let environment = if mode.power_cuts { Environment::OwnDisks } else { Environment::Loopback };
-    let mut cluster = Cluster::create(ClusterConfig {
-        environment,
-        settings: mode.settings,
-        ..ClusterConfig::default()
-    })
-    .await?;
+    let config = ClusterConfig { environment, settings: mode.settings, ..ClusterConfig::default() };
+    let mut cluster = Cluster::create(options.adapt(config)).await?;
     let secret = secret_names("audit", 1).remove(0);
     cluster.declare_secrets(&[Arc::clone(&secret)]).await?;
     write_secret(&cluster, &secret, "released only with a record").await?;
@@ -120,12 +119,13 @@ async fn run_mode(
     };
     for _ in 0..options.trials {
         cluster.wait_healthy_under_load().await?;
+        wait_for_answers(&clients).await?;
         sleep(Duration::from_millis(rng.between(500, 1_500))).await;
         restart_random_nodes(&mut cluster, mode, &mut rng, &mut found, report).await?;
         report.trials += 1;
     }
     cluster.wait_healthy_under_load().await?;
-    sleep(Duration::from_millis(rng.between(200, 600))).await;
+    wait_for_answers(&clients).await?;
     let mut succeeded: HashMap<AuditedRequest, usize> = HashMap::new();
     for client in clients {
         for answered in client.stop().await {
@@ -149,6 +149,17 @@ async fn run_mode(
     }
     finish(cluster, options, report);
     Ok(found)
+}
+
+async fn wait_for_answers(clients: &[AuditClient]) -> Result<(), HarnessError> {
+    let count = || clients.iter().map(AuditClient::answer_count).sum::<usize>();
+    let goal = count() + ANSWERS_PER_FAULT_MIN;
+    poll_until(HEALTH_TIMEOUT, async || {
+        (count() >= goal)
+            .then_some(())
+            .ok_or_else(|| HarnessError::new("hardly any request succeeds"))
+    })
+    .await
 }
 
 /// Stops a random node, the leader or all nodes, and starts them again.
@@ -322,6 +333,10 @@ impl AuditClient {
             }
         });
         Self { stop, answered, task }
+    }
+
+    fn answer_count(&self) -> usize {
+        self.answered.lock().unwrap_or_else(PoisonError::into_inner).len()
     }
 
     async fn stop(self) -> Vec<AuditedRequest> {

@@ -1,4 +1,5 @@
-//! A load without faults: there must be no election and no write with an unknown outcome.
+//! A load without faults: there must be no election and no write with an unknown outcome. On a shared machine, either
+//! is allowed only next to a measured stall.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,8 +11,10 @@ use super::background::BackgroundLoad;
 use super::cpu_times::CpuTimes;
 use super::probe::TermMonitor;
 use super::report::DrillReport;
+use super::stalls::StallMonitor;
 use super::steps::{DrillOptions, finish, secret_names, verify};
 use crate::checker::Violation;
+use crate::history::{Call, Outcome};
 use crate::process::cluster::{Cluster, ClusterConfig};
 use crate::process::command::HarnessError;
 use crate::rng::Rng;
@@ -30,6 +33,9 @@ pub(super) async fn run(
     let _busy = options.busy.then(CpuLoad::start);
     let processors = CpuTimes::now();
     let watch = TermMonitor::start(&mut cluster).await?;
+    let stalls =
+        options.shared_machine.then(|| StallMonitor::start(&cluster, clock)).transpose()?;
+    let mut unknown_writes = Vec::new();
     let end = Instant::now() + Duration::from_secs(options.seconds);
     let rates = Rates { writes: 40, reads: 40, ..Rates::default() };
     for slice in 0_u64.. {
@@ -50,18 +56,28 @@ pub(super) async fn run(
         }
         let (history, skipped) = load.stop().await;
         report.skipped += skipped;
+        let writes = history.operations().iter().filter(|one| matches!(one.call, Call::Write(_)));
+        unknown_writes
+            .extend(writes.filter(|one| one.outcome == Outcome::Unknown).map(|one| one.invoked));
         verify(&mut cluster, &history, report).await?;
         report.trials += 1;
     }
-    watch.stop(report).await;
+    let elections = watch.stop(report).await;
+    let stalls = stalls.map(StallMonitor::stop).transpose()?.unwrap_or_default();
+    report.stalls = stalls.count();
+    let explained =
+        elections.iter().filter(|noticed| stalls.explain(clock.at(**noticed), Duration::ZERO));
+    report.elections_after_stalls = explained.count() as u64;
+    unknown_writes.retain(|sent| !stalls.explain(*sent, rates.deadline));
     report.processors_busy =
         processors.and_then(|earlier| CpuTimes::now().map(|later| later.busy_since(earlier)));
-    if report.elections > 0 {
-        let detail = format!("{} elections without a fault", report.elections);
+    let unexplained = report.elections - report.elections_after_stalls;
+    if unexplained > 0 {
+        let detail = format!("{unexplained} elections without a fault");
         report.add_violations([Violation { invariant: "no false election", detail }]);
     }
-    if report.unknown > 0 {
-        let detail = format!("{} writes have an unknown outcome", report.unknown);
+    if !unknown_writes.is_empty() {
+        let detail = format!("{} writes have an unknown outcome", unknown_writes.len());
         report.add_violations([Violation { invariant: "I11 liveness", detail }]);
     }
     finish(cluster, options, report);

@@ -38,7 +38,7 @@ pub(super) async fn run(
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
     let config = ClusterConfig { snapshot_every: 400, ..ClusterConfig::default() };
-    let mut cluster = Cluster::create(config).await?;
+    let mut cluster = Cluster::create(options.adapt(config)).await?;
     let mut rng = Rng::new(options.seed).fork("canaries");
     let names = secret_names("canary", CANARIES);
     let values: Vec<String> = names.iter().map(|_| hex(&rng.bytes::<24>())).collect();

@@ -41,7 +41,7 @@ pub(super) async fn run(
     options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
-    let mut cluster = Cluster::create(ClusterConfig::default()).await?;
+    let mut cluster = Cluster::create(options.adapt(ClusterConfig::default())).await?;
     let watch = TermMonitor::start(&mut cluster).await?;
     let mut times = Vec::new();
     for number in 0..options.trials {

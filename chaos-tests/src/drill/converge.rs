@@ -112,7 +112,7 @@ pub(super) async fn run(
         environment: Environment::Namespaces,
         ..ClusterConfig::default()
     };
-    let mut cluster = Cluster::create(config).await?;
+    let mut cluster = Cluster::create(options.adapt(config)).await?;
     let numbers: Vec<u8> = VOTER_NUMBERS.chain(MORE_VOTER_NUMBERS).collect();
     let balancer = cluster.start_balancer_for(&numbers).await?;
     let watch = TermMonitor::start(&mut cluster).await?;
@@ -120,8 +120,7 @@ pub(super) async fn run(
     let clock = RunClock::start();
     let mut times = Vec::new();
     for number in 0..options.trials {
-        let rng = Rng::new(options.seed).fork(&format!("storm {number}"));
-        match run_trial(&mut cluster, &watch, &client, clock, number, rng, report).await {
+        match run_trial(&mut cluster, &watch, &client, clock, number, options, report).await {
             Ok(time) => {
                 let ms = time.as_millis();
                 eprintln!("converge {}/{}: converged after {ms} ms", number + 1, options.trials);
@@ -147,9 +146,10 @@ async fn run_trial(
     client: &NodeClient,
     clock: RunClock,
     number: u32,
-    mut rng: Rng,
+    options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<Duration, HarnessError> {
+    let mut rng = Rng::new(options.seed).fork(&format!("storm {number}"));
     cluster.wait_healthy().await?;
     prioritize_raft(cluster)?;
     let pace = RetryingLoadConfig {
@@ -185,7 +185,7 @@ async fn run_trial(
     let is_back = clients.wait_write_after(healed.1, CONVERGENCE_TIMEOUT).await;
     let (history, _) = clients.stop().await;
     let time = wait_converged(cluster, healed.0).await?;
-    if !is_back || time > MAX_CONVERGENCE_TIME {
+    if !is_back || (time > MAX_CONVERGENCE_TIME && !options.shared_machine) {
         let detail = format!(
             "trial {number}: converged {time:?} after the last fault (limit {MAX_CONVERGENCE_TIME:?}), \
              writes {}",

@@ -43,8 +43,10 @@ pub(super) async fn run(
     options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
-    let mut cluster =
-        Cluster::create(ClusterConfig { snapshot_every: 100, ..ClusterConfig::default() }).await?;
+    let mut cluster = Cluster::create(
+        options.adapt(ClusterConfig { snapshot_every: 100, ..ClusterConfig::default() }),
+    )
+    .await?;
     let mut rng = Rng::new(options.seed).fork("disk faults");
     write_secrets(&mut cluster, "before").await?;
 

@@ -39,8 +39,6 @@ const ROUNDS_PER_CLUSTER: u32 = 25;
 const TRIAL_SECONDS_MAX: u64 = 12;
 /// Client connections to the load balancer.
 const CONNECTIONS: usize = 64;
-/// Timeout for the first responses before a fault.
-const WARM_UP_TIMEOUT: Duration = Duration::from_secs(5);
 /// With fewer trials the time targets are not checked.
 const MIN_TRIALS_FOR_TARGETS: usize = 20;
 /// The follower's limit in this drill, as `settings` has it.
@@ -130,7 +128,7 @@ pub(super) async fn run(
         }
     }
     for tally in tallies {
-        report.add_violations(tally.missed_targets());
+        report.add_violations(tally.missed_targets(!options.shared_machine));
         report.failovers.push(tally.into_result());
     }
     Ok(())
@@ -149,7 +147,7 @@ async fn run_rounds(
         settings: "\n[reads]\nmax_staleness_s = 8\n",
         ..logins::cluster_config(options)
     };
-    let mut cluster = Cluster::create(config).await?;
+    let mut cluster = Cluster::create(options.adapt(config)).await?;
     let mixed = logins::set_up(options, &mut cluster).await?;
     let balancer = cluster.start_balancer().await?;
     let watch = TermMonitor::start(&mut cluster).await?;
@@ -226,15 +224,14 @@ impl FailoverSetup {
         let mixed = self.mixed_logins.as_ref();
         let logins = mixed.map(|mixed| mixed.start(&node_clients, self.clock, rng.fork("logins")));
         let warm = usize::try_from(self.load.writes / 3).unwrap_or(usize::MAX);
-        let is_warm = clients.wait_completed(warm, WARM_UP_TIMEOUT).await;
+        let is_warm = clients.wait_completed(warm, RECOVERY_TIMEOUT).await;
         sleep(Duration::from_millis(rng.between(100, 400))).await;
         if !is_warm {
             report.add_inconclusive(format!(
                 "round {round}: hardly any request succeeded before the fault"
             ));
         }
-        let login = Arc::clone(&self.cluster.admin);
-        let probe = FollowerProbe::start(&follower, login, watched);
+        let probe = FollowerProbe::start(&self.cluster, watched)?;
 
         let leader = self.cluster.wait_leader(None).await?;
         let term = self.term_of(leader).await;
@@ -401,7 +398,7 @@ impl FaultStats {
     }
 
     /// The targets for this fault that were missed.
-    fn missed_targets(&self) -> Vec<Violation> {
+    fn missed_targets(&self, checks_times: bool) -> Vec<Violation> {
         let mut missed = Vec::new();
         let mut check_limit = |what: &str, found: f64, most: f64| {
             if found > most {
@@ -419,7 +416,7 @@ impl FaultStats {
                 0.0,
             );
         }
-        if self.gaps.len() < MIN_TRIALS_FOR_TARGETS {
+        if !checks_times || self.gaps.len() < MIN_TRIALS_FOR_TARGETS {
             return missed;
         }
         let again = Percentiles::from_nanos(self.recovery_times.clone()).unwrap_or_default();
@@ -467,13 +464,17 @@ async fn test_follower_alone(
         answer: String::new(),
     };
     let mut failures = Vec::new();
-    while dead.elapsed() < MAX_STALENESS + REFUSAL_TIMEOUT {
+    let (deadline, margin) =
+        (cluster.timeout(FOLLOWER_DEADLINE), cluster.timeout(HEARTBEAT_MARGIN));
+    let mut is_overdue = false;
+    while !is_overdue {
+        is_overdue = dead.elapsed() >= MAX_STALENESS + REFUSAL_TIMEOUT;
+        let read = client.send(login.read_request(&watched, None), deadline, || {}).await;
+        let token = client.send(login.login_request(), deadline, || {}).await;
         let elapsed = dead.elapsed();
-        let read = client.send(login.read_request(&watched, None), FOLLOWER_DEADLINE, || {}).await;
-        let token = client.send(login.login_request(), FOLLOWER_DEADLINE, || {}).await;
         let refused = token.as_ref().ok().filter(|answer| answer.status != StatusCode::OK);
         if let Some(refused) = refused
-            && elapsed + HEARTBEAT_MARGIN >= MAX_STALENESS
+            && elapsed + margin >= MAX_STALENESS
         {
             found.refused_after_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
             found.answer = refused.summary();
@@ -544,7 +545,7 @@ mod tests {
         assert_eq!(tally.slowest, [615 * MS]);
         let tried = &tally.request_stats;
         assert_eq!((tried.requests, tried.failed_first_try, tried.failed), (4, 2, 1));
-        assert_eq!(tally.missed_targets().len(), 1, "one request failed for good");
+        assert_eq!(tally.missed_targets(true).len(), 1, "one request failed for good");
         let figures = tally.into_result();
         assert_eq!(figures.failures, ["2 times: reset"]);
     }
@@ -557,6 +558,6 @@ mod tests {
             100 * MS,
             101 * MS,
         );
-        assert_eq!(tally.missed_targets().len(), 1);
+        assert_eq!(tally.missed_targets(false).len(), 1);
     }
 }

@@ -16,7 +16,9 @@ use super::policy_changes::PolicyChanges;
 use super::probe::{FollowerProbe, TermMonitor};
 use super::report::DrillReport;
 use super::results::Percentiles;
-use super::steps::{DrillOptions, RECOVERY_TIMEOUT, finish, secret_names, verify, write_secret};
+use super::steps::{
+    DrillOptions, RECOVERY_TIMEOUT, WRITES_MIN, finish, secret_names, verify, write_secret,
+};
 use crate::checker::Violation;
 use crate::process::cluster::{Cluster, ClusterConfig};
 use crate::process::command::HarnessError;
@@ -29,8 +31,6 @@ const TRIAL_SECONDS_MAX: u64 = 30;
 const TRIALS_PER_CLUSTER: u32 = 50;
 /// The same with a background load.
 const TRIALS_PER_LOADED_CLUSTER: u32 = 10;
-/// With fewer acknowledged writes before a fault a trial is inconclusive.
-const MIN_WRITES_BEFORE_FAULT: u64 = 20;
 
 /// Runs the drill.
 pub(super) async fn run(
@@ -116,7 +116,7 @@ async fn run_trial(
     let load = Load::start(targets.clone(), identities, loaded, rates, clock, rng.fork("load"));
     let turnover = PolicyChanges::start(cluster, false, rng.fork("turnover")).await?;
     sleep(Duration::from_millis(rng.between(700, 1500))).await;
-    if load.acknowledged() < MIN_WRITES_BEFORE_FAULT {
+    if !load.wait_acknowledged(WRITES_MIN, RECOVERY_TIMEOUT).await {
         report.add_inconclusive(format!(
             "trial {number}: hardly any write succeeded before the fault"
         ));
@@ -125,11 +125,7 @@ async fn run_trial(
     let mut scene = FaultInjector { cluster, load: &load, clock, rng: rng.fork("fault") };
     let follower = scene.cluster.follower();
     let probe = match follower {
-        Some(follower) => {
-            let client = scene.cluster.client(follower)?;
-            let login = Arc::clone(&scene.cluster.admin);
-            Some((follower, FollowerProbe::start(&client, login, watched)))
-        }
+        Some(follower) => Some((follower, FollowerProbe::start(scene.cluster, watched)?)),
         None => None,
     };
     let injected = scene.inject(fault).await?;

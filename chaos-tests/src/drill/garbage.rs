@@ -77,7 +77,7 @@ pub(super) async fn run(
     options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
-    let mut cluster = Cluster::create(ClusterConfig::default()).await?;
+    let mut cluster = Cluster::create(options.adapt(ClusterConfig::default())).await?;
     let names = secret_names("garbage", 1);
     cluster.declare_secrets(&names).await?;
     write_secret(&cluster, &names[0], "as it was").await?;

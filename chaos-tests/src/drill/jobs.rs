@@ -193,7 +193,7 @@ async fn run_trial(
     options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(Vec<JobRun>, Vec<RequestRecord>), HarnessError> {
-    let mut cluster = Cluster::create(logins::cluster_config(options)).await?;
+    let mut cluster = Cluster::create(options.adapt(logins::cluster_config(options))).await?;
     let mixed = logins::set_up(options, &mut cluster).await?;
     let balancer = cluster.start_balancer().await?;
     let watch = TermMonitor::start(&mut cluster).await?;

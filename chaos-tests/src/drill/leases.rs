@@ -40,7 +40,8 @@ pub(super) async fn run(
     let mut database = Postgres::create().await?;
     let api_settings = "outbound_networks = [\"127.0.0.0/8\"]\n";
     let mut cluster =
-        Cluster::create(ClusterConfig { api_settings, ..ClusterConfig::default() }).await?;
+        Cluster::create(options.adapt(ClusterConfig { api_settings, ..ClusterConfig::default() }))
+            .await?;
     set_up(&cluster, &database).await?;
     let shared = Arc::new(Shared {
         voters: cluster

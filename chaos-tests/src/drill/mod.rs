@@ -4,7 +4,7 @@
 //! - `steps`: the options, and the steps that drills share; [`probe`]: monitors of the cluster;
 //!   [`policy_changes`]: policy changes during the load; [`logins`]: logins with all methods, with
 //!   [`credentials`]; [`report`]: the verdict, with the [`results`] of single drills
-//! - `background`: more writes, to keep the cluster busy
+//! - `background`: more writes, to keep the cluster busy; `stalls`: delays that the machine causes
 //! - `fault_trials`: drills with one [`fault`]
 //! - the others: drills with their own structure
 
@@ -34,10 +34,12 @@ mod revocation;
 pub mod site_results;
 pub mod site_scenario;
 mod sites;
+mod stalls;
 mod steps;
 mod stolen_copy;
 mod theft;
 pub mod upgrade;
+mod upgrade_data;
 
 use tokio::time::Instant;
 
@@ -92,10 +94,6 @@ pub async fn run(name: &str, options: DrillOptions) -> Result<DrillReport, Harne
     }
     if !options.scenarios.is_empty() && name != "sites" {
         return Err(HarnessError(format!("{name} does not support --scenarios; only sites does")));
-    }
-    if options.slow_elections && !matches!(name, "sites" | "witness") {
-        let text = format!("{name} does not support --slow-elections; only sites and witness do");
-        return Err(HarnessError(text));
     }
     let is_mixed = options.mixed_logins;
     let start = Instant::now();

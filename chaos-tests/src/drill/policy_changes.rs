@@ -33,7 +33,7 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 const DEADLINE: Duration = Duration::from_secs(3);
 /// Pause between two reads on the follower.
 const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// After this time the follower's lag is no longer measured.
+/// The follower must apply a revocation within this time.
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The results of the changes.
@@ -237,11 +237,14 @@ impl ChangeWorker {
     async fn follower_lag(&self, follower: &NodeClient, read: Asked, acknowledged: Instant) -> u64 {
         loop {
             let elapsed = acknowledged.elapsed();
-            let serves = follower
-                .send(read.clone(), DEADLINE, || {})
-                .await
-                .is_ok_and(|answer| answer.status.is_success());
-            if !serves || elapsed > FOLLOWER_TIMEOUT {
+            let answer = follower.send(read.clone(), DEADLINE, || {}).await;
+            let rejects = answer.as_ref().is_ok_and(|answer| answer.status.is_client_error());
+            if rejects || elapsed > FOLLOWER_TIMEOUT {
+                if !rejects {
+                    let answer = result_summary(&answer);
+                    let detail = format!("the follower's response after {elapsed:?} is {answer}");
+                    self.result().violations.push(Violation { invariant: "T8 revocation", detail });
+                }
                 // The lag ends at the latest when this read was sent.
                 return u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX);
             }

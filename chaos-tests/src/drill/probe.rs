@@ -1,5 +1,6 @@
 //! Monitors of a trial: whether the follower serves, and the terms and leaders of all nodes.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,7 +10,7 @@ use conclave_server::admin::protocol::AdminStatus;
 use futures::future::join_all;
 use http::StatusCode;
 use tokio::task::JoinHandle;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::report::DrillReport;
 use super::steps::highest_term;
@@ -40,12 +41,18 @@ struct ProbeShared {
 }
 
 impl FollowerProbe {
-    /// Starts probing, with its own connections.
-    pub fn start(client: &NodeClient, login: Arc<Identity>, secret: Arc<str>) -> Self {
-        let client = client.with_node_id(client.node);
+    /// Starts probing the first follower, with its own connections.
+    ///
+    /// # Errors
+    /// When the cluster has no follower.
+    pub fn start(cluster: &Cluster, secret: Arc<str>) -> Result<Self, HarnessError> {
+        let follower = cluster.follower().ok_or_else(|| HarnessError::new("no follower"))?;
+        let client = cluster.client(follower)?;
+        let (client, login) = (client.with_node_id(client.node), Arc::clone(&cluster.admin));
+        let deadline = cluster.timeout(PROBE_DEADLINE);
         let shared = Arc::new(ProbeShared::default());
-        let task = tokio::spawn(Arc::clone(&shared).run(client, login, secret));
-        Self { shared, task }
+        let task = tokio::spawn(Arc::clone(&shared).run(client, login, secret, deadline));
+        Ok(Self { shared, task })
     }
 
     /// Stops probing and adds the results to a report. `context` comes before each failure.
@@ -70,7 +77,13 @@ impl FollowerProbe {
 }
 
 impl ProbeShared {
-    async fn run(self: Arc<Self>, client: NodeClient, login: Arc<Identity>, secret: Arc<str>) {
+    async fn run(
+        self: Arc<Self>,
+        client: NodeClient,
+        login: Arc<Identity>,
+        secret: Arc<str>,
+        deadline: Duration,
+    ) {
         let mut ticks = interval(PROBE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while !self.stop.load(Ordering::SeqCst) {
@@ -79,7 +92,7 @@ impl ProbeShared {
                 [("login", login.login_request()), ("read", login.read_request(&secret, None))]
             {
                 self.tried.fetch_add(1, Ordering::SeqCst);
-                let failure = match client.send(request, PROBE_DEADLINE, || {}).await {
+                let failure = match client.send(request, deadline, || {}).await {
                     Ok(answer) if answer.status == StatusCode::OK => continue,
                     Ok(answer) => format!("{what}: {}", answer.summary()),
                     Err(error) => format!("{what}: {error}"),
@@ -95,6 +108,8 @@ pub struct TermMonitor {
     terms: Arc<Mutex<TermChecker>>,
     folders: Arc<Mutex<Vec<PathBuf>>>,
     first_term: u64,
+    /// When each term was first seen.
+    first_seen: Arc<Mutex<BTreeMap<u64, Instant>>>,
     task: JoinHandle<()>,
 }
 
@@ -108,6 +123,8 @@ impl TermMonitor {
         let folders = cluster.nodes.iter().map(|node| node.spec.data()).collect();
         let folders: Arc<Mutex<Vec<PathBuf>>> = Arc::new(Mutex::new(folders));
         let (shared, watched) = (Arc::clone(&terms), Arc::clone(&folders));
+        let first_seen: Arc<Mutex<BTreeMap<u64, Instant>>> = Arc::default();
+        let seen = Arc::clone(&first_seen);
         let task = tokio::spawn(async move {
             let mut ticks = interval(SAMPLE_INTERVAL);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -116,11 +133,15 @@ impl TermMonitor {
                 let now = watched.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 let statuses = join_all(now.into_iter().map(status)).await;
                 let mut terms = shared.lock().unwrap_or_else(PoisonError::into_inner);
-                statuses.iter().flatten().for_each(|status| terms.observe(sample(status)));
+                let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
+                for status in statuses.iter().flatten() {
+                    terms.observe(sample(status));
+                    seen.entry(status.term).or_insert_with(Instant::now);
+                }
             }
         });
         let first_term = highest_term(&cluster.wait_healthy().await?);
-        Ok(Self { terms, folders, first_term, task })
+        Ok(Self { terms, folders, first_term, first_seen, task })
     }
 
     /// Samples another node, too.
@@ -128,15 +149,19 @@ impl TermMonitor {
         self.folders.lock().unwrap_or_else(PoisonError::into_inner).push(data);
     }
 
-    /// Stops sampling, and adds the elections and violations to a report.
-    pub async fn stop(self, report: &mut DrillReport) {
+    /// Stops sampling, and adds the elections and violations to a report. Returns when each election was noticed.
+    pub async fn stop(self, report: &mut DrillReport) -> Vec<Instant> {
         self.task.abort();
         // The task was aborted, so its result does not matter.
         self.task.await.ok();
         let mut terms = self.terms.lock().unwrap_or_else(PoisonError::into_inner);
         let terms = std::mem::take(&mut *terms);
+        let new_terms = self.first_term + 1..=terms.last_term();
         report.elections += terms.last_term().saturating_sub(self.first_term);
         report.add_violations(terms.into_violations());
+        let seen = self.first_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        // A term can end between two samples.
+        new_terms.filter_map(|term| seen.range(term..).next().map(|(_, at)| *at)).collect()
     }
 }
 

@@ -127,6 +127,12 @@ pub struct DrillReport {
     pub sites: SiteResults,
     /// Number of new terms.
     pub elections: u64,
+    /// Those that followed a stall of the machine; drill `calm` on a shared machine.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub elections_after_stalls: u64,
+    /// Samples in which the machine stalled; drill `calm` on a shared machine.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub stalls: u64,
     /// Operations skipped because too many were in flight.
     pub skipped: u64,
     /// Share of time in which the processors were busy, 0 to 1; drill `calm`.
@@ -182,6 +188,8 @@ impl DrillReport {
             refused_after_theft: BTreeMap::new(),
             sites: SiteResults::default(),
             elections: 0,
+            elections_after_stalls: 0,
+            stalls: 0,
             skipped: 0,
             processors_busy: None,
             seconds: 0,
@@ -266,6 +274,12 @@ impl DrillReport {
             "changes     {} policies loaded, {} revocations, {} API keys replaced\n",
             self.policy_loads, self.revocations, self.rotations
         );
+        if self.stalls > 0 {
+            text += &format!(
+                "stalls      {}, which explain {} elections\n",
+                self.stalls, self.elections_after_stalls
+            );
+        }
         if let Some(load) = &self.background {
             text += &format!(
                 "background  {} writes/s of {} planned; peak {}\n",
@@ -309,10 +323,11 @@ impl DrillReport {
         if let Some(upgraded) = &self.upgraded {
             let gap = upgraded.gap_ms.unwrap_or_default();
             text += &format!(
-                "upgraded    {} nodes from {}, level {} to {}; no acknowledgement for {:.0} ms at most\n            \
+                "upgraded    {} nodes from {} to {}, level {} to {}; no acknowledgement for {:.0} ms at most\n            \
                  {} of {} requests failed at the first try, {} for good\n",
                 upgraded.nodes,
-                upgraded.from.display(),
+                upgraded.version_before,
+                upgraded.version_after,
                 upgraded.level_before,
                 upgraded.level_after,
                 gap.max,
@@ -320,6 +335,10 @@ impl DrillReport {
                 upgraded.requests,
                 upgraded.failed_after_retry
             );
+            for round in &upgraded.mixed_rounds {
+                let writers = round.written_through.join(", ");
+                text += &format!("mixed       {} led; writes through {writers}\n", round.leader);
+            }
         }
         if let Some(time) = self.converged_ms {
             text += &format!(

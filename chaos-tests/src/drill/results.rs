@@ -89,6 +89,12 @@ pub struct FollowerOnlyResult {
 pub struct UpgradeResult {
     /// The program before the upgrade.
     pub from: PathBuf,
+    /// The version that the nodes reported before the upgrade.
+    pub version_before: String,
+    /// The version that they reported afterward.
+    pub version_after: String,
+    /// The leaderships during which both versions had voters.
+    pub mixed_rounds: Vec<MixedRound>,
     /// Number of upgraded nodes.
     pub nodes: usize,
     /// The feature level before the upgrade.
@@ -106,6 +112,15 @@ pub struct UpgradeResult {
     /// The most frequent errors of first tries, with counts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<String>,
+}
+
+/// One term during an upgrade, in which data was written through every voter and read from every node.
+#[derive(Debug, Clone, Serialize)]
+pub struct MixedRound {
+    /// The version of the leader.
+    pub leader: String,
+    /// The version of each voter.
+    pub written_through: Vec<String>,
 }
 
 /// The result for one durability mode.

@@ -23,7 +23,7 @@ pub(super) async fn run(
     options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
-    let mut cluster = Cluster::create(ClusterConfig::default()).await?;
+    let mut cluster = Cluster::create(options.adapt(ClusterConfig::default())).await?;
     let clock = RunClock::start();
     let rates = Rates { writes: 40, reads: 40, ..Rates::default() };
     let end = Instant::now() + Duration::from_secs(u64::from(options.trials).max(20) * 3);
@@ -44,7 +44,7 @@ pub(super) async fn run(
     report.skipped += skipped;
     verify(&mut cluster, &history, report).await?;
     match report.revocation_on_follower_ms {
-        Some(lag) if lag.p99 > MAX_REVOCATION_LAG_MS => {
+        Some(lag) if lag.p99 > MAX_REVOCATION_LAG_MS && !options.shared_machine => {
             let detail =
                 format!("p99 is {:.0} ms, the limit is {MAX_REVOCATION_LAG_MS} ms", lag.p99);
             report.add_violations([Violation { invariant: "revocation on a follower", detail }]);

@@ -21,6 +21,8 @@ use crate::workload::WRITES_PER_SECRET;
 
 /// I11: writes must succeed again within this time after a fault.
 pub(super) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
+/// With fewer acknowledged writes a trial is inconclusive.
+pub(super) const WRITES_MIN: u64 = 60;
 /// Concurrent reads during the final scan.
 const SCAN_CONCURRENCY: usize = 16;
 /// Log entries between snapshots with a background load: one every few seconds, as without it.
@@ -44,8 +46,10 @@ pub struct DrillOptions {
     pub faults: Vec<String>,
     /// For the drill `sites`; the default ones when empty.
     pub scenarios: Vec<Scenario>,
-    /// Whether to lengthen the Raft timings, for the drills `sites` and `witness`.
+    /// Whether to lengthen the Raft timings.
     pub slow_elections: bool,
+    /// Whether other work competes for the machine, so that times say nothing about the nodes.
+    pub shared_machine: bool,
     /// The program to upgrade from; none for this one.
     pub old_binary: Option<PathBuf>,
     /// Whether to use all login methods.
@@ -63,12 +67,17 @@ pub struct DrillOptions {
 }
 
 impl DrillOptions {
-    /// Adapts a cluster to the load and the disk delay.
+    /// Adapts a cluster to the load, the disk delay and the machine.
     pub(super) fn adapt(&self, mut config: ClusterConfig) -> ClusterConfig {
         if self.load.is_some() {
             config.snapshot_every = LOADED_SNAPSHOT_EVERY;
         }
-        ClusterConfig { disk_delay: self.disk_delay, ..config }
+        ClusterConfig {
+            disk_delay: self.disk_delay,
+            slow_elections: self.slow_elections,
+            shared_machine: self.shared_machine,
+            ..config
+        }
     }
 }
 

@@ -7,7 +7,9 @@ use tokio::time::timeout;
 
 use super::probe::TermMonitor;
 use super::report::DrillReport;
-use super::steps::{DrillOptions, RECOVERY_TIMEOUT, finish, secret_names, verify, write_secret};
+use super::steps::{
+    DrillOptions, RECOVERY_TIMEOUT, WRITES_MIN, finish, secret_names, verify, write_secret,
+};
 use super::stolen_copy::{Attempt, StolenCopy};
 use crate::checker::Violation;
 use crate::process::cluster::{Cluster, ClusterConfig, run_conclave};
@@ -29,7 +31,8 @@ pub(super) async fn run(
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
     let mut cluster =
-        Cluster::create(ClusterConfig { followers: 2, ..ClusterConfig::default() }).await?;
+        Cluster::create(options.adapt(ClusterConfig { followers: 2, ..ClusterConfig::default() }))
+            .await?;
     if let Err(error) = run_trial(&mut cluster, options, report).await {
         report.add_inconclusive(error.to_string());
     }
@@ -117,6 +120,9 @@ async fn rotate(
     cluster.nodes[leader].start()?;
     cluster.nodes[ABSENT].start()?;
     operate(cluster, successor, &["keys", "status", "--wait"]).await?;
+    if !load.wait_acknowledged(WRITES_MIN, RECOVERY_TIMEOUT).await {
+        return Err(HarnessError::new("hardly any write was acknowledged"));
+    }
     next_write().await
 }
 

@@ -4,6 +4,9 @@
 //! Clients connect through HAProxy and retry: no request may fail after retries. While voters are upgraded, no login
 //! or read on the follower may fail. The feature level must not rise before all nodes support it, and in the end all
 //! nodes must have the same state.
+//!
+//! While the voters have different versions, each version leads in turn. Everything that was written before and during
+//! the upgrade must be readable on every node, and the audit chain of the old version must be unchanged.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,13 +19,15 @@ use tokio::time::{Instant, sleep};
 
 use super::probe::{FollowerProbe, TermMonitor};
 use super::report::DrillReport;
-use super::results::{Percentiles, UpgradeResult};
+use super::results::{MixedRound, Percentiles, UpgradeResult};
 use super::steps::{DrillOptions, RECOVERY_TIMEOUT, finish, secret_names, verify, write_secret};
+use super::upgrade_data::{StoredData, check_audit_chain, read_audit_chain};
 use crate::checker::Violation;
 use crate::process::balancer::Balancer;
 use crate::process::cluster::{Cluster, ClusterConfig, HEALTH_TIMEOUT};
 use crate::process::command::HarnessError;
 use crate::process::node::Program;
+use crate::process::poll::poll_until;
 use crate::retrying_load::{
     RequestRecord, RequestStats, RetryingLoad, RetryingLoadConfig, longest_gap,
 };
@@ -32,18 +37,23 @@ use crate::workload::{RunClock, secrets_needed};
 /// Maximum writes per second: enough to notice any interruption, few enough to check all of them.
 const MAX_WRITE_RATE: u32 = 100;
 /// There are enough secrets for this many seconds of load.
-const MAX_LOAD_SECONDS: u64 = 180;
+const MAX_LOAD_SECONDS: u64 = 300;
 /// Client connections to the load balancer.
 const CONNECTIONS: usize = 16;
 /// How long the feature level may take to rise once all members support it.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(15);
-/// Pause before the next node is upgraded.
-const PAUSE_BETWEEN_NODES: Duration = Duration::from_millis(500);
+/// Requests of the load between two steps of the upgrade.
+const REQUESTS_PER_STEP: usize = 20;
+/// How often a round is tried if elections interrupt it.
+const ROUND_ATTEMPTS: u32 = 5;
 /// How often a condition is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// Feature levels and times of the upgrade.
+/// Versions, feature levels and times of the upgrade.
 struct RolloutResult {
+    version_before: String,
+    version_after: String,
+    mixed_rounds: Vec<MixedRound>,
     level_before: u32,
     level_after: u32,
     /// When the upgrade of each node started and ended.
@@ -60,7 +70,7 @@ pub(super) async fn run(
         None => Program::this()?,
     };
     let from = old.path().to_owned();
-    let mut cluster = Cluster::create_with(ClusterConfig::default(), old).await?;
+    let mut cluster = Cluster::create_with(options.adapt(ClusterConfig::default()), old).await?;
     let balancer = cluster.start_balancer().await?;
     let watch = TermMonitor::start(&mut cluster).await?;
     let pace = load_config(options);
@@ -79,7 +89,7 @@ pub(super) async fn run(
     match rolled {
         Ok(rolled) => {
             report.trials = u32::try_from(rolled.downtimes.len()).unwrap_or(u32::MAX);
-            report_result(&rolled, from, &records, report);
+            report_result(rolled, from, &records, report);
             verify(&mut cluster, &history, report).await?;
         }
         Err(error) => report.add_inconclusive(error.to_string()),
@@ -111,26 +121,34 @@ async fn upgrade_all(
     report: &mut DrillReport,
 ) -> Result<RolloutResult, HarnessError> {
     let new = Program::this()?;
-    sleep(PAUSE_BETWEEN_NODES).await;
-    if clients.completed_count() == 0 {
-        report.add_inconclusive("no request was answered before the upgrade".to_owned());
-    }
-    let level_before = highest_level(&cluster.statuses().await);
+    let has_settled = |statuses: &[Option<AdminStatus>]| {
+        statuses.iter().all(|status| status.as_ref().is_some_and(|old| old.level >= old.level_max))
+    };
+    cluster.wait_for("the old program to reach its feature level", has_settled).await?;
+    let mut statuses = all_statuses(cluster).await?;
+    let level_before = highest_level(&statuses);
+    let version_before = statuses.swap_remove(0).version;
+    let mut data = StoredData::default();
+    data.add_through_each_voter(cluster).await?;
+    wait_for_requests(clients).await?;
+
     let mut turns = Vec::new();
     for position in cluster.followers() {
         turns.push(upgrade_node(cluster, None, position, &new, clock).await?);
+        wait_for_requests(clients).await?;
     }
-    let follower = cluster.follower().ok_or_else(|| HarnessError::new("no follower"))?;
-    let login = Arc::clone(&cluster.admin);
-    let probe = FollowerProbe::start(&*cluster.client(follower)?, login, watched);
-    let leader = cluster.wait_leader(None).await?;
-    let standbys = cluster.voters().into_iter().filter(|position| *position != leader);
-    let order: Vec<usize> = standbys.chain([leader]).collect();
-    for (done, position) in order.iter().copied().enumerate() {
+    let probe = FollowerProbe::start(cluster, watched)?;
+    let last = cluster.wait_leader(None).await?;
+    let mut mixed_rounds = Vec::new();
+    for position in cluster.voters().into_iter().filter(|position| *position != last) {
         turns.push(upgrade_node(cluster, Some(balancer), position, &new, clock).await?);
-        let reached = highest_level(&cluster.statuses().await);
-        if done + 1 < order.len() && reached > level_before {
-            let name = &cluster.nodes[order[done + 1]].spec.name;
+        for leader in [position, last] {
+            mixed_rounds.push(run_mixed_round(cluster, leader, clients, &mut data).await?);
+        }
+        data.check(cluster, report).await?;
+        let reached = highest_level(&all_statuses(cluster).await?);
+        if reached > level_before {
+            let name = &cluster.nodes[last].spec.name;
             let detail = format!("feature level {reached} while {name} runs the old program");
             report.add_violations([Violation {
                 invariant: "nothing new before all know it",
@@ -138,13 +156,27 @@ async fn upgrade_all(
             }]);
         }
     }
+    let old_chain = read_audit_chain(&cluster.nodes[last].spec).await?;
+    turns.push(upgrade_node(cluster, Some(balancer), last, &new, clock).await?);
     probe.report("", report).await;
     let level_after = wait_for_level(cluster).await;
     if level_after < feature_level::NEWEST {
         let detail = format!("{level_after} of {} after {LEVEL_TIMEOUT:?}", feature_level::NEWEST);
         report.add_violations([Violation { invariant: "the level rises", detail }]);
     }
-    Ok(RolloutResult { level_before, level_after, downtimes: turns })
+    data.add_through_each_voter(cluster).await?;
+    wait_for_requests(clients).await?;
+    data.check(cluster, report).await?;
+    check_audit_chain(cluster, &old_chain, report).await?;
+    let version_after = all_statuses(cluster).await?.swap_remove(last).version;
+    Ok(RolloutResult {
+        version_before,
+        version_after,
+        mixed_rounds,
+        level_before,
+        level_after,
+        downtimes: turns,
+    })
 }
 
 /// Upgrades one node. Returns the start and end time.
@@ -173,18 +205,83 @@ async fn upgrade_node(
     cluster.nodes[position].stop().await?;
     cluster.nodes[position].set_program(new.clone());
     cluster.nodes[position].start()?;
+    wait_started(cluster, position).await?;
     cluster.wait_healthy_under_load().await?;
     if let Some(balancer) = balancer {
         balancer.wait_up(cluster.voters().len(), HEALTH_TIMEOUT).await?;
     }
     let ended = clock.now();
     eprintln!("upgrade: {name} took {} ms", (ended - began) / 1_000_000);
-    sleep(PAUSE_BETWEEN_NODES).await;
     Ok((began, ended))
 }
 
-fn highest_level(statuses: &[Option<AdminStatus>]) -> u32 {
-    statuses.iter().flatten().map(|status| status.level).max().unwrap_or(0)
+/// A node that cannot read its data directory exits, and its log says why.
+async fn wait_started(cluster: &mut Cluster, position: usize) -> Result<(), HarnessError> {
+    let start = Instant::now();
+    while cluster.statuses().await[position].is_none() && start.elapsed() < HEALTH_TIMEOUT {
+        let node = &mut cluster.nodes[position];
+        if let Some(exit) = node.has_ended() {
+            let log = std::fs::read_to_string(node.spec.log())?;
+            let (name, reason) = (&node.spec.name, log.lines().last().unwrap_or_default());
+            return Err(HarnessError(format!("{name} ended after its upgrade ({exit}): {reason}")));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Lets one voter lead, and adds data through every voter within its term.
+async fn run_mixed_round(
+    cluster: &Cluster,
+    leader: usize,
+    clients: &RetryingLoad,
+    data: &mut StoredData,
+) -> Result<MixedRound, HarnessError> {
+    for _ in 0..ROUND_ATTEMPTS {
+        let term = transfer_leadership(cluster, leader).await?;
+        data.add_through_each_voter(cluster).await?;
+        wait_for_requests(clients).await?;
+        let statuses = all_statuses(cluster).await?;
+        if statuses[leader].term == term {
+            let version = |position: usize| statuses[position].version.clone();
+            let written_through = cluster.voters().into_iter().map(version).collect();
+            return Ok(MixedRound { leader: version(leader), written_through });
+        }
+    }
+    let name = &cluster.nodes[leader].spec.name;
+    Err(HarnessError(format!("{name} lost its leadership {ROUND_ATTEMPTS} times")))
+}
+
+/// Returns the term in which the node leads.
+async fn transfer_leadership(cluster: &Cluster, to: usize) -> Result<u64, HarnessError> {
+    let name = &cluster.nodes[to].spec.name;
+    poll_until(HEALTH_TIMEOUT, async || {
+        let leader = cluster.wait_leader(None).await?;
+        if leader != to {
+            let request = Request::TransferLeader { to: Some(name.clone()) };
+            send(&cluster.nodes[leader].spec.data(), &request).await?;
+        }
+        cluster.wait_healthy_under_load().await?;
+        let status = all_statuses(cluster).await?.swap_remove(to);
+        let term = (status.part == "leader").then_some(status.term);
+        term.ok_or_else(|| HarnessError(format!("{name} does not lead")))
+    })
+    .await
+}
+
+async fn wait_for_requests(clients: &RetryingLoad) -> Result<(), HarnessError> {
+    let goal = clients.completed_count() + REQUESTS_PER_STEP;
+    let is_reached = clients.wait_completed(goal, HEALTH_TIMEOUT).await;
+    is_reached.then_some(()).ok_or_else(|| HarnessError::new("the load makes no progress"))
+}
+
+async fn all_statuses(cluster: &Cluster) -> Result<Vec<AdminStatus>, HarnessError> {
+    let all_respond = |statuses: &[Option<AdminStatus>]| statuses.iter().all(Option::is_some);
+    Ok(cluster.wait_for("all nodes to respond", all_respond).await?.into_iter().flatten().collect())
+}
+
+fn highest_level(statuses: &[AdminStatus]) -> u32 {
+    statuses.iter().map(|status| status.level).max().unwrap_or(0)
 }
 
 /// Waits until all nodes have the newest feature level. Returns the lowest level.
@@ -202,7 +299,7 @@ async fn wait_for_level(cluster: &Cluster) -> u32 {
 }
 
 fn report_result(
-    rolled: &RolloutResult,
+    rolled: RolloutResult,
     from: PathBuf,
     records: &[RequestRecord],
     report: &mut DrillReport,
@@ -225,6 +322,9 @@ fn report_result(
     });
     report.upgraded = Some(UpgradeResult {
         from,
+        version_before: rolled.version_before,
+        version_after: rolled.version_after,
+        mixed_rounds: rolled.mixed_rounds,
         nodes: rolled.downtimes.len(),
         level_before: rolled.level_before,
         level_after: rolled.level_after,

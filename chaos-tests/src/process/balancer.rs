@@ -19,6 +19,15 @@ use super::poll::poll_until;
 const HAPROXY_CONFIG: &str = include_str!("../../../node/deploy/haproxy/voters.cfg");
 /// Number of voters in that configuration.
 const VOTERS_IN_CONFIG: usize = 3;
+/// On a shared machine, healthy nodes miss the shipped timeouts, and HAProxy then closes their connections. The check
+/// interval also limits the TLS handshake.
+const SHARED_MACHINE_CHECKS: [(&str, &str); 5] = [
+    (" inter 250ms", " inter 2s"),
+    (" inter 1s", " inter 3s"),
+    ("timeout connect 1s", "timeout connect 3s"),
+    ("timeout check 1s", "timeout check 3s"),
+    ("timeout check 2s", "timeout check 3s"),
+];
 
 /// Where a load balancer runs.
 #[derive(Debug)]
@@ -29,6 +38,8 @@ pub struct BalancerHost {
     pub listen: SocketAddr,
     /// The network namespace that it runs in, if any.
     pub namespace: Option<String>,
+    /// Whether other work competes for the machine.
+    pub is_shared: bool,
 }
 
 /// Configuration of a load balancer.
@@ -85,6 +96,8 @@ impl Balancer {
         let program = conclave_toolbox::program("haproxy")?;
         let [file, socket, log] =
             ["haproxy.cfg", "haproxy.sock", "haproxy.log"].map(|name| host.folder.join(name));
+        let changes: &[_] = if host.is_shared { &SHARED_MACHINE_CHECKS } else { &[] };
+        let text = changes.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to));
         std::fs::write(&file, text)?;
         let output = File::create(&log)?;
         let process = child_command(&program, host.namespace.as_deref())

@@ -29,7 +29,7 @@ pub use super::setup::{ClusterConfig, Environment, join_cluster, run_conclave};
 use super::setup::{TLS_NAME, configuration, write_durably};
 use crate::checker::convergence::NodeState;
 use crate::history::Consistency;
-use crate::node_client::{ApiResponse, Asked, Identity, NodeClient};
+use crate::node_client::{ApiResponse, Asked, CONNECT_TIMEOUT, Identity, NodeClient};
 use crate::workload::LoadTarget;
 
 /// The account that drills use.
@@ -50,6 +50,8 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(15);
 const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of a status request. A paused node does not respond.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(400);
+/// The minimum for timeouts on a machine that does other work, too.
+const SHARED_MACHINE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a condition is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
@@ -108,6 +110,7 @@ impl Cluster {
             config,
             folder,
         };
+        cluster.status_timeout = cluster.timeout(STATUS_TIMEOUT);
         for number in 1..=count {
             let role = if number <= config.voters { SeedRole::Voter } else { SeedRole::Follower };
             let spec = cluster.node_spec(number, role);
@@ -124,6 +127,11 @@ impl Cluster {
         }
         cluster.wait_healthy().await?;
         Ok(cluster)
+    }
+
+    /// Lengthens a timeout that is meant for an otherwise idle machine, if this one is shared.
+    pub fn timeout(&self, usual: Duration) -> Duration {
+        if self.config.shared_machine { usual.max(SHARED_MACHINE_TIMEOUT) } else { usual }
     }
 
     fn node_spec(&self, number: u8, role: SeedRole) -> NodeSpec {
@@ -171,7 +179,9 @@ impl Cluster {
             let tls = client_config(&roots)?;
             for (id, node) in (1_u64..).zip(&self.nodes) {
                 // Placeholder ids: `update_ids` replaces them by those from the log.
-                self.clients.push(Arc::new(node_client(id, node.spec.address, &tls)?));
+                let client = node_client(id, node.spec.address, &tls)?;
+                let client = client.with_connect_timeout(self.timeout(CONNECT_TIMEOUT));
+                self.clients.push(Arc::new(client));
             }
         }
         join_cluster(&spec, program, &founder).await?;
@@ -368,7 +378,8 @@ impl Cluster {
         roots_pem: &str,
     ) -> Result<NodeClient, HarnessError> {
         let node = self.nodes.get(position).ok_or_else(|| HarnessError::new("no such node"))?;
-        node_client(node.id, node.spec.address, &client_config(roots_pem)?)
+        let client = node_client(node.id, node.spec.address, &client_config(roots_pem)?)?;
+        Ok(client.with_connect_timeout(self.timeout(CONNECT_TIMEOUT)))
     }
 
     /// Starts HAProxy in front of the voters, and waits until all of them are up.
@@ -408,6 +419,7 @@ impl Cluster {
             folder: self.folder.path().to_owned(),
             listen: SocketAddr::new(self.address(BALANCER_NUMBER), API_PORT),
             namespace: self.network.as_ref().map(|network| network.namespace(BALANCER_NUMBER)),
+            is_shared: self.config.shared_machine,
         })
     }
 

@@ -13,6 +13,7 @@ use super::node::{API_PORT, DiskDelay, NodeSpec, PEER_PORT, Program};
 
 /// The name in the cluster certificate.
 pub(super) const TLS_NAME: &str = "conclave.test";
+const SLOW_ELECTIONS: &str = "heartbeat_ms = 250\nelection_min_ms = 1000\nelection_max_ms = 1500\n";
 
 /// The environment of the nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +39,10 @@ pub struct ClusterConfig {
     pub environment: Environment,
     /// Slows the syncs of all nodes.
     pub disk_delay: Option<DiskDelay>,
+    /// Whether to lengthen the Raft timings.
+    pub slow_elections: bool,
+    /// Whether clients allow for delays that other work on the machine causes.
+    pub shared_machine: bool,
     /// Additional lines for the section `api` of the nodes' configuration.
     pub api_settings: &'static str,
     /// Additional lines at the end of the nodes' configuration.
@@ -52,6 +57,8 @@ impl Default for ClusterConfig {
             snapshot_every: 500,
             environment: Environment::Loopback,
             disk_delay: None,
+            slow_elections: false,
+            shared_machine: false,
             api_settings: "",
             settings: "",
         }
@@ -70,12 +77,13 @@ pub(super) fn write_durably(path: &Path, text: &str) -> std::io::Result<()> {
 pub(super) fn configuration(spec: &NodeSpec, config: ClusterConfig) -> String {
     let NodeSpec { name, address, folder, .. } = spec;
     let folder = folder.display();
+    let timings = if config.slow_elections { SLOW_ELECTIONS } else { "" };
     format!(
         "[node]\nname = \"{name}\"\ndata = \"{folder}/data\"\nmaster_key_file = \"{folder}/master.key\"\n\n\
          [peer]\nlisten = \"{address}:{PEER_PORT}\"\n\n\
          [api]\nlisten = \"{address}:{API_PORT}\"\n{}\n\
          [tls]\nnames = [\"{TLS_NAME}\"]\n\n\
-         [raft]\nsnapshot_every = {}\n{}",
+         [raft]\nsnapshot_every = {}\n{timings}{}",
         config.api_settings, config.snapshot_every, config.settings
     )
 }

@@ -24,12 +24,12 @@ fn killing_all_nodes_loses_no_write() {
 
 #[test]
 fn no_secret_is_stored_in_plain_text() {
-    drill("canary", &["--seed", "7"]);
+    drill("canary", &["--seed", "7", "--slow-elections"]);
 }
 
 #[test]
 fn malformed_input_is_refused_and_nodes_keep_serving() {
-    drill("garbage", &["--trials", "1", "--seed", "7"]);
+    drill("garbage", &["--trials", "1", "--seed", "7", "--slow-elections"]);
 }
 
 #[test]

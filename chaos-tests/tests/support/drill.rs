@@ -9,12 +9,12 @@ use serde_json::Value;
 /// Runs one cluster at a time, because concurrent ones would slow each other down.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// Runs a drill and returns its report. The verdict must be valid.
+/// Runs a drill and returns its report. The verdict must be valid. Other tests run beside it, so it checks no times.
 pub(crate) fn drill(name: &str, args: &[&str]) -> Value {
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let program = env!("CARGO_BIN_EXE_conclave-chaos");
     let output = Command::new(program)
-        .args(["drill", name, "--json"])
+        .args(["drill", name, "--json", "--shared-machine"])
         .args(args)
         .output()
         .expect("the program starts");

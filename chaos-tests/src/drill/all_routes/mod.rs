@@ -44,7 +44,7 @@ pub(super) async fn run(
 ) -> Result<(), HarnessError> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let partner = format!("https://{}", listener.local_addr()?);
-    let mut cluster = Cluster::create(cluster_config(&partner)).await?;
+    let mut cluster = Cluster::create(options.adapt(cluster_config(&partner))).await?;
     let outcome = tokio::select! {
         outcome = exercise(&mut cluster, &partner, options, report) => outcome,
         error = close_connections(&listener) => Err(error.into()),

@@ -19,19 +19,26 @@ use crate::process::command::HarnessError;
 use crate::process::poll::poll_until;
 
 const REFUSED: &str = "an unsafe promotion changes nothing";
+const HAS_LEADER: &str = "may still have a leader";
 const STEPS: [&str; 4] = ["the agreement", "the first entry", "the snapshot", "the election"];
 
 pub(super) async fn refused(trial: &mut Trial<'_>) -> Result<(), HarnessError> {
     let survivor = trial.any_node(trial.new);
     let operator = trial.testbed.operator(survivor);
     let before = timelines(&operator).await?;
-    expect_refusal(trial, &operator.try_promote().await?, "may still have a leader");
+    expect_refusal(trial, &operator.try_promote().await?, HAS_LEADER);
 
     let mut others = trial.testbed.cluster.voters();
     others.retain(|voter| *voter != survivor);
     trial.testbed.kill(&others).await?;
     wait_until_promotable(Instant::now()).await;
-    expect_refusal(trial, &operator.try_promote().await?, "not a majority");
+    // The survivor may have received the leader's last message some time after the kill.
+    let attempt = poll_until(HEALTH_TIMEOUT, async || match operator.try_promote().await? {
+        Err(refusal) if refusal.contains(HAS_LEADER) => Err(HarnessError(refusal)),
+        attempt => Ok(attempt),
+    })
+    .await?;
+    expect_refusal(trial, &attempt, "not a majority");
 
     trial.testbed.start(&others)?;
     wait_active(trial, trial.old).await?;

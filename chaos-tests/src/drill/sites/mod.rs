@@ -21,14 +21,14 @@ use super::site_scenario::Scenario;
 use super::steps::DrillOptions;
 use crate::process::command::HarnessError;
 use crate::rng::Rng;
-use testbed::{Testbed, raft_settings};
+use testbed::Testbed;
 use trial::Trial;
 
 pub(super) async fn run(
     options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
-    let mut testbed = Testbed::create(3, raft_settings(options)).await?;
+    let mut testbed = Testbed::create(3, "", options).await?;
     let outcome = run_trials(&mut testbed, options, report).await;
     testbed.finish(outcome, options, report);
     Ok(())
@@ -44,6 +44,8 @@ async fn run_trials(
     testbed.start_balancer().await?;
     let plan = Scenario::plan(&options.scenarios, Rng::new(options.seed));
     for (round, scenario) in plan.take(options.trials as usize) {
+        // The seed selects the first step to interrupt, so that runs of one trial can reach each.
+        let round = round + usize::from(options.seed.to_le_bytes()[0]);
         let steps = async |trial: &mut Trial<'_>| match scenario {
             Scenario::Switch => switch::there_and_back(trial).await,
             Scenario::SiteLoss => promotion::after_site_loss(trial).await,

@@ -36,10 +36,10 @@ pub(in crate::drill) async fn run(
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
     let memory = TempDir::with_prefix_in("conclave-chaos-", "/dev/shm")?;
-    let mut baseline = Testbed::create(3, SETTINGS).await?;
-    let mut testbed = Testbed::create(3, SETTINGS).await?;
+    let mut baseline = Testbed::create(3, SETTINGS, options).await?;
+    let mut testbed = Testbed::create(3, SETTINGS, options).await?;
     let outcome =
-        Box::pin(compare(&mut baseline, &mut testbed, memory.path(), options.trials, report)).await;
+        Box::pin(compare(&mut baseline, &mut testbed, memory.path(), options, report)).await;
     testbed.finish(outcome, options, report);
     baseline.finish(Ok(()), options, report);
     Ok(())
@@ -49,7 +49,7 @@ async fn compare(
     baseline: &mut Testbed,
     testbed: &mut Testbed,
     memory: &Path,
-    rounds: u32,
+    options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
     for name in PASSIVE_VOTERS {
@@ -62,18 +62,19 @@ async fn compare(
     testbed.add_passive_site().await?;
     let passive = testbed.nodes_in(Location::B);
 
-    schedule_remote_processes(testbed, "--idle")?;
-    compare_latency(baseline, testbed, UP, rounds, report).await?;
+    // A shared machine may never be idle.
+    schedule_remote_processes(testbed, if options.shared_machine { "--other" } else { "--idle" })?;
+    compare_latency(baseline, testbed, UP, options, report).await?;
     testbed.kill(&passive).await?;
     let killed = Instant::now();
-    compare_latency(baseline, testbed, DOWN, rounds, report).await?;
+    compare_latency(baseline, testbed, DOWN, options, report).await?;
     schedule_remote_processes(testbed, "--other")?;
     sleep_until(killed + OUTAGE_MIN).await;
     testbed.start(&passive)?;
     // A member that was removed as dead could not return.
     testbed.cluster.wait_healthy().await?;
 
-    for _ in 0..rounds.min(FAILOVERS_MAX) {
+    for _ in 0..options.trials.min(FAILOVERS_MAX) {
         fail_over(baseline, BASELINE, &[], report).await?;
         fail_over(testbed, UP, &[], report).await?;
         fail_over(testbed, DOWN, &passive, report).await?;
@@ -94,17 +95,17 @@ async fn compare_latency(
     baseline: &Testbed,
     testbed: &Testbed,
     state: &'static str,
-    rounds: u32,
+    options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
     let (mut rng, mut added) = (Rng::new(report.seed).fork(state), Vec::new());
-    for round in 0..rounds {
+    for round in 0..options.trials {
         let mut medians = [Duration::ZERO; 2];
         // The order alternates, so that drift affects both clusters equally.
         for turn in if round % 2 == 0 { [0, 1] } else { [1, 0] } {
             let (cluster, name) = [(baseline, BASELINE), (testbed, state)][turn];
             let (mut latencies, lag) = measure_round(cluster, &mut rng).await?;
-            if name == UP && lag > WRITES_PER_ROUND {
+            if name == UP && lag > WRITES_PER_ROUND && !options.shared_machine {
                 report.add_inconclusive(format!(
                     "the passive site fell {lag} entries behind; use an idle machine"
                 ));

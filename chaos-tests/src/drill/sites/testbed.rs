@@ -35,14 +35,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A node consults other members for its status, and they may be distant or down.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) fn raft_settings(options: &DrillOptions) -> &'static str {
-    if options.slow_elections {
-        "heartbeat_ms = 250\nelection_min_ms = 1000\nelection_max_ms = 1500\n"
-    } else {
-        ""
-    }
-}
-
 pub(super) struct Testbed {
     // The processes are dropped before the cluster, which owns their namespaces.
     pub(super) balancer: Option<Balancer>,
@@ -55,7 +47,11 @@ pub(super) struct Testbed {
 
 impl Testbed {
     /// Creates a cluster without sites in location A.
-    pub(super) async fn create(voters: u8, settings: &'static str) -> Result<Self, HarnessError> {
+    pub(super) async fn create(
+        voters: u8,
+        settings: &'static str,
+        options: &DrillOptions,
+    ) -> Result<Self, HarnessError> {
         let config = ClusterConfig {
             voters,
             followers: 0,
@@ -63,9 +59,9 @@ impl Testbed {
             environment: Environment::Namespaces,
             api_settings: API_SETTINGS,
             settings,
-            disk_delay: None,
+            ..ClusterConfig::default()
         };
-        let mut cluster = Cluster::create(config).await?;
+        let mut cluster = Cluster::create(options.adapt(config)).await?;
         cluster.poll_interval = POLL_INTERVAL;
         cluster.status_timeout = STATUS_TIMEOUT;
         let wan = Wan::create(cluster.network()?).await?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use conclave_server::membership::seed::SeedRole;
 use tokio::time::Instant;
 
-use super::testbed::{Testbed, raft_settings};
+use super::testbed::Testbed;
 use super::traffic::Route;
 use super::trial::Trial;
 use crate::drill::report::DrillReport;
@@ -21,7 +21,7 @@ pub(in crate::drill) async fn run(
     options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
-    let mut testbed = Testbed::create(2, raft_settings(options)).await?;
+    let mut testbed = Testbed::create(2, "", options).await?;
     let outcome = run_trials(&mut testbed, options.trials, report).await;
     testbed.finish(outcome, options, report);
     Ok(())
