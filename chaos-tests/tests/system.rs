@@ -4,8 +4,11 @@
 
 #[path = "support/drill.rs"]
 mod drill;
+#[path = "support/turns.rs"]
+mod turns;
 
 use drill::{assert_nothing_lost, drill};
+use serde_json::Value;
 
 fn require_root() {
     assert!(
@@ -29,7 +32,8 @@ fn power_cut_loses_no_write() {
 #[test]
 fn balancer_clients_survive_leader_faults_and_followers_serve_without_voters() {
     require_root();
-    let report = drill("failover", &["--trials", "2", "--seed", "7", "--rate", "60"]);
+    let report =
+        drill("failover", &["--trials", "2", "--seed", "7", "--rate", "60", "--slow-elections"]);
     assert_nothing_lost(&report);
     let found = report["failovers"].as_array().expect("figures of each fault");
     let faults: Vec<&str> = found.iter().filter_map(|found| found["fault"].as_str()).collect();
@@ -58,13 +62,28 @@ fn every_answered_request_is_in_the_audit_chain_once() {
 }
 
 #[test]
-fn rolling_upgrade_fails_no_request_after_retries() {
+fn upgrade_from_the_previous_release_keeps_all_data_and_fails_no_request() {
     require_root();
-    let report = drill("upgrade", &["--seed", "7", "--rate", "20"]);
+    let previous = conclave_toolbox::installed("release/previous/conclave").unwrap();
+    let previous = previous.to_str().unwrap();
+    let report = drill(
+        "upgrade",
+        &["--seed", "7", "--rate", "20", "--slow-elections", "--old-binary", previous],
+    );
     assert_nothing_lost(&report);
     assert_eq!((&report["trials"], &report["upgraded"]["nodes"]), (&4.into(), &4.into()));
     assert_eq!(report["upgraded"]["failed_after_retry"], 0, "{report:#}");
     assert_eq!(report["follower_read_failures"], 0, "{report:#}");
+    let upgraded = &report["upgraded"];
+    let versions = [&upgraded["version_before"], &upgraded["version_after"]];
+    assert_ne!(versions[0], versions[1], "the previous release must have another version");
+    assert_eq!(versions[1], env!("CARGO_PKG_VERSION"));
+    let rounds = upgraded["mixed_rounds"].as_array().unwrap();
+    for version in versions {
+        assert!(rounds.iter().any(|round| round["leader"] == *version), "{upgraded:#}");
+        let wrote = |round: &Value| round["written_through"].as_array().unwrap().contains(version);
+        assert!(rounds.iter().all(wrote), "{upgraded:#}");
+    }
 }
 
 #[test]
