@@ -5,7 +5,6 @@ import os
 import pty
 import signal
 import sys
-import termios
 
 from run_support import CONCLAVE, DEADLINE_S, Application
 
@@ -13,10 +12,10 @@ from run_support import CONCLAVE, DEADLINE_S, Application
 from around import until
 from cases import run_all
 
-# Reads a line from the terminal, and then logs each signal. Those of the kernel have no sender.
+# Reads a line from the terminal, and then logs each signal.
 COMMAND = """
 import os, signal, sys
-signals = {signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGALRM, signal.SIGWINCH}
+signals = {signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGALRM, signal.SIGTERM}
 signal.pthread_sigmask(signal.SIG_BLOCK, signals)
 line, log = input(), open("log", "a", buffering=1)
 if line == "detach":
@@ -24,7 +23,7 @@ if line == "detach":
 print(os.getppid(), os.getpid(), line, file=log)
 while True:
     info = signal.sigwaitinfo(signals)
-    print(signal.Signals(info.si_signo).name, "forwarded" if info.si_pid else "direct", file=log)
+    print(signal.Signals(info.si_signo).name, "forwarded" if info.si_pid == os.getppid() else "direct", file=log)
 """
 
 
@@ -43,6 +42,7 @@ class Terminal:
         self.device.write(f"{line}\n".encode())
         until("the command has not read its input", lambda: self.app.log().endswith(f" {line}\n"), DEADLINE_S)
         self.conclave, self.command = map(int, self.app.log().split()[:2])
+        self.expect_nothing_else()
 
     def __enter__(self):
         return self
@@ -69,12 +69,13 @@ class Terminal:
             self.kill(signal.SIGALRM)
 
 
-def signals_of_the_terminal_are_not_forwarded_but_those_of_kill_are():
+def signals_are_forwarded_unless_the_whole_group_received_them():
     with Terminal() as terminal:
         for number, cause in [
             (signal.SIGINT, lambda: terminal.device.write(b"\x03")),
             (signal.SIGQUIT, lambda: terminal.device.write(b"\x1c")),
-            (signal.SIGWINCH, lambda: termios.tcsetwinsize(terminal.device, (30, 100))),
+            (signal.SIGTERM, lambda: os.killpg(terminal.conclave, signal.SIGTERM)),
+            (signal.SIGHUP, lambda: os.killpg(terminal.conclave, signal.SIGHUP)),
         ]:
             # The kernel would merge a duplicate with a signal that the command has not taken yet.
             os.kill(terminal.conclave, signal.SIGSTOP)
@@ -102,7 +103,7 @@ def command_in_another_process_group_receives_ctrl_c():
 
 
 run_all([
-    signals_of_the_terminal_are_not_forwarded_but_those_of_kill_are,
+    signals_are_forwarded_unless_the_whole_group_received_them,
     hangup_arrives_once_whoever_leads_the_session,
     command_in_another_process_group_receives_ctrl_c,
 ])

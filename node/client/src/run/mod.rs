@@ -10,6 +10,7 @@ mod dynamic_secrets;
 mod entry;
 mod format;
 mod keys;
+mod group_probe;
 mod manifest;
 mod outage;
 mod process;

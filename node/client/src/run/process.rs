@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::delivery::Delivery;
 use super::descendants::Descendants;
+use super::group_probe::GroupProbe;
 use super::manifest::Manifest;
 use crate::environment::CREDENTIAL_VARIABLES;
 use crate::output::print_note;
@@ -53,6 +54,7 @@ pub(super) fn check_program(command_line: &[OsString], manifest: &Manifest) -> R
 pub(super) struct Process {
     child: Child,
     descendants: Descendants,
+    probe: GroupProbe,
     kill_at: Option<Instant>,
 }
 
@@ -77,23 +79,41 @@ impl Process {
         let child = command.args(arguments).kill_on_drop(true).spawn();
         let child =
             child.context(Exit::Usage, format_args!("cannot run \"{}\"", program.display()))?;
-        Ok(Self { child, descendants: Descendants::default(), kill_at: None })
+        // Started second, so that it receives no signal that the command has missed.
+        let probe = GroupProbe::start();
+        Ok(Self { child, descendants: Descendants::default(), probe, kill_at: None })
+    }
+
+    /// Passes on a signal that this process received, unless the command received it too. Many programs take a second
+    /// one as an order to exit without cleaning up.
+    pub(super) async fn forward(&mut self, signal: Signal) {
+        if self.probe.also_received(signal).await && self.is_in_our_group() {
+            self.note_descendants(signal);
+        } else {
+            self.signal(signal);
+        }
     }
 
     pub(super) fn signal(&mut self, signal: Signal) {
-        let Some(pid) = self.child.id().and_then(|id| Pid::from_raw(id.cast_signed())) else {
-            return;
-        };
-        if [Signal::TERM, Signal::KILL].contains(&signal) {
-            self.descendants = Descendants::of(pid);
-        }
+        let Some(pid) = self.pid() else { return };
+        self.note_descendants(signal);
         if let Err(error) = kill_process(pid, signal) {
             print_note(format_args!("conclave: warning: cannot signal the command: {error}"));
         }
     }
 
-    /// Programs such as `timeout` and `setsid` leave the process group, and then miss the terminal's signals.
-    pub(super) fn is_in_our_group(&self) -> bool {
+    fn pid(&self) -> Option<Pid> {
+        self.child.id().and_then(|id| Pid::from_raw(id.cast_signed()))
+    }
+
+    fn note_descendants(&mut self, signal: Signal) {
+        if let Some(pid) = self.pid().filter(|_| [Signal::TERM, Signal::KILL].contains(&signal)) {
+            self.descendants = Descendants::of(pid);
+        }
+    }
+
+    /// Programs such as `timeout` and `setsid` leave the process group, and then miss its signals.
+    fn is_in_our_group(&self) -> bool {
         self.child.id().is_some_and(|id| {
             unistd::getpgid(Some(unistd::Pid::from_raw(id.cast_signed()))) == Ok(unistd::getpgrp())
         })
@@ -111,15 +131,24 @@ impl Process {
 
     pub(super) async fn wait(&mut self) -> Result<ExitStatus, Failure> {
         if let Some(deadline) = self.kill_at
-            && timeout_at(deadline, self.child.wait()).await.is_err()
+            && timeout_at(deadline, self.exit()).await.is_err()
         {
             print_note(format_args!(
                 "conclave: the command did not exit within {GRACE_PERIOD:?}; sending SIGKILL"
             ));
             self.signal(Signal::KILL);
         }
-        let status = self.child.wait().await;
+        let status = self.exit().await;
         self.descendants.stop(GRACE_PERIOD).await;
         status.context(Exit::Failed, "cannot wait for the command")
+    }
+
+    async fn exit(&mut self) -> std::io::Result<ExitStatus> {
+        loop {
+            tokio::select! {
+                status = self.child.wait() => return status,
+                () = self.probe.watch() => {}
+            }
+        }
     }
 }

@@ -1,16 +1,12 @@
 //! The signals that `conclave run` forwards to its command.
 
-use std::collections::VecDeque;
-use std::{fs, io};
+use std::fs;
+use std::future::poll_fn;
+use std::task::Poll;
 
 use conclave_common::exit::{Context, Exit, Failure};
-use nix::unistd::{getpid, getsid};
 use rustix::process::Signal;
-use signal_hook::iterator::backend::SignalDelivery;
-use signal_hook::iterator::exfiltrator::WithOrigin;
-use signal_hook::low_level::siginfo::{Cause, Origin};
-use tokio::io::AsyncReadExt as _;
-use tokio::net::UnixStream;
+use tokio::signal::unix::{self, SignalKind};
 
 const FORWARDED: [(&str, Signal); 8] = [
     ("HUP", Signal::HUP),
@@ -38,76 +34,37 @@ pub(super) fn requests_shutdown(signal: Signal) -> bool {
     [Signal::INT, Signal::QUIT, Signal::TERM].contains(&signal)
 }
 
-#[derive(Clone, Copy)]
-pub(super) struct Received {
-    pub(super) signal: Signal,
-    /// Whether the terminal sent it to our whole process group. A `kill` of the group cannot be told from a `kill` of
-    /// this process.
-    pub(super) reached_group: bool,
-}
-
-impl Received {
-    fn of(origin: &Origin) -> Option<Self> {
-        let signal = Signal::from_named_raw(origin.signal)?;
-        let is_for_group = if signal == Signal::HUP {
-            // A hangup signals only the session leader. The foreground group follows when the leader exits.
-            getsid(None) != Ok(getpid())
-        } else {
-            [Signal::INT, Signal::QUIT, Signal::WINCH].contains(&signal)
-        };
-        Some(Self { signal, reached_group: origin.cause == Cause::Kernel && is_for_group })
-    }
-}
-
-pub(super) struct Signals {
-    delivery: SignalDelivery<UnixStream, WithOrigin>,
-    received: VecDeque<Received>,
-}
+pub(super) struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {
     pub(super) fn listen() -> Result<Self, Failure> {
-        Self::install().context(Exit::Failed, "cannot install a signal handler")
-    }
-
-    fn install() -> io::Result<Self> {
         // A handler would cancel the effect of `nohup`, for the command as well.
         let handled = FORWARDED
             .into_iter()
-            .filter(|(_, signal)| *signal != Signal::HUP || !is_hangup_ignored())
-            .map(|(_, signal)| signal.as_raw());
-        let (read, write) = UnixStream::pair()?;
-        let delivery =
-            SignalDelivery::with_pipe(read, write.into_std()?, WithOrigin::default(), handled)?;
-        Ok(Self { delivery, received: VecDeque::new() })
+            .filter(|(_, signal)| *signal != Signal::HUP || !is_hangup_ignored());
+        let listeners = handled.map(|(_, signal)| {
+            unix::signal(SignalKind::from_raw(signal.as_raw())).map(|listener| (signal, listener))
+        });
+        listeners
+            .collect::<Result<_, _>>()
+            .map(Self)
+            .context(Exit::Failed, "cannot install a signal handler")
     }
 
-    pub(super) async fn next(&mut self) -> Received {
-        loop {
-            self.collect();
-            if let Some(received) = self.received.pop_front() {
-                return received;
-            }
-            // Each signal writes a byte, only to wake this task.
-            self.delivery.get_read_mut().read_u8().await.ok();
-        }
-    }
-
-    /// Call it after starting a command, which has missed the signals that arrived until then.
-    pub(super) fn mark_as_missed(&mut self) {
-        self.collect();
-        for received in &mut self.received {
-            received.reached_group = false;
-        }
-    }
-
-    fn collect(&mut self) {
-        self.received.extend(self.delivery.pending().filter_map(|origin| Received::of(&origin)));
+    pub(super) async fn next(&mut self) -> Signal {
+        poll_fn(|context| {
+            let received = self.0.iter_mut().find_map(|(signal, listener)| {
+                listener.poll_recv(context).is_ready().then_some(*signal)
+            });
+            received.map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
     }
 
     /// Waits for a signal that ends `conclave run` while no command is running.
     pub(super) async fn shutdown(&mut self) -> Signal {
         loop {
-            let signal = self.next().await.signal;
+            let signal = self.next().await;
             if signal == Signal::HUP || requests_shutdown(signal) {
                 return signal;
             }

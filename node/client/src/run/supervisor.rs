@@ -77,7 +77,7 @@ impl<'a, 'm> Supervisor<'a, 'm> {
         dynamic: &DynamicSecrets<'_>,
         hook: &Notify,
     ) -> Result<ExitCode, Failure> {
-        let mut process = self.start(signals)?;
+        let mut process = Process::start(&self.args.command, self.delivery)?;
         let mut leases_in_use = self.leases.clone();
         let mut revocations = FuturesUnordered::new();
         let mut is_shutting_down = false;
@@ -85,18 +85,15 @@ impl<'a, 'm> Supervisor<'a, 'm> {
             tokio::select! {
                 // A shutdown or an exit takes precedence over a restart.
                 biased;
-                received = signals.next() => {
-                    is_shutting_down |= requests_shutdown(received.signal);
-                    // Many programs take a second Ctrl-C as an order to exit without cleaning up.
-                    if !(received.reached_group && process.is_in_our_group()) {
-                        process.signal(received.signal);
-                    }
+                signal = signals.next() => {
+                    is_shutting_down |= requests_shutdown(signal);
+                    process.forward(signal).await;
                 }
                 status = process.wait() => {
                     if is_shutting_down || !process.is_stopping() {
                         return status.map(exit_code);
                     }
-                    process = self.start(signals)?;
+                    process = Process::start(&self.args.command, self.delivery)?;
                     let previous = std::mem::replace(&mut leases_in_use, self.leases.clone());
                     for lease in previous.into_iter().filter(|lease| !self.leases.contains(lease)) {
                         revocations.push(async move { dynamic.revoke(&lease).await });
@@ -110,12 +107,6 @@ impl<'a, 'm> Supervisor<'a, 'm> {
                 Some(()) = revocations.next() => {}
             }
         }
-    }
-
-    fn start(&self, signals: &mut Signals) -> Result<Process, Failure> {
-        let process = Process::start(&self.args.command, self.delivery)?;
-        signals.mark_as_missed();
-        Ok(process)
     }
 
     fn announce(&self, change: Change, process: &mut Process, hook: &Notify) {
