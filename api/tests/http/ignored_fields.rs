@@ -85,6 +85,7 @@ async fn write_with_an_unread_body_or_a_blank_parameter_is_refused_and_not_made(
         ("POST /undo/demo/{}", chunked("dryRun=true")),
         ("POST /undo/demo/{}", format!("{:100}dryRun=true", "").into()),
         ("POST /undo/demo/{}?dryRun", "".into()),
+        ("POST /undo/demo/{}?dryRun=true&dryRun=false", "".into()),
         ("POST /policies/demo/policy/root?dryRun", "- !variable y".into()),
         ("POST /policies/demo/policy/root?expected_version=", "- !variable z".into()),
         ("DELETE /v1/secret/metadata/k", r#"{"versions":[1]}"#.into()),
@@ -109,7 +110,7 @@ async fn write_with_an_unread_body_or_a_blank_parameter_is_refused_and_not_made(
     assert!(faults.is_empty(), "{faults:#?}");
 
     // Clients send these when they have nothing to say.
-    for blank in ["", "\n", "{}", "{ }\n", "null"] {
+    for blank in ["", "\n", "{}", "{ }\n", "null", "[]", "\"\""] {
         for request in [ROTATE, TOKENS, "DELETE /v1/secret/metadata/k"] {
             for body in [blank.into(), chunked(blank)] {
                 send("POST /v1/secret/data/k", r#"{"data":{"a":"1"}}"#.into()).await;

@@ -187,16 +187,21 @@ impl RequestContext {
         self.headers.get(name)?.to_str().ok()
     }
 
-    /// A query parameter, unless it is blank. A write refuses a blank one: with `?dryRun` or
-    /// `?expected_version=`, the client did not mean the default.
+    /// A query parameter, unless it is blank. A write refuses a blank one, because a client that sends `?dryRun` does
+    /// not mean the default, and one with contradictory values.
     fn parameter(&self, name: &str, expected: &str) -> Result<Option<&str>, ApiError> {
         let value = self.query.non_blank(name);
-        if value.is_none() && self.route.access == Access::Write && self.query.has(name) {
-            return Err(ApiError::BadRequest(format!(
-                "the parameter '{name}' has no value; set it to {expected}, or remove it"
-            )));
+        if self.route.access != Access::Write || !self.query.has(name) {
+            return Ok(value);
         }
-        Ok(value)
+        let fault = match value {
+            None => "no value",
+            Some(last) if self.query.values(name).any(|other| other != last) => "different values",
+            Some(_) => return Ok(value),
+        };
+        Err(ApiError::BadRequest(format!(
+            "the parameter '{name}' has {fault}; set it once to {expected}, or remove it"
+        )))
     }
 
     /// A query parameter that is a whole number in a range.

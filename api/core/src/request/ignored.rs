@@ -129,7 +129,7 @@ pub fn quoted(name: &str) -> String {
 /// Whether a body asks for nothing.
 pub(super) fn is_blank(body: &[u8]) -> bool {
     match body.trim_ascii() {
-        b"" | b"null" => true,
+        b"" | b"null" | b"[]" | b"\"\"" => true,
         [b'{', inside @ .., b'}'] => inside.trim_ascii().is_empty(),
         _ => false,
     }
