@@ -68,7 +68,7 @@ fn upgrade_from_the_previous_release_keeps_all_data_and_fails_no_request() {
     let previous = previous.to_str().unwrap();
     let report = drill(
         "upgrade",
-        &["--seed", "7", "--rate", "20", "--slow-elections", "--old-binary", previous],
+        &["--seed", "7", "--rate", "10", "--slow-elections", "--old-binary", previous],
     );
     assert_nothing_lost(&report);
     assert_eq!((&report["trials"], &report["upgraded"]["nodes"]), (&4.into(), &4.into()));

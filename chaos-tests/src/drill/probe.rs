@@ -49,9 +49,9 @@ impl FollowerProbe {
         let follower = cluster.follower().ok_or_else(|| HarnessError::new("no follower"))?;
         let client = cluster.client(follower)?;
         let (client, login) = (client.with_node_id(client.node), Arc::clone(&cluster.admin));
-        let deadline = cluster.timeout(PROBE_DEADLINE);
+        let pace = (PROBE_INTERVAL.max(cluster.poll_interval), cluster.timeout(PROBE_DEADLINE));
         let shared = Arc::new(ProbeShared::default());
-        let task = tokio::spawn(Arc::clone(&shared).run(client, login, secret, deadline));
+        let task = tokio::spawn(Arc::clone(&shared).run(client, login, secret, pace));
         Ok(Self { shared, task })
     }
 
@@ -82,9 +82,9 @@ impl ProbeShared {
         client: NodeClient,
         login: Arc<Identity>,
         secret: Arc<str>,
-        deadline: Duration,
+        (pause, deadline): (Duration, Duration),
     ) {
-        let mut ticks = interval(PROBE_INTERVAL);
+        let mut ticks = interval(pause);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while !self.stop.load(Ordering::SeqCst) {
             ticks.tick().await;

@@ -225,7 +225,7 @@ async fn wait_started(cluster: &mut Cluster, position: usize) -> Result<(), Harn
             let (name, reason) = (&node.spec.name, log.lines().last().unwrap_or_default());
             return Err(HarnessError(format!("{name} ended after its upgrade ({exit}): {reason}")));
         }
-        sleep(POLL_INTERVAL).await;
+        sleep(cluster.poll_interval).await;
     }
     Ok(())
 }

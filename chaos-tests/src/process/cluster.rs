@@ -52,6 +52,8 @@ const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const STATUS_TIMEOUT: Duration = Duration::from_millis(400);
 /// The minimum for timeouts on a machine that does other work, too.
 const SHARED_MACHINE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Frequent polling would take the processor time that the nodes lack on such a machine.
+const SHARED_MACHINE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a condition is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
@@ -104,7 +106,11 @@ impl Cluster {
             disks: Vec::new(),
             network,
             admin: Arc::new(Identity::new(ACCOUNT, "admin", "")),
-            poll_interval: POLL_INTERVAL,
+            poll_interval: if config.shared_machine {
+                SHARED_MACHINE_POLL_INTERVAL
+            } else {
+                POLL_INTERVAL
+            },
             status_timeout: STATUS_TIMEOUT,
             clients: Vec::new(),
             config,

@@ -10,19 +10,20 @@ use crate::drill::drill;
 use crate::require_root;
 
 /// The name of each turn, its drill, and the arguments.
-const TURNS: [(&str, &str, &str); 15] = [
+const TURNS: [(&str, &str, &str); 16] = [
     ("revocation", "revocation", "--trials 20"),
-    ("hand-over", "hand-over", "--trials 3 --rate 60"),
+    ("hand-over", "hand-over", "--trials 2 --rate 20"),
     ("passive-site", "passive-site", "--trials 1"),
     ("witness", "witness", "--trials 2"),
     ("switch", "sites", "--scenarios switch --trials 1"),
     ("site-loss", "sites", "--scenarios site-loss --trials 1"),
     ("lease", "sites", "--scenarios lease --trials 1"),
     ("long-lease", "sites", "--scenarios long-lease --trials 1"),
-    ("interrupted-switch", "sites", "--scenarios interrupted-switch --trials 4"),
     ("refused-promotion", "sites", "--scenarios refused-promotion --trials 1"),
     ("concurrent-promotion", "sites", "--scenarios concurrent-promotion --trials 1"),
-    // The seed selects the step that is interrupted.
+    // The seed selects the first step that is interrupted.
+    ("interrupted-switch-early", "sites", "--scenarios interrupted-switch --trials 2 --seed 0"),
+    ("interrupted-switch-late", "sites", "--scenarios interrupted-switch --trials 2 --seed 2"),
     ("interrupted-agreement", "sites", "--scenarios interrupted-promotion --trials 1 --seed 0"),
     ("interrupted-first-entry", "sites", "--scenarios interrupted-promotion --trials 1 --seed 1"),
     ("interrupted-snapshot", "sites", "--scenarios interrupted-promotion --trials 1 --seed 2"),

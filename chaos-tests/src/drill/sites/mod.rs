@@ -28,7 +28,7 @@ pub(super) async fn run(
     options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
-    let mut testbed = Testbed::create(3, "", options).await?;
+    let mut testbed = Testbed::create(3, options).await?;
     let outcome = run_trials(&mut testbed, options, report).await;
     testbed.finish(outcome, options, report);
     Ok(())

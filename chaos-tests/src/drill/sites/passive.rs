@@ -21,7 +21,7 @@ use crate::process::command::{HarnessError, run_command};
 use crate::process::wan::Location;
 use crate::rng::Rng;
 
-const SETTINGS: &str = "\n[cluster]\nremove_dead_after_s = 5\n";
+const REMOVAL: &str = "\n[cluster]\nremove_dead_after_s = 5\n";
 /// Well beyond the time after which a dead member is removed.
 const OUTAGE_MIN: Duration = Duration::from_secs(12);
 const WRITES_PER_ROUND: u64 = 50;
@@ -36,8 +36,8 @@ pub(in crate::drill) async fn run(
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
     let memory = TempDir::with_prefix_in("conclave-chaos-", "/dev/shm")?;
-    let mut baseline = Testbed::create(3, SETTINGS, options).await?;
-    let mut testbed = Testbed::create(3, SETTINGS, options).await?;
+    let mut baseline = Testbed::create(3, options).await?;
+    let mut testbed = Testbed::create(3, options).await?;
     let outcome =
         Box::pin(compare(&mut baseline, &mut testbed, memory.path(), options, report)).await;
     testbed.finish(outcome, options, report);
@@ -65,11 +65,14 @@ async fn compare(
     // A shared machine may never be idle.
     schedule_remote_processes(testbed, if options.shared_machine { "--other" } else { "--idle" })?;
     compare_latency(baseline, testbed, UP, options, report).await?;
+    // Only for the outage, because a node that is slow to start after it has joined would count as dead.
+    reconfigure(testbed, |text| text + REMOVAL).await?;
     testbed.kill(&passive).await?;
     let killed = Instant::now();
     compare_latency(baseline, testbed, DOWN, options, report).await?;
     schedule_remote_processes(testbed, "--other")?;
     sleep_until(killed + OUTAGE_MIN).await;
+    reconfigure(testbed, |text| text.replace(REMOVAL, "")).await?;
     testbed.start(&passive)?;
     // A member that was removed as dead could not return.
     testbed.cluster.wait_healthy().await?;
@@ -78,6 +81,19 @@ async fn compare(
         fail_over(baseline, BASELINE, &[], report).await?;
         fail_over(testbed, UP, &[], report).await?;
         fail_over(testbed, DOWN, &passive, report).await?;
+    }
+    Ok(())
+}
+
+/// Changes the configuration of the active site.
+async fn reconfigure(
+    testbed: &Testbed,
+    change: impl Fn(String) -> String,
+) -> Result<(), HarnessError> {
+    for at in testbed.nodes_in(Location::A) {
+        let file = testbed.cluster.nodes[at].spec.config();
+        std::fs::write(&file, change(std::fs::read_to_string(&file)?))?;
+        testbed.operator(at).change(&["config", "reload"]).await?;
     }
     Ok(())
 }

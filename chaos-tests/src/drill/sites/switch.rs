@@ -58,8 +58,9 @@ pub(super) async fn interrupted(trial: &mut Trial<'_>, round: usize) -> Result<(
         testbed.kill(&[leader]).await.map(|()| leader)
     };
     // The command fails if its own node is killed.
-    let (_outcome, killed) = tokio::join!(operator.switch(site), interrupt);
-    let killed = killed?;
+    let (outcome, killed) = tokio::join!(operator.switch(site), interrupt);
+    let killed =
+        killed.map_err(|error| HarnessError(format!("{error}; the command: {outcome:?}")))?;
     wait_active(trial, site).await?;
     trial.count(&format!("kills after {}", STEPS[step]), 1);
     trial.measure(

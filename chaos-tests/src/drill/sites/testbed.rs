@@ -47,18 +47,13 @@ pub(super) struct Testbed {
 
 impl Testbed {
     /// Creates a cluster without sites in location A.
-    pub(super) async fn create(
-        voters: u8,
-        settings: &'static str,
-        options: &DrillOptions,
-    ) -> Result<Self, HarnessError> {
+    pub(super) async fn create(voters: u8, options: &DrillOptions) -> Result<Self, HarnessError> {
         let config = ClusterConfig {
             voters,
             followers: 0,
             snapshot_every: 5_000,
             environment: Environment::Namespaces,
             api_settings: API_SETTINGS,
-            settings,
             ..ClusterConfig::default()
         };
         let mut cluster = Cluster::create(options.adapt(config)).await?;

@@ -21,7 +21,7 @@ pub(in crate::drill) async fn run(
     options: &DrillOptions,
     report: &mut DrillReport,
 ) -> Result<(), HarnessError> {
-    let mut testbed = Testbed::create(2, "", options).await?;
+    let mut testbed = Testbed::create(2, options).await?;
     let outcome = run_trials(&mut testbed, options.trials, report).await;
     testbed.finish(outcome, options, report);
     Ok(())
