@@ -10,6 +10,7 @@ use conclave_domain::command::{Actor, Command};
 use conclave_domain::outcome::Rejection;
 use conclave_domain::rbac;
 use http::StatusCode;
+use http::header::CONTENT_TYPE;
 
 pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let account = call.account()?.clone();
@@ -26,6 +27,10 @@ pub(crate) async fn update(call: &mut RequestContext) -> Result<ApiResponse, Api
         call.audit_reason = Some(missing.into());
         return Err(ApiError::UNAUTHENTICATED);
     };
+    // The Python client of Conjur labels its form as text.
+    if call.header(CONTENT_TYPE.as_str()).is_some_and(|value| value.starts_with("text/plain")) {
+        call.headers.remove(CONTENT_TYPE);
+    }
     let params = call.take_params().await?;
     let enabled = params.value("enabled") == Some("true");
     // That a webservice exists is not a secret: anyone may list the authenticators.
