@@ -2,43 +2,27 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{OnceLock, PoisonError};
 
 use conclave_toolbox::installed;
 
-use crate::scripts::{MACHINE, python_environment, require, run, run_unlocked};
+use crate::scripts::{python_environment, require, run};
 
 fn source(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
-/// A copy of the console outside the checkout, with the packages that check and test it.
-fn installed_console() -> &'static Path {
-    static FOLDER: OnceLock<PathBuf> = OnceLock::new();
-    FOLDER.get_or_init(|| {
-        require(&["npm", "chromium-headless-shell"]);
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("console");
-        let script = "rm -rf \"$1\"; cp -r \"$0\" \"$1\"; ln -sfT \"$2\" \"$1/node_modules\"";
-        let mut copy = Command::new("sh");
-        copy.args(["-ec", script]).arg(source("../api/console")).arg(&folder);
-        run(copy.arg(installed("npm/console/node_modules").unwrap()), "copying the console");
-        folder
-    })
+fn packages() -> PathBuf {
+    installed("npm/console/node_modules").unwrap()
 }
 
 /// Runs a script in a cluster of this many voters and followers.
 fn run_script(voters: u8, followers: u8, interpreter: &Path, script: &str) {
-    // A browser and a cluster take two cores, and some tests measure.
-    let packages = installed_console().join("node_modules");
-    let _alone = MACHINE.write().unwrap_or_else(PoisonError::into_inner);
+    require(&["chromium-headless-shell"]);
     let mut command = Command::new(env!("CARGO_BIN_EXE_conclave"));
     command.env("CONCLAVE", env!("CARGO_BIN_EXE_conclave"));
-    command.env("NODE_PATH", packages).env("PYTHON", python_environment("shipping"));
+    command.env("NODE_PATH", packages()).env("PYTHON", python_environment("shipping"));
     command.args(["dev", "--voters", &voters.to_string(), "--followers", &followers.to_string()]);
-    run_unlocked(
-        command.arg("--run").arg(interpreter).arg(source("tests/console").join(script)),
-        script,
-    );
+    run(command.arg("--run").arg(interpreter).arg(source("tests/console").join(script)), script);
 }
 
 #[test]
@@ -125,13 +109,13 @@ fn screenshots_show_an_api_platform_after_an_election() {
 
 #[test]
 fn types_are_right_and_the_vendored_file_is_that_of_its_packages() {
-    for script in ["check", "vendor"] {
-        run(
-            Command::new("npm").args(["run", "--silent", script]).current_dir(installed_console()),
-            script,
-        );
-    }
-    let [made, committed] = [installed_console(), &source("../api/console")]
-        .map(|folder| std::fs::read(folder.join("vendor.js")).unwrap());
+    require(&["npm"]);
+    let (committed, copy) = (source("../api/console"), tempfile::tempdir().unwrap());
+    let script = "cp -r \"$0\"/. . && ln -sfT \"$1\" node_modules && npm run --silent check && npm run --silent vendor";
+    let mut command = Command::new("sh");
+    command.args(["-c", script]).arg(&committed).arg(packages()).current_dir(&copy);
+    run(&mut command, "checking the types and building vendor.js");
+    let [made, committed] =
+        [copy.path(), &committed].map(|folder| std::fs::read(folder.join("vendor.js")).unwrap());
     assert!(made == committed, "make vendor.js anew, as api/console/vendor.md says");
 }

@@ -1,17 +1,11 @@
 //! Runs the scripts of the interop and system tiers with the installed tools.
 
 use std::fs::Permissions;
-use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{PoisonError, RwLock};
 
 use conclave_toolbox::{installed, program, search_path};
-use tokio::time::Instant;
-
-/// Shared by running scripts, and held exclusively by those that need the whole machine.
-pub(crate) static MACHINE: RwLock<()> = RwLock::new(());
 
 /// The path of a file below `node/tests`.
 pub(crate) fn test_file(path: &str) -> PathBuf {
@@ -40,20 +34,9 @@ pub(crate) fn scratch_dir() -> tempfile::TempDir {
 
 /// Runs a command, which must succeed; `what` describes it in the error.
 pub(crate) fn run(command: &mut Command, what: &str) {
-    let _shared = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
-    run_unlocked(command, what);
-}
-
-/// As [`run`], for a caller that holds [`MACHINE`].
-pub(crate) fn run_unlocked(command: &mut Command, what: &str) {
     let scratch = scratch_dir();
     command.env("PATH", search_path()).env("PYTHONDONTWRITEBYTECODE", "1");
-    let start = Instant::now();
     let status = command.env("TMPDIR", scratch.path()).stdin(Stdio::null()).status().unwrap();
-    let (test, seconds) = (std::thread::current(), start.elapsed().as_secs());
-    let line = format!("took {seconds} s: {}\n", test.name().unwrap_or(what));
-    // The test harness would capture `eprintln!`.
-    std::io::stderr().write_all(line.as_bytes()).unwrap();
     assert!(status.success(), "{what}: {command:?} ended with {status}");
 }
 
