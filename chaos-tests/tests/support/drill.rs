@@ -1,6 +1,5 @@
 //! Runs a drill through the command line and checks its report.
 
-use std::io::Write as _;
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
@@ -22,9 +21,6 @@ pub(crate) fn drill(name: &str, args: &[&str]) -> Value {
     let stderr = String::from_utf8_lossy(&output.stderr);
     let report: Value =
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text} {stderr}"));
-    // The test harness would capture `eprintln!`.
-    writeln!(std::io::stderr(), "took {} s: drill {name}", report["seconds"])
-        .expect("standard error is open");
     assert_eq!(report["verdict"], "valid", "{report:#} {stderr}");
     assert_eq!(output.status.code(), Some(0));
     report
