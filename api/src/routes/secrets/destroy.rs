@@ -38,6 +38,7 @@ impl Scope {
         let parameters: Vec<_> = call.query.iter().collect();
         let scope = match parameters[..] {
             [] => Some(Self::All),
+            [(_, value)] if value.trim().is_empty() => None,
             [("deleted", _)] if call.boolean("deleted")? => Some(Self::Deleted),
             [("version", _)] => {
                 call.number("version", 1..=u32::MAX)?.map(Version).map(Self::Version)
