@@ -63,6 +63,7 @@ POLICY = "".join(f"- !variable {name}\n" for name in values) + f"""
     ldap-sync/base_dn: {BASE}
     ldap-sync/branch: root
     ldap-sync/removal: disable
+    ldap-sync/guard_percent: 10
     ldap-sync/user_attribute_mapping/surname: sn
 - !variable conjur/ldap-sync/corp/runs
 """
