@@ -14,7 +14,7 @@ use crate::load::OPEN_LOOP_SHARE;
 use crate::report::{BenchReport, Provenance, RunSettings};
 use crate::scratch::ScratchDir;
 use crate::servers::{BenchConfig, PasswordHash, Peer, ServerSpec, Workload};
-use crate::{BenchError, audit, delivery, events, idle, layers, scale, stalls};
+use crate::{BenchError, audit, cost, delivery, events, idle, layers, scale, stalls};
 
 /// A round of two servers has four measurements, and tokens are valid for eight minutes.
 const COMPARED_SECONDS_MAX: u64 = 40;
@@ -72,8 +72,19 @@ enum Command {
     Followers(FigureArgs<audit::followers::Sizes>),
     /// Measure the CPU time of an idle node, alone and in a cluster.
     Idle(FigureArgs<idle::Sizes>),
+    /// Count the instructions for one read, one write and one login with Callgrind, on one node.
+    Cost(CostArgs),
     /// Compare KV reads and PostgreSQL credentials with OpenBao, and measure the cost of leases and of `conclave run`.
     Delivery(DeliveryArgs),
+}
+
+#[derive(Debug, clap::Args)]
+struct CostArgs {
+    #[command(flatten)]
+    common: FigureArgs<cost::Sizes>,
+    /// Directory in which to save the profiles, for `callgrind_annotate`.
+    #[arg(long, value_name = "DIR")]
+    profiles: Option<PathBuf>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -300,6 +311,11 @@ async fn run(arguments: &Arguments) -> Result<String, BenchError> {
         }
         Command::Idle(args) => {
             let run = idle::run(args.sizes, args.server.as_deref(), &scratch);
+            args.report(arguments.json, Box::pin(run)).await
+        }
+        Command::Cost(CostArgs { common: args, profiles }) => {
+            let (server, profiles) = (args.server.as_deref(), profiles.as_deref());
+            let run = cost::run(args.sizes, server, profiles, &scratch, say);
             args.report(arguments.json, Box::pin(run)).await
         }
         Command::Delivery(args) => {

@@ -19,6 +19,7 @@
 //! | [`scale`] | growth over three decades of secrets and roles |
 //! | [`stalls`] | how long costly reads, dry runs and policy loads delay writes |
 //! | [`audit`] | size and search time of the audit trail, and what reads at followers cost the leader |
+//! | [`cost`] | instructions for one read, one write and one login |
 //! | [`idle`] | CPU time of nodes without requests |
 //! | [`events`] | latency and cost of event streams, and of queries about the past |
 //! | [`delivery`] | KV reads, database credentials, the cost of leases, and `conclave run` |
@@ -38,6 +39,7 @@ pub mod audit;
 pub mod calibrate;
 pub mod cli;
 pub mod compare;
+pub mod cost;
 pub mod delivery;
 pub mod error;
 pub mod events;

@@ -7,4 +7,4 @@
 pub mod followers;
 mod readers;
 pub mod storage;
-mod wait;
+pub(crate) mod wait;

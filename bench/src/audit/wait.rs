@@ -9,16 +9,17 @@ use crate::BenchError;
 use crate::servers::conclave::{ApiClient, server_error};
 
 const CHAIN_RECORDS: &str = "conclave_audit_chain_records";
-const UNINDEXED_RECORDS: &str = "conclave_audit_unindexed_records";
+pub(crate) const UNSHIPPED_RECORDS: &str = "conclave_audit_spool_lag_records";
+pub(crate) const UNINDEXED_RECORDS: &str = "conclave_audit_unindexed_records";
 const TIMEOUT: Duration = Duration::from_mins(10);
 const POLL: Duration = Duration::from_millis(100);
 /// A node updates [`UNINDEXED_RECORDS`] once per second.
 const GAUGE_DELAY: Duration = Duration::from_millis(1100);
 /// A node leaves its newest records unindexed until there are this many.
-const INDEXED_AT_ONCE: f64 = 8192.0;
+pub(crate) const INDEXED_AT_ONCE: f64 = 8192.0;
 
 /// Polls until `is_done` returns true. `action` completes the sentence "conclave did not …".
-pub(super) async fn until(
+pub(crate) async fn until(
     action: &str,
     mut is_done: impl AsyncFnMut() -> Result<bool, BenchError>,
 ) -> Result<(), BenchError> {
@@ -39,7 +40,7 @@ pub(super) async fn for_records(cluster: &DevCluster) -> Result<f64, BenchError>
     let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
     for node in &nodes {
         until("ship its audit records", async || {
-            Ok(node.metrics(["conclave_audit_spool_lag_records"]).await? == [Some(0.0)])
+            Ok(node.metrics([UNSHIPPED_RECORDS]).await? == [Some(0.0)])
         })
         .await?;
     }

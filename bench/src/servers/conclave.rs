@@ -291,7 +291,7 @@ impl ApiClient {
         format!("/authn/{}/{}/authenticate", self.account, encode_segment(login))
     }
 
-    fn login_request(&self, login: &str, key: &str) -> Request {
+    pub(crate) fn login_request(&self, login: &str, key: &str) -> Request {
         Request::http1("POST", SERVER_NAME, &self.authenticate_path(login), &[], key.as_bytes())
     }
 
