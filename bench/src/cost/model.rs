@@ -42,11 +42,13 @@ impl Overhead {
     pub(super) fn estimate(idle: Sample, slow: Sample, fast: Sample) -> Option<Self> {
         let timers = Self { per_batch: 0.0, per_second: idle.instructions as f64 / idle.seconds };
         let batch_share = |sample: Sample| sample.batches as f64 / f64::from(sample.requests);
-        (batch_share(slow) > 2.0 * batch_share(fast)).then(|| {
+        let estimate = (batch_share(slow) > 2.0 * batch_share(fast)).then(|| {
             let extra_instructions = timers.per_request(slow) - timers.per_request(fast);
             let extra_batches = batch_share(slow) - batch_share(fast);
             Self { per_batch: extra_instructions / extra_batches, ..timers }
-        })
+        });
+        // Timers skip ticks in a process that gets too little processor time, so too much is subtracted for them.
+        estimate.filter(|overhead| overhead.per_batch > 0.0)
     }
 
     pub(super) fn per_request(self, sample: Sample) -> f64 {
@@ -72,6 +74,12 @@ mod tests {
             assert!((overhead.per_batch - 300_000.0).abs() < 0.01, "{overhead:?}");
             assert!((overhead.per_request(fast) - 70_000.0).abs() < 0.01, "{overhead:?}");
         }
+    }
+
+    #[test]
+    fn negative_cost_of_a_batch_gives_no_estimate() {
+        let starved = Sample { seconds: 60.0, ..sample(32, 30, 8) };
+        assert!(Overhead::estimate(sample(0, 0, 5), starved, sample(8192, 100, 10)).is_none());
     }
 
     #[test]
