@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+import time
 
 
 def go_environment(address, token):
@@ -20,6 +21,17 @@ class GoServices:
             stdout=subprocess.PIPE, env=go_environment(addresses[0], token))
         assert self.process.stdout.readline() == "ready\n"
         self.report = None
+
+    def wait_for(self, handshakes, jobs):
+        """Waits until the services have made more handshakes and run more jobs than these numbers."""
+        end = time.monotonic() + 120
+        while True:
+            print(file=self.process.stdin, flush=True)
+            counts = [int(count) for count in self.process.stdout.readline().split()]
+            if counts[0] > handshakes and counts[1] > jobs:
+                return
+            assert time.monotonic() < end, f"only {counts[0]} handshakes and {counts[1]} jobs"
+            time.sleep(0.1)
 
     def __enter__(self):
         return self

@@ -62,6 +62,7 @@ def main():
                     killer.join()
                     wait_back(killed[0])
                 roots.add(Mesh(nodes()[0]["url"]).active_root()["ID"])
+                services.wait_for(handshakes=100 * (number + 1), jobs=10 * (number + 1))
                 print(f"rotation {number + 1} to {provider}: {time.monotonic() - start:.1f} s"
                       f"{', leader killed' if is_killed else ''}", flush=True)
             time.sleep(1)

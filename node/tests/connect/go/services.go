@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -293,8 +294,9 @@ func runServices(addresses []string) error {
 	}
 	go runJobs(listener.Addr().String(), clients, report)
 	fmt.Println("ready")
-	if _, err := io.Copy(io.Discard, os.Stdin); err != nil {
-		return err
+	// Each line asks for the counts so far.
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		fmt.Println(report.Handshakes.Load(), report.Jobs.Load())
 	}
 	report.mutex.Lock()
 	defer report.mutex.Unlock()
