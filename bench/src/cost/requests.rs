@@ -56,8 +56,8 @@ impl Requests {
             hosts: WRITERS,
             hash: PasswordHash::Ssha,
         };
-        let writers = client.secret_clients(admin, config).await?;
-        let writes = writers.into_iter().flat_map(|writer| writer.requests);
+        let clients = client.secret_clients(admin, config).await?;
+        let writes = clients.into_iter().flat_map(|client| client.requests);
 
         Ok(Self {
             reads: Series { requests: reads, sent: 0, entries_each: 0 },
