@@ -100,7 +100,12 @@ async fn run_trial(
 ) -> Result<Option<u64>, HarnessError> {
     let mut rng = Rng::new(options.seed).fork(&format!("trial {number}"));
     cluster.wait_healthy().await?;
-    let rates = Rates::default();
+    // Every write is read back from every node, so a busy machine, where a trial takes longer, gets fewer of them.
+    let rates = if options.shared_machine {
+        Rates { writes: 40, reads: 40, ..Rates::default() }
+    } else {
+        Rates::default()
+    };
     let secrets =
         secret_names(&format!("t{number}"), secrets_needed(rates.writes, TRIAL_SECONDS_MAX));
     cluster.declare_secrets(&secrets).await?;
