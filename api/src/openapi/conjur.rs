@@ -630,7 +630,7 @@ pub(super) fn operations() -> Vec<Operation> {
         operation("issuers.delete", "Delete an issuer and its dynamic secrets")
             .query("keep_secrets", Words, "If true, keep the issuer's variables")
             .responds(204, Empty, "Removed")
-            .errors([403, 404, 409]),
+            .errors([403, 404, 409, 422]),
         // Resources.
         list("resources.list", "List resources in all accounts").query(
             "kind",
