@@ -18,7 +18,6 @@ use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_policy::{LoadRequest, PolicyRules};
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 const PRIVILEGES: [&str; 2] = ["execute", "read"];
 
@@ -119,7 +118,7 @@ fn checked_changes(before: &State, after: &State) -> Vec<AccessChange> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn every_permitted_role_has_a_chain_of_existing_grants(text in policies()) {

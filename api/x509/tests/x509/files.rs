@@ -3,7 +3,6 @@
 use conclave_x509::file::{self, Contents};
 use conclave_x509::{Certificate, ReadError, to_pem};
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use crate::data::{data, text};
 
@@ -99,7 +98,7 @@ fn file_that_is_cut_within_a_certificate_is_refused() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::with_cases(2000) })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(2000) })]
 
     #[test]
     fn damaged_byte_never_drops_a_certificate(at: prop::sample::Index, byte: u8) {
