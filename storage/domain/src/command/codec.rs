@@ -3,7 +3,7 @@
 //!
 //! To add a version: copy `v1.rs` to `v2.rs`, change the copy, let [`encode`] write it and
 //! [`decode`] read both, raise [`VERSION`], and add golden bytes for the new version (see
-//! `tests/golden.rs`). The old module and its golden bytes stay as they are.
+//! `tests/domain/golden.rs`). The old module and its golden bytes stay as they are.
 //!
 //! All members must decode the same commands. Anything that older members cannot decode, even a
 //! looser check or a higher limit, needs its own feature level ([`crate::feature_level`]).

@@ -6,7 +6,7 @@
 //!
 //! To add a version: copy `v1.rs` to `v2.rs`, change the copy, let [`encode`] write it and
 //! [`decode`] read both, raise [`VERSION`], and add golden bytes for the new version (see
-//! `tests/golden.rs`). The old module and its golden bytes stay as they are.
+//! `tests/domain/golden.rs`). The old module and its golden bytes stay as they are.
 
 use super::Event;
 use super::v1::{CiphertextMode, EventV1};

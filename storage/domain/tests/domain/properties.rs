@@ -1,11 +1,6 @@
 //! Property tests of commands and state: deterministic replay, independence of row order, no
 //! dangling references, correct cached role closures, codecs that round-trip and never panic.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-#[expect(dead_code, reason = "each test binary uses its part")]
-mod support;
-
 use std::collections::BTreeSet;
 
 use conclave_domain::audit::{AuditCheckpoint, AuditRecord, AuditTexts, ChainVerifier, is_gap};
@@ -26,7 +21,8 @@ use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_domain::{command, event, outcome};
 use proptest::prelude::*;
-use support::{
+
+use crate::support::{
     account, api_key, envelope, envelopes, events, id, replies, signing_key, without_ciphertext,
 };
 
@@ -730,7 +726,7 @@ fn malformed_policy_plans_are_rejected() {
         },
     ];
     for change in malformed {
-        let body = support::policy_load_with(change.clone()).body;
+        let body = crate::support::policy_load_with(change.clone()).body;
         let reply = history.execute(Actor::Node, body).reply;
         assert!(matches!(reply, Err(Rejection::Invalid(_))), "{change:?}: {reply:?}");
     }
@@ -744,7 +740,7 @@ fn join_token_admits_only_the_named_node_and_only_once() {
     let admit = |token: Option<u8>, member: conclave_domain::records::ClusterMember| {
         Command::AdmitMember { token: token.map(|seed| Digest([seed; 32])), member }
     };
-    let first = history.execute(Actor::Node, admit(None, support::member("one", Voter)));
+    let first = history.execute(Actor::Node, admit(None, crate::support::member("one", Voter)));
     assert_eq!(first.reply, Ok(Outcome::MemberAdmitted { node: FIRST_NODE_ID }));
     let refused = |history: &mut CommandLog, token, member| {
         let reply = history.execute(Actor::Node, admit(token, member)).reply;
@@ -753,20 +749,20 @@ fn join_token_admits_only_the_named_node_and_only_once() {
             other => panic!("{other:?}"),
         }
     };
-    let without = refused(&mut history, None, support::member("second", Voter));
+    let without = refused(&mut history, None, crate::support::member("second", Voter));
     assert_eq!(without, "only the first member of a cluster needs none");
 
-    let token = support::join_token("second");
+    let token = crate::support::join_token("second");
     let issue = Command::IssueJoinToken { digest: Digest([3; 32]), token };
     history.execute(Actor::Node, issue).reply.unwrap();
-    let second = || support::member("second", Follower);
+    let second = || crate::support::member("second", Follower);
     assert_eq!(refused(&mut history, Some(4), second()), "unknown or already used");
     assert_eq!(
-        refused(&mut history, Some(3), support::member("third", Follower)),
+        refused(&mut history, Some(3), crate::support::member("third", Follower)),
         "issued for the node \"second\""
     );
     assert_eq!(
-        refused(&mut history, Some(3), support::member("second", Voter)),
+        refused(&mut history, Some(3), crate::support::member("second", Voter)),
         "issued for a follower"
     );
     let admitted = history.execute(Actor::Node, admit(Some(3), second())).reply;
@@ -783,13 +779,13 @@ fn join_token_admits_only_the_named_node_and_only_once() {
 #[test]
 fn join_token_with_cidrs_rejects_other_addresses_without_being_consumed() {
     let mut history = CommandLog::new();
-    let founder = support::member("one", MemberRole::Voter);
+    let founder = crate::support::member("one", MemberRole::Voter);
     history
         .execute(Actor::Node, Command::AdmitMember { token: None, member: founder })
         .reply
         .unwrap();
     let digest = Digest([3; 32]);
-    let token = support::join_token_with_cidrs("two");
+    let token = crate::support::join_token_with_cidrs("two");
     let crowd = vec![token.cidr[0]; JOIN_TOKEN_CIDRS_MAX + 1];
     let crowded = JoinToken { cidr: crowd, ..token.clone() };
     let issue = |token| Command::IssueJoinToken { digest, token };
@@ -798,7 +794,7 @@ fn join_token_with_cidrs_rejects_other_addresses_without_being_consumed() {
     history.execute(Actor::Node, issue(token)).reply.unwrap();
 
     let mut from = |number: u8, client_ip: &str| {
-        let member = support::member("two", MemberRole::Follower);
+        let member = crate::support::member("two", MemberRole::Follower);
         let envelope = Envelope {
             request_id: RequestId([number; 16]),
             client_ip: client_ip.to_owned(),
@@ -954,15 +950,18 @@ fn node_only_commands_from_a_role_are_rejected() {
 /// An audit chain built from batches: its records with their numbers, and the state.
 fn audit_chain(batches: &[(u8, usize, usize)]) -> (Vec<(u64, AuditRecord)>, State) {
     let mut history = CommandLog::new();
-    let member = support::member("one", MemberRole::Voter);
+    let member = crate::support::member("one", MemberRole::Voter);
     history.execute(Actor::Node, Command::AdmitMember { token: None, member }).reply.unwrap();
     let mut chain = Vec::new();
     for (what, back, count) in batches {
         let known = history.state.last_audit_sequence(1);
         let head = history.state.audit_head();
         let body = if *what == 0 && head.last > head.last_checkpointed {
-            let checkpoint =
-                AuditCheckpoint { number: head.last, hash: head.hash, ..support::checkpoint() };
+            let checkpoint = AuditCheckpoint {
+                number: head.last,
+                hash: head.hash,
+                ..crate::support::checkpoint()
+            };
             Command::CheckpointAudit { checkpoint }
         } else {
             // Start at an earlier record (a repeated batch) or skip records (some are lost).

@@ -1,7 +1,5 @@
 //! Tests of the rules that the log enforces for key rotation.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
 use conclave_domain::audit::{AuditCheckpoint, AuditTexts};
 use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::effect::Row;

@@ -1,10 +1,5 @@
 //! Tests of the commands that install, renew and retire cluster certificates.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-#[expect(dead_code, reason = "each test binary uses its part")]
-mod support;
-
 use conclave_domain::cluster_ca::{
     CLUSTER_CA, CLUSTER_CERT, Certificate, CertificateKey, CertificateOrigin, RenewalStatus,
 };
@@ -16,7 +11,7 @@ use conclave_domain::records::RequestId;
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
 
-use support::{certificate, certificate_key as key, envelope, failed_renewal, id};
+use crate::support::{certificate, certificate_key as key, envelope, failed_renewal, id};
 
 /// A state with the index of the last command.
 struct CertificateFixture {
@@ -210,11 +205,11 @@ fn reinitialized_cluster_has_one_voter_and_no_join_tokens_or_follower_certificat
     use conclave_domain::records::MemberRole::{Follower, Voter};
     use conclave_domain::records::{ClusterMember, Digest, JoinToken};
     let mut fixture = CertificateFixture::new();
-    let member = |name: &str, role| support::member(name, role);
+    let member = |name: &str, role| crate::support::member(name, role);
     let admit = |member| Command::AdmitMember { token: None, member };
     let follower = format!("{}readers", conclave_domain::cluster_ca::FOLLOWER_PREFIX);
     assert!(fixture.execute(Actor::Node, admit(member("one", Voter))).is_ok());
-    let token = JoinToken { name: "two".to_owned(), ..support::join_token("two") };
+    let token = JoinToken { name: "two".to_owned(), ..crate::support::join_token("two") };
     for seed in [3, 4] {
         let digest = Digest([seed; 32]);
         let issue = Command::IssueJoinToken { digest, token: token.clone() };

@@ -1,10 +1,5 @@
 //! Service CAs in the replicated state: rights, generations, the inventory and revocation.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-#[expect(dead_code, reason = "each test binary uses its part")]
-mod support;
-
 use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::evolve::execute;
 use conclave_domain::id::{ResourceKind, RoleId};
@@ -18,8 +13,8 @@ use conclave_domain::records::{RequestId, Sealed};
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 
-use support::service_ca::{ca_id, signing_material};
-use support::{account, api_key, id, signing_key};
+use crate::support::service_ca::{ca_id, signing_material};
+use crate::support::{account, api_key, id, signing_key};
 
 const START: i64 = 1_767_225_600_000;
 const HOUR: i64 = 3_600_000;

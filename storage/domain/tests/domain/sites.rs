@@ -1,7 +1,5 @@
 //! Tests of the rules that the log enforces for sites.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
 use std::time::Duration;
 
 use conclave_domain::command::{Actor, Command, Envelope};

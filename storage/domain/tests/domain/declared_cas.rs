@@ -1,11 +1,6 @@
 //! Certificates of CAs that policy declares: what the log checks when one is recorded, whatever the node
 //! that signed it has checked before.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-#[expect(dead_code, reason = "each test binary uses its part")]
-mod support;
-
 use conclave_domain::ca_policy::profile::{CertificateUsage, Profile};
 use conclave_domain::ca_policy::review;
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
@@ -32,8 +27,8 @@ use conclave_domain::records::{
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
 
-use support::service_ca::signing_material;
-use support::{account, api_key, id, signing_key};
+use crate::support::service_ca::signing_material;
+use crate::support::{account, api_key, id, signing_key};
 
 const NOW: Timestamp = Timestamp(1_767_225_600_000);
 const HOUR: i64 = 3_600_000;

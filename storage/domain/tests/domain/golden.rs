@@ -1,16 +1,12 @@
 //! Golden tests of the binary formats that are stored on disk and sent between nodes.
 //!
-//! `golden/<what>-v<version>.txt` has one line for each variant: its name and its bytes in hex.
+//! `tests/golden/<what>-v<version>.txt` has one line for each variant: its name and its bytes in hex.
 //! Every version must decode to the current sample; the newest version must also encode to the same
 //! bytes.
 //!
-//! For a new variant or version, add a sample to `support/mod.rs` and run
-//! `BLESS=1 cargo test -p conclave-domain --test golden`. It adds missing lines and never changes
+//! For a new variant or version, add a sample to `tests/support/mod.rs` and run
+//! `BLESS=1 cargo test -p conclave-domain golden::`. It adds missing lines and never changes
 //! existing ones, because stored bytes must stay readable.
-
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod support;
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};
@@ -24,7 +20,7 @@ use conclave_domain::outcome;
 use conclave_domain::pki::command::{CaCommand, CaEvent};
 use conclave_domain::records::{ResealedValue, SealedLocation};
 
-use support::{
+use crate::support::{
     ACME_COMMANDS, ACME_EVENTS, CA_COMMANDS, CA_EVENTS, CERTIFICATE_COMMANDS, CERTIFICATE_EVENTS,
     COMMANDS, EVENTS, JOURNAL_COMMANDS, JOURNAL_EVENTS, KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS,
     KV_EVENTS, LEASE_COMMANDS, LEASE_EVENTS, OUTCOMES, REJECTIONS, SITE_COMMANDS,

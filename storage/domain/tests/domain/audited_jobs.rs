@@ -1,10 +1,5 @@
 //! A job's change and its audit records are one log entry: both are committed, or neither is.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-#[expect(dead_code, reason = "each test binary uses its part")]
-mod support;
-
 use conclave_domain::audit::{
     AuditTexts, BATCH_RECORDS_MAX, ChainVerifier, job_source, node_of_source,
 };
@@ -15,7 +10,8 @@ use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::records::{Digest, MemberRole, RequestId};
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
-use support::{certificate, certificate_key, envelope, member};
+
+use crate::support::{certificate, certificate_key, envelope, member};
 
 const NODE: u64 = 3;
 

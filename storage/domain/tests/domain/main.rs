@@ -1,0 +1,14 @@
+//! Tests of the domain through its public interface.
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+mod audited_jobs;
+mod certificates;
+mod declared_cas;
+mod golden;
+mod key_rotation;
+mod properties;
+mod service_ca;
+mod sites;
+#[path = "../support/mod.rs"]
+mod support;
