@@ -16,6 +16,7 @@ import urllib.request
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
 from cases import Case, run_all  # noqa: E402, F401
 from ports import free_port  # noqa: E402
+from waiting import until  # noqa: E402
 
 CONCLAVE = sys.argv[1]
 ACCOUNT = "acme"
@@ -27,17 +28,6 @@ UNAVAILABLE = 8  # The exit code for temporary errors.
 VARIABLE = f"/secrets/{ACCOUNT}/variable/app%2Fpassword"
 
 machines = []
-
-
-def until(what, holds):
-    """Waits until a condition is true, and returns its value."""
-    deadline = time.monotonic() + PATIENCE_S
-    while True:
-        found = holds()
-        if found:
-            return found
-        assert time.monotonic() < deadline, f"{what} did not come true"
-        time.sleep(0.1)
 
 
 class Machine:

@@ -22,6 +22,7 @@ sys.path.append(os.path.join(os.path.dirname(__file__), "../support"))
 from cases import Case, run_all  # noqa: E402, F401
 from ports import free_port  # noqa: E402, F401
 from toolbox import program  # noqa: E402
+from waiting import until  # noqa: E402
 
 ACCOUNT = os.environ["CONJUR_ACCOUNT"]
 URL = os.environ["CONJUR_APPLIANCE_URL"].rstrip("/")
@@ -162,9 +163,4 @@ def verify(chain, roots, *options, strict=True):
 
 
 def wait(what, condition, seconds=30):
-    """Returns what the condition gives once that is true."""
-    end = time.monotonic() + seconds
-    while not (found := condition()):
-        assert time.monotonic() < end, f"{what}: not within {seconds} s"
-        time.sleep(0.05)
-    return found
+    return until(what, condition, seconds)

@@ -20,6 +20,7 @@ import urllib.request
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
 import toolbox  # noqa: E402
 from ports import free_port  # noqa: E402
+from waiting import until  # noqa: E402
 
 CONCLAVE = sys.argv[1]
 FOLDER = pathlib.Path(os.environ["CONCLAVE_DEV_DIR"])
@@ -183,10 +184,7 @@ class Cluster:
                    and r["failures"] for r in self.status())
 
     def until(self, what, fact, seconds=90):
-        limit = time.monotonic() + seconds
-        while not fact():
-            assert time.monotonic() < limit, f"{what}\n{self.status()}\n{self.database.log()[-2000:]}"
-            time.sleep(0.2)
+        until(lambda: f"{what}\n{self.status()}\n{self.database.log()[-2000:]}", fact, seconds)
 
 
 def secret(name):

@@ -6,6 +6,7 @@ import signal
 import time
 
 from mesh import Mesh
+from waiting import until
 
 
 def nodes():
@@ -14,12 +15,7 @@ def nodes():
 
 
 def wait(what, condition, seconds=60):
-    """Returns what the condition gives once that is true."""
-    end = time.monotonic() + seconds
-    while not (found := condition()):
-        assert time.monotonic() < end, f"{what}: not within {seconds} s"
-        time.sleep(0.05)
-    return found
+    return until(what, condition, seconds)
 
 
 def leader():

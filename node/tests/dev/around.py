@@ -10,12 +10,12 @@ import signal
 import ssl
 import subprocess
 import sys
-import time
 import urllib.error
 import urllib.parse
 import urllib.request
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
+import waiting  # noqa: E402
 from cases import Case, run_all  # noqa: E402, F401
 from ports import free_port  # noqa: E402
 from toolbox import installed, program  # noqa: E402, F401
@@ -99,14 +99,7 @@ def set_up(url, policy, values, services):
 
 
 def until(what, holds, seconds=20):
-    """Waits until `holds` returns a true value, and returns it. `what` is the error message, or a function for it."""
-    end = time.monotonic() + seconds
-    while True:
-        found = holds()
-        if found:
-            return found
-        assert time.monotonic() < end, what() if callable(what) else what
-        time.sleep(0.05)
+    return waiting.until(what, holds, seconds)
 
 
 @contextlib.contextmanager
