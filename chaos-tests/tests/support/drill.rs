@@ -8,11 +8,22 @@ use serde_json::Value;
 /// Runs one cluster at a time, because concurrent ones would slow each other down.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
+fn chaos_command() -> Command {
+    let program = env!("CARGO_BIN_EXE_conclave-chaos");
+    if env!("CARGO_CRATE_NAME") != "system" {
+        return Command::new(program);
+    }
+    // A mount namespace that another test creates would keep a copy of the drill's mounts. A disk whose power
+    // was cut could then not be mounted afresh.
+    let mut command = Command::new("unshare");
+    command.args(["--mount", program]);
+    command
+}
+
 /// Runs a drill and returns its report. The verdict must be valid. Other tests run beside it, so it checks no times.
 pub(crate) fn drill(name: &str, args: &[&str]) -> Value {
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    let program = env!("CARGO_BIN_EXE_conclave-chaos");
-    let output = Command::new(program)
+    let output = chaos_command()
         .args(["drill", name, "--json", "--shared-machine"])
         .args(args)
         .output()
