@@ -10,6 +10,8 @@
 
 use std::fmt;
 
+const MAX_TIMER_SHARE: f64 = 0.1;
+
 /// What a node did during one part of the workload.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sample {
@@ -51,6 +53,11 @@ impl Overhead {
         estimate.filter(|overhead| overhead.per_batch > 0.0)
     }
 
+    /// Whether so little is subtracted for timers that their skipped ticks cannot distort the result much.
+    pub(super) fn is_small_part_of(self, sample: Sample) -> bool {
+        sample.seconds * self.per_second <= MAX_TIMER_SHARE * sample.instructions as f64
+    }
+
     pub(super) fn per_request(self, sample: Sample) -> f64 {
         let overhead = sample.batches as f64 * self.per_batch + sample.seconds * self.per_second;
         (sample.instructions as f64 - overhead) / f64::from(sample.requests)
@@ -80,6 +87,14 @@ mod tests {
     fn negative_cost_of_a_batch_gives_no_estimate() {
         let starved = Sample { seconds: 60.0, ..sample(32, 30, 8) };
         assert!(Overhead::estimate(sample(0, 0, 5), starved, sample(8192, 100, 10)).is_none());
+    }
+
+    #[test]
+    fn long_stall_is_not_subtracted_as_timer_ticks() {
+        let overhead = Overhead { per_batch: 300_000.0, per_second: 900_000.0 };
+        let fast = sample(8192, 100, 10);
+        assert!(overhead.is_small_part_of(fast));
+        assert!(!overhead.is_small_part_of(Sample { seconds: 90.0, ..fast }));
     }
 
     #[test]

@@ -19,12 +19,26 @@ use crate::wire::{Connection, Protocol};
 
 /// Time for the node to ship its last audit batch, and to see whether a segment of the index is due.
 const SETTLE: Duration = Duration::from_millis(1500);
+/// A node is quiet if one such period adds less than this fraction to a count.
+const QUIET_DIVISOR: u64 = 20;
 
 pub(super) struct CountedNode {
     cluster: DevCluster,
     client: ApiClient,
     callgrind: Callgrind,
     profiles: Option<PathBuf>,
+}
+
+/// A count in progress.
+#[derive(Clone, Copy)]
+struct Window<'a> {
+    name: &'a str,
+    /// The applied index at the beginning.
+    applied: u64,
+    began: Instant,
+    ended: Instant,
+    instructions: u64,
+    dumps: u32,
 }
 
 impl CountedNode {
@@ -43,6 +57,8 @@ impl CountedNode {
         options.dir = Some(scratch.subdirectory("conclave")?);
         // Workers that look for tasks to steal execute instructions, and their number depends on the machine.
         options.environment.push(("TOKIO_WORKER_THREADS".into(), "1".into()));
+        // The tokens are issued once, and must outlast the run.
+        options.environment.push(("CONJUR_HOST_AUTHORIZATION_TOKEN_TTL".into(), "3600".into()));
         options.nodes[0].command_prefix = callgrind.command_prefix();
         let cluster = DevCluster::start(options).await.map_err(|error| server_error(&error))?;
         let client = ApiClient::of_node(&cluster, 0)?;
@@ -77,50 +93,82 @@ impl CountedNode {
         name: &str,
         series: &mut Series,
         requests: u32,
+    ) -> Result<Sample, BenchError> {
+        let mut connection = self.connect().await?;
+        let mut window = self.open_window(name).await?;
+        series.send(&mut connection, requests, Duration::ZERO).await?;
+        wait::until("ship and index its audit records", async || {
+            sleep(SETTLE).await;
+            let added = self.extend(&mut window).await?;
+            // The metrics are costly, so they are requested after the dump. They would not show work that has ended
+            // in between, so the node must also have been quiet before it.
+            Ok(added < window.instructions / QUIET_DIVISOR && self.is_settled().await?)
+        })
+        .await?;
+        self.close(window, requests, series.entries_each).await
+    }
+
+    /// Counts a few requests with a pause after each, which leave no work behind but their last audit batch.
+    pub(super) async fn count_slowly(
+        &mut self,
+        series: &mut Series,
+        requests: u32,
         pause: Duration,
     ) -> Result<Sample, BenchError> {
         let mut connection = self.connect().await?;
-        let own_entries = series.entries_each * u64::from(requests);
-        let send = async |_began| series.send(&mut connection, requests, pause).await;
-        let sample = self.count_during(name, send).await?;
-        Ok(Sample { requests, batches: sample.batches.saturating_sub(own_entries), ..sample })
+        let mut window = self.open_window("slow-read").await?;
+        series.send(&mut connection, requests, pause).await?;
+        sleep(SETTLE).await;
+        self.extend(&mut window).await?;
+        self.close(window, requests, series.entries_each).await
     }
 
+    /// Counts a period in which the node appends nothing, not even the audit checkpoint that is due once a minute.
     pub(super) async fn count_idle(&mut self, length: Duration) -> Result<Sample, BenchError> {
-        let wait = async |began: Instant| {
-            sleep_until(began + length.saturating_sub(SETTLE)).await;
-            Ok(())
-        };
-        self.count_during("idle", wait).await
+        loop {
+            let mut window = self.open_window("idle").await?;
+            sleep_until(window.began + length).await;
+            self.extend(&mut window).await?;
+            let sample = self.close(window, 0, 0).await?;
+            if sample.batches == 0 {
+                return Ok(sample);
+            }
+        }
     }
 
-    /// The sample has no requests, and reports every new log entry as an audit batch.
-    async fn count_during(
-        &mut self,
-        name: &str,
-        work: impl AsyncFnOnce(Instant) -> Result<(), BenchError>,
-    ) -> Result<Sample, BenchError> {
-        let applied_before = self.applied().await?;
+    async fn open_window<'a>(&mut self, name: &'a str) -> Result<Window<'a>, BenchError> {
+        let applied = self.applied().await?;
         let began = self.callgrind.dump().await?.at;
-        work(began).await?;
+        Ok(Window { name, applied, began, ended: began, instructions: 0, dumps: 0 })
+    }
 
-        let (mut instructions, mut seconds, mut dumps) = (0, 0.0, 0);
-        wait::until("ship and index its audit records", async || {
-            sleep(SETTLE).await;
-            let dump = self.callgrind.dump().await?;
-            seconds = dump.at.duration_since(began).as_secs_f64();
-            instructions += dump.instructions;
-            dumps += 1;
-            if let Some(directory) = &self.profiles {
-                let copy = directory.join(format!("{name}.{dumps}.callgrind"));
-                fs::copy(&dump.profile, &copy).map_err(BenchError::path("write", &copy))?;
-            }
-            // This request follows the dump, so it is counted only if the node needs more time.
-            self.is_settled().await
+    /// Moves the end of the window to now, and returns the instructions that this adds.
+    async fn extend(&mut self, window: &mut Window<'_>) -> Result<u64, BenchError> {
+        let dump = self.callgrind.dump().await?;
+        window.ended = dump.at;
+        window.instructions += dump.instructions;
+        window.dumps += 1;
+        if let Some(directory) = &self.profiles {
+            let copy = directory.join(format!("{}.{}.callgrind", window.name, window.dumps));
+            fs::copy(&dump.profile, &copy).map_err(BenchError::path("write", &copy))?;
+        }
+        Ok(dump.instructions)
+    }
+
+    /// Every new log entry that is not a request's own counts as an audit batch.
+    async fn close(
+        &self,
+        window: Window<'_>,
+        requests: u32,
+        entries_each: u64,
+    ) -> Result<Sample, BenchError> {
+        let entries = self.applied().await? - window.applied;
+        Ok(Sample {
+            instructions: window.instructions,
+            requests,
+            batches: entries.saturating_sub(entries_each * u64::from(requests)),
+            seconds: window.ended.duration_since(window.began).as_secs_f64(),
         })
-        .await?;
-        let batches = self.applied().await? - applied_before;
-        Ok(Sample { instructions, requests: 0, batches, seconds })
     }
 
     /// Servers without an audit index do not export [`UNINDEXED_RECORDS`].
