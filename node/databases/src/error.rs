@@ -64,6 +64,14 @@ impl DatabaseError {
         Self::unavailable("the server is read-only: point the variable url at the primary")
     }
 
+    /// Refuses a role with which the holder of a lease could create or take over a login.
+    pub(crate) fn lasting_access(role: &str, reason: &str) -> Self {
+        Self::refused(format!(
+            "dynamic/role {role:?} {reason}, so a leased user could keep access after its lease; \
+             create a role that has only the privileges of the application, and use that instead"
+        ))
+    }
+
     /// Adds a remedy, if the error has this code.
     pub(crate) fn with_hint(self, code: &str, hint: &str) -> Self {
         if self.code() == Some(code) {

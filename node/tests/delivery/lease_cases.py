@@ -26,6 +26,18 @@ def refusal(call, *arguments):
     raise AssertionError(f"{call.__name__} succeeded")
 
 
+def roles_are_refused(issuer, reasons):
+    """`reasons` has the privilege that the error must name for each role."""
+    issuer.offer(*reasons)
+    _, login = issuer.take()
+    for role, privilege in reasons.items():
+        assert refusal(issuer.take, role) is hvac.exceptions.BadGateway, role
+        error = until("the reason", lambda role=role: (
+            f'dynamic/role "{role}"' in (error := issuer.status()["last_error"] or "") and error))
+        assert privilege in error, error
+    until("only the accepted role has a user", lambda: issuer.users() == {login[0]})
+
+
 def expiry_closes_connections_and_drops_the_user(cluster, database):
     issuer = Issuer(cluster, database, "expiry")
 

@@ -110,6 +110,16 @@ class Issuer:
         path = urllib.parse.quote(f"conjur/issuers/{self.name}/{variable}", safe="")
         self.cluster.request("POST", f"/secrets/{ACCOUNT}/variable/{path}", value)
 
+    def offer(self, *roles):
+        """Declares a variable for each of the database roles, with its name."""
+        name = self.name
+        self.cluster.load(
+            f"- !policy {{id: conjur/issuers/{name}, annotations: {{issuer/roles: shop_rw {' '.join(roles)}}}}}")
+        for role in roles:
+            variable, annotations = f"data/dynamic/{name}/{role}", f"dynamic/issuer: {name}, dynamic/role: {role}"
+            self.cluster.load(f"- !variable {{id: {variable}, annotations: {{{annotations}}}}}\n"
+                              f"- !permit {{role: !host {name}, privilege: execute, resource: !variable {variable}}}")
+
     def client(self, node=None):
         url = (node or self.cluster.nodes[-1]).url
         return hvac.Client(url, self.token, verify=self.cluster.root, timeout=PATIENCE_S)

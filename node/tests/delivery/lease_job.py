@@ -11,6 +11,7 @@ from lease_cases import (
     leader_is_killed_at_each_step,
     outage_delays_only_the_issuers_own_revocations,
     refusal,
+    roles_are_refused,
 )
 from lease_cluster import PATIENCE_S, Case, Cluster, Issuer, Machine, Proxy, databases, patiently, run, run_all, until
 
@@ -35,12 +36,7 @@ def role_that_can_log_in_is_not_granted(cluster, database):
     issuer = Issuer(cluster, database, "login")
     database.sql("CREATE ROLE app", "CREATE ROLE team", "CREATE ROLE staff NOINHERIT IN ROLE team",
                  "GRANT app, staff TO issuer WITH ADMIN OPTION")
-    cluster.load(f"- !policy {{id: conjur/issuers/{issuer.name}, annotations: {{issuer/roles: shop_rw app staff}}}}")
-    for role in ["app", "staff"]:
-        variable = f"data/dynamic/{issuer.name}/{role}"
-        annotations = f"dynamic/issuer: {issuer.name}, dynamic/role: {role}"
-        cluster.load(f"- !variable {{id: {variable}, annotations: {{{annotations}}}}}\n"
-                     f"- !permit {{role: !host {issuer.name}, privilege: execute, resource: !variable {variable}}}")
+    issuer.offer("app", "staff")
     lease, login = issuer.take("app")
     session = database.connect(*login)
     database.sql("ALTER ROLE app LOGIN", "GRANT app TO team")
@@ -53,6 +49,15 @@ def role_that_can_log_in_is_not_granted(cluster, database):
     until("the user is gone", lambda: not issuer.users())
     database.sql("ALTER ROLE app NOLOGIN")
     assert database.accepts(*issuer.take("staff")[1])
+
+
+def role_that_can_create_a_login_is_not_granted(cluster, database):
+    database.sql("CREATE ROLE creator CREATEROLE", "CREATE ROLE chief SUPERUSER", "CREATE ROLE deputy IN ROLE chief",
+                 "CREATE ROLE runner IN ROLE pg_execute_server_program",
+                 "GRANT creator, deputy, runner TO issuer WITH ADMIN OPTION")
+    reasons = {"creator": "CREATEROLE", "deputy": "SUPERUSER", "runner": "pg_execute_server_program"}
+    roles_are_refused(Issuer(cluster, database, "creator"), reasons)
+    database.sql("DROP ROLE creator, deputy, chief, runner")
 
 
 def user_that_cannot_be_dropped_stays_locked_and_is_named(cluster, database):
@@ -174,7 +179,9 @@ def main():
             Case(user_that_cannot_be_dropped_stays_locked_and_is_named, cluster, old),
             Case(role_inherits_the_tables_of_a_dropped_user, cluster, old, name="ownership_15"),
             Case(role_that_can_log_in_is_not_granted, cluster, old, name="login_role_15"),
+            Case(role_that_can_create_a_login_is_not_granted, cluster, old, name="creator_15"),
             Case(outage.result, name="outage"),
+            Case(role_that_can_create_a_login_is_not_granted, cluster, new, name="creator_18", needs=["outage"]),
             Case(role_that_can_log_in_is_not_granted, cluster, new, name="login_role_18", needs=["outage"]),
             Case(role_inherits_the_tables_of_a_dropped_user, cluster, new, name="ownership_18", needs=["outage"]),
             Case(deposed_leader_spares_users_that_it_does_not_know, cluster, new, needs=["outage"]),

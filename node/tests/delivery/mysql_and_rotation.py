@@ -22,6 +22,22 @@ def user_has_only_the_privileges_of_its_role(cluster, database):
     assert login[0] in database.log() and login[1] not in database.log()
 
 
+def role_that_can_create_a_user_is_not_granted(cluster, database):
+    # Long enough for a length of two bytes in the response to SHOW GRANTS.
+    many = ("SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, RELOAD, PROCESS, REFERENCES, INDEX, ALTER, SHOW DATABASES, "
+            "CREATE TEMPORARY TABLES, LOCK TABLES, EXECUTE, CREATE VIEW, SHOW VIEW, CREATE ROUTINE, ALTER ROUTINE, "
+            "EVENT, TRIGGER")
+    grants = {"creator": "CREATE USER ON *.* TO creator", "editor": "UPDATE ON mysql.* TO editor",
+              "sharer": "SELECT ON shop.* TO sharer WITH GRANT OPTION", "deputy": "creator TO deputy",
+              "chief": f"{many} ON *.* TO chief"}
+    for role, grant in grants.items():
+        database.sql(f"CREATE ROLE {role}", f"GRANT SELECT ON shop.* TO {role}", f"GRANT {grant}",
+                     f"GRANT {role} TO issuer WITH ADMIN OPTION")
+    reasons = {"creator": "CREATE USER", "editor": "UPDATE", "sharer": "GRANT OPTION", "deputy": "CREATE USER",
+               "chief": "INSERT"}
+    lease_cases.roles_are_refused(Issuer(cluster, database, "creator"), reasons)
+
+
 def missing_privileges_of_the_issuer_are_reported(cluster, database):
     database.create_user("limited", databases.ISSUER_PASSWORD)
     database.sql(f"GRANT CREATE USER, {database.kill_privilege} ON *.* TO limited",
@@ -100,6 +116,7 @@ def main():
         brief = [
             *(case(lease_cases.expiry_closes_connections_and_drops_the_user, stable, one) for one in both),
             *(case(user_has_only_the_privileges_of_its_role, stable, one) for one in both),
+            *(case(role_that_can_create_a_user_is_not_granted, stable, one) for one in both),
             *(case(missing_privileges_of_the_issuer_are_reported, stable, one) for one in both),
             case(definer_of_a_view_stays_locked_and_is_named, stable, mysql),
             case(scram_iterations_are_lowered_only_on_request, stable, postgresql),

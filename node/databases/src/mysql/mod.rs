@@ -8,6 +8,7 @@
 
 mod connection;
 mod error;
+mod grants;
 mod plugin;
 mod url;
 mod wire;
@@ -36,7 +37,7 @@ impl MySql {
 
     /// Logs in as a new user, and makes its role the default, without which it has no privileges. On MariaDB, only the
     /// user itself can do that without write access to the system tables.
-    async fn activate(&self, user: &NewUser<'_>) -> Result<(), DatabaseError> {
+    async fn activate(&self, user: &NewUser<'_>) -> Result<Login, DatabaseError> {
         let mut login = self.target.log_in(user.name, user.password).await?;
         if login.is_mariadb {
             let role = identifier(user.role);
@@ -47,7 +48,7 @@ impl MySql {
         if !database.is_empty() {
             login.query(&format!("USE {}", identifier(database))).await?;
         }
-        Ok(())
+        Ok(login)
     }
 }
 
@@ -91,7 +92,8 @@ impl Driver for MySql {
         if !login.is_mariadb {
             login.query(&format!("ALTER USER {account} DEFAULT ROLE {role}")).await?;
         }
-        self.activate(user).await.map_err(DatabaseError::of_new_user)
+        let mut session = self.activate(user).await.map_err(DatabaseError::of_new_user)?;
+        refuse_lasting_access(&mut session, user.role).await
     }
 
     async fn lock_user(login: &mut Login, name: &str) -> Result<(), DatabaseError> {
@@ -140,6 +142,16 @@ impl Driver for MySql {
             }
             tested => tested.map(drop),
         }
+    }
+}
+
+/// Asks in the new user's own session, because the issuer's login may not be allowed to see the grants of a role.
+async fn refuse_lasting_access(session: &mut Login, role: &str) -> Result<(), DatabaseError> {
+    // MariaDB's line for the user itself has the hash of its password.
+    let statement = if session.is_mariadb { "SHOW GRANTS FOR CURRENT_ROLE" } else { "SHOW GRANTS" };
+    match grants::lasting_privilege(&session.query(statement).await?) {
+        Some(privilege) => Err(DatabaseError::lasting_access(role, &format!("has {privilege}"))),
+        None => Ok(()),
     }
 }
 

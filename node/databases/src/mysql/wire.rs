@@ -1,4 +1,4 @@
-//! The packets of MySQL's protocol, and statements with at most one short column of results.
+//! The packets of MySQL's protocol, and statements with at most one column of results.
 
 use futures::FutureExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -11,9 +11,10 @@ use crate::tls::Duplex;
 /// Far more than any packet that Conclave sends or expects.
 pub(super) const PACKET_BYTES_MAX: u32 = 64 * 1024;
 /// Limits the memory that a server can make this node use.
-const ROWS_MAX: usize = 1_000_000;
+const RESULT_BYTES_MAX: usize = 256 << 20;
 /// Longer values have a length of several bytes.
 const SHORT_BYTES_MAX: u8 = 250;
+const TWO_BYTE_LENGTH: u8 = 0xfc;
 
 pub(super) const OK: u8 = 0x00;
 const END: u8 = 0xfe;
@@ -73,17 +74,22 @@ impl Wire {
         }
         let _column = self.receive().await?;
         let _end_of_columns = self.receive().await?;
-        let mut rows = Vec::new();
+        let (mut rows, mut bytes) = (Vec::new(), 0);
         loop {
-            match self.receive().await?.as_slice() {
+            let row = self.receive().await?;
+            let (length, value) = match row.as_slice() {
                 [END, ..] => return Ok(rows),
-                [length @ ..=SHORT_BYTES_MAX, value @ ..]
-                    if value.len() == usize::from(*length) && rows.len() < ROWS_MAX =>
-                {
-                    rows.push(String::from_utf8_lossy(value).into_owned());
+                [length @ ..=SHORT_BYTES_MAX, value @ ..] => (u16::from(*length), value),
+                [TWO_BYTE_LENGTH, low, high, value @ ..] => {
+                    (u16::from_le_bytes([*low, *high]), value)
                 }
                 _ => return Err(malformed()),
+            };
+            bytes += size_of::<String>() + value.len();
+            if value.len() != usize::from(length) || bytes > RESULT_BYTES_MAX {
+                return Err(malformed());
             }
+            rows.push(String::from_utf8_lossy(value).into_owned());
         }
     }
 
@@ -119,6 +125,15 @@ mod tests {
                 ErrorKind::Unavailable
             );
         }
+    }
+
+    #[tokio::test]
+    async fn value_of_more_than_250_bytes_is_read() {
+        let row = [b"\xfc\x2c\x01".as_slice(), &[b'x'; 300]].concat();
+        assert_eq!(
+            query(&[&[1], b"column", &[END], &row, &[END]]).await.unwrap(),
+            ["x".repeat(300)]
+        );
     }
 
     #[tokio::test]

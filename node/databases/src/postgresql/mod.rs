@@ -28,6 +28,9 @@ use crate::error::DatabaseError;
 /// The first pause while terminated connections exit; it doubles each time.
 const EXIT_PAUSE: Duration = Duration::from_millis(5);
 
+const SERVER_ACCESS_ROLES: &str =
+    "'pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files'";
+
 pub(crate) struct PostgreSql {
     target: LoginTarget,
     tested: TestedRoles,
@@ -86,7 +89,7 @@ impl Driver for PostgreSql {
         login: &mut Login,
         user: &NewUser<'_>,
     ) -> Result<(), DatabaseError> {
-        refuse_login_role(login, user.role).await?;
+        refuse_lasting_access(login, user.role).await?;
         let (name, role) = (escape_identifier(user.name), escape_identifier(user.role));
         let verifier = self.target.verifier(user.password)?;
         let nanoseconds = i128::from(user.valid_until.0) * 1_000_000;
@@ -170,26 +173,32 @@ impl Driver for PostgreSql {
     }
 }
 
-/// A session can change the password of any role that it acts as, and would keep that login after its lease.
+/// A session can change the password of any role that it acts as, and would keep that login after its lease. With
+/// `CREATEROLE` it can create a login, and access to the server's files or programs leads to that of a superuser.
 ///
 /// Memberships without the `SET` option count too, because an inherited ownership can run code as the owner.
-async fn refuse_login_role(login: &mut Login, role: &str) -> Result<(), DatabaseError> {
+async fn refuse_lasting_access(login: &mut Login, role: &str) -> Result<(), DatabaseError> {
     // Unlike `pg_has_role`, this does not visit every user of every lease.
     let query = format!(
         "WITH RECURSIVE granted (id) AS ( \
              SELECT oid FROM pg_roles WHERE rolname = {}::name \
              UNION SELECT roleid FROM pg_auth_members JOIN granted ON member = id) \
-         SELECT id FROM granted WHERE (SELECT rolcanlogin FROM pg_roles WHERE oid = id)",
+         SELECT reason FROM (SELECT ( \
+             SELECT CASE WHEN rolsuper THEN 'SUPERUSER' \
+                 WHEN rolcreaterole THEN 'CREATEROLE' \
+                 WHEN rolcanlogin THEN 'LOGIN' \
+                 WHEN rolname IN ({SERVER_ACCESS_ROLES}) THEN 'the privileges of ' || rolname END \
+             FROM pg_roles WHERE oid = id) AS reason FROM granted) AS reasons \
+         WHERE reason IS NOT NULL",
         escape_literal(role)
     );
-    if login.transact(&query).await?.is_empty() {
-        return Ok(());
+    match login.transact(&query).await?.first() {
+        Some(reason) => Err(DatabaseError::lasting_access(
+            role,
+            &format!("has {reason}, directly or as a member of another role"),
+        )),
+        None => Ok(()),
     }
-    Err(DatabaseError::refused(format!(
-        "dynamic/role {role:?} can log in, or is a member of a role that can, so a leased user \
-         could change that login's password and keep access; grant the privileges to a NOLOGIN \
-         role, and use that role instead"
-    )))
 }
 
 /// An existing user, quoted for statements. Its connections keep the OID after it is dropped.
