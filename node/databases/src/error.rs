@@ -64,11 +64,12 @@ impl DatabaseError {
         Self::unavailable("the server is read-only: point the variable url at the primary")
     }
 
-    /// Refuses a role with which the holder of a lease could create or take over a login.
-    pub(crate) fn lasting_access(role: &str, reason: &str) -> Self {
+    /// Refuses a role with which the holder of a lease could keep access.
+    pub(crate) fn lasting_access(role: &str, privilege: &str) -> Self {
         Self::refused(format!(
-            "dynamic/role {role:?} {reason}, so a leased user could keep access after its lease; \
-             create a role that has only the privileges of the application, and use that instead"
+            "dynamic/role {role:?} has {privilege}, directly or through another role, so a leased \
+             user could keep access after its lease; remove that privilege or use another role, \
+             and revoke the existing leases of this one"
         ))
     }
 

@@ -54,10 +54,12 @@ def role_that_can_log_in_is_not_granted(cluster, database):
 def role_that_can_create_a_login_is_not_granted(cluster, database):
     database.sql("CREATE ROLE creator CREATEROLE", "CREATE ROLE chief SUPERUSER", "CREATE ROLE deputy IN ROLE chief",
                  "CREATE ROLE runner IN ROLE pg_execute_server_program",
-                 "GRANT creator, deputy, runner TO issuer WITH ADMIN OPTION")
-    reasons = {"creator": "CREATEROLE", "deputy": "SUPERUSER", "runner": "pg_execute_server_program"}
+                 "CREATE ROLE sharer", "GRANT shop_ro TO sharer WITH ADMIN OPTION",
+                 "GRANT creator, deputy, runner, sharer TO issuer WITH ADMIN OPTION")
+    reasons = {"creator": "CREATEROLE", "deputy": "SUPERUSER", "runner": "pg_execute_server_program",
+               "sharer": "ADMIN OPTION"}
     roles_are_refused(Issuer(cluster, database, "creator"), reasons)
-    database.sql("DROP ROLE creator, deputy, chief, runner")
+    database.sql("DROP ROLE creator, deputy, chief, runner, sharer")
 
 
 def user_that_cannot_be_dropped_stays_locked_and_is_named(cluster, database):

@@ -29,13 +29,23 @@ def role_that_can_create_a_user_is_not_granted(cluster, database):
             "EVENT, TRIGGER")
     grants = {"creator": "CREATE USER ON *.* TO creator", "editor": "UPDATE ON mysql.* TO editor",
               "sharer": "SELECT ON shop.* TO sharer WITH GRANT OPTION", "deputy": "creator TO deputy",
-              "chief": f"{many} ON *.* TO chief"}
+              "manager": "shop_ro TO manager WITH ADMIN OPTION", "chief": f"{many} ON *.* TO chief"}
     for role, grant in grants.items():
         database.sql(f"CREATE ROLE {role}", f"GRANT SELECT ON shop.* TO {role}", f"GRANT {grant}",
                      f"GRANT {role} TO issuer WITH ADMIN OPTION")
     reasons = {"creator": "CREATE USER", "editor": "UPDATE", "sharer": "GRANT OPTION", "deputy": "CREATE USER",
-               "chief": "INSERT"}
+               "manager": "ADMIN OPTION", "chief": "INSERT"}
     lease_cases.roles_are_refused(Issuer(cluster, database, "creator"), reasons)
+
+
+def grants_are_checked_on_a_server_with_other_defaults(cluster):
+    with databases.server("mariadb") as database:
+        database.sql("CREATE ROLE editor", "GRANT SELECT ON shop.* TO editor", "GRANT UPDATE ON mysql.* TO editor",
+                     "GRANT editor TO issuer WITH ADMIN OPTION", "SET GLOBAL sql_mode = 'ANSI_QUOTES'")
+        issuer = Issuer(cluster, database, "quotes")
+        lease_cases.roles_are_refused(issuer, {"editor": "UPDATE"})
+        database.sql("GRANT CREATE USER ON *.* TO PUBLIC")
+        assert lease_cases.refusal(issuer.take) is hvac.exceptions.BadGateway
 
 
 def missing_privileges_of_the_issuer_are_reported(cluster, database):
@@ -117,6 +127,7 @@ def main():
             *(case(lease_cases.expiry_closes_connections_and_drops_the_user, stable, one) for one in both),
             *(case(user_has_only_the_privileges_of_its_role, stable, one) for one in both),
             *(case(role_that_can_create_a_user_is_not_granted, stable, one) for one in both),
+            Case(grants_are_checked_on_a_server_with_other_defaults, stable),
             *(case(missing_privileges_of_the_issuer_are_reported, stable, one) for one in both),
             case(definer_of_a_view_stays_locked_and_is_named, stable, mysql),
             case(scram_iterations_are_lowered_only_on_request, stable, postgresql),

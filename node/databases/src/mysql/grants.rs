@@ -1,38 +1,45 @@
 //! Finds, in the output of `SHOW GRANTS`, a privilege with which a leased user could keep access after its lease.
 
-use std::collections::BTreeSet;
-
-/// These create users, grant any role, run code as another user, or write files as the server.
-const ADMINISTRATIVE: [&str; 7] =
-    ["CREATE USER", "FILE", "ROLE_ADMIN", "SET USER", "SET_ANY_DEFINER", "SET_USER_ID", "SUPER"];
+/// These create users, grant any role, run code as another user, or write files or rows as the server.
+const ADMINISTRATIVE: [&str; 9] = [
+    "ALL PRIVILEGES",
+    "BINLOG REPLAY",
+    "CREATE USER",
+    "FILE",
+    "ROLE_ADMIN",
+    "SET USER",
+    "SET_ANY_DEFINER",
+    "SET_USER_ID",
+    "SUPER",
+];
 
 /// On the schema `mysql`, these create users and set their passwords.
-const WRITING: [&str; 3] = ["ALL PRIVILEGES", "INSERT", "UPDATE"];
+const WRITING: [&str; 4] = ["ALL PRIVILEGES", "ALTER", "INSERT", "UPDATE"];
 
-/// Describes the first such privilege.
+/// With these, the holder can give its access to another login.
+const OPTIONS: [&str; 2] = [" WITH GRANT OPTION", " WITH ADMIN OPTION"];
+
+/// Describes the first such privilege. Names must be quoted with backticks.
 pub(super) fn lasting_privilege(grants: &[String]) -> Option<String> {
-    let mut writing = BTreeSet::new();
-    for (privilege, object) in privileges(grants, "GRANT ") {
-        let is_global = object.starts_with("*.*");
-        if is_global && (privilege == "ALL PRIVILEGES" || ADMINISTRATIVE.contains(&privilege)) {
-            return Some(format!("{privilege} ON *.*"));
-        }
-        if (is_global || is_in_system_schema(object)) && WRITING.contains(&privilege) {
-            writing.insert(privilege);
-        }
-    }
     // MySQL can exempt a schema from a global privilege.
-    for (privilege, object) in privileges(grants, "REVOKE ") {
-        if object.starts_with("`mysql`.*") {
-            writing.remove(privilege);
+    let is_exempt = |wanted| {
+        privileges(grants, "REVOKE ")
+            .any(|(privilege, object)| privilege == wanted && object.starts_with("`mysql`.*"))
+    };
+    let privilege = privileges(grants, "GRANT ").find_map(|(privilege, object)| {
+        let can_write = WRITING.contains(&privilege);
+        if object.starts_with("*.*") {
+            let lasts = ADMINISTRATIVE.contains(&privilege) || can_write && !is_exempt(privilege);
+            lasts.then(|| format!("{privilege} ON *.*"))
+        } else {
+            (can_write && is_in_system_schema(object))
+                .then(|| format!("{privilege} on the schema mysql"))
         }
-    }
-    if let Some(privilege) = writing.first() {
-        return Some(format!("{privilege} on the schema mysql"));
-    }
-    // On MariaDB, GRANT creates the user that it names.
-    let can_grant = grants.iter().any(|line| line.ends_with(" WITH GRANT OPTION"));
-    can_grant.then(|| "GRANT OPTION".to_owned())
+    });
+    privilege.or_else(|| {
+        let is_used = |option: &&str| grants.iter().any(|line| line.ends_with(option));
+        OPTIONS.into_iter().find(is_used).map(|option| format!("a grant{option}"))
+    })
 }
 
 /// Each privilege of the lines that start with `verb`, and the rest of its line, which starts with the object.
@@ -53,6 +60,9 @@ fn is_in_system_schema(object: &str) -> bool {
 fn is_like(name: &[u8], pattern: &[u8]) -> bool {
     match (pattern, name) {
         ([b'%', rest @ ..], _) => (0..=name.len()).any(|skipped| is_like(&name[skipped..], rest)),
+        ([b'\\', wanted, pattern @ ..], [found, name @ ..]) => {
+            wanted == found && is_like(name, pattern)
+        }
         ([wanted, pattern @ ..], [found, name @ ..]) => {
             (*wanted == b'_' || wanted == found) && is_like(name, pattern)
         }
@@ -91,7 +101,10 @@ mod tests {
             ("GRANT INSERT ON `%`.* TO `r`", "INSERT"),
             ("GRANT INSERT ON `my_q%`.* TO `r`", "INSERT"),
             ("GRANT SELECT (`a`, `b`), UPDATE (`c`, `d`) ON `mysql`.`user` TO `r`", "UPDATE"),
-            ("GRANT SELECT ON `shop`.* TO `r` WITH GRANT OPTION", "GRANT OPTION"),
+            ("GRANT SELECT ON `shop`.* TO `r` WITH GRANT OPTION", "a grant WITH GRANT OPTION"),
+            ("GRANT `other` TO `r` WITH ADMIN OPTION", "a grant WITH ADMIN OPTION"),
+            ("GRANT ALTER ON *.* TO `r`", "ALTER"),
+            ("GRANT UPDATE ON `m\\ysql`.* TO `r`", "UPDATE"),
         ] {
             assert!(found(&[grant]).is_some_and(|text| text.starts_with(expected)), "{grant}");
         }
@@ -102,6 +115,11 @@ mod tests {
         let grant = "GRANT INSERT, UPDATE ON *.* TO `u`@`%`";
         assert_eq!(found(&[grant, "REVOKE INSERT, UPDATE ON `mysql`.* FROM `u`@`%`"]), None);
         assert!(found(&[grant, "REVOKE INSERT ON `mysql`.* FROM `u`@`%`"]).is_some());
+        let (revoke, table) = (
+            "REVOKE INSERT, UPDATE ON `mysql`.* FROM `u`",
+            "GRANT UPDATE ON `mysql`.`user` TO `u`",
+        );
+        assert!(found(&[grant, revoke, table]).is_some());
         assert!(found(&[grant, "REVOKE INSERT, UPDATE ON `shop`.* FROM `u`@`%`"]).is_some());
     }
 }

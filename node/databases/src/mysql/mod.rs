@@ -147,12 +147,11 @@ impl Driver for MySql {
 
 /// Asks in the new user's own session, because the issuer's login may not be allowed to see the grants of a role.
 async fn refuse_lasting_access(session: &mut Login, role: &str) -> Result<(), DatabaseError> {
-    // MariaDB's line for the user itself has the hash of its password.
-    let statement = if session.is_mariadb { "SHOW GRANTS FOR CURRENT_ROLE" } else { "SHOW GRANTS" };
-    match grants::lasting_privilege(&session.query(statement).await?) {
-        Some(privilege) => Err(DatabaseError::lasting_access(role, &format!("has {privilege}"))),
-        None => Ok(()),
-    }
+    session.query("SET sql_mode = '', sql_quote_show_create = 1").await?;
+    // On MariaDB, one line has the hash of the user's password.
+    let grants = Zeroizing::new(session.query("SHOW GRANTS").await?);
+    grants::lasting_privilege(&grants)
+        .map_or(Ok(()), |privilege| Err(DatabaseError::lasting_access(role, &privilege)))
 }
 
 /// Unlike `ALTER USER` on MariaDB, `SET PASSWORD` needs no privilege.

@@ -174,31 +174,28 @@ impl Driver for PostgreSql {
 }
 
 /// A session can change the password of any role that it acts as, and would keep that login after its lease. With
-/// `CREATEROLE` it can create a login, and access to the server's files or programs leads to that of a superuser.
+/// `CREATEROLE` it can create a login, with `ADMIN OPTION` it can give its access to another, and access to the
+/// server's files or programs leads to that of a superuser.
 ///
 /// Memberships without the `SET` option count too, because an inherited ownership can run code as the owner.
 async fn refuse_lasting_access(login: &mut Login, role: &str) -> Result<(), DatabaseError> {
     // Unlike `pg_has_role`, this does not visit every user of every lease.
     let query = format!(
-        "WITH RECURSIVE granted (id) AS ( \
-             SELECT oid FROM pg_roles WHERE rolname = {}::name \
-             UNION SELECT roleid FROM pg_auth_members JOIN granted ON member = id) \
-         SELECT reason FROM (SELECT ( \
+        "WITH RECURSIVE granted (id, is_admin) AS ( \
+             SELECT oid, false FROM pg_roles WHERE rolname = {}::name \
+             UNION SELECT roleid, admin_option FROM pg_auth_members JOIN granted ON member = id) \
+         SELECT privilege FROM (SELECT ( \
              SELECT CASE WHEN rolsuper THEN 'SUPERUSER' \
                  WHEN rolcreaterole THEN 'CREATEROLE' \
                  WHEN rolcanlogin THEN 'LOGIN' \
+                 WHEN is_admin THEN 'a grant WITH ADMIN OPTION' \
                  WHEN rolname IN ({SERVER_ACCESS_ROLES}) THEN 'the privileges of ' || rolname END \
-             FROM pg_roles WHERE oid = id) AS reason FROM granted) AS reasons \
-         WHERE reason IS NOT NULL",
+             FROM pg_roles WHERE oid = id) AS privilege FROM granted) AS privileges \
+         WHERE privilege IS NOT NULL",
         escape_literal(role)
     );
-    match login.transact(&query).await?.first() {
-        Some(reason) => Err(DatabaseError::lasting_access(
-            role,
-            &format!("has {reason}, directly or as a member of another role"),
-        )),
-        None => Ok(()),
-    }
+    let privilege = login.transact(&query).await?.pop();
+    privilege.map_or(Ok(()), |privilege| Err(DatabaseError::lasting_access(role, &privilege)))
 }
 
 /// An existing user, quoted for statements. Its connections keep the OID after it is dropped.
