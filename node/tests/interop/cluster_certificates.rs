@@ -401,7 +401,7 @@ fn new_certificates_are_accepted_despite_one_hour_of_clock_skew() {
         r#"
         library=$(ls /usr/lib/*/faketime/libfaketimeMT.so.1)
         # In the background; it becomes the program, so that whoever ends it ends that.
-        off() { FAKETIME=$1 FAKETIME_DONT_FAKE_MONOTONIC=1 LD_PRELOAD=$library exec "${@:2}"; }
+        off() { _RJEM_MALLOC_CONF=background_thread:false FAKETIME=$1 FAKETIME_DONT_FAKE_MONOTONIC=1 LD_PRELOAD=$library exec "${@:2}"; }
         root=old.pem; cp $CONJUR_CERT_FILE old.pem
         for clock in -1h +1h; do
             name=n$(test $clock = -1h && echo 8 || echo 9)
@@ -467,6 +467,8 @@ fn node_with_expired_certificate_gets_a_new_one_after_restart() {
         ("FAKETIME_TIMESTAMP_FILE", clock.path().as_os_str()),
         ("FAKETIME_CACHE_DURATION", "1".as_ref()),
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1".as_ref()),
+        // Under libfaketime, the timed waits of the allocator's threads return at once.
+        ("_RJEM_MALLOC_CONF", "background_thread:false".as_ref()),
     ];
     run_in_dev_cluster_with_env(
         &environment,
