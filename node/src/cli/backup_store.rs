@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use conclave_client::output::{OutputFormat, print_note};
 use conclave_client::time_arg::past_time;
-use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::time::{Clock, Timestamp};
+use conclave_domain::time::Timestamp;
 use conclave_server::admin::protocol::Response;
 use conclave_server::backup::{self, OpenBackup};
 use conclave_server::backup_store::{Catalog, StoredBackup, load_key};
@@ -68,8 +67,9 @@ impl SelectionArgs {
             )
         })?)?;
         let store = find_store(config, self.from.as_deref())?;
-        let before = self.before.unwrap_or_else(|| SystemClock.now());
-        block_in_place(|| Catalog::open(&store)?.open_newest(self.cluster.as_deref(), before, &key))
+        block_in_place(|| {
+            Catalog::open(&store)?.open_newest(self.cluster.as_deref(), self.before, &key)
+        })
     }
 }
 

@@ -70,7 +70,7 @@ impl Catalog {
     pub fn open_newest(
         &self,
         cluster: Option<&str>,
-        before: Timestamp,
+        before: Option<Timestamp>,
         key: &MasterKey,
     ) -> Result<OpenBackup, Failure> {
         let (mut names, location) = (self.verified()?, &self.location);
@@ -83,10 +83,15 @@ impl Catalog {
             );
             return Err(Failure::new(Exit::Usage, text));
         }
-        names.retain(|name| name.at.seconds() <= before.seconds());
+        names.retain(|name| before.is_none_or(|before| name.at.seconds() <= before.seconds()));
         let newest = latest(&names).ok_or_else(|| {
-            let (cluster, before) = (cluster.map(|id| format!(" of cluster {id}")).unwrap_or_default(), format_time(before));
-            let text = format!("{location} has no verified backup{cluster} from {before} or earlier; see `conclave backup list`");
+            let cluster = cluster.map(|id| format!(" of cluster {id}")).unwrap_or_default();
+            let before = before
+                .map(|at| format!(" from {} or earlier", format_time(at)))
+                .unwrap_or_default();
+            let text = format!(
+                "{location} has no verified backup{cluster}{before}; see `conclave backup list`"
+            );
             Failure::new(Exit::NotFound, text)
         })?;
         self.open_backup(newest, key)
