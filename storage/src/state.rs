@@ -36,8 +36,9 @@ use conclave_domain::journal::{Archive, reads_archive};
 use conclave_domain::pki::records::CertificateId;
 use conclave_domain::pki::rows::CaRow;
 use conclave_domain::records::{Sealed, SecretVersion, Version};
+use conclave_domain::retention_time::Cutoff;
 use conclave_domain::state::State;
-use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_domain::time::LogIndex;
 
 pub use self::apply::{CommittedEntry, EntryKind};
 use self::apply::{apply_command, decode_command, is_quick, reject_unreadable_command};
@@ -576,14 +577,14 @@ impl StateStore {
         Ok(history)
     }
 
-    /// Index of the oldest history entry to keep, if there is anything to delete: entries from before `at`,
+    /// Index of the oldest history entry to keep, if there is anything to delete: entries that have expired,
     /// and all but the newest `keep`. Reads the whole history.
     ///
     /// # Errors
     /// [`StorageError::Corrupt`], [`StorageError::TooNew`], [`StorageError::Database`].
     pub fn oldest_history_to_keep(
         &self,
-        at: Timestamp,
+        cutoff: Cutoff,
         keep: usize,
     ) -> Result<Option<u64>, StorageError> {
         let engine = self.engine();
@@ -595,7 +596,7 @@ impl StateStore {
             let (index, asked_at) = decode_history_head(key, value)?;
             next = index + 1;
             // Node clocks differ a little, so keep everything after the first entry that is kept.
-            if retained.is_empty() && asked_at < at {
+            if retained.is_empty() && cutoff.covers_entry(LogIndex(index), asked_at) {
                 is_any_gone = true;
                 return Ok(ControlFlow::Continue(()));
             }

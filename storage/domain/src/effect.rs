@@ -17,6 +17,7 @@ use crate::records::{
     PolicyVersion, RequestId, Resource, Role, Sealed, SecretVersion, StoredReply, Version,
     WrappedKeyring,
 };
+use crate::retention_time::RetentionTime;
 use crate::site_types::Sites;
 use crate::time::{LogIndex, Timestamp};
 
@@ -59,6 +60,7 @@ pub enum Row {
     /// The time until which a token was extended.
     TokenExtension(TokenId, Timestamp),
     Sites(Box<Sites>),
+    RetentionTime(Box<RetentionTime>),
 }
 
 /// Key of a row.
@@ -95,6 +97,7 @@ pub enum RowKey {
     Lease(LeaseId),
     TokenExtension(TokenId),
     Sites,
+    RetentionTime,
 }
 
 impl Row {
@@ -132,6 +135,7 @@ impl Row {
             Self::Certificate(key, _) => RowKey::Certificate(key.clone()),
             Self::RootKeys(_) => RowKey::RootKeys,
             Self::Sites(_) => RowKey::Sites,
+            Self::RetentionTime(_) => RowKey::RetentionTime,
             Self::Retention(_) => RowKey::Retention,
             Self::KvHistory(path, _) => RowKey::KvHistory(path.clone()),
             Self::Lease(id, _) => RowKey::Lease(*id),

@@ -15,7 +15,7 @@ use crate::command::{Actor, Command, Envelope};
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 14;
+pub const NEWEST: u32 = 15;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -75,6 +75,9 @@ pub const SITES: u32 = 13;
 /// audit batches.
 pub const AUDIT_SEGMENTS: u32 = 14;
 
+/// The state has the time by which data is deleted.
+pub const RETENTION_TIME: u32 = 15;
+
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
 pub fn required_level(envelope: &Envelope) -> u32 {
@@ -102,6 +105,7 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         (Command::Journal(_), _) => JOURNAL,
         (Command::Kv(_) | Command::Lease { .. } | Command::RotateSecrets(_), _) => SECRET_DELIVERY,
         (Command::Sites(_) | Command::IssueSiteJoinToken { .. }, _) => SITES,
+        (Command::RetentionTime(_), _) => RETENTION_TIME,
         _ => 0,
     })
 }

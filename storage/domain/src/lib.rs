@@ -42,6 +42,7 @@ mod persistent;
 pub mod pki;
 pub mod rbac;
 pub mod records;
+pub mod retention_time;
 mod sealed;
 pub mod site_types;
 pub mod spelling;

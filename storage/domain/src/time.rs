@@ -28,6 +28,12 @@ impl Timestamp {
         Self(self.0.saturating_sub(duration.as_millis().try_into().unwrap_or(i64::MAX)))
     }
 
+    /// Whether this time of a past action is so far after `now` that the clocks must have been ahead. Work that is
+    /// scheduled from such a time is due at once.
+    pub fn is_postdated(self, now: Self) -> bool {
+        self > now.after(Duration::from_mins(5))
+    }
+
     /// The time since `earlier`; zero if that is not earlier.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0).try_into().unwrap_or_default())

@@ -489,6 +489,7 @@ fn row_text(row: &Row) -> Option<String> {
         | Row::RootKeys(_)
         | Row::Retention(_)
         | Row::Sites(_)
+        | Row::RetentionTime(_)
         | Row::KvHistory(..)
         | Row::Lease(..)
         | Row::TokenExtension(..)

@@ -69,6 +69,7 @@ use conclave_domain::time::LogIndex;
 /// | 44 | lease | lease id (16) | `Lease` |
 /// | 45 | token extension | token id (16) | `Timestamp` |
 /// | 46 | sites | | `Sites` |
+/// | 47 | retention time | | `RetentionTime` |
 ///
 /// Integers are big-endian, so that rows sort by them.
 ///
@@ -131,11 +132,12 @@ pub enum Table {
     Lease = 0x44,
     TokenExtension = 0x45,
     Sites = 0x46,
+    RetentionTime = 0x47,
 }
 
 impl Table {
     /// Tables that hold rows of the domain, in order.
-    pub const ROWS: [Self; 43] = [
+    pub const ROWS: [Self; 44] = [
         Self::Account,
         Self::Role,
         Self::Resource,
@@ -179,6 +181,7 @@ impl Table {
         Self::Lease,
         Self::TokenExtension,
         Self::Sites,
+        Self::RetentionTime,
     ];
 
     /// Tables that store the audit records. Members with the same records can have different rows in them.
@@ -226,6 +229,7 @@ pub fn put_key(out: &mut Vec<u8>, key: &RowKey) {
         RowKey::AuditSource(node) => u64_key(out, Table::AuditSource, *node),
         RowKey::Certificate(key) => certificate_key(out, key),
         RowKey::RootKeys => out.push(Table::RootKeys as u8),
+        RowKey::RetentionTime => out.push(Table::RetentionTime as u8),
         RowKey::Sites => out.push(Table::Sites as u8),
         RowKey::Retention => out.push(Table::Retention as u8),
         RowKey::KvHistory(path) => id_key(out, Table::KvHistory, &path.0),

@@ -21,6 +21,7 @@ use conclave_domain::records::{
     Permission, PermissionKey, PolicyVersion, RequestId, Resource, Revision, Role, Sealed,
     SecretVersion, SigningKey, StoredReply, Version, WrappedKeyring,
 };
+use conclave_domain::retention_time::{Position, RetentionTime, RetentionTimeCommand, TimeMark};
 use conclave_domain::site_types::{Promotion, Sites};
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_storage::snapshot::ManifestFile;
@@ -345,6 +346,11 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     rows.push((Row::Lease(lease_id, Box::new(lease)), RowKey::Lease(lease_id)));
     rows.push((Row::TokenExtension(token, Timestamp(9)), RowKey::TokenExtension(token)));
     rows.push((Row::Sites(Box::new(sites())), RowKey::Sites));
+    let mark =
+        TimeMark { position: Position { entry: LogIndex(300), record: 4 }, at: Timestamp(6) };
+    let command = RetentionTimeCommand { time: Timestamp(5), mark, is_confirmed: false };
+    let time = Box::new(RetentionTime::after(None, &command));
+    rows.push((Row::RetentionTime(time), RowKey::RetentionTime));
     rows
 }
 

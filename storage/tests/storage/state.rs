@@ -4,6 +4,7 @@ use conclave_domain::effect::Row;
 use conclave_domain::feature_level;
 use conclave_domain::outcome::{self, Outcome};
 use conclave_domain::records::{RequestId, Sealed, Version};
+use conclave_domain::retention_time::Cutoff;
 use conclave_domain::time::Timestamp;
 use conclave_storage::engine::{Batch, Durability, Profile};
 use conclave_storage::keys;
@@ -207,7 +208,11 @@ fn forgetting_history_gives_same_hash_on_all_nodes() {
     let [store, other] = &stores;
     // Entries are a millisecond apart.
     let at = |index: i64| Timestamp(1_700_000_000_000 + index);
-    let to_keep = |at, keep| store.oldest_history_to_keep(at, keep).unwrap();
+    let to_keep = |at, keep| {
+        store
+            .oldest_history_to_keep(Cutoff::new(None, at, at, std::time::Duration::ZERO), keep)
+            .unwrap()
+    };
     assert_eq!(to_keep(at(0), 100), None);
     assert_eq!(to_keep(at(8), 100), Some(8));
     assert_eq!(to_keep(at(8), 5), Some(15));

@@ -74,14 +74,16 @@ impl<'a> Viewer<'a> {
 
     pub(super) fn can_undo(&self, summary: &Summary) -> bool {
         summary.undone_by.is_none()
-            && !summary.is_final(self.retention, self.now)
+            && !summary.is_final(self.state, self.now)
             && self.is_in_account(summary)
             && self.governs(summary)
     }
 
     pub(super) fn expires_at(&self, summary: &Summary) -> Option<String> {
-        let end = summary.at.after(Duration::from_hours(24) * self.retention.undo_days);
-        (!summary.is_final(self.retention, self.now)).then(|| time::whole_seconds(end))
+        let end = summary
+            .undo_period_start(self.state)
+            .after(Duration::from_hours(24) * self.retention.undo_days);
+        (!summary.is_final(self.state, self.now)).then(|| time::whole_seconds(end))
     }
 
     fn is_in_account(&self, summary: &Summary) -> bool {

@@ -212,5 +212,20 @@ pub fn warnings(before: &State, after: &State, account: &AccountName) -> Vec<Str
             ca.name
         )
     }));
+    let declared = after.policies_with_certificate().filter(|policy| policy.account() == account);
+    let too_early =
+        declared.filter(|id| renews_too_early(after, id) && !renews_too_early(before, id));
+    warnings.extend(too_early.map(|policy| {
+        format!(
+            "The certificate '{}' is renewed after a tenth of its TTL, which is later than certificate/renew asks for.",
+            policy.identifier()
+        )
+    }));
     warnings
+}
+
+fn renews_too_early(state: &State, policy: &ResourceId) -> bool {
+    let duration = |name| Annotations::of(state, policy).duration(name).ok().flatten();
+    let ttl = duration("certificate/life").or_else(|| duration("certificate/ttl"));
+    ttl.zip(duration("certificate/renew")).is_some_and(|(ttl, renew)| renew > ttl * 9 / 10)
 }

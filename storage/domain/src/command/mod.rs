@@ -25,6 +25,7 @@ use crate::records::{
     ClusterMember, Digest, Fingerprint, JoinToken, NewApiKey, RequestId, ResealedValue, Revision,
     RotatedValue, Sealed, SigningKey, Version, WrappedKeyring,
 };
+use crate::retention_time::RetentionTimeCommand;
 use crate::site_types::SiteCommand;
 use crate::time::Timestamp;
 
@@ -383,6 +384,8 @@ pub enum Command {
         /// The voter's site.
         site: String,
     },
+    /// Moves the retention time.
+    RetentionTime(RetentionTimeCommand),
 }
 
 impl Envelope {

@@ -19,6 +19,7 @@ use crate::kv_types::KvCommand;
 use crate::lease_types::LeaseCommand;
 use crate::pki::command::CaCommand;
 use crate::records::{Digest, Fingerprint, RequestId, Revision, RotatedValue, Sealed, Version};
+use crate::retention_time::RetentionTimeCommand;
 use crate::site_types::SiteCommand;
 use crate::time::Timestamp;
 
@@ -223,6 +224,7 @@ enum CommandV1 {
         cidr: Vec<String>,
         site: String,
     },
+    RetentionTime(RetentionTimeCommand),
 }
 
 impl From<&Envelope> for EnvelopeV1 {
@@ -399,6 +401,7 @@ impl From<&Command> for CommandV1 {
                 command: Bytes(codec::encode_body(&Self::from(&**command))),
             },
             Command::Journal(command) => Self::Journal(command.clone()),
+            Command::RetentionTime(command) => Self::RetentionTime(*command),
             Command::Sites(command) => Self::Sites(command.clone()),
             Command::IssueSiteJoinToken { digest, token, site } => Self::IssueSiteJoinToken {
                 digest: digest.0,
@@ -556,6 +559,7 @@ impl TryFrom<CommandV1> for Command {
                 command: Box::new(inner_command(&command)?),
             },
             CommandV1::Journal(command) => Self::Journal(command),
+            CommandV1::RetentionTime(command) => Self::RetentionTime(command),
             CommandV1::Sites(command) => Self::Sites(command),
             CommandV1::IssueSiteJoinToken { digest, token, cidr, site } => {
                 Self::IssueSiteJoinToken {

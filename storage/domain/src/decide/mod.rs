@@ -100,6 +100,11 @@ impl DecisionContext<'_> {
                 self.require_node("change the sites")?;
                 single_event(sites::decide(self.state, self.index, self.at, command)?)
             }
+            // It has no event, because it would fill the history of an idle cluster.
+            Command::RetentionTime(_) => {
+                self.require_node("set the retention time")?;
+                Ok((Vec::new(), Outcome::Done))
+            }
             Command::AdmitMember { token, member } => {
                 self.admit_member(*token, &envelope.client_ip, member)
             }

@@ -38,6 +38,7 @@ use crate::records::{
     RequestId, ResealedValue, Resource, Revision, Role, Sealed, SealedLocation, SecretVersion,
     SigningKey, StoredReply, Version,
 };
+use crate::retention_time::RetentionTime;
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
 use crate::{kv, lease};
@@ -80,6 +81,10 @@ pub fn execute(state: &mut State, index: LogIndex, envelope: &Envelope) -> Execu
         apply(state, evolve(state, index, envelope.at, event), &mut effects);
     }
     apply_consequences(state, envelope.at, &events, &mut effects);
+    if let (Ok(_), (_, Command::RetentionTime(command))) = (&reply, envelope.unwrapped()) {
+        let row = RetentionTime::after(state.retention_time().map(AsRef::as_ref), command);
+        apply(state, vec![Effect::put(Row::RetentionTime(Box::new(row)))], &mut effects);
+    }
     let is_batch =
         matches!(envelope.body, Command::AppendAudit { .. } | Command::ChainAudit { .. });
     if !is_batch && !matches!(reply, Err(Rejection::Stale { .. })) {
@@ -706,6 +711,7 @@ fn accounts_of_row(row: &Row) -> [Option<&AccountName>; 2] {
         | Row::RootKeys(_)
         | Row::Retention(_)
         | Row::Sites(_)
+        | Row::RetentionTime(_)
         | Row::KvHistory(..)
         | Row::Lease(..)
         | Row::TokenExtension(..)
@@ -741,6 +747,7 @@ fn accounts_of_key(key: &RowKey) -> [Option<&AccountName>; 2] {
         | RowKey::RootKeys
         | RowKey::Retention
         | RowKey::Sites
+        | RowKey::RetentionTime
         | RowKey::KvHistory(_)
         | RowKey::Lease(_)
         | RowKey::TokenExtension(_)

@@ -9,7 +9,7 @@ use super::rows::{declaring_policy, is_equivalent, subject};
 use crate::effect::{Row, RowKey};
 use crate::event::Event;
 use crate::id::{AccountName, ResourceId, RoleId};
-use crate::journal_types::{Attachment, Retention};
+use crate::journal_types::Attachment;
 use crate::rbac::root_policy;
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
@@ -59,11 +59,18 @@ pub struct Summary {
 }
 
 impl Summary {
+    /// The time from which the period for an undo is measured.
+    pub fn undo_period_start(&self, state: &State) -> Timestamp {
+        state.retention_time().map_or(self.at, |row| row.earliest_time_of(self.index, self.at))
+    }
+
     /// Whether it is too late to undo the entry, or was never possible.
-    pub fn is_final(&self, retention: &Retention, now: Timestamp) -> bool {
-        !self.is_reversible
-            || self.index <= retention.trash_after
-            || self.at < retention.undo_cutoff(now)
+    pub fn is_final(&self, state: &State, now: Timestamp) -> bool {
+        state.retention().is_none_or(|retention| {
+            !self.is_reversible
+                || self.index <= retention.trash_after
+                || self.undo_period_start(state) < retention.undo_cutoff(now)
+        })
     }
 }
 

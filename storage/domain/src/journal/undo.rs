@@ -98,7 +98,7 @@ fn check_entry(
         .ok_or_else(|| {
             Rejection::Invalid(format!("entry {} is not a policy change in this account", entry.0))
         })?;
-    if summary.is_final(retention, now) { Err(Rejection::UndoExpired) } else { Ok(summary) }
+    if summary.is_final(state, now) { Err(Rejection::UndoExpired) } else { Ok(summary) }
 }
 
 /// Checks that the actor has `update` on all these policies.

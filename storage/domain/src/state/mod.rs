@@ -35,6 +35,7 @@ use crate::records::{
     PermissionKey, PolicyVersion, RequestId, Resource, Role, Secret, StoredReply, Version,
     WrappedKeyring,
 };
+use crate::retention_time::RetentionTime;
 use crate::site_types::Sites;
 use crate::time::{LogIndex, Timestamp};
 use closure::ClosureCache;
@@ -95,6 +96,7 @@ pub struct State {
     kv_histories: Map<KvPath, KvHistory>,
     leases: Leases,
     sites: Option<Arc<Sites>>,
+    retention_time: Option<Arc<RetentionTime>>,
 }
 
 /// The rows that one policy declared, each list sorted.
@@ -557,6 +559,11 @@ impl State {
         self.retention.as_deref()
     }
 
+    /// The time by which data is deleted; `None` until a leader has first set it.
+    pub fn retention_time(&self) -> Option<&Arc<RetentionTime>> {
+        self.retention_time.as_ref()
+    }
+
     /// All rows, sorted by key. Copies the whole state, so use it only to compare states.
     pub fn rows(&self) -> Vec<Row> {
         let mut rows = Vec::new();
@@ -590,6 +597,7 @@ impl State {
         rows.extend(histories.map(|(path, one)| Row::KvHistory(path.clone(), one.clone())));
         rows.extend(self.leases.rows());
         rows.extend(self.sites.as_deref().cloned().map(Box::new).map(Row::Sites));
+        rows.extend(self.retention_time.as_deref().cloned().map(Box::new).map(Row::RetentionTime));
         rows.sort_by_cached_key(Row::key);
         rows
     }

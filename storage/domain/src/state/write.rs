@@ -75,6 +75,7 @@ impl State {
                 self.certificates.insert(key.clone(), record.clone());
             }
             Row::RootKeys(keys) => self.root_keys = Some(Arc::new(keys.clone())),
+            Row::RetentionTime(row) => self.retention_time = Some(row.clone().into()),
             Row::Sites(sites) => self.sites = Some(sites.clone().into()),
             Row::Retention(retention) => self.retention = Some(retention.clone().into()),
             Row::Level(level) => self.feature_level = Some(*level),
@@ -122,6 +123,7 @@ impl State {
                 self.certificates.remove(key);
             }
             RowKey::RootKeys => self.root_keys = None,
+            RowKey::RetentionTime => self.retention_time = None,
             RowKey::Sites => self.sites = None,
             RowKey::Retention => self.retention = None,
             RowKey::Level => self.feature_level = None,

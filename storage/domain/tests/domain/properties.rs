@@ -280,6 +280,7 @@ fn assert_no_dangling_references(state: &State) {
             | Row::RootKeys(_)
             | Row::Retention(_)
             | Row::Sites(_)
+            | Row::RetentionTime(_)
             | Row::KvHistory(..)
             | Row::Lease(..)
             | Row::TokenExtension(..)
@@ -920,6 +921,7 @@ fn node_only_commands_from_a_role_are_rejected() {
                 | Command::RotateSecret { .. }
                 | Command::RotateSecrets(_)
                 | Command::Sites(_)
+                | Command::RetentionTime(_)
                 | Command::IssueSiteJoinToken { .. }
                 | Command::AppendAudit { .. }
                 | Command::ChainAudit { .. }

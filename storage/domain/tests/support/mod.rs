@@ -23,7 +23,9 @@ use conclave_domain::records::{
     MembershipKey, NewApiKey, PermissionKey, RequestId, ResealedValue, Revision, Sealed,
     SealedLocation, SigningKey, Version, WrappedKeyring,
 };
+use conclave_domain::retention_time::{Position, RetentionTimeCommand, TimeMark};
 use conclave_domain::site_types::SiteCommand;
+use conclave_domain::time::LogIndex;
 use conclave_domain::time::Timestamp;
 
 pub(crate) mod acme;
@@ -60,7 +62,7 @@ variants!(COMMANDS, command_name, Command:
     ToggleAuthenticator, ChangeAccount, RotateSecret, ImportSecret, AppendAudit, CheckpointAudit, TrimAudit,
     InstallCertificates, MarkCertificate, RetireCertificate,
     Reseal, ChainAudit, RefoundCluster, RaiseLevel, ForgetHistory, AsMember, WithAudit, ServiceCa,
-    Keys, Journal, Kv, Lease, RotateSecrets, Sites, IssueSiteJoinToken,
+    Keys, Journal, Kv, Lease, RotateSecrets, Sites, IssueSiteJoinToken, RetentionTime,
 );
 variants!(EVENTS, event_name, Event:
     KeyringInstalled, AccountCreated, RoleAdded, RoleRemoved, ResourceAdded, OwnerChanged,
@@ -408,6 +410,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .chain(journal::commands().map(Command::Journal))
         .chain(delivery::commands())
         .chain(sites::commands())
+        .chain([Command::RetentionTime(retention_time_command())])
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {
@@ -670,4 +673,13 @@ pub(crate) fn replies() -> Vec<Reply> {
         Err(Rejection::LeaseLimit { limit: 500 }),
         Err(Rejection::IssuerInUse { issuer: "shop".to_owned() }),
     ]
+}
+
+fn retention_time_command() -> RetentionTimeCommand {
+    let position = Position { entry: LogIndex(300), record: 4 };
+    RetentionTimeCommand {
+        time: Timestamp(5),
+        mark: TimeMark { position, at: Timestamp(6) },
+        is_confirmed: true,
+    }
 }
