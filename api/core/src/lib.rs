@@ -9,6 +9,7 @@ pub mod audit;
 pub mod authenticator_names;
 pub mod blocking;
 pub mod capacity;
+pub mod commit;
 pub mod console;
 pub mod credentials;
 pub mod disk_space;

@@ -13,7 +13,7 @@ use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::outcome::Rejection;
 pub use conclave_domain::time::Clock;
 pub use conclave_raft::{Leadership, NodeState as RaftRole};
-use conclave_raft::{NodeRole, RaftHandle};
+use conclave_raft::{NodeRole, ProposalGroup, RaftHandle};
 pub use conclave_storage::seal::{Cipher, Secret};
 pub use conclave_storage::{StateStore, StateVersion, View};
 use futures::future::BoxFuture;
@@ -357,13 +357,20 @@ impl CipherSource for ArcSwapOption<Cipher> {
 pub struct RaftProposer {
     handle: RaftHandle,
     node_id: u64,
+    group: Option<Arc<ProposalGroup>>,
 }
 
 impl RaftProposer {
     /// Wraps a running member.
     pub fn new(handle: RaftHandle) -> Self {
         let node_id = handle.status().node_id;
-        Self { handle, node_id }
+        Self { handle, node_id, group: None }
+    }
+
+    /// A proposer whose commands wait in `group` while this node leads.
+    #[must_use]
+    pub fn in_group(&self, group: Option<Arc<ProposalGroup>>) -> Self {
+        Self { handle: self.handle.clone(), node_id: self.node_id, group }
     }
 }
 
@@ -380,7 +387,7 @@ const fn non_voter_role(role: NodeRole) -> RaftRole {
 impl Proposer for RaftProposer {
     fn propose(&self, command: Vec<u8>) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         Box::pin(async move {
-            let committed = self.handle.propose(command).await?;
+            let committed = self.handle.propose_with(command, self.group.as_deref()).await?;
             Ok(Committed { index: committed.index, reply: committed.reply })
         })
     }

@@ -1,31 +1,24 @@
 //! Turns a checked request into a command, and proposes it until the outcome is known or the
 //! request times out.
 
-use std::time::Duration;
-
-use conclave_domain::command::{self, Actor, Command, Envelope};
+use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::digest::sha256;
 use conclave_domain::feature_level;
 use conclave_domain::outcome::{self, Rejection, Reply};
 use conclave_domain::records::RequestId;
 use tokio::time::Instant;
 
+use crate::commit::{CommitError, Sender, commit};
 use crate::console::login_changes::changes_login;
 use crate::credentials::random::unique_id;
 use crate::error::ApiError;
-use crate::ports::ProposeError;
 use crate::request::context::RequestContext;
 use crate::request::route_info::Access;
 use crate::request::run_to_end::Cancellation;
 use crate::services::Services;
-use crate::timeline;
 
 /// Header by which clients mark retries of the same request.
 const IDEMPOTENCY_KEY_HEADER: &str = "idempotency-key";
-/// First pause before proposing again, unless a new leader is known earlier. Doubles each time.
-const PAUSE_FIRST: Duration = Duration::from_millis(10);
-/// Longest such pause.
-const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 impl RequestContext {
     /// Whether the client sent an idempotency key.
@@ -81,10 +74,6 @@ impl RequestContext {
     }
 
     /// Proposes a command and waits for its reply.
-    ///
-    /// While no leader is known, or the outcome is unknown, the command is proposed again with the
-    /// same id: the log replies to a repeated id as it did the first time. The next attempt starts
-    /// as soon as a new leader is known, so that a leadership transfer adds little delay.
     pub async fn propose(
         &mut self,
         request_id: RequestId,
@@ -143,76 +132,25 @@ impl RequestContext {
 
 impl Services {
     /// As [`RequestContext::propose`], for any actor. Also returns the command's log index.
-    ///
-    /// A command that no leader has received is dropped once its caller is cancelled: the client may
-    /// already have sent a later write to another node, which this one would overwrite.
     pub async fn propose(
         &self,
         envelope: &Envelope,
         deadline: Instant,
-        mut cancellation: Option<&Cancellation>,
+        cancellation: Option<&Cancellation>,
     ) -> Result<(u64, Reply), ApiError> {
         if let Some(reason) = &self.storage_status().writes_refused {
             return Err(ApiError::DiskFull(reason.clone()));
         }
-        let needed = feature_level::required_level(envelope);
-        if needed > self.state.read(|view| view.state.feature_level()) {
-            let text = format!(
-                "this operation requires feature level {needed}, which some members do not \
-                 support yet; upgrade all members"
-            );
-            return Err(ApiError::unavailable(text));
-        }
-        let bytes = command::codec::encode(envelope);
-        let promotion = || self.state.read(|view| timeline::promotion(view.state));
-        let (mut pause, prepared_after) = (PAUSE_FIRST, promotion());
-        loop {
-            self.check_in_service()?;
-            // The command may rely on a credential or an encryption key that the new timeline does not have.
-            if promotion() != prepared_after {
-                return Err(ProposeError::OutcomeUnknown.into());
+        let has_left = &|| cancellation.is_some_and(Cancellation::is_cancelled);
+        let sender = Sender::Client { has_left };
+        commit(&*self.proposer, &self.state, envelope, sender, deadline).await.map_err(|error| {
+            match error {
+                CommitError::Propose(error) => error.into(),
+                CommitError::UnreadableReply(_) => ApiError::Internal(error.to_string()),
+                CommitError::FeatureLevel { .. }
+                | CommitError::OutOfService(_)
+                | CommitError::Abandoned => ApiError::unavailable(error.to_string()),
             }
-            let leadership = self.proposer.leadership();
-            let attempt = self.proposer.propose(bytes.clone());
-            let error = match tokio::time::timeout_at(deadline, attempt).await {
-                Ok(Ok(committed)) => {
-                    return outcome::codec::decode(&committed.reply)
-                        .map(|reply| (committed.index, reply.map_err(Rejection::reworded)))
-                        .map_err(|error| {
-                            ApiError::Internal(format!(
-                                "cannot decode the result of the write: {error}"
-                            ))
-                        });
-                }
-                Ok(Err(error)) => error,
-                Err(_elapsed) => ProposeError::OutcomeUnknown,
-            };
-            match &error {
-                ProposeError::NoLeader | ProposeError::NotAVoter => {}
-                // It may be in the log, and the audit record must say whether it is.
-                ProposeError::OutcomeUnknown => cancellation = None,
-                ProposeError::Overloaded
-                | ProposeError::DiskFull
-                | ProposeError::WritesSuspended
-                | ProposeError::TooLarge
-                | ProposeError::Unreadable(_)
-                | ProposeError::Stopped => {
-                    return Err(error.into());
-                }
-            }
-            let next = Instant::now() + pause;
-            if next >= deadline {
-                return Err(error.into());
-            }
-            tokio::select! {
-                () = self.proposer.wait_for_new_leadership(leadership) => pause = PAUSE_FIRST,
-                () = tokio::time::sleep_until(next) => pause = (pause * 2).min(PAUSE_MAX),
-            }
-            if cancellation.is_some_and(Cancellation::is_cancelled) {
-                return Err(ApiError::unavailable(
-                    "the client disconnected while there was no leader",
-                ));
-            }
-        }
+        })
     }
 }

@@ -1,0 +1,133 @@
+//! Proposes a command until its outcome is known. Requests, jobs and operators all commit through [`commit`].
+
+use std::time::Duration;
+
+use conclave_domain::command::{self, Envelope};
+use conclave_domain::feature_level;
+use conclave_domain::outcome::{self, Rejection, Reply};
+use conclave_storage::StateStore;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::outage::Outage;
+use crate::ports::{ProposeError, Proposer};
+use crate::timeline::promotion;
+
+/// First pause before proposing again, unless a new leader is known earlier. Doubles each time.
+const PAUSE_FIRST: Duration = Duration::from_millis(10);
+/// Longest such pause.
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+
+/// Who waits for a command.
+#[derive(Clone, Copy)]
+pub enum Sender<'a> {
+    /// A client, which can use another node if this one is overloaded or out of service.
+    Client {
+        /// Whether it has disconnected. A command that no leader has received is then dropped, because the client may
+        /// already have sent a later write to another node, which this one would overwrite.
+        has_left: &'a (dyn Fn() -> bool + Sync),
+    },
+    /// The node itself or its operator, whose commands may be what ends an outage.
+    Node,
+}
+
+/// Why a command has no reply.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CommitError {
+    /// Some members could not decide the command.
+    #[error(
+        "this operation requires feature level {needed}, but the cluster is at level {present} \
+         until all its members run a version that supports it; upgrade all members, and see \
+         `conclave cluster status`"
+    )]
+    FeatureLevel {
+        /// The level of the command.
+        needed: u32,
+        /// The level of the cluster.
+        present: u32,
+    },
+    /// This node must not use its state.
+    #[error("{}", .0.reason())]
+    OutOfService(Outage),
+    /// See [`Sender::Client`].
+    #[error("the client disconnected while there was no leader")]
+    Abandoned,
+    /// The last attempt has failed.
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+    /// The command was applied.
+    #[error("cannot decode the result of the write: {0}")]
+    UnreadableReply(String),
+}
+
+/// Returns the log index of the command and its reply.
+///
+/// While no leader is known, or the outcome is unknown, the command is proposed again with the same request ID, to
+/// which the log replies as it did the first time. The next attempt starts as soon as a new leader is known, so that a
+/// leadership transfer adds little delay.
+pub async fn commit(
+    proposer: &dyn Proposer,
+    state: &StateStore,
+    envelope: &Envelope,
+    sender: Sender<'_>,
+    deadline: Instant,
+) -> Result<(u64, Reply), CommitError> {
+    let needed = feature_level::required_level(envelope);
+    let (present, prepared_after) =
+        state.read(|view| (view.state.feature_level(), promotion(view.state)));
+    if needed > present {
+        return Err(CommitError::FeatureLevel { needed, present });
+    }
+    let bytes = command::codec::encode(envelope);
+    let (mut pause, mut is_in_doubt) = (PAUSE_FIRST, false);
+    loop {
+        if let Some(outage) = proposer.outage()
+            && (outage == Outage::Fenced || matches!(sender, Sender::Client { .. }))
+        {
+            return Err(CommitError::OutOfService(outage));
+        }
+        let leadership = proposer.leadership();
+        let error = match timeout_at(deadline, proposer.propose(bytes.clone())).await {
+            Ok(Ok(committed)) => {
+                let reply = outcome::codec::decode(&committed.reply)
+                    .map_err(|error| CommitError::UnreadableReply(error.to_string()))?;
+                return Ok((committed.index, reply.map_err(Rejection::reworded)));
+            }
+            // Its text says that the command was not applied, which an earlier attempt may have been.
+            Ok(Err(ProposeError::WritesSuspended)) if is_in_doubt => ProposeError::OutcomeUnknown,
+            Ok(Err(error)) => error,
+            Err(_elapsed) => ProposeError::OutcomeUnknown,
+        };
+        is_in_doubt |= error == ProposeError::OutcomeUnknown;
+        let next = Instant::now() + pause;
+        if !is_temporary(&error, sender) || next >= deadline {
+            return Err(error.into());
+        }
+        tokio::select! {
+            biased;
+            () = proposer.wait_for_new_leadership(leadership) => pause = PAUSE_FIRST,
+            () = sleep_until(next) => pause = (pause * 2).min(PAUSE_MAX),
+        }
+        // If the command may be in the log, the audit record must say whether it is.
+        if !is_in_doubt && matches!(sender, Sender::Client { has_left } if has_left()) {
+            return Err(CommitError::Abandoned);
+        }
+        // The command may rely on a credential or an encryption key that the new timeline does not have.
+        if state.read(|view| promotion(view.state)) != prepared_after {
+            return Err(ProposeError::OutcomeUnknown.into());
+        }
+    }
+}
+
+fn is_temporary(error: &ProposeError, sender: Sender<'_>) -> bool {
+    match error {
+        ProposeError::NoLeader | ProposeError::OutcomeUnknown => true,
+        // Clients can reach a new voter shortly before it is promoted.
+        ProposeError::NotAVoter => matches!(sender, Sender::Client { .. }),
+        ProposeError::Overloaded => matches!(sender, Sender::Node),
+        ProposeError::DiskFull
+        | ProposeError::WritesSuspended
+        | ProposeError::TooLarge
+        | ProposeError::Unreadable(_)
+        | ProposeError::Stopped => false,
+    }
+}
