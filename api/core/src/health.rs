@@ -33,6 +33,8 @@ pub struct HealthReport {
     draining: bool,
     outage: Option<Outage>,
     stuck: Option<&'static str>,
+    has_invalid_certificate: bool,
+    has_wrong_clock: bool,
     has_leader: bool,
     /// Whether there is a leader with a majority, or was one a moment ago.
     has_recent_leader: bool,
@@ -60,6 +62,8 @@ impl HealthReport {
             has_recent_leader,
             outage: services.proposer.outage(),
             stuck: services.stuck_reason(),
+            has_invalid_certificate: services.has_invalid_certificate(),
+            has_wrong_clock: services.has_wrong_clock(),
             sealed: services.ciphers.cipher().is_none(),
             audit: spool.failure.map_or(Ok(()), Err),
             audit_waiting: spool.last.saturating_sub(spool.written),
@@ -89,6 +93,8 @@ impl HealthReport {
             Some("audit records cannot be written")
         } else if self.sealed {
             Some("sealed")
+        } else if self.has_invalid_certificate {
+            Some("its certificate has expired or is not yet valid")
         } else if self.draining {
             Some(DRAINING)
         } else if self.status.role == RaftRole::Stopped {
@@ -106,7 +112,8 @@ impl HealthReport {
     pub fn not_ready_reason(&self) -> Option<&'static str> {
         let joining =
             || (self.status.role == RaftRole::Joining).then_some(RaftRole::Joining.as_str());
-        self.unhealthy_reason().or_else(joining)
+        let wrong_clock = self.has_wrong_clock.then_some("its clock differs from the cluster's");
+        self.unhealthy_reason().or_else(joining).or(wrong_clock)
     }
 
     /// Why load balancers should not use this node; `None` when they should.

@@ -99,6 +99,8 @@ pub struct Services {
     draining: AtomicBool,
     /// Why the node is stuck, if it is.
     stuck: ArcSwapOption<&'static str>,
+    has_invalid_certificate: AtomicBool,
+    has_wrong_clock: AtomicBool,
     storage_status: ArcSwap<StorageStatus>,
     seed_issuer: OnceLock<Arc<dyn SeedIssuer>>,
     certificate_issuer: OnceLock<Arc<dyn CertificateIssuer>>,
@@ -144,6 +146,8 @@ impl Services {
             openapi,
             draining: AtomicBool::new(false),
             stuck: ArcSwapOption::empty(),
+            has_invalid_certificate: AtomicBool::new(false),
+            has_wrong_clock: AtomicBool::new(false),
             storage_status: ArcSwap::default(),
             seed_issuer: OnceLock::new(),
             certificate_issuer: OnceLock::new(),
@@ -200,6 +204,24 @@ impl Services {
 
     pub(crate) fn stuck_reason(&self) -> Option<&'static str> {
         self.stuck.load().as_deref().copied()
+    }
+
+    /// Sets whether clients would reject the certificate of this node, which makes the health checks fail.
+    pub fn set_invalid_certificate(&self, is_invalid: bool) {
+        self.has_invalid_certificate.store(is_invalid, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_invalid_certificate(&self) -> bool {
+        self.has_invalid_certificate.load(Ordering::Relaxed)
+    }
+
+    /// Sets whether the clock of this node makes logins fail, in which case the node is not ready.
+    pub fn set_wrong_clock(&self, is_wrong: bool) {
+        self.has_wrong_clock.store(is_wrong, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_wrong_clock(&self) -> bool {
+        self.has_wrong_clock.load(Ordering::Relaxed)
     }
 
     /// Updates the free disk space and the reason why writes are refused, if they are.

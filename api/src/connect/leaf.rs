@@ -77,6 +77,7 @@ impl CurrentLeaf {
     /// Whether it can still be used.
     pub(crate) fn is_valid(&self, now: Timestamp) -> bool {
         now < self.certificate.not_after
+            && !self.certificate.not_before.is_postdated(now)
             && self.generation.is_some()
             && self.certificate.revocation.is_none()
     }
