@@ -48,7 +48,7 @@ fn directory_of(source: &str) -> &str {
 
 /// The crates of the product by their names after `conclave-`, each with those that it may use directly. It may also use
 /// what those may use. ARCHITECTURE.md has the same diagram.
-const LAYERS: [(&str, &[&str]); 15] = [
+const LAYERS: [(&str, &[&str]); 16] = [
     ("domain", &[]),
     ("api-types", &[]),
     ("policy", &["domain"]),
@@ -61,7 +61,8 @@ const LAYERS: [(&str, &[&str]); 15] = [
     ("api-core", &["raft", "outbound", "policy", "api-types"]),
     ("authn", &["api-core"]),
     ("api", &["authn"]),
-    ("pki", &["api-core", "common"]),
+    ("control", &["api-core", "common"]),
+    ("pki", &["control"]),
     ("databases", &["outbound", "common"]),
     ("server", &["api", "pki", "databases"]),
 ];
