@@ -3,13 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api_core::audit::{Outcome, Record, Severity, with_audit};
+use conclave_api_core::audit::{Outcome, Record, Severity};
 use conclave_api_core::pki::port::{CaCaller, CaError};
+use conclave_common::exit::Exit;
+use conclave_control::{Change, ChangeError};
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level;
 use conclave_domain::pki::certificate_command::CertificateCommand;
 use conclave_domain::pki::command::CaCommand;
 use conclave_domain::records::Sealed;
+use conclave_domain::time::Timestamp;
 use conclave_storage::seal::{Cipher, Secret};
 use conclave_x509::{PrivateKey, file};
 use futures::future::join_all;
@@ -29,24 +32,45 @@ pub(crate) async fn submit(
 ) -> Result<u64, CaError> {
     let command = Command::ServiceCa(command);
     let Some(CaCaller { role, groups, client_ip }) = caller.cloned() else {
-        return node.propose(Actor::Node, String::new(), command).await;
+        return commit_change(node, command.into()).await;
     };
     let command = if groups.is_empty() {
         command
     } else {
         Command::AsMember { groups, command: Box::new(command) }
     };
-    node.propose(Actor::Role(role), client_ip, command).await
+    commit_change(node, Change::from(command).by(Actor::Role(role), client_ip)).await
 }
 
-/// As [`submit`], and waits until this node has applied the command.
+/// Commits a command that deletes what has expired at the retention time.
+pub(crate) async fn commit_deletion(
+    node: &Node,
+    command: CaCommand,
+    at: Timestamp,
+) -> Result<(), CaError> {
+    commit_change(node, Change::from(Command::ServiceCa(command)).at(at)).await.map(drop)
+}
+
+async fn commit_change(node: &Node, change: Change) -> Result<u64, CaError> {
+    match node.control().commit(change).await {
+        Ok((index, _)) => Ok(index),
+        Err(ChangeError::Rejected(rejection)) => Err(CaError::Rejected(rejection)),
+        Err(ChangeError::Failed(failure)) if failure.exit == Exit::Refused => Err(
+            CaError::Unavailable("this node is read-only: send the request to a voter".to_owned()),
+        ),
+        Err(ChangeError::Failed(failure)) => Err(CaError::Unavailable(failure.message)),
+    }
+}
+
+/// As [`submit`], but fails unless this node has applied the command.
 pub(crate) async fn commit(
     node: &Node,
     caller: Option<&CaCaller>,
     command: CaCommand,
 ) -> Result<u64, CaError> {
     let index = submit(node, caller, command).await?;
-    node.wait_applied(index, APPLY_MAX).await.map(|()| index)
+    let applied = node.control().raft().wait_applied(index, Duration::ZERO).await;
+    applied.map(|_| index).map_err(|error| CaError::Unavailable(error.to_string()))
 }
 
 /// Wraps a command of the CAs that policy declares.
@@ -67,7 +91,7 @@ pub(crate) async fn submit_audited(
     command: CaCommand,
     action: Action,
 ) -> Result<(), CaError> {
-    let records = [Record {
+    let records = vec![Record {
         at: node.now(),
         request_id: String::new(),
         message_id: "certificate",
@@ -82,13 +106,7 @@ pub(crate) async fn submit_audited(
         policy: None,
         message: action.message,
     }];
-    let (command, is_recorded) =
-        with_audit(node.state(), node.id(), &records, Command::ServiceCa(command));
-    node.propose(Actor::Node, String::new(), command).await?;
-    if !is_recorded && let Err(error) = node.services().spool.append(&records).await {
-        tracing::error!(%error, "certificate.audit");
-    }
-    Ok(())
+    commit_change(node, Change::from(Command::ServiceCa(command)).audited(records)).await.map(drop)
 }
 
 /// Waits for a few seconds at most, until every member that responds has applied an entry.
@@ -111,7 +129,8 @@ pub(crate) async fn members_behind(node: &Node, index: u64) -> Vec<String> {
 
 fn other_members(node: &Node) -> Vec<(u64, String)> {
     node.state().read(|view| {
-        let others = view.state.cluster_members().iter().filter(|(id, _)| **id != node.id());
+        let others =
+            view.state.cluster_members().iter().filter(|(id, _)| **id != node.control().node_id());
         others.map(|(id, member)| (*id, member.name.clone())).collect()
     })
 }

@@ -1,13 +1,17 @@
-//! Maintains the CAs of services. Every node wakes the clients that wait for a change of the mesh's roots. The
-//! leader creates keys and replaces them in time, publishes CRLs, issues declared certificates, records in each
-//! CA's status what has failed, and removes what has expired.
+//! Maintains the CAs of services on the leader: creates keys and replaces them in time, publishes CRLs, issues declared
+//! certificates, records in each CA's status what has failed, and removes what has expired.
+
+#![deny(clippy::disallowed_types)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use conclave_api_core::pki::port::CaError;
 use conclave_common::clock::format_time;
+use conclave_common::exit;
+use conclave_control::{Control, Job, Next, Row, Scope, Spec};
 use conclave_domain::ca_policy::profile::{CaSettings, REFRESH_HINT};
 use conclave_domain::ca_policy::trust::{UNDECLARED, declared_cas, deletion_time, root_of};
 use conclave_domain::feature_level;
@@ -22,31 +26,27 @@ use conclave_domain::state::{CERTIFICATE_ANNOTATION, State};
 use conclave_domain::time::{LogIndex, Timestamp};
 use metrics::gauge;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::CaService;
-use crate::cluster::{Action, commit, members_behind, of_declared, submit_audited};
+use crate::cluster::{
+    Action, commit, commit_deletion, members_behind, of_declared, submit_audited,
+};
 use crate::declared::declarations::published_root;
 use crate::declared::keys::{activate_root, record_retention};
 use crate::declared::spec::has_workloads;
 use crate::declared::tokens::{self, KeyStep};
 use crate::error::is_stale;
+use crate::mesh::jobs::{MeshVault, MeshWatchers, VaultFailure, changes, mesh_ca};
 use crate::metrics::{
-    CA_FAILING, CA_KEPT_CERTIFICATES, CA_SECONDS_LEFT, DECLARED_BEHIND, DECLARED_CERTIFICATES,
-    DECLARED_FAILING, reset_leader_gauges,
+    DECLARED_BEHIND, DECLARED_CERTIFICATES, DECLARED_FAILING, exact, reset_leader_gauges,
 };
 use crate::port::Node;
 use crate::revocation::publish_crl;
 use crate::schedule::{self, Step};
 
-/// How often waiting clients are told of changes.
-const WAKE_EVERY: Duration = Duration::from_millis(50);
-/// The same while no entry is applied. A drain or an outage also ends their wait.
-const IDLE_WAKE_EVERY: Duration = Duration::from_millis(250);
 /// How often the leader looks for what is due.
 const ROUND_EVERY: Duration = Duration::from_millis(500);
-/// How often it contacts a Vault.
-const VAULT_EVERY: Duration = Duration::from_secs(10);
 /// How often it removes what has expired, and counts the consumers that are behind.
 const SWEEP_EVERY: Duration = Duration::from_mins(5);
 /// When a failed task is repeated, unless its account or CA changes earlier.
@@ -59,70 +59,28 @@ const STEPS_MAX: usize = 8;
 const MEMBERS_EXPECTED: Duration = Duration::from_secs(3);
 const MEMBERS_WAIT_MAX: Duration = Duration::from_hours(24);
 
-/// Runs as long as the node.
-pub async fn maintain(node: Arc<Node>, service: Arc<CaService>) {
-    let node = &*node;
-    let (vault_failure, last_vault_failure) = watch::channel(None);
-    let mut leader = Leader {
-        node,
-        service: &service,
-        vault_failure: last_vault_failure,
-        failures: BTreeMap::new(),
-        sweep_at: Instant::now(),
-        is_first_round: true,
-    };
-    let rounds = async {
-        loop {
-            sleep(ROUND_EVERY).await;
-            publish_mesh_metrics(node);
-            leader.round().await;
-        }
-    };
-    // A Vault that does not respond must not delay the other CAs.
-    let vault = async {
-        loop {
-            sleep(VAULT_EVERY).await;
-            let exists =
-                |ca: &CaId| node.state().read(|view| view.state.service_cas().ca(ca).is_some());
-            let result = match mesh_ca(node).filter(|ca| leads(node) && exists(ca)) {
-                Some(ca) => service.mesh.maintain_vault(node, &ca).await,
-                None => Ok(()),
-            };
-            vault_failure.send_replace(
-                result
-                    .err()
-                    .map(|error| (changes(node, mesh_ca(node).as_ref()), error.to_string())),
-            );
-        }
-    };
-    let waking = async {
-        loop {
-            let seen = node.state().applied_index();
-            if let Some(ca) = mesh_ca(node) {
-                node.services().publish_ca_index(changes(node, Some(&ca)).0);
-            }
-            if node.wait_applied(seen + 1, IDLE_WAKE_EVERY).await.is_ok() {
-                sleep(WAKE_EVERY).await;
-            }
-        }
-    };
-    tokio::join!(rounds, vault, waking);
-}
-
-fn mesh_ca(node: &Node) -> Option<CaId> {
-    node.mesh_options().account.map(CaId::mesh)
-}
-
-fn leads(node: &Node) -> bool {
-    node.is_leader() && node.cipher().is_some()
-}
-
-/// The log index of the last change to a CA.
-fn changes(node: &Node, ca: Option<&CaId>) -> LogIndex {
-    let found = node.state().read(|view| {
-        view.state.service_cas().ca(ca?).map(|ca| ca.modified.max(ca.generations_modified))
-    });
-    found.unwrap_or_default()
+/// The rows of this crate in the table of a node's jobs.
+pub fn jobs(node: &Arc<Node>, service: &Arc<CaService>) -> [Row; 3] {
+    let (failure, vault_failure) = watch::channel(None);
+    let (for_watchers, for_vault, mesh) = (node.clone(), node.clone(), service.mesh.clone());
+    let (node, service, has_led) = (node.clone(), service.clone(), Arc::<AtomicBool>::default());
+    [
+        Row::new(move || MeshWatchers { node: for_watchers.clone(), seen: 0 }),
+        Row::new(move || MeshVault {
+            node: for_vault.clone(),
+            mesh: mesh.clone(),
+            failure: failure.clone(),
+        }),
+        Row::new(move || Leader {
+            node: node.clone(),
+            service: service.clone(),
+            vault_failure: vault_failure.clone(),
+            failures: BTreeMap::new(),
+            retention_time: Timestamp::default(),
+            swept_at: None,
+            has_led: has_led.clone(),
+        }),
+    ]
 }
 
 /// Something that the leader does in each round.
@@ -143,39 +101,73 @@ struct Failure {
     error: CaError,
 }
 
-struct Leader<'a> {
-    node: &'a Node,
-    service: &'a CaService,
-    /// The last error of a Vault, with the configuration that it was seen in.
-    vault_failure: watch::Receiver<Option<(LogIndex, String)>>,
+struct Leader {
+    node: Arc<Node>,
+    service: Arc<CaService>,
+    vault_failure: watch::Receiver<VaultFailure>,
     failures: BTreeMap<Task, Failure>,
-    sweep_at: Instant,
-    is_first_round: bool,
+    /// That of the current round.
+    retention_time: Timestamp,
+    /// The retention time of the last complete sweep.
+    swept_at: Option<Timestamp>,
+    /// Whether this process has run a round before.
+    has_led: Arc<AtomicBool>,
 }
 
-impl Leader<'_> {
-    fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
-        self.node.state().read(|view| read(view.state))
+impl Drop for Leader {
+    fn drop(&mut self) {
+        reset_leader_gauges();
     }
+}
 
-    async fn round(&mut self) {
-        if !leads(self.node) {
-            self.failures.clear();
-            reset_leader_gauges();
-            return;
-        }
-        let now = self.node.now();
+impl Job for Leader {
+    const SPEC: Spec = Spec::new(
+        "certificate-service",
+        Scope::WritingLeader,
+        "Run `conclave cert ca list` to see the state of each CA, and check the leader's log.",
+    )
+    .every(ROUND_EVERY)
+    .retry(ROUND_EVERY, ROUND_EVERY);
+
+    async fn round(&mut self, control: &Control) -> Result<Next, exit::Failure> {
+        let now = control.now();
         let has_work = !self.cas().is_empty()
             || !self.declarations().is_empty()
             || self.read(|state| {
                 state.accounts().any(|(account, _)| has_expired_acme_rows(state, account, now))
             });
-        // A new leader's state may be far behind its log.
-        if !has_work || !self.node.read_barrier().await {
-            return;
+        if !has_work || self.node.cipher().is_none() {
+            return Ok(Next::Idle);
         }
+        control.clock().confirm_recently().await?;
+        self.retention_time = control.clock().retention().await?.now;
+        self.run_tasks().await;
+        // A declaration has a health problem of its own, and a new CA may be waiting for its owner.
+        let is_in_service = |task: &Task| match task {
+            Task::Key(ca) | Task::Steps(ca) => {
+                self.read(|state| state.service_cas().active_generation(ca).is_some())
+            }
+            Task::Declaration(_) => false,
+            Task::Sweep => true,
+        };
+        if self.failures.keys().any(is_in_service) {
+            return Err(exit::Failure::new(
+                exit::Exit::Failed,
+                "at least one CA cannot be maintained",
+            ));
+        }
+        Ok(Next::Idle)
+    }
+}
+
+impl Leader {
+    fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        self.node.state().read(|view| read(view.state))
+    }
+
+    async fn run_tasks(&mut self) {
         let (cas, policies) = (self.cas(), self.declarations());
-        if std::mem::take(&mut self.is_first_round) {
+        if !self.has_led.swap(true, Ordering::Relaxed) {
             self.renew_crls_after_restore(&cas).await;
         }
         for ca in &cas {
@@ -197,8 +189,9 @@ impl Leader<'_> {
             self.failures.keys().filter(|task| matches!(task, Task::Declaration(_))).count();
         gauge!(DECLARED_CERTIFICATES).set(exact(policies.len()));
         gauge!(DECLARED_FAILING).set(exact(failing));
-        if Instant::now() >= self.sweep_at {
-            self.sweep_at = Instant::now() + SWEEP_EVERY;
+        let time = self.retention_time;
+        if self.swept_at.is_none_or(|at| time >= at.after(SWEEP_EVERY) || at.is_postdated(time)) {
+            self.swept_at = Some(time);
             let services = self.node.services().clone();
             if let Ok(Ok(behind)) =
                 tokio::task::spawn_blocking(move || services.count_consumers_behind()).await
@@ -213,7 +206,7 @@ impl Leader<'_> {
     fn cas(&self) -> BTreeSet<CaId> {
         self.read(|state| {
             let level = state.feature_level();
-            let mesh = mesh_ca(self.node).filter(|ca| {
+            let mesh = mesh_ca(&*self.node).filter(|ca| {
                 level >= feature_level::SERVICE_CAS && state.account(&ca.account).is_some()
             });
             let existing =
@@ -252,7 +245,7 @@ impl Leader<'_> {
             all.collect()
         });
         for id in ids {
-            if let Err(error) = publish_crl(self.node, &id).await {
+            if let Err(error) = publish_crl(&*self.node, &id).await {
                 tracing::warn!(ca = %id.ca, %error, "certificates.crl was not renewed at startup");
             }
         }
@@ -266,7 +259,7 @@ impl Leader<'_> {
             Task::Sweep => (None, None),
         };
         let revision = self.read(|state| state.account(account?).map(|account| account.revision));
-        let seen = (revision.unwrap_or(Revision(0)), changes(self.node, ca));
+        let seen = (revision.unwrap_or(Revision(0)), changes(&*self.node, ca));
         if self
             .failures
             .get(&task)
@@ -310,33 +303,35 @@ impl Leader<'_> {
 
     async fn ensure_key(&self, ca: &CaId) -> Result<(), CaError> {
         if ca.is_mesh() && !self.exists(ca) {
-            self.service.mesh.create(self.node, ca).await?;
+            self.service.mesh.create(&*self.node, ca).await?;
             tracing::info!(%ca, "service_ca.created");
         } else if self.is_declared(ca) {
-            self.service.declared.ensure_key(self.node, ca).await?;
+            self.service.declared.ensure_key(&*self.node, ca).await?;
         } else if !ca.is_reserved() {
             return Ok(());
         }
-        self.service.check(self.node, ca)
+        self.service.check(&*self.node, ca)
     }
 
     async fn run_steps(&self, ca: &CaId) -> Result<(), CaError> {
-        let (node, now) = (self.node, self.node.now());
+        let (node, now) = (&*self.node, self.node.now());
         if !self.exists(ca) {
             return Ok(());
         }
         let is_over = match ca.owner() {
             Some(owner) => !self.exists(&owner) && !self.is_declared(&owner),
-            None => self.read(|state| deletion_time(state, ca)).is_some_and(|at| now >= at),
+            None => self
+                .read(|state| deletion_time(state, ca))
+                .is_some_and(|at| self.retention_time >= at),
         };
         if is_over {
             return self.delete(ca).await;
         }
         for _ in 0..STEPS_MAX {
             let mesh = ca.is_mesh().then(|| self.service.mesh.config(node, ca)).transpose()?;
-            let Some(step) =
-                self.read(|state| schedule::next_step(state, ca, mesh.as_deref(), now))
-            else {
+            let Some(step) = self.read(|state| {
+                schedule::next_step(state, ca, mesh.as_deref(), now, self.retention_time)
+            }) else {
                 break;
             };
             match &step {
@@ -357,7 +352,9 @@ impl Leader<'_> {
             }
             tracing::info!(%ca, ?step, "certificates.step");
         }
-        match self.read(|state| tokens::next_step(state, ca, now)).filter(|_| self.is_declared(ca))
+        match self
+            .read(|state| tokens::next_step(state, ca, now, self.retention_time))
+            .filter(|_| self.is_declared(ca))
         {
             None => Ok(()),
             Some(KeyStep::Add(number)) => tokens::add_key(node, ca, number, now).await,
@@ -369,7 +366,7 @@ impl Leader<'_> {
         let message = format!("conclave deleted the keys of the CA {ca}, which no policy declares");
         let action = Action { operation: "delete", subject: ("ca", ca.to_string()), message };
         submit_audited(
-            self.node,
+            &*self.node,
             of_declared(CertificateCommand::RemoveCa { ca: ca.clone() }),
             action,
         )
@@ -394,7 +391,7 @@ impl Leader<'_> {
             .vault_failure
             .borrow()
             .clone()
-            .filter(|(seen, _)| ca.is_mesh() && *seen == changes(self.node, Some(ca)));
+            .filter(|(seen, _)| ca.is_mesh() && *seen == changes(&*self.node, Some(ca)));
         let is_undeclared = !ca.is_reserved() && !self.is_declared(ca);
         let reason = is_undeclared.then(|| UNDECLARED.to_owned()).or_else(|| {
             of_task(Task::Key(ca.clone()))
@@ -407,12 +404,14 @@ impl Leader<'_> {
         }
         if is_undeclared {
             // A failure keeps the start of the one before it, and this start decides when the keys are deleted.
-            commit(self.node, None, CaCommand::ReportFailure { ca: ca.clone(), reason: None })
+            commit(&*self.node, None, CaCommand::ReportFailure { ca: ca.clone(), reason: None })
                 .await?;
             tracing::warn!(%ca, "service_ca.undeclared: its keys will be deleted after ca/keep unless it is \
              declared again");
         }
-        commit(self.node, None, CaCommand::ReportFailure { ca: ca.clone(), reason }).await.map(drop)
+        commit(&*self.node, None, CaCommand::ReportFailure { ca: ca.clone(), reason })
+            .await
+            .map(drop)
     }
 
     /// Lets a published root sign once all members have it beside every declared certificate. Returns the
@@ -432,7 +431,7 @@ impl Leader<'_> {
         let deadline = since.after(MEMBERS_WAIT_MAX);
         if now < deadline {
             let Some(written) = written else { return Ok(None) };
-            let behind = members_behind(self.node, written).await;
+            let behind = members_behind(&*self.node, written).await;
             if !behind.is_empty() {
                 return Ok((now > since.after(MEMBERS_EXPECTED)).then(|| {
                     format!(
@@ -445,7 +444,7 @@ impl Leader<'_> {
                 }));
             }
         }
-        activate_root(self.node, root, number).await?;
+        activate_root(&*self.node, root, number).await?;
         tracing::info!(%root, number, "certificates.root signs");
         Ok(None)
     }
@@ -456,7 +455,7 @@ impl Leader<'_> {
                 .commit(CertificateCommand::ForgetDeclaration { policy: policy.clone() })
                 .await;
         }
-        let result = self.service.declared.maintain_declaration(self.node, policy).await;
+        let result = self.service.declared.maintain_declaration(&*self.node, policy).await;
         if let Some(error) = result
             .as_ref()
             .err()
@@ -473,22 +472,22 @@ impl Leader<'_> {
 
     /// Removes expired rows. One round removes only so many that renewals do not wait.
     async fn sweep(&mut self) -> Result<(), CaError> {
-        let now = self.node.now();
+        let now = self.retention_time;
         for _ in 0..STEPS_MAX {
             let commands = self.read(|state| sweep_commands(state, now));
             if commands.is_empty() {
                 return Ok(());
             }
             for command in commands {
-                commit(self.node, None, command).await?;
+                commit_deletion(&*self.node, command, now).await?;
             }
         }
-        self.sweep_at = Instant::now();
+        self.swept_at = None;
         Ok(())
     }
 
     async fn commit(&self, command: CertificateCommand) -> Result<(), CaError> {
-        commit(self.node, None, of_declared(command)).await.map(drop)
+        commit(&*self.node, None, of_declared(command)).await.map(drop)
     }
 }
 
@@ -532,24 +531,4 @@ fn longest_refresh_hint(state: &State, root: &CaId) -> Duration {
 fn has_expired_acme_rows(state: &State, account: &AccountName, now: Timestamp) -> bool {
     let (bindings, orders, spent) = state.service_cas().acme().ended(account, now, 1);
     !(bindings.is_empty() && orders.is_empty() && spent.is_empty())
-}
-
-/// Gauges are floats, which represent every 32-bit number exactly.
-fn exact(number: impl TryInto<i32>) -> f64 {
-    f64::from(number.try_into().unwrap_or(i32::MAX))
-}
-
-fn publish_mesh_metrics(node: &Node) {
-    let Some(ca) = mesh_ca(node) else { return };
-    let now = node.now();
-    node.state().read(|view| {
-        let cas = view.state.service_cas();
-        let Some((record, (_, active))) = cas.ca(&ca).zip(cas.active_generation(&ca)) else {
-            return;
-        };
-        gauge!(CA_SECONDS_LEFT, "ca" => ca.name.clone())
-            .set(exact(active.material.not_after.seconds() - now.seconds()));
-        gauge!(CA_KEPT_CERTIFICATES, "ca" => ca.name.clone()).set(exact(cas.leaf_count(&ca)));
-        gauge!(CA_FAILING, "ca" => ca.name.clone()).set(exact(u8::from(record.failure.is_some())));
-    });
 }

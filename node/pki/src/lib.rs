@@ -9,6 +9,7 @@ mod authority;
 mod cluster;
 mod declared;
 mod error;
+pub mod expiry;
 mod generation;
 mod issuing;
 pub mod job;

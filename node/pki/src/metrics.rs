@@ -20,6 +20,11 @@ pub const CA_ISSUED: &str = "conclave_service_ca_issued_total";
 /// Certificates that this node failed to issue.
 pub const CA_REFUSED: &str = "conclave_service_ca_refused_total";
 
+/// Gauges are floats, which represent every 32-bit number exactly.
+pub(crate) fn exact(number: impl TryInto<i32>) -> f64 {
+    f64::from(number.try_into().unwrap_or(i32::MAX))
+}
+
 /// Clears what only the leader measures, so that a former leader does not keep an alert firing.
 pub(crate) fn reset_leader_gauges() {
     for metric in [DECLARED_BEHIND, DECLARED_CERTIFICATES, DECLARED_FAILING] {

@@ -7,7 +7,7 @@ use conclave_domain::pki::records::{CaGeneration, CaId, GenerationId, Generation
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 
-use super::declared::material::{BY_OUTSIDE, ca_expiry};
+use super::declared::material::{BY_CLUSTER, BY_OUTSIDE, ca_expiry};
 use super::declared::spec::CaSpec;
 use super::mesh::config::MeshConfig;
 use super::revocation::CRL_LIFETIME;
@@ -28,29 +28,37 @@ pub(crate) enum Step {
     RecordRetention,
 }
 
-/// The next step for a CA. `mesh` is its configuration if it is the CA of the service mesh.
+/// The next step for a CA. `mesh` is its configuration if it is the CA of the service mesh. Keys are removed, and roots
+/// replaced, by the retention time, which cannot jump.
 pub(crate) fn next_step(
     state: &State,
     ca: &CaId,
     mesh: Option<&MeshConfig>,
     now: Timestamp,
+    retention_time: Timestamp,
 ) -> Option<Step> {
     let cas = state.service_cas();
+    let is_postdated = cas.active_generation(ca).is_some_and(|(_, active)| {
+        active.material.provider == BY_CLUSTER && active.signs_since.is_postdated(now)
+    });
+    if is_postdated && !ca.is_reserved() && CaSpec::read(state, ca).is_ok() {
+        return Some(Step::ReplaceKey);
+    }
     for (number, generation) in cas.generations(ca) {
         let id = GenerationId { ca: ca.clone(), number };
-        if is_obsolete(state, &id, generation, mesh, now) {
+        if is_obsolete(state, &id, generation, mesh, now, retention_time) {
             return Some(Step::Remove(id));
         }
-        let renewal = cas
-            .revocation_list(&id)
-            .map(|list| list.next_update.before(CRL_LIFETIME).after(CRL_RENEWAL));
-        if has_crl(generation, now) && renewal.is_none_or(|renewal| now > renewal) {
+        let signed_at = cas.revocation_list(&id).map(|list| list.next_update.before(CRL_LIFETIME));
+        let is_due = |at: Timestamp| now > at.after(CRL_RENEWAL) || at.is_postdated(now);
+        if has_crl(generation, now) && signed_at.is_none_or(is_due) {
             return Some(Step::PublishCrl(id));
         }
     }
     let (_, active) = cas.active_generation(ca)?;
     let not_after = active.material.not_after;
     let (lifetime, left) = (not_after.since(active.signs_since), not_after.since(now));
+    let left = if mesh.is_some() || ca.is_root() { not_after.since(retention_time) } else { left };
     // No certificate may be cut short by the expiry of its CA.
     if let Some(mesh) = mesh {
         let needed = mesh.settings.leaf_ttl.saturating_mul(2);
@@ -86,6 +94,7 @@ fn is_obsolete(
     generation: &CaGeneration,
     mesh: Option<&MeshConfig>,
     now: Timestamp,
+    retention_time: Timestamp,
 ) -> bool {
     let (cas, ca) = (state.service_cas(), &id.ca);
     match generation.status {
@@ -107,7 +116,10 @@ fn is_obsolete(
                 None if generation.material.provider == BY_OUTSIDE => retention(state, ca),
                 None => Duration::ZERO,
             };
-            now >= since.after(kept_for) && cas.last_end(id).is_none_or(|end| now >= end)
+            cas.last_end(id)
+                .into_iter()
+                .chain([since.after(kept_for)])
+                .all(|end| retention_time >= end)
         }
     }
 }

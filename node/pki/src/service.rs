@@ -37,7 +37,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 pub struct CaService {
     node: Weak<Node>,
     authorities: Arc<Authorities>,
-    pub(crate) mesh: Mesh,
+    pub(crate) mesh: Arc<Mesh>,
     pub(crate) declared: DeclaredCas,
 }
 
@@ -46,7 +46,7 @@ impl CaService {
     pub fn new(node: Weak<Node>) -> Arc<Self> {
         let authorities = Arc::<Authorities>::default();
         let declared = DeclaredCas::new(Arc::clone(&authorities));
-        Arc::new(Self { node, authorities, mesh: Mesh::default(), declared })
+        Arc::new(Self { node, authorities, mesh: Arc::default(), declared })
     }
 
     fn node(&self) -> Result<Arc<Node>, CaError> {

@@ -127,7 +127,8 @@ impl DeclaredSpec {
             names,
             key,
             life,
-            renew,
+            // A certificate is used for at least a tenth of its lifetime.
+            renew: renew.min(life * 9 / 10),
             settings: short_digest(&all),
         })
     }
@@ -159,6 +160,7 @@ fn due(
     if current.settings != spec.settings
         || current.id.ca != spec.ca
         || now >= current.renew_at
+        || current.written_at.is_postdated(now)
         || active != Some(current.generation)
         || is_revoked
         || is_changed

@@ -182,7 +182,7 @@ async fn ensure_root(node: &Node, root: &CaId) -> Result<(), CaError> {
         return Ok(());
     }
     // This node may be behind.
-    let _confirmed = node.read_barrier().await;
+    let _confirmed = node.control().barrier().await;
     if has_root() {
         return Ok(());
     }

@@ -44,15 +44,25 @@ fn signing_key<'a>(state: &'a State, ca: &CaId, now: Timestamp) -> Option<(u32, 
 }
 
 /// The next step, for CAs whose profiles have SPIFFE ids.
-pub(crate) fn next_step(state: &State, ca: &CaId, now: Timestamp) -> Option<KeyStep> {
+pub(crate) fn next_step(
+    state: &State,
+    ca: &CaId,
+    now: Timestamp,
+    retention_time: Timestamp,
+) -> Option<KeyStep> {
     let keys: Vec<_> = state.service_cas().jwt_keys(ca).collect();
     let Some((number, newest)) = keys.last() else {
         return has_workloads(state, ca).then_some(KeyStep::Add(1));
     };
+    // A key that was added while the clocks were ahead would keep its predecessor in use until then.
+    if keys.len() > 1 && newest.signs_since.before(PUBLISHED_BEFORE).is_postdated(now) {
+        return Some(KeyStep::Remove(JwtKeyId { ca: ca.clone(), number: *number }));
+    }
     if newest.signs_since.after(KEY_LIFE) <= now {
         return Some(KeyStep::Add(number + 1));
     }
-    let replaced = keys.windows(2).find(|pair| pair[1].1.signs_since.after(TOKEN_LIFE_MAX) < now);
+    let replaced =
+        keys.windows(2).find(|pair| pair[1].1.signs_since.after(TOKEN_LIFE_MAX) < retention_time);
     replaced.map(|pair| KeyStep::Remove(JwtKeyId { ca: ca.clone(), number: pair[0].0 }))
 }
 

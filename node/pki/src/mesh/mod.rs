@@ -3,6 +3,7 @@
 
 pub(crate) mod change;
 pub(crate) mod config;
+pub(crate) mod jobs;
 mod rate_limit;
 mod root;
 pub mod settings;
