@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use conclave_domain::digest::{hex, unhex};
-use conclave_domain::time::{Clock, Timestamp};
+use conclave_domain::time::Timestamp;
 use conclave_storage::StorageError;
 use conclave_storage::backup::{
     BackupError, BackupHeader, BackupOrigin, BackupReader, BackupWriter,
@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 
 use crate::admin::client;
 pub use crate::admin::protocol::BackupInfo;
-use conclave_common::clock::{SystemClock, format_time};
+use conclave_common::clock::format_time;
 use conclave_common::exit::{Context, Exit, Failure};
 
 use crate::admin::protocol::{Request, Response};
@@ -129,7 +129,7 @@ pub(crate) async fn prepare(
     }
     let cluster = unhex(&node.identity.cluster_id)
         .ok_or_else(|| Failure::new(Exit::Fault, "node.json: cluster_id is not 32 hex digits"))?;
-    let made_at = SystemClock.now();
+    let made_at = node.core.control.clock().last_agreed_time();
     let program = env!("CARGO_PKG_VERSION");
     let (index, state_bytes) = (snapshot.mark().index, snapshot.manifest().total_bytes());
     let files = snapshot.manifest().files.len();

@@ -1,9 +1,11 @@
 //! Audit records of changes to the cluster itself, such as joins, removals and leadership
 //! transfers. Records of client requests are written by the HTTP API.
 
-use conclave_api_core::audit::{Outcome, Record, Severity, Spool};
-use conclave_common::clock::SystemClock;
-use conclave_domain::time::{Clock, Timestamp};
+use conclave_api_core::audit::{Outcome, Record, Severity};
+use conclave_common::exit::Failure;
+use conclave_control::{Change, Control};
+use conclave_domain::command::Command;
+use conclave_domain::time::Timestamp;
 
 /// Something that was done to the cluster, or refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,10 +51,35 @@ impl ClusterAuditEvent {
 
 /// Writes an audit record to this node's spool. If that fails, client requests stop and `/health`
 /// says why, but the change to the cluster stands.
-pub async fn record(spool: &Spool, event: ClusterAuditEvent) {
-    let record = event.into_record(SystemClock.now());
-    tracing::info!(operation = &*record.operation, message = record.message, "cluster.deed");
-    if let Err(error) = spool.append(&[record]).await {
-        tracing::error!(%error, "audit.spool");
+pub async fn record(control: &Control, event: ClusterAuditEvent) {
+    let record = record_of(control, event);
+    log(&record);
+    control.audit(&[record]).await;
+}
+
+/// Commits a command together with its audit record, or else records the failure. Returns the log index.
+pub async fn commit(
+    control: &Control,
+    command: Command,
+    event: ClusterAuditEvent,
+) -> Result<u64, Failure> {
+    let success = record_of(control, event.clone());
+    match control.commit(Change::from(command).audited(vec![success.clone()])).await {
+        Ok((index, _)) => {
+            log(&success);
+            Ok(index)
+        }
+        Err(error) => {
+            record(control, ClusterAuditEvent { error: Some(error.to_string()), ..event }).await;
+            Err(error.into())
+        }
     }
+}
+
+pub(crate) fn record_of(control: &Control, event: ClusterAuditEvent) -> Record {
+    Record { request_id: control.process_id().to_string(), ..event.into_record(control.now()) }
+}
+
+fn log(record: &Record) {
+    tracing::info!(operation = &*record.operation, message = record.message, "cluster.deed");
 }

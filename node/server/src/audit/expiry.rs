@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::audit::{AuditRecord, TRIM_RECORDS_MAX};
 use conclave_domain::records::Digest;
+use conclave_domain::retention_time::Cutoff;
 use conclave_domain::time::Timestamp;
 use conclave_storage::audit::AuditChain;
 use serde::Deserialize;
@@ -25,11 +26,12 @@ pub(crate) struct Trim {
     pub(crate) hash: Digest,
 }
 
-/// The time of the first record whose expiry starts a batch.
-pub(crate) fn oldest(chain: AuditChain<'_>) -> Result<Option<Timestamp>, Failure> {
+/// The number and the time of the first record whose expiry starts a batch.
+pub(crate) fn oldest(chain: AuditChain<'_>) -> Result<Option<(u64, Timestamp)>, Failure> {
     let mut oldest = None;
-    visit_while(chain, |_, record| {
-        oldest = Fields::of(record).filter(Fields::starts_batch).and_then(|fields| fields.time());
+    visit_while(chain, |number, record| {
+        let fields = Fields::of(record).filter(Fields::starts_batch);
+        oldest = fields.and_then(|fields| Some((number, fields.time()?)));
         oldest.is_none()
     })?;
     Ok(oldest)
@@ -38,12 +40,12 @@ pub(crate) fn oldest(chain: AuditChain<'_>) -> Result<Option<Timestamp>, Failure
 /// Selects the next batch of records from before `cutoff`, and copies it to the archive.
 pub(crate) fn select_batch(
     chain: AuditChain<'_>,
-    cutoff: Timestamp,
+    cutoff: Cutoff,
     mut archive: Option<&mut ArchiveWriter>,
 ) -> Result<Vec<Trim>, Failure> {
     let (mut trims, mut bytes, mut copied) = (Vec::new(), 0, Ok(()));
     visit_while(chain, |number, record| {
-        if Fields::of(record).and_then(|fields| fields.time()).is_some_and(|at| at >= cutoff) {
+        if !cutoff.covers_record(number, Fields::of(record).and_then(|fields| fields.time())) {
             return false;
         }
         if !(number - chain.head.first).is_multiple_of(TRIM_RECORDS_MAX) {

@@ -3,10 +3,9 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api_core::audit::Spool;
+use conclave_control::Control;
 use conclave_raft::{NodeRole, RaftHandle, RefusedPeer};
 use conclave_storage::StateStore;
 use tokio::sync::mpsc;
@@ -52,9 +51,9 @@ pub struct RefusalRecorder {
 
 impl RefusalRecorder {
     /// Starts a task that records in the spool until this is dropped.
-    pub fn new(raft: RaftHandle, state: StateStore, spool: Arc<Spool>) -> Self {
+    pub fn new(control: Control) -> Self {
         let (sender, receiver) = mpsc::channel(QUEUED_MAX);
-        tokio::spawn(record_all(receiver, raft, state, spool));
+        tokio::spawn(record_all(receiver, control));
         Self { sender }
     }
 
@@ -66,12 +65,8 @@ impl RefusalRecorder {
     }
 }
 
-async fn record_all(
-    mut receiver: mpsc::Receiver<Refusal>,
-    raft: RaftHandle,
-    state: StateStore,
-    spool: Arc<Spool>,
-) {
+async fn record_all(mut receiver: mpsc::Receiver<Refusal>, control: Control) {
+    let (raft, state) = (control.raft(), control.state());
     let mut ledger = RefusalCounts::default();
     let mut pending: VecDeque<(Instant, Refusal)> = VecDeque::new();
     loop {
@@ -90,7 +85,7 @@ async fn record_all(
             }
             () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {
                 let Some((_, refusal)) = pending.pop_front() else { continue };
-                if is_allowed_now(&raft, &refusal) || is_being_added(&state, &refusal) {
+                if is_allowed_now(raft, &refusal) || is_being_added(state, &refusal) {
                     continue;
                 }
                 refusal
@@ -98,7 +93,7 @@ async fn record_all(
         };
         if let Some(unrecorded) = ledger.count(&refusal, Instant::now()) {
             tracing::warn!(?refusal, unrecorded, "peer.refused");
-            events::record(&spool, audit_event(&raft, &refusal, unrecorded)).await;
+            events::record(&control, audit_event(raft, &refusal, unrecorded)).await;
         }
     }
 }

@@ -13,8 +13,7 @@ use super::directory::ensure_store_space;
 use super::name::{prefix, timeline_in};
 use super::store::Store;
 use crate::audit::archive::Archive;
-use crate::config::StoreConfig;
-use crate::running_node::RunningNode;
+use crate::config::{NodeConfig, StoreConfig};
 
 /// `audit/CLUSTER-TIMELINE-FIRST-LAST-DIGEST.jsonl.zst`, for an archive of records from `state`. Because of the digest,
 /// no archive can replace a different one, even if two nodes write at the same time.
@@ -27,13 +26,13 @@ pub(crate) fn archive_name(cluster: &str, state: &State, archive: &Archive) -> S
 
 /// Uploads an archive and reads it back. Blocks.
 pub(crate) fn store_archive(
-    node: &RunningNode,
+    node: &NodeConfig,
     config: &StoreConfig,
     name: &str,
     bytes: &[u8],
 ) -> Result<(), Failure> {
     let (catalog, length) = (Catalog::open(config)?, bytes.len() as u64);
-    ensure_store_space(config, length, &node.config().node)
+    ensure_store_space(config, length, node)
         .and_then(|()| catalog.store.put(name, length, &mut &*bytes))
         .map_err(|error| catalog.failure("write an audit archive to", &error))?;
     compare(&*catalog.store, name, bytes).map_err(|error| {

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use conclave_common::exit::Failure;
+use conclave_control::Retention;
+use conclave_domain::time::LogIndex;
 
 use super::catalog::Catalog;
-use super::name::{BackupName, DATA, MANIFEST, day_of, prefix};
+use super::name::{BackupName, DATA, MANIFEST, day_of, prefix, start_of_day};
 use crate::config::BackupConfig;
 
 const UNFINISHED_TTL: Duration = Duration::from_hours(24);
@@ -18,13 +20,16 @@ pub(super) fn prune(
     config: &BackupConfig,
     newest: &BackupName,
     key_id: &str,
+    time: &Retention,
 ) -> Result<(), Failure> {
     let mut own = catalog.verified_of(&newest.cluster, &newest.timeline, newest.at)?;
     own.retain(|name| catalog.describe(name).is_some_and(|info| info.master_key == key_id));
     let (store, mut days, mut results) = (&catalog.store, BTreeSet::new(), Vec::new());
+    let first_day = day_of(time.now) + 1 - i64::from(config.keep_days);
+    let cutoff = time.cutoff(time.now.since(start_of_day(first_day)));
     for (position, name) in own.iter().rev().enumerate() {
-        let age = day_of(newest.at) - day_of(name.at);
-        let is_daily = days.insert(age) && age < i64::from(config.keep_days);
+        let is_recent = config.keep_days > 0 && !cutoff.covers_entry(LogIndex(name.index), name.at);
+        let is_daily = days.insert(day_of(name.at)) && is_recent;
         if position >= config.keep && !is_daily && name != newest {
             results.push(
                 store
@@ -33,7 +38,7 @@ pub(super) fn prune(
             );
         }
     }
-    let (objects, abandoned) = (catalog.objects()?, newest.at.before(UNFINISHED_TTL));
+    let (objects, abandoned) = (catalog.objects()?, time.now.before(UNFINISHED_TTL));
     for (present, missing) in [(DATA, MANIFEST), (MANIFEST, DATA)] {
         for name in objects.iter().filter_map(|object| BackupName::parse(object, present)) {
             if name.cluster == newest.cluster
@@ -106,7 +111,14 @@ mod tests {
         }
         write(nth(-2).object(DATA), "never verified");
 
-        prune(&catalog, &config, &nth(99), "key").unwrap();
+        let time = Retention::without_marks(nth(99).at);
+        prune(&catalog, &config, &nth(99), "key", &time).unwrap();
+        assert_eq!(catalog.objects().unwrap(), expected);
+
+        // A backup from a clock that is ahead displaces the oldest of the newest, but no daily one.
+        expected.extend(add(&nth(150), "key"));
+        expected.retain(|object| !object.starts_with(&nth(76).to_string()));
+        prune(&catalog, &config, &nth(150), "key", &time).unwrap();
         assert_eq!(catalog.objects().unwrap(), expected);
     }
 }

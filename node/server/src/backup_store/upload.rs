@@ -5,6 +5,8 @@ use std::io;
 use std::sync::{Mutex, PoisonError};
 
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_control::Retention;
+use conclave_domain::time::Timestamp;
 use conclave_storage::backup::BackupWriter;
 use conclave_storage::seal::MasterKey;
 
@@ -23,11 +25,41 @@ use crate::running_node::RunningNode;
 /// The subdirectory of the data directory in which a backup is unpacked, by one thread at a time.
 static SCRATCH: Mutex<&str> = Mutex::new("backup-check");
 
+/// The name of the job that keeps the schedule.
+pub(crate) const BACKUP_JOB: &str = "backups";
+
 /// A verified backup.
-pub(super) struct Uploaded {
-    pub(super) name: BackupName,
+pub(crate) struct Uploaded {
+    name: BackupName,
     info: BackupInfo,
-    pub(super) warning: Option<String>,
+    warning: Option<String>,
+}
+
+impl Uploaded {
+    /// Its time and its warning.
+    pub(crate) fn into_progress(self) -> (Timestamp, Option<String>) {
+        (self.name.at, self.warning)
+    }
+}
+
+/// The time of the newest backup in the store, and a warning if it needs another key than the configured one.
+pub(crate) async fn inspect_newest(
+    node: &RunningNode,
+    config: &BackupConfig,
+) -> Result<(Option<Timestamp>, Option<String>), Failure> {
+    let (config, cluster) = (config.clone(), node.identity.cluster_id.clone());
+    let (timeline, control) = (timeline_of(node), node.core.control.clone());
+    let inspect = move || {
+        let (key, catalog) = (load_key(&config.key_file)?.id(), Catalog::open(&config.store)?);
+        let newest =
+            catalog.verified_of(&cluster, &timeline, control.clock().last_agreed_time())?.pop();
+        let used = newest.as_ref().and_then(|name| Some(catalog.describe(name)?.master_key));
+        let warning = used.filter(|used| *used != key).map(|used| {
+            format!("the newest backup requires key {used}, but backup.key_file contains key {key}")
+        });
+        Ok((newest.map(|name| name.at), warning))
+    };
+    node.core.control.blocking(inspect).await
 }
 
 /// Carries out `backup create --store`.
@@ -40,7 +72,8 @@ pub async fn back_up_now(node: &RunningNode) -> Result<Response, Failure> {
         Failure::new(Exit::Configuration, text)
     })?;
     let result = back_up(node, &config).await;
-    node.backup_attempted.notify_one();
+    // So that the status does not lag behind the store.
+    node.core.control.wake(|name| name == BACKUP_JOB);
     if let Err(failure) = &result {
         record_failure(node, &config, failure).await;
     }
@@ -48,7 +81,7 @@ pub async fn back_up_now(node: &RunningNode) -> Result<Response, Failure> {
     Ok(Response::StoredBackup { name: name.object(DATA), backup: Box::new(info), warning })
 }
 
-pub(super) async fn record_failure(node: &RunningNode, config: &BackupConfig, failure: &Failure) {
+pub(crate) async fn record_failure(node: &RunningNode, config: &BackupConfig, failure: &Failure) {
     tracing::warn!(%failure, "backup.failed");
     let event = ClusterAuditEvent {
         operation: "backup",
@@ -57,15 +90,15 @@ pub(super) async fn record_failure(node: &RunningNode, config: &BackupConfig, fa
         message: format!("{} could not complete a backup", node.identity.name),
         error: Some(failure.message.clone()),
     };
-    events::record(&node.spool, event).await;
+    events::record(&node.core.control, event).await;
 }
 
-pub(super) async fn back_up(
+pub(crate) async fn back_up(
     node: &RunningNode,
     config: &BackupConfig,
 ) -> Result<Uploaded, Failure> {
-    let key_file = config.key_file.clone();
-    let key = blocking(move || load_key(&key_file)).await?;
+    let (control, key_file) = (&node.core.control, config.key_file.clone());
+    let key = control.blocking(move || load_key(&key_file)).await?;
     let timeline = timeline_of(node);
     let (at, info, writer) = backup::begin(node, Some(&key)).await?;
     if timeline_of(node) != timeline {
@@ -76,16 +109,12 @@ pub(super) async fn back_up(
     }
     let name = BackupName { at, index: info.index, cluster: info.cluster_id.clone(), timeline };
     let (config, node) = (config.clone(), node.config().node.clone());
-    blocking(move || {
-        Upload { catalog: Catalog::open(&config.store)?, config, node, key, name, info }.run(writer)
-    })
-    .await
-}
-
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
-) -> Result<T, Failure> {
-    tokio::task::spawn_blocking(work).await.context(Exit::Failed, "backup")?
+    let retention = control.clock().retention().await;
+    let upload = move || {
+        let catalog = Catalog::open(&config.store)?;
+        Upload { catalog, config, node, key, name, info }.run(writer, retention)
+    };
+    control.blocking(upload).await
 }
 
 struct Upload {
@@ -98,14 +127,20 @@ struct Upload {
 }
 
 impl Upload {
-    fn run(self, writer: BackupWriter) -> Result<Uploaded, Failure> {
+    fn run(
+        self,
+        writer: BackupWriter,
+        retention: Result<Retention, Failure>,
+    ) -> Result<Uploaded, Failure> {
         let (catalog, name) = (&self.catalog, &self.name);
         self.write(writer).map_err(|error| catalog.failure("write to", &error))?;
         // If this deletion fails too, retention removes the object after a day.
         let skipped =
             self.verify().inspect_err(|_| drop(catalog.store.delete(&name.object(DATA))))?;
         catalog.mark_verified(name, &self.info)?;
-        let pruned = prune(catalog, &self.config, name, &self.key.id());
+        let pruned = retention
+            .context(Exit::Unavailable, "no old backups were deleted")
+            .and_then(|time| prune(catalog, &self.config, name, &self.key.id(), &time));
         let warning = skipped.or(pruned.err().map(|failure| failure.message));
         tracing::info!(%name, bytes = self.info.bytes, warning, "backup.verified");
         Ok(Uploaded { name: self.name, info: self.info, warning })

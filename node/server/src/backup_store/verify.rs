@@ -7,7 +7,7 @@ use conclave_storage::seal::{Cipher, Keyring, RootKey};
 use conclave_storage::{Datadir, FailPoints, StateStore, StorageError};
 
 use crate::backup::{OpenBackup, backup_failure};
-use crate::jobs::open_all_values;
+use crate::keys::sealed_values::open_all_values;
 
 const HISTORY_PAGE: usize = 16;
 
