@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use super::check::parse_chain;
 use super::error::CertificateError;
 use super::plan::{self, LoadedByMembers};
+use super::template::Validity;
 pub use crate::admin::protocol::{CertificateInfo, ClockOffset, Consumer};
 use conclave_common::clock::format_time;
 
@@ -52,9 +53,9 @@ pub struct LoadedCertificates {
     pub presentable: Vec<CertificateKey>,
     /// Hex SHA-256 of its own certificate.
     pub fingerprint: String,
-    /// When that expires.
-    pub not_after: Timestamp,
-    /// Whether the node issued it for itself, because its real one has expired.
+    /// While that can be used.
+    pub validity: Validity,
+    /// Whether the node issued it for itself, because its real one is not valid.
     pub stopgap: bool,
     /// When it was loaded.
     pub loaded_at: Timestamp,
@@ -130,6 +131,14 @@ impl CertificateReports {
             node,
             ReceivedReport { report, received_at: Instant::now(), clock_ahead: ahead },
         );
+    }
+
+    /// The time on a member's clock, if it has not jumped since its last report.
+    pub(crate) fn clock_of(&self, node: u64) -> Option<Timestamp> {
+        let reports = self.lock();
+        let (clock, age) =
+            reports.get(&node).map(|one| (one.report.clock, one.received_at.elapsed()))?;
+        (age < REPORT_TTL).then(|| Timestamp(clock).after(age))
     }
 
     /// The reports received within that time.
@@ -330,6 +339,10 @@ fn condition_of(
     let certificate = &record.certificate;
     if now >= certificate.not_after {
         return ("Expired", None);
+    }
+    if now < certificate.not_before {
+        let reason = "it is not yet valid; if the clocks are right, it must be replaced";
+        return ("Failed", Some(reason.to_owned()));
     }
     let prepared = plan::prepared_root(state);
     if prepared == Some(key) {

@@ -27,7 +27,7 @@ fn first_generation(name: &str) -> CertificateKey {
     CertificateKey { name: name.to_owned(), generation: 1 }
 }
 
-fn validity_of(certificate: &Certificate) -> Validity {
+pub(crate) fn validity_of(certificate: &Certificate) -> Validity {
     Validity { not_before: certificate.not_before, not_after: certificate.not_after }
 }
 
@@ -372,8 +372,8 @@ impl ClusterIssuer<'_> {
         }
     }
 
-    /// Issues a certificate for a node whose own one has expired. Only that node uses it, and it is
-    /// not stored: it lets the node reach the others.
+    /// Issues a certificate for a node whose own one is not valid now. Only that node uses it, and it is
+    /// not stored: it lets the node reach the others. If the cluster's CA is not valid either, the root signs a temporary one.
     ///
     /// # Errors
     /// As [`Self::next_generation`].
@@ -384,8 +384,20 @@ impl ClusterIssuer<'_> {
     ) -> Result<CertificateWithKey, CertificateError> {
         let presented = plan::presented_as(self.state, role, node);
         let (key, record) = presented.ok_or_else(|| not_found(CLUSTER_CERT))?;
-        let requirements = self.requirements(&key.name, &record.certificate, &[])?;
-        self.leaf(key.clone(), requirements, Vec::new()).map(|certificate| certificate.issued)
+        let (ca_key, ca) =
+            self.state.newest_certificate(CLUSTER_CA).ok_or_else(|| not_found(CLUSTER_CA))?;
+        if ca.certificate.origin == CertificateOrigin::Imported
+            || validity_of(&ca.certificate).contains(self.now)
+        {
+            let requirements = self.requirements(&key.name, &record.certificate, &[])?;
+            return self.leaf(key.clone(), requirements, Vec::new()).map(|leaf| leaf.issued);
+        }
+        let links = links_of(&ca.certificate.chain_pem)?;
+        let temporary = self.intermediate(ca_key.clone(), self.active_root()?, &links)?;
+        let signer = Authority::new(&temporary.issued, &plan::roots_pem(self.state), self.now)?;
+        let LeafRequirements { role, names, .. } =
+            plan::leaf_requirements(self.state, &key.name, &record.certificate, &[]);
+        self.sign_leaf(&signer, role, &names, Validity::of_leaf(self.now).capped_by(temporary.life))
     }
 
     /// Issues a certificate with which a recovered node can connect to the members of its former cluster, whose ID is
@@ -444,8 +456,8 @@ impl ClusterIssuer<'_> {
                 self.state.newest_certificate(name).map_or(0, |(key, _)| key.generation) + 1;
             let next = CertificateKey { name: (*name).to_owned(), generation };
             let next = self.intermediate(next, key.clone(), &links)?;
-            // Clients that trust only the older root depend on the cross-certificate, unless that root has expired.
-            if !links.is_empty() && self.now < life.not_after {
+            // Clients that trust only the older root depend on the cross-certificate, unless that root is not valid.
+            if !links.is_empty() && validity_of(&record.certificate).contains(self.now) {
                 path_of_ca(&record.certificate.chain_pem, &next.issued.certificate_pem, self.now)?;
             }
             Ok(next)

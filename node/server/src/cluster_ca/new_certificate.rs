@@ -1,8 +1,8 @@
 //! A certificate of the cluster between its creation and its installation in the state.
 
 use conclave_domain::cluster_ca::{Certificate, CertificateKey, CertificateOrigin};
+use conclave_domain::digest::sha256;
 use conclave_storage::seal::{Cipher, Secret};
-use conclave_x509::WriteError;
 
 use super::authority::CertificateWithKey;
 use super::error::CertificateError;
@@ -54,11 +54,10 @@ impl NewCertificate {
     /// The certificate as the state stores it, its key sealed.
     ///
     /// # Errors
-    /// When the key cannot be sealed, or the system has no randomness.
+    /// When the key cannot be sealed.
     pub fn seal(&self, cipher: &Cipher) -> Result<(CertificateKey, Certificate), CertificateError> {
         let private = Secret::new(self.issued.key_pem.as_bytes().to_vec());
-        let mut chance = [0; 2];
-        aws_lc_rs::rand::fill(&mut chance).map_err(WriteError::from)?;
+        let [high, low, ..] = sha256(format!("{} {}", self.key, self.life.not_before.0).as_bytes());
         let certificate = Certificate {
             origin: self.origin,
             issuer: self.issuer.clone(),
@@ -71,7 +70,7 @@ impl NewCertificate {
             not_before: self.life.not_before,
             not_after: self.life.not_after,
             renew_at: match self.origin {
-                CertificateOrigin::Internal => self.life.renew_at(u16::from_be_bytes(chance)),
+                CertificateOrigin::Internal => self.life.renew_at(u16::from_be_bytes([high, low])),
                 CertificateOrigin::Imported => self.life.replace_at(),
             },
         };

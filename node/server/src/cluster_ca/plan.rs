@@ -15,6 +15,7 @@ use conclave_domain::time::Timestamp;
 use conclave_x509::{Csr, file};
 use rustls_pki_types::DnsName;
 
+use super::retry::is_retry_due;
 use super::template::LeafRole;
 
 /// After this time a new root is used even if some members have not loaded it. They can still
@@ -47,12 +48,14 @@ pub trait LoadedByMembers {
     fn presents(&self, node: u64, certificate: &CertificateKey) -> bool;
 }
 
-/// The step that is due, if any. `configured` are the names in this node's configuration.
+/// The step that is due, if any. `configured` are the names in this node's configuration. A new root ends the trust in
+/// the old one for good, so it is due by the `retention` time, which cannot jump.
 pub fn next_step(
     state: &State,
     configured: &[String],
     acknowledged: &impl LoadedByMembers,
     now: Timestamp,
+    retention: Timestamp,
 ) -> Option<CertificateStep> {
     let (newest_root, root) = state.newest_certificate(ROOT_CA)?;
     let in_rotation = state.certificates().filter(|(key, _)| key.name == ROOT_CA).count() > 1;
@@ -60,7 +63,7 @@ pub fn next_step(
         if let Some(step) = rotation_step(state, newest_root, root, acknowledged, now) {
             return Some(step);
         }
-    } else if renewal_reason(state, root, now).is_some() && may_rotate_root(root) {
+    } else if renewal_reason(state, root, now, retention).is_some() && may_rotate_root(root) {
         return Some(CertificateStep::PublishRoot);
     }
     if let Some(done) = fulfilled_request(state) {
@@ -68,13 +71,18 @@ pub fn next_step(
     }
     let issue =
         |key: &CertificateKey, reason| CertificateStep::Issue { name: key.name.clone(), reason };
-    let mut below = issued_internally(state);
-    below.find_map(|(key, record)| {
+    // Intermediates come first, because a node certificate needs a valid one.
+    let (intermediates, leaves): (Vec<_>, Vec<_>) =
+        issued_internally(state).partition(|(_, record)| is_intermediate(record));
+    intermediates.into_iter().chain(leaves).find_map(|(key, record)| {
+        let is_early =
+            record.renewal == RenewalStatus::Ready && now < record.certificate.not_before;
+        let due =
+            renewal_reason(state, record, now, now).or(is_early.then_some("it is not yet valid"));
         if is_intermediate(record) {
-            return renewal_reason(state, record, now).map(|reason| issue(key, reason));
+            return due.map(|reason| issue(key, reason));
         }
-        let due = renewal_reason(state, record, now)
-            .or_else(|| reissue_reason(state, key, record, configured, now));
+        let due = due.or_else(|| reissue_reason(state, key, record, configured, now));
         due.map(|reason| issue(key, reason))
     })
 }
@@ -100,8 +108,8 @@ fn rotation_step(
             .filter(|(key, _)| key.name == ROOT_CA)
             .all(|(_, root)| root.certificate.origin == CertificateOrigin::Internal);
         let is_urgent = exposed_certificates(state).next().is_some();
-        let waited =
-            ours_alone && (is_urgent || now.0 - root.installed_at.0 >= ROOT_LOAD_DEADLINE_MS);
+        let waited = ours_alone
+            && (is_urgent || (now.0 - root.installed_at.0).abs() >= ROOT_LOAD_DEADLINE_MS);
         return (everybody || waited).then(|| CertificateStep::UseRoot(newest.clone()));
     }
     let mut spare = below().filter(|(key, record)| {
@@ -205,14 +213,15 @@ fn renewal_reason(
     state: &State,
     record: &CertificateRecord,
     now: Timestamp,
+    aged_until: Timestamp,
 ) -> Option<&'static str> {
     match &record.renewal {
         RenewalStatus::Issuing => Some("renewal was requested"),
-        RenewalStatus::Failed { retry_at: next_try, .. } if now >= *next_try => {
+        RenewalStatus::Failed { retry_at, .. } if is_retry_due(*retry_at, now) => {
             Some("retrying a failed renewal")
         }
         RenewalStatus::Ready if is_exposed(state, record) => Some("its key was exposed"),
-        RenewalStatus::Ready if now >= record.certificate.renew_at => Some("renewal is due"),
+        RenewalStatus::Ready if aged_until >= record.certificate.renew_at => Some("renewal is due"),
         RenewalStatus::Failed { .. } | RenewalStatus::Ready => None,
     }
 }
@@ -224,7 +233,8 @@ fn reissue_reason(
     configured: &[String],
     now: Timestamp,
 ) -> Option<&'static str> {
-    if matches!(record.renewal, RenewalStatus::Failed { retry_at, .. } if now < retry_at) {
+    if matches!(record.renewal, RenewalStatus::Failed { retry_at, .. } if !is_retry_due(retry_at, now))
+    {
         return None;
     }
     let certificate = &record.certificate;
@@ -420,7 +430,7 @@ mod tests {
     }
 
     fn step(state: &State, now: Timestamp) -> Option<CertificateStep> {
-        next_step(state, &["lb".to_owned()], &Always(true), now)
+        next_step(state, &["lb".to_owned()], &Always(true), now, now)
     }
 
     fn mark(state: &mut State, key: &CertificateKey, condition: RenewalStatus) {
@@ -516,10 +526,10 @@ mod tests {
         mark(&mut state, &key(ROOT_CA, 1), RenewalStatus::Issuing);
         assert_eq!(step(&state, NOW), Some(CertificateStep::PublishRoot));
         put(&mut state, key(ROOT_CA, 2), None);
-        assert_eq!(next_step(&state, &[], &Always(false), NOW), None);
+        assert_eq!(next_step(&state, &[], &Always(false), NOW, NOW), None);
         let waited = Timestamp(NOW.0 + ROOT_LOAD_DEADLINE_MS);
         assert_eq!(
-            next_step(&state, &[], &Always(false), waited),
+            next_step(&state, &[], &Always(false), waited, waited),
             Some(CertificateStep::UseRoot(key(ROOT_CA, 2)))
         );
         assert_eq!(step(&state, NOW), Some(CertificateStep::UseRoot(key(ROOT_CA, 2))));
@@ -527,7 +537,7 @@ mod tests {
         let followed = "its issuer was replaced";
         assert_eq!(step(&state, NOW), Some(issue(CLUSTER_CERT, followed)));
         replace(&mut state, CLUSTER_CERT, key(CLUSTER_CA, 2));
-        assert_eq!(next_step(&state, &[], &Always(false), waited), None);
+        assert_eq!(next_step(&state, &[], &Always(false), waited, waited), None);
         assert_eq!(step(&state, NOW), Some(CertificateStep::Retire(key(ROOT_CA, 1))));
     }
 

@@ -1,11 +1,7 @@
 //! When the leader retries a failed renewal.
 
-use std::fmt;
-
 use conclave_domain::cluster_ca::RenewalStatus;
 use conclave_domain::time::Timestamp;
-
-use super::template::BACKDATE_MS;
 
 /// A failed renewal is tried again after a minute, then after twice that, up to about eight hours.
 const BACKOFF_MS: i64 = 60_000;
@@ -21,39 +17,9 @@ pub(crate) fn back_off(status: &RenewalStatus, reason: String, now: Timestamp) -
     RenewalStatus::Failed { reason, attempts, retry_at: Timestamp(now.0.saturating_add(wait)) }
 }
 
-/// The number of milliseconds by which the members' clocks are ahead of the leader's.
-#[derive(Clone, Copy)]
-pub(crate) struct ClockSkew(i64);
-
-impl ClockSkew {
-    /// Certificates become valid a day before they are issued. If the leader's clock is further off, other nodes would
-    /// refuse them. Half of that day is left for the clocks of clients.
-    pub(crate) fn excessive(ahead_ms: i64) -> Option<Self> {
-        (ahead_ms.abs() > BACKDATE_MS / 2).then_some(Self(ahead_ms))
-    }
-
-    /// The status to record, unless it is recorded already. The retry is due by both clocks, because either may be
-    /// the one that is corrected.
-    pub(crate) fn status(self, current: &RenewalStatus, now: Timestamp) -> Option<RenewalStatus> {
-        let reason = self.to_string();
-        if matches!(current, RenewalStatus::Failed { reason: known, .. } if *known == reason) {
-            return None;
-        }
-        let retry_at = Timestamp(now.0.saturating_add(self.0.min(0)));
-        Some(RenewalStatus::Failed { reason, attempts: 1, retry_at })
-    }
-}
-
-impl fmt::Display for ClockSkew {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            out,
-            "the leader's clock is {} minutes {} the clocks of the other members; correct it, or \
-             transfer leadership to another node",
-            (self.0.unsigned_abs() + 30_000) / 60_000,
-            if self.0 < 0 { "ahead of" } else { "behind" },
-        )
-    }
+/// A retry that is further away than any backoff was scheduled while the clocks were ahead.
+pub(super) fn is_retry_due(retry_at: Timestamp, now: Timestamp) -> bool {
+    now >= retry_at || retry_at.0 - now.0 > BACKOFF_MS << BACKOFF_DOUBLINGS_MAX
 }
 
 #[cfg(test)]
@@ -78,13 +44,8 @@ mod tests {
     }
 
     #[test]
-    fn clock_skew_is_recorded_once_and_delays_nothing_after_it_is_corrected() {
-        assert!(ClockSkew::excessive(DAY_MS / 2).is_none());
-        for (ahead, expected) in [(21 * DAY_MS, 0), (-21 * DAY_MS, -21 * DAY_MS)] {
-            let status =
-                ClockSkew::excessive(ahead).unwrap().status(&RenewalStatus::Ready, NOW).unwrap();
-            assert_eq!(delay(&status), expected);
-            assert_eq!(ClockSkew(ahead - 3).status(&status, NOW), None);
-        }
+    fn retry_that_was_scheduled_by_a_wrong_clock_is_due_at_once() {
+        let is_due = |ms| is_retry_due(Timestamp(NOW.0 + ms), NOW);
+        assert_eq!([0, 60_000, DAY_MS].map(is_due), [true, false, true]);
     }
 }

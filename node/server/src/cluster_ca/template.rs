@@ -66,6 +66,11 @@ impl Validity {
         Self { not_before: certificate.not_before, not_after: certificate.not_after }
     }
 
+    /// Whether the certificate is valid at a time.
+    pub fn contains(self, time: Timestamp) -> bool {
+        (self.not_before..self.not_after).contains(&time)
+    }
+
     /// The same, but ending no later than the signer's.
     #[must_use]
     pub fn capped_by(self, signer: Self) -> Self {
@@ -79,12 +84,14 @@ impl Validity {
         Timestamp(self.not_after.0 - ahead)
     }
 
-    /// When renewal is due: after about two thirds, with 5 % jitter so that not all certificates
-    /// are due at once. `chance` is a random number.
+    /// When renewal is due: about two thirds after it was issued, with 5 % jitter so that not all certificates are due
+    /// at once. `chance` is a random number.
     pub fn renew_at(self, chance: u16) -> Timestamp {
-        let length = self.not_after.0 - self.not_before.0;
+        // With the backdated day, a certificate that its CA cuts short would be due when it is issued.
+        let issued = self.not_before.0 + BACKDATE_MS;
+        let length = self.not_after.0 - issued;
         let jitter = length / 10 * i64::from(chance) / i64::from(u16::MAX) - length / 20;
-        Timestamp(self.not_before.0 + length / 3 * 2 + jitter)
+        Timestamp(issued + length / 3 * 2 + jitter)
     }
 }
 
