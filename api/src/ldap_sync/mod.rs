@@ -489,11 +489,35 @@ pub fn due_ldap_syncs(services: &Services) -> Vec<DueLdapSync> {
                 let versions = &view.state.secret(&runs)?.versions;
                 versions.last_key_value().map(|(_, version)| version.created_at)
             });
-            let millis = i64::try_from(every.as_millis()).unwrap_or(i64::MAX);
-            let is_due = last.is_none_or(|last| last.0.saturating_add(millis) <= now.0);
+            let is_due = last.is_none_or(|last| last.after(every) <= now || last.is_postdated(now));
             is_due.then(|| DueLdapSync { webservice: webservice.clone(), interval: every })
         });
         due.collect()
+    })
+}
+
+/// The number of scheduled profiles that cannot run, that the removal limit has stopped, or whose last two runs have
+/// failed.
+pub fn stopped_ldap_syncs(services: &Services) -> usize {
+    let has_stopped = |webservice: &ResourceId| match runs::past_runs(services, webservice) {
+        Ok(runs) => {
+            let outcomes: Vec<_> = runs.iter().take(2).map(|run| &run.outcome).collect();
+            matches!(
+                outcomes[..],
+                [SyncOutcome::Stopped, ..]
+                    | [SyncOutcome::Failed, SyncOutcome::Failed | SyncOutcome::Stopped]
+            )
+        }
+        Err(error) => matches!(error, LdapSyncError::Invalid(_)),
+    };
+    services.state.read(|view| {
+        let accounts = view.state.accounts().map(|(name, _)| name);
+        let profiles = accounts.flat_map(|account| profile::all_profiles(view.state, account));
+        let stopped = profiles.filter(|webservice| {
+            profile::schedule(view.state, webservice)
+                .is_some_and(|schedule| schedule.is_err() || has_stopped(webservice))
+        });
+        stopped.count()
     })
 }
 

@@ -1,68 +1,95 @@
-//! Runs scheduled LDAP Sync profiles, on the leader only. The time of the last run is in the state,
-//! so a new leader continues the schedule.
+//! Runs scheduled LDAP Sync profiles. The time of the last run is in the state, so a new leader continues the schedule.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api::ldap_sync::{due_ldap_syncs, run_ldap_sync};
+use conclave_api::ldap_sync::{due_ldap_syncs, run_ldap_sync, stopped_ldap_syncs};
+use conclave_common::exit::Failure;
+use conclave_control::{Control, Job, Next, Scope, Spec};
 use conclave_domain::id::ResourceId;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
-use crate::process::cadence::next_round;
 use crate::running_node::RunningNode;
 
-/// How often the leader checks for due profiles.
-const EVERY: Duration = Duration::from_secs(1);
 /// Maximum number of runs at a time.
 const CONCURRENT_RUNS_MAX: usize = 4;
 
-/// Runs as long as the node.
-pub async fn ldap_sync(node: Arc<RunningNode>) {
-    let mut work: JoinSet<ResourceId> = JoinSet::new();
-    let mut in_work: HashSet<ResourceId> = HashSet::new();
-    // If a run cannot be recorded in the state, it must not be repeated at once.
-    let mut tried: HashMap<ResourceId, Instant> = HashMap::new();
-    loop {
-        next_round(EVERY).await;
-        while let Some(done) = work.try_join_next() {
+pub(super) struct LdapSync {
+    node: Arc<RunningNode>,
+    /// Dropping it cancels the runs that still read from a directory. Later steps finish by themselves.
+    runs: JoinSet<ResourceId>,
+    running: HashSet<ResourceId>,
+    /// The uptime at each profile's last run. If a run cannot be recorded in the state, it must not be repeated at once.
+    tried: HashMap<ResourceId, Duration>,
+    /// The number of profiles that have stopped, and the entry at which they were counted.
+    stopped: (usize, u64),
+}
+
+impl LdapSync {
+    pub(super) fn new(node: Arc<RunningNode>) -> Self {
+        let (runs, running, tried, stopped) = Default::default();
+        Self { node, runs, running, tried, stopped }
+    }
+
+    fn collect_finished(&mut self) {
+        while let Some(done) = self.runs.try_join_next() {
             match done {
-                Ok(webservice) => {
-                    in_work.remove(&webservice);
-                }
-                // The profile is not known here. A panic is a bug, and is in the log.
+                Ok(profile) => drop(self.running.remove(&profile)),
+                // A directory's response must not be able to stop each leader in turn.
                 Err(error) => tracing::error!(%error, "ldap_sync.run ended"),
             }
         }
-        if work.is_empty() {
-            in_work.clear();
+        if self.runs.is_empty() {
+            self.running.clear();
         }
-        if !node.is_writing_leader() {
-            // Only one node runs them. This cancels runs that still read from a directory; later
-            // steps finish by themselves.
-            work.shutdown().await;
-            in_work.clear();
-            tried.clear();
-            continue;
-        }
-        let due = due_ldap_syncs(&node.app);
-        if due.is_empty() || node.core.raft.read_barrier().await.is_err() {
-            continue;
-        }
-        for due in due_ldap_syncs(&node.app) {
-            let waits = tried.get(&due.webservice).is_some_and(|at| at.elapsed() < due.interval);
-            if waits || work.len() >= CONCURRENT_RUNS_MAX || !in_work.insert(due.webservice.clone())
+    }
+
+    fn start_due(&mut self, uptime: Duration) {
+        for due in due_ldap_syncs(&self.node.app) {
+            let waits =
+                self.tried.get(&due.webservice).is_some_and(|at| uptime < *at + due.interval);
+            if waits
+                || self.runs.len() >= CONCURRENT_RUNS_MAX
+                || !self.running.insert(due.webservice.clone())
             {
                 continue;
             }
-            tried.insert(due.webservice.clone(), Instant::now());
-            let app = node.app.clone();
-            work.spawn(async move {
+            self.tried.insert(due.webservice.clone(), uptime);
+            let app = self.node.app.clone();
+            self.runs.spawn(async move {
                 run_ldap_sync(&app, &due.webservice).await;
                 due.webservice
             });
         }
-        tried.retain(|_, at| at.elapsed() < Duration::from_hours(24 * 30));
+        self.tried.retain(|_, at| uptime < *at + Duration::from_hours(24 * 30));
+    }
+}
+
+impl Job for LdapSync {
+    const SPEC: Spec = Spec::new(
+        "ldap-sync",
+        Scope::WritingLeader,
+        "Until a run succeeds, people who have left the directory keep their access. Run \
+         `conclave ldap-sync history PROFILE` to see the reason.",
+    )
+    .every(Duration::from_secs(1))
+    .problem("ldap-sync-stopped");
+
+    async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        self.collect_finished();
+        if !due_ldap_syncs(&self.node.app).is_empty() && control.barrier().await {
+            self.start_due(control.uptime());
+        }
+        let applied = control.raft().applied_index();
+        if applied != self.stopped.1 {
+            self.stopped = (stopped_ldap_syncs(&self.node.app), applied);
+        }
+        Ok(match self.stopped {
+            (0, _) => Next::Idle,
+            _ => Next::Degraded(
+                "At least one scheduled LDAP Sync profile has stopped or is failing.".to_owned(),
+            ),
+        })
     }
 }

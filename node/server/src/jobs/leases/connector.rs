@@ -89,7 +89,10 @@ impl Connector {
             role: &lease.database_role,
             valid_until: lease.max_expires_at,
         };
-        let time_left = lease.issued_at.after(CREATE_TIMEOUT).since(self.node.cluster_time());
+        let time_left = lease
+            .issued_at
+            .after(CREATE_TIMEOUT)
+            .since(self.node.core.control.clock().access_time());
         match timeout(time_left, self.database().await?.create_user(&user)).await {
             Ok(created) => created.map(|()| Step::Activate),
             Err(_elapsed) => Ok(Step::Fail(Failure::TimedOut)),

@@ -7,29 +7,30 @@
 //! that no later entry can undo: the lease is committed as revoking, or it is missing behind a barrier that was taken
 //! after the user was seen. Names are never reused, and the log checks every step again.
 
-mod backoff;
 mod connector;
 mod entitlements;
 mod gauges;
+mod log;
 mod port;
 mod records;
 mod survey;
 mod sweeper;
-mod term;
 mod worker;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_common::exit::Failure;
+use conclave_control::{Control, Job, Next, Scope, Spec};
 use conclave_domain::lease_types::Phase;
 use conclave_domain::records::IssuerKey;
 use conclave_domain::state::State;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, timeout_at};
 
+pub(super) use self::entitlements::Entitlements;
+use self::log::LeaseLog;
 pub(crate) use self::port::{LeaseService, issuer_statuses};
-use self::term::Term;
 use self::worker::Worker;
 use crate::running_node::RunningNode;
 use crate::running_node::issuers::database_issuers;
@@ -37,74 +38,89 @@ use crate::running_node::issuers::database_issuers;
 /// How long a change that no request waits for, such as a new issuer or a shorter TTL, may go unnoticed.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Manages the users of all issuers while this node leads.
-pub(crate) async fn manage_leases(node: Arc<RunningNode>) {
-    loop {
-        let term = Term::begin(&node).await;
-        let mut workers =
-            Workers { term: term.clone(), tasks: JoinSet::new(), running: BTreeMap::new() };
-        tokio::select! {
-            biased;
-            () = term.ended() => {}
-            () = workers.supervise() => {}
-            () = entitlements::enforce(&term) => {}
-        }
-        workers.tasks.shutdown().await;
-        node.issuers.retain(|_| false);
-    }
-}
-
-struct Workers {
-    term: Term,
+pub(super) struct Leases {
+    node: Arc<RunningNode>,
     tasks: JoinSet<()>,
     running: BTreeMap<IssuerKey, AbortHandle>,
+    /// The entry at which all workers were last woken, and the uptime then.
+    reviewed: Option<(u64, Duration)>,
 }
 
-impl Workers {
+impl Job for Leases {
+    const SPEC: Spec = Spec::new(
+        "leases",
+        Scope::WritingLeader,
+        "Run `conclave cluster status` to see the issuers and their errors.",
+    )
+    .on_entry()
+    .every(REVIEW_INTERVAL)
+    .problem("issuer-failing")
+    .serves_requests();
+
     /// After each change of the state, wakes the workers for which a request may be waiting, and soon all others.
-    async fn supervise(&mut self) {
-        let node = self.term.node.clone();
-        loop {
-            let reviewed = node.core.raft.applied_index();
-            node.core.state.read(|view| self.review(view.state));
-            let next_review = Instant::now() + REVIEW_INTERVAL;
-            self.term.changed_since(reviewed).await;
-            while Instant::now() < next_review {
-                let seen = node.core.raft.applied_index();
-                node.core.state.read(|view| self.wake_urgent(view.state));
-                timeout_at(next_review, self.term.changed_since(seen)).await.ok();
+    async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        let uptime = control.uptime();
+        control.state().read(|view| match self.reviewed {
+            Some((_, at)) if uptime < at + REVIEW_INTERVAL / 2 => {
+                self.wake_urgent(control, view.state)
             }
-        }
+            // Workers sleep until their next lease expires, which a jump of the time brings closer.
+            Some((entry, at)) if entry == view.applied.0 && uptime < at + 10 * REVIEW_INTERVAL => {}
+            _ => {
+                self.reviewed = Some((view.applied.0, uptime));
+                self.review(control, view.state);
+            }
+        });
+        Ok(if self.node.issuers.any(|findings| findings.is_failing) {
+            Next::Degraded(
+                "At least one issuer cannot manage the users in its database.".to_owned(),
+            )
+        } else {
+            Next::Idle
+        })
+    }
+}
+
+impl Drop for Leases {
+    fn drop(&mut self) {
+        self.node.issuers.retain(|_| false);
+    }
+}
+
+impl Leases {
+    pub(super) fn new(node: Arc<RunningNode>) -> Self {
+        Self { node, tasks: JoinSet::new(), running: BTreeMap::new(), reviewed: None }
     }
 
-    fn review(&mut self, state: &State) {
+    fn review(&mut self, control: &Control, state: &State) {
         while self.tasks.try_join_next().is_some() {}
         let mut obsolete = std::mem::take(&mut self.running);
         for key in database_issuers(state) {
             self.running.extend(obsolete.remove_entry(&key));
-            self.wake(&key);
+            self.wake(control, &key);
         }
         obsolete.values().for_each(AbortHandle::abort);
-        self.term.node.issuers.retain(|key| !obsolete.contains_key(key));
+        self.node.issuers.retain(|key| !obsolete.contains_key(key));
     }
 
-    fn wake_urgent(&mut self, state: &State) {
+    fn wake_urgent(&mut self, control: &Control, state: &State) {
         let leases = state.leases();
         for key in leases.issuers() {
             if [Phase::Creating, Phase::Revoking]
                 .iter()
                 .any(|phase| leases.count_of_issuer(key, *phase) > 0)
             {
-                self.wake(key);
+                self.wake(control, key);
             }
         }
     }
 
-    fn wake(&mut self, key: &IssuerKey) {
+    fn wake(&mut self, control: &Control, key: &IssuerKey) {
         if self.running.get(key).is_none_or(AbortHandle::is_finished) {
-            let worker = Worker::keep_running(self.term.clone(), key.clone());
-            self.running.insert(key.clone(), self.tasks.spawn(worker));
+            let log = LeaseLog { node: self.node.clone(), control: control.clone() };
+            self.running
+                .insert(key.clone(), self.tasks.spawn(Worker::keep_running(log, key.clone())));
         }
-        self.term.node.issuers.handle(key).wake.notify_one();
+        self.node.issuers.handle(key).wake.notify_one();
     }
 }

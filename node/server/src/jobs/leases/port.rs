@@ -6,11 +6,11 @@ use std::time::Duration;
 use conclave_api_core::leases::{LeaseJobError, LeasePort};
 use conclave_api_core::ports::ProposeError;
 use conclave_api_types::issuer_status::{IssuerStatus, SweepResult};
-use conclave_common::clock::SystemClock;
+use conclave_control::Control;
 use conclave_domain::id::AccountName;
 use conclave_domain::lease::DatabaseIssuer;
 use conclave_domain::records::IssuerKey;
-use conclave_domain::time::{Clock, Timestamp};
+use conclave_domain::time::Timestamp;
 use conclave_raft::{PeerIdentity, Service, ServiceError};
 use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
@@ -40,6 +40,7 @@ enum Request {
 pub(crate) struct LeaseService {
     /// Weak, because the node holds the API, which holds this.
     node: Weak<RunningNode>,
+    control: Control,
     cluster_id: String,
 }
 
@@ -48,6 +49,7 @@ impl LeaseService {
     pub(crate) fn install(node: &Arc<RunningNode>) {
         let service = Arc::new(Self {
             node: Arc::downgrade(node),
+            control: node.core.control.clone(),
             cluster_id: node.identity.cluster_id.clone(),
         });
         node.app.set_lease_port(service.clone());
@@ -80,7 +82,7 @@ impl LeasePort for LeaseService {
     }
 
     fn now(&self) -> Timestamp {
-        self.node().map_or_else(|_| SystemClock.now(), |node| node.cluster_time())
+        self.control.clock().access_time()
     }
 
     fn issuers(
@@ -180,8 +182,10 @@ async fn respond(node: &RunningNode, request: Request) -> Result<Value, LeaseJob
         Request::Status { account } => node.core.state.read(|view| {
             let keys = database_issuers(view.state)
                 .filter(|key| account.as_ref().is_none_or(|name| *name == key.account));
-            keys.map(|key| json!(node.issuers.status(view.state, key, node.cluster_time())))
-                .collect()
+            keys.map(|key| {
+                json!(node.issuers.status(view.state, key, node.core.control.clock().access_time()))
+            })
+            .collect()
         }),
         Request::Sweep { issuer, all } => json!(sweep(node, &issuer, all).await?),
     })

@@ -1,14 +1,13 @@
 //! The audit records of the lease job.
 
 use conclave_api_core::audit::{Outcome, Record, Severity};
-use conclave_common::clock::SystemClock;
 use conclave_domain::issuer::issuer_policy;
 use conclave_domain::lease_types::{Failure, Lease, LeaseId, LeaseState, RevocationReason, Step};
 use conclave_domain::records::IssuerKey;
-use conclave_domain::time::Clock;
+use conclave_domain::time::Timestamp;
 
 /// `None` for the removal of a failed lease, whose failure is already recorded.
-pub(super) fn of_step(id: LeaseId, lease: &Lease, step: &Step) -> Option<Record> {
+pub(super) fn of_step(id: LeaseId, lease: &Lease, step: &Step, at: Timestamp) -> Option<Record> {
     let user = format!("database user {} for {}", lease.username, lease.holder);
     let revoking = |reason| format!("conclave is revoking {user}: {}", describe_reason(reason));
     let (operation, outcome, message) = match step {
@@ -40,14 +39,14 @@ pub(super) fn of_step(id: LeaseId, lease: &Lease, step: &Step) -> Option<Record>
         ("lease".into(), id.to_text(&lease.variable)),
         ("username".into(), lease.username.clone()),
     ];
-    Some(Record { subject, ..record(operation, outcome, message) })
+    Some(Record { subject, ..record(operation, outcome, message, at) })
 }
 
-pub(super) fn of_swept_user(issuer: &IssuerKey, name: &str) -> Record {
+pub(super) fn of_swept_user(issuer: &IssuerKey, name: &str, at: Timestamp) -> Record {
     let policy = issuer_policy(issuer).map(|policy| ("resource".into(), policy.to_string()));
     let subject = policy.into_iter().chain([("username".into(), name.to_owned())]).collect();
     let message = format!("conclave dropped database user {name}, which had no lease");
-    Record { subject, ..record("drop-user", Outcome::Success, message) }
+    Record { subject, ..record("drop-user", Outcome::Success, message, at) }
 }
 
 const fn describe_reason(reason: RevocationReason) -> &'static str {
@@ -68,9 +67,9 @@ fn describe_failure(failure: &Failure) -> &str {
     }
 }
 
-fn record(operation: &'static str, outcome: Outcome, message: String) -> Record {
+fn record(operation: &'static str, outcome: Outcome, message: String, at: Timestamp) -> Record {
     Record {
-        at: SystemClock.now(),
+        at,
         request_id: String::new(),
         message_id: "lease",
         operation: operation.into(),

@@ -8,7 +8,7 @@ use conclave_domain::state::State;
 use tokio::task::block_in_place;
 
 use super::connector::Connector;
-use super::term::Term;
+use super::log::LeaseLog;
 
 pub(super) struct Survey {
     /// Listed names that have no lease and will never have one.
@@ -22,22 +22,22 @@ pub(super) struct Survey {
 ///
 /// `None` if the leader or the issuer's settings have changed in the meantime.
 pub(super) async fn survey(
-    term: &Term,
+    log: &LeaseLog,
     connector: &Connector,
 ) -> Result<Option<Survey>, DatabaseError> {
-    let store = &term.node.core.state;
+    let store = &log.node.core.state;
     let active: Vec<_> = block_in_place(|| {
         store.read(|view| {
             view.state.leases().of_issuer(&connector.key, Phase::Active).map(|(id, _)| id).collect()
         })
     });
     let names = connector.list_users().await?;
-    if !term.confirm().await || !store.read(|view| connector.is_current(view.state)) {
+    if !log.control.barrier().await || !store.read(|view| connector.is_current(view.state)) {
         return Ok(None);
     }
     let (losses, unleased) =
         block_in_place(|| store.read(|view| compare(view.state, active, names)));
-    let lost = term.commit(&losses).await;
+    let lost = log.commit(&losses).await;
     if lost > 0 {
         tracing::warn!(account = %connector.key.account, issuer = connector.key.issuer, count = lost, "lease.lost");
     }

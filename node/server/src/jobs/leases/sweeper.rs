@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use conclave_api_core::leases::LeaseJobError;
 use conclave_api_types::issuer_status::SweepResult;
+use conclave_control::Backoff;
 use conclave_databases::DatabaseError;
 use conclave_domain::lease::UserName;
 use conclave_domain::time::Timestamp;
 use tokio::time::Instant;
 
-use super::backoff::Backoff;
 use super::survey::Survey;
 use crate::running_node::issuers::{IssuerHandle, SweepRequest, saturate};
 

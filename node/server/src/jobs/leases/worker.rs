@@ -7,6 +7,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_control::Backoff;
 use conclave_databases::{CONNECTIONS_MAX, DatabaseError, ErrorKind};
 use conclave_domain::lease_types::{CREATE_TIMEOUT, Failure, Lease, LeaseId, Phase, Step};
 use conclave_domain::records::IssuerKey;
@@ -15,13 +16,12 @@ use conclave_domain::time::Timestamp;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep};
 
-use super::backoff::Backoff;
 use super::connector::Connector;
 use super::gauges::Gauges;
+use super::log::{LeaseLog, STEPS_MAX};
 use super::records;
 use super::survey::{Survey, survey};
 use super::sweeper::{Removal, SWEEP_INTERVAL, SWEEP_SOON, Sweeper};
-use super::term::{STEPS_MAX, Term};
 use crate::running_node::issuers::IssuerHandle;
 
 /// How often pauses and deadlines are checked while there is unfinished work.
@@ -32,7 +32,7 @@ const DROPS_MAX: usize = CONNECTIONS_MAX - 1;
 const LOGIN_GRACE: Duration = Duration::from_secs(3);
 
 pub(super) struct Worker {
-    term: Term,
+    log: LeaseLog,
     key: IssuerKey,
     handle: Arc<IssuerHandle>,
     connector: Arc<Connector>,
@@ -79,19 +79,19 @@ struct Outage {
 }
 
 impl Worker {
-    pub(super) async fn keep_running(term: Term, key: IssuerKey) {
+    pub(super) async fn keep_running(log: LeaseLog, key: IssuerKey) {
         loop {
-            if let Err(error) = Self::new(term.clone(), key.clone()).run().await {
+            if let Err(error) = Self::new(log.clone(), key.clone()).run().await {
                 tracing::error!(%error, account = %key.account, issuer = key.issuer, "lease.worker failed; restarting");
             }
             sleep(SWEEP_SOON).await;
         }
     }
 
-    fn new(term: Term, key: IssuerKey) -> Self {
-        let handle = term.node.issuers.handle(&key);
+    fn new(log: LeaseLog, key: IssuerKey) -> Self {
+        let handle = log.node.issuers.handle(&key);
         Self {
-            connector: Connector::new(&term.node, &key),
+            connector: Connector::new(&log.node, &key),
             gauges: Gauges::new(key.clone()),
             sweeper: Sweeper::new(handle.clone()),
             tasks: Tasks::default(),
@@ -100,7 +100,7 @@ impl Worker {
             revocations: (VecDeque::new(), Instant::now()),
             finished: Vec::new(),
             outage: None,
-            term,
+            log,
             key,
             handle,
         }
@@ -108,10 +108,9 @@ impl Worker {
 
     /// Returns only if a task panics.
     async fn run(mut self) -> Result<(), JoinError> {
-        let node = self.term.node.clone();
+        let log = self.log.clone();
         loop {
-            let pause =
-                node.core.state.read(|view| self.start_tasks(view.state, node.cluster_time()));
+            let pause = log.control.state().read(|view| self.start_tasks(view.state, log.now()));
             tokio::select! {
                 Some(done) = self.tasks.creations.join_next() => self.created(done?),
                 Some(done) = self.tasks.locks.join_next() => self.locked(done?),
@@ -128,7 +127,7 @@ impl Worker {
     /// Returns how long the worker may sleep.
     fn start_tasks(&mut self, state: &State, now: Timestamp) -> Duration {
         if !self.connector.is_current(state) {
-            self.connector = Connector::new(&self.term.node, &self.key);
+            self.connector = Connector::new(&self.log.node, &self.key);
             self.tasks.probe = JoinSet::new();
             self.retry_everything();
         }
@@ -182,9 +181,9 @@ impl Worker {
         }
         self.busy.extend(batch.iter().map(|one| one.username.clone()));
         let steps: Vec<_> = batch.iter().map(|one| (one.id, one.step.clone())).collect();
-        let term = self.term.clone();
+        let log = self.log.clone();
         self.tasks.commit.spawn(async move {
-            term.commit(&steps).await;
+            log.commit(&steps).await;
             batch
         });
     }
@@ -261,15 +260,15 @@ impl Worker {
 
     fn start_sweeping(&mut self) {
         if self.sweeper.begin() {
-            let (term, connector) = (self.term.clone(), self.connector.clone());
-            self.tasks.survey.spawn(async move { survey(&term, &connector).await });
+            let (log, connector) = (self.log.clone(), self.connector.clone());
+            self.tasks.survey.spawn(async move { survey(&log, &connector).await });
         }
         while self.tasks.drops.len() < DROPS_MAX
             && let Some(removal) = self.sweeper.next_removal(|name| !self.busy.contains(name))
         {
-            let (term, connector) = (self.term.clone(), self.connector.clone());
+            let (log, connector) = (self.log.clone(), self.connector.clone());
             self.tasks.drops.spawn(async move {
-                let result = remove_user(&term, &connector, &removal).await;
+                let result = remove_user(&log, &connector, &removal).await;
                 (removal.name, result)
             });
         }
@@ -321,11 +320,11 @@ impl Worker {
 
     fn dropped(&mut self, (name, result): (String, Result<(), DatabaseError>)) {
         let error = result.err().inspect(|error| self.report(&format!("drop user {name}"), error));
-        self.sweeper.removed(name, error.as_ref(), self.term.node.cluster_time());
+        self.sweeper.removed(name, error.as_ref(), self.log.now());
     }
 
     fn surveyed(&mut self, result: Result<Option<Survey>, DatabaseError>) {
-        let now = self.term.node.cluster_time();
+        let now = self.log.now();
         match result.inspect_err(|error| self.report("list users", error)) {
             Ok(Some(survey)) => {
                 self.sweeper.surveyed(&survey, |name| self.connector.is_own_user(name), now);
@@ -368,7 +367,7 @@ impl Worker {
     fn report(&mut self, action: &str, error: &DatabaseError) {
         let text = format!("failed to {action}: {error}");
         tracing::warn!(account = %self.key.account, issuer = self.key.issuer, error = text, "lease.database");
-        self.handle.findings().last_error = Some((self.term.node.cluster_time(), text));
+        self.handle.findings().last_error = Some((self.log.now(), text));
         if error.kind() != ErrorKind::Refused {
             self.outage.get_or_insert_default();
         }
@@ -376,7 +375,7 @@ impl Worker {
 }
 
 async fn remove_user(
-    term: &Term,
+    log: &LeaseLog,
     connector: &Connector,
     removal: &Removal,
 ) -> Result<(), DatabaseError> {
@@ -385,7 +384,7 @@ async fn remove_user(
     }
     connector.lock_user(&removal.name).await?;
     connector.drop_user(&removal.name).await?;
-    term.audit(&[records::of_swept_user(&connector.key, &removal.name)]).await;
+    log.audit(&[records::of_swept_user(&connector.key, &removal.name, log.now())]).await;
     Ok(())
 }
 

@@ -24,19 +24,19 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_api_core::audit::{Outcome, Record, Severity, with_audit};
-use conclave_common::clock::SystemClock;
+use conclave_api_core::audit::{Outcome, Record, Severity};
+use conclave_common::exit::Failure;
+use conclave_control::{Change, Control, Job, Next, Scope, Spec};
 use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::time::{Clock, Timestamp};
+use conclave_domain::time::Timestamp;
 use conclave_storage::View;
 use futures::FutureExt as _;
 use metrics::counter;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use self::plan::{Plan, sibling};
-use crate::cluster::propose::propose;
-use crate::process::cadence::next_round;
+use self::plan::Plan;
+pub(super) use self::plan::sibling;
 use crate::process::metrics::ROTATIONS;
 use crate::running_node::RunningNode;
 use crate::running_node::rotations::{RotationError, RotationTrigger, SIBLINGS};
@@ -50,49 +50,72 @@ const CONCURRENT_ROTATIONS_MAX: usize = 8;
 /// The largest difference between the clocks of members that is taken into account.
 const CLOCK_TOLERANCE: Duration = Duration::from_hours(24);
 
-/// Rotates due variables while this node leads.
-pub async fn rotation(node: Arc<RunningNode>) {
-    let mut work = JoinSet::new();
-    loop {
-        next_round(EVERY).await;
-        while work.try_join_next().is_some() {}
-        if !node.is_writing_leader() {
-            // Only one node rotates. The new leader repeats what is cancelled here.
-            work.shutdown().await;
-            node.rotations.clear();
-            continue;
-        }
-        let now = SystemClock.now();
-        let rotated: BTreeMap<ResourceId, Option<RotationTrigger>> = node.core.state.read(|view| {
+pub(super) struct Rotation {
+    node: Arc<RunningNode>,
+    /// The next leader repeats the rotations that are cancelled when this is dropped.
+    running: JoinSet<()>,
+}
+
+impl Rotation {
+    pub(super) fn new(node: Arc<RunningNode>) -> Self {
+        Self { node, running: JoinSet::new() }
+    }
+
+    async fn start_due(&mut self, control: &Control) -> Result<(), Failure> {
+        let (node, now) = (&self.node, control.now());
+        let rotated: BTreeMap<ResourceId, Option<RotationTrigger>> = control.state().read(|view| {
             let rotated = view.state.resources_with_rotator();
             rotated.map(|resource| (resource.clone(), trigger_for(view, resource, now))).collect()
         });
         node.rotations.retain(&rotated);
-        let due: Vec<_> = rotated
-            .into_iter()
-            .filter_map(|(resource, trigger)| Some((resource, trigger?)))
-            .collect();
-        if due.is_empty()
-            || node.core.raft.read_barrier().await.is_err()
-            || !node.is_writing_leader()
-        {
-            continue;
+        if rotated.values().all(Option::is_none) || !control.barrier().await {
+            return Ok(());
         }
-        for (resource, trigger) in due {
-            if work.len() >= CONCURRENT_ROTATIONS_MAX {
+        let now = control.clock().confirm_recently().await?;
+        for (resource, _) in rotated.into_iter().filter(|(_, trigger)| trigger.is_some()) {
+            if self.running.len() >= CONCURRENT_ROTATIONS_MAX {
                 break;
             }
-            if node.rotations.start(&resource, trigger, now) {
-                // An earlier attempt may have been committed during the barrier. A second rotation
-                // would invalidate what clients have just read.
-                if node.core.state.read(|view| trigger_for(view, &resource, now)).is_none() {
-                    node.rotations.finish(&resource, None, now);
+            // An earlier attempt may have been committed during the barrier. A second rotation
+            // would invalidate what clients have just read.
+            let trigger = || control.state().read(|view| trigger_for(view, &resource, now));
+            if trigger().is_some_and(|due| node.rotations.start(&resource, due, control.uptime())) {
+                if trigger().is_none() {
+                    node.rotations.finish(&resource, None, control.uptime());
                     continue;
                 }
-                let node = node.clone();
-                work.spawn(async move { run_rotation(&node, &resource).await });
+                let (node, control) = (node.clone(), control.clone());
+                self.running.spawn(async move { run_rotation(&node, &control, &resource).await });
             }
         }
+        Ok(())
+    }
+}
+
+impl Drop for Rotation {
+    fn drop(&mut self) {
+        self.node.rotations.clear();
+    }
+}
+
+impl Job for Rotation {
+    const SPEC: Spec = Spec::new(
+        "rotation",
+        Scope::WritingLeader,
+        "Run `conclave cluster status` on the leader to see the variables and their errors.",
+    )
+    .every(EVERY)
+    .retry(EVERY, EVERY)
+    .problem("rotation-failing");
+
+    async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        while self.running.try_join_next().is_some() {}
+        self.start_due(control).await?;
+        Ok(if self.node.rotations.status().iter().any(|rotation| rotation.failures > 0) {
+            Next::Degraded("The rotation of at least one secret is failing.".to_owned())
+        } else {
+            Next::Idle
+        })
     }
 }
 
@@ -103,7 +126,7 @@ fn trigger_for(view: &View<'_>, resource: &ResourceId, now: Timestamp) -> Option
         return None;
     }
     let (version, record) = view.state.secret(resource)?.versions.last_key_value()?;
-    if record.expires_at.is_some_and(|expires_at| expires_at > now) {
+    if record.expires_at.is_some_and(|at| at > now) && !record.created_at.is_postdated(now) {
         return None;
     }
     let annotations = view.state.annotations(resource);
@@ -118,30 +141,23 @@ fn trigger_for(view: &View<'_>, resource: &ResourceId, now: Timestamp) -> Option
     })
 }
 
-async fn run_rotation(node: &RunningNode, resource: &ResourceId) {
-    // A panic counts as a failure, so that the variable does not stay in progress for ever.
-    let trial = AssertUnwindSafe(rotate(node, resource)).catch_unwind();
+async fn run_rotation(node: &RunningNode, control: &Control, resource: &ResourceId) {
+    // A panic counts as a failure, because a database's response must not be able to stop each leader in turn.
+    let trial = AssertUnwindSafe(rotate(node, control, resource)).catch_unwind();
     let result = match timeout(DEADLINE, trial).await {
         Ok(Ok(result)) => result,
         Ok(Err(_panic)) => Err(RotationError::new("the rotator panicked; see the log")),
         Err(_elapsed) => Err(RotationError::new("the rotation timed out")),
     };
-    let now = SystemClock.now();
     let outcome = if result.is_ok() { "success" } else { "failure" };
     counter!(ROTATIONS, "outcome" => outcome).increment(1);
-    let (is_recorded, failed) = match result {
-        Ok(is_recorded) => (is_recorded, None),
-        Err(error) => (false, Some(error)),
-    };
-    match &failed {
-        None => tracing::info!(%resource, "rotation.done"),
-        Some(error) => tracing::warn!(%resource, %error, "rotation.failed; will retry"),
-    }
-    node.rotations.finish(resource, failed.as_ref(), now);
-    if !is_recorded
-        && let Err(error) = node.spool.append(&[record(resource, failed.as_ref(), now)]).await
-    {
-        tracing::error!(%error, %resource, "rotation.audit");
+    node.rotations.finish(resource, result.as_ref().err(), control.uptime());
+    match &result {
+        Ok(()) => tracing::info!(%resource, "rotation.done"),
+        Err(error) => {
+            tracing::warn!(%resource, %error, "rotation.failed; will retry");
+            control.audit(&[record(resource, Some(error), control.now())]).await;
+        }
     }
 }
 
@@ -170,8 +186,11 @@ fn record(resource: &ResourceId, failed: Option<&RotationError>, at: Timestamp) 
     }
 }
 
-/// Returns whether the audit record is in the log with the new value.
-async fn rotate(node: &RunningNode, resource: &ResourceId) -> Result<bool, RotationError> {
+async fn rotate(
+    node: &RunningNode,
+    control: &Control,
+    resource: &ResourceId,
+) -> Result<(), RotationError> {
     let keys = node.core.keys.current().map_err(RotationError::new)?;
     let cipher = keys.cipher();
     let plan = node.core.state.read(|view| Plan::read(view, &cipher, resource))?;
@@ -181,11 +200,8 @@ async fn rotate(node: &RunningNode, resource: &ResourceId) -> Result<bool, Rotat
     let abandoned: Vec<_> = retired.map(|cipher| plan.next_password(&cipher)).collect();
     let database = conclave_databases::open(plan.rotator.engine, &plan.settings()).await?;
     database.change_password(&next, &abandoned).await.map_err(|error| plan.explain(error))?;
-    let now = SystemClock.now();
-    let command = plan.command(&cipher, &next, now)?;
-    let records = [record(resource, None, now)];
-    let (command, is_recorded) =
-        with_audit(&node.core.state, node.identity.node_id, &records, command);
-    propose(&node.core.raft, command).await.map_err(RotationError::new)?;
-    Ok(is_recorded)
+    let now = control.now();
+    let change = Change::from(plan.command(&cipher, &next, now)?);
+    let committed = control.commit(change.audited(vec![record(resource, None, now)])).await;
+    committed.map(drop).map_err(RotationError::new)
 }

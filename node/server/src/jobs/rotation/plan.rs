@@ -196,7 +196,10 @@ impl Variable {
 }
 
 /// The variable of that name in the same policy path.
-pub(super) fn sibling(resource: &ResourceId, name: &str) -> Result<ResourceId, RotationError> {
+pub(in crate::jobs) fn sibling(
+    resource: &ResourceId,
+    name: &str,
+) -> Result<ResourceId, RotationError> {
     let identifier = match resource.identifier().rsplit_once('/') {
         Some((folder, _)) => format!("{folder}/{name}"),
         None => name.to_owned(),
