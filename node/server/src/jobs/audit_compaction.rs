@@ -1,63 +1,60 @@
 //! Compresses and indexes this member's copy of the audit chain; see [`conclave_storage::audit`].
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_control::{Control, Job, Next, Scope, Spec};
 use conclave_storage::{StateStore, StorageError};
 use metrics::gauge;
-use tokio::time::sleep;
 
-use crate::process::cadence::next_round;
 use crate::process::metrics::AUDIT_UNINDEXED;
-use crate::running_node::RunningNode;
 
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const RETRY_INTERVAL: Duration = Duration::from_mins(1);
+const ACTION: &str = "cannot compact the audit chain";
 /// The blocks of a backlog of this many segments, as after an upgrade, are in files that the database rarely rewrites.
 const BACKLOG_STEPS: usize = 32;
 
-/// Compacts the chain as long as the node runs.
-pub async fn compact_audit_chain(node: Arc<RunningNode>) {
-    let state = &node.core.state;
-    let mut compacted_at = None;
-    loop {
-        let applied = Some(state.applied_index());
-        if applied != compacted_at {
-            if let Err(failure) = catch_up(state).await {
-                tracing::error!(error = %failure, "audit.compact failed; will retry");
-                sleep(RETRY_INTERVAL).await;
-                continue;
-            }
-            compacted_at = applied;
-        }
-        next_round(CHECK_INTERVAL).await;
-    }
+#[derive(Default)]
+pub(super) struct AuditCompaction {
+    /// The entry at which nothing was left to do.
+    compacted_at: Option<u64>,
+    /// The steps since then.
+    steps: usize,
 }
 
-async fn catch_up(state: &StateStore) -> Result<(), Failure> {
-    let mut steps = 0;
-    while run_blocking(state, step).await? {
-        steps += 1;
+impl Job for AuditCompaction {
+    const SPEC: Spec = Spec::new(
+        "audit-compaction",
+        Scope::Member,
+        "Check the member's disk and log. Until then, its audit trail needs more space, and \
+         searches are slower.",
+    )
+    .every(Duration::from_secs(1))
+    .retry(Duration::from_mins(1), Duration::from_mins(1))
+    .logs_as("audit.compact failed");
+
+    async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        let applied = Some(control.state().applied_index());
+        if applied == self.compacted_at {
+            return Ok(Next::Idle);
+        }
+        let state = control.state().clone();
+        if control.blocking(move || step(&state).context(Exit::Fault, ACTION)).await? {
+            self.steps += 1;
+            return Ok(Next::After(Duration::ZERO));
+        }
+        if self.steps >= BACKLOG_STEPS {
+            let state = control.state().clone();
+            control
+                .blocking(move || state.release_audit_blocks().context(Exit::Fault, ACTION))
+                .await?;
+        }
+        *self = Self { compacted_at: applied, steps: 0 };
+        Ok(Next::Idle)
     }
-    if steps >= BACKLOG_STEPS {
-        run_blocking(state, StateStore::release_audit_blocks).await?;
-    }
-    Ok(())
 }
 
 fn step(state: &StateStore) -> Result<bool, StorageError> {
     let unindexed = state.read(|view| view.audit_chain().tail())?.count();
     gauge!(AUDIT_UNINDEXED).set(u32::try_from(unindexed).unwrap_or(u32::MAX));
     state.compact_audit_chain()
-}
-
-async fn run_blocking<T: Send + 'static>(
-    state: &StateStore,
-    work: fn(&StateStore) -> Result<T, StorageError>,
-) -> Result<T, Failure> {
-    const ACTION: &str = "cannot compact the audit chain";
-    let state = state.clone();
-    let result = tokio::task::spawn_blocking(move || work(&state)).await;
-    result.context(Exit::Failed, ACTION)?.context(Exit::Fault, ACTION)
 }

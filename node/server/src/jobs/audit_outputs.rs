@@ -1,538 +1,64 @@
-//! Copies this node's audit records from the chain to external collectors: syslog over TLS (RFC
-//! 5425, or one record per line), a file, or standard output.
-//!
-//! Each output has a position in the chain, stored in a file, and continues from there. So nothing
-//! waits for a collector or is kept in memory for it, and a collector that was down for days gets
-//! everything it missed. If the chain has deleted records meanwhile, one line says which.
-//! Checkpoints are copied too.
-//!
-//! Syslog has no acknowledgements. A record counts as delivered [`SETTLE_TIME`] after it was sent,
-//! if the connection is still open: the kernel closes one whose peer has not acknowledged data for ten
-//! seconds. After an interruption the rest is sent again, so a collector may receive a record twice,
-//! but never misses one. The same holds when a promotion replaces the end of the chain.
+//! Keeps one worker running for each configured audit output, so that one collector never delays another.
 
-use std::collections::VecDeque;
-use std::io;
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use conclave_api_core::audit::{syslog_gap_line, syslog_line};
-use conclave_api_core::timeline::promotion;
-use conclave_domain::audit::AuditHead;
-use conclave_domain::site_types::Promotion;
-use conclave_storage::{StateStore, StorageError};
-use futures::future::join_all;
-use metrics::gauge;
-use tokio::time::{Instant, sleep};
+use conclave_common::exit::{Exit, Failure};
+use conclave_control::{Control, Job, Next, Scope, Spec};
+use tokio::task::JoinSet;
 
-use super::audit_marks::ChainMarks;
-use super::audit_sink::Sink;
+use super::audit_output::{RecordSource, run_output};
 use crate::config::AuditOutput;
-use crate::process::metrics::AUDIT_OUTPUT_LAG;
 use crate::running_node::RunningNode;
 
-/// How often to check for new records.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// Maximum number and size of the records copied at a time.
-const RECORDS_MAX: usize = 512;
-const BYTES_MAX: usize = 1 << 20;
-/// How long after sending it a record counts as delivered.
-const SETTLE_TIME: Duration = Duration::from_secs(15);
-/// The position in the chain is saved at most this often.
-const SAVE_EVERY: Duration = Duration::from_secs(1);
-/// Pause after a failure: the first one, and the maximum.
-const AFTER_FAILURE: Duration = Duration::from_millis(200);
-const AFTER_FAILURE_MAX: Duration = Duration::from_secs(10);
-
-/// The source of the records, and the node they belong to.
-struct RecordSource {
-    state: StateStore,
-    node: u64,
-    host: String,
-    /// The directory of the position files.
-    dir: PathBuf,
+pub(super) struct AuditOutputs {
+    node: Arc<RunningNode>,
+    outputs: Vec<AuditOutput>,
+    source: Arc<RecordSource>,
+    workers: JoinSet<()>,
 }
 
-/// Runs all outputs as long as the node runs.
-pub async fn audit_outputs(node: Arc<RunningNode>) {
-    let source = RecordSource {
-        state: node.core.state.clone(),
-        node: node.identity.node_id,
-        host: node.identity.name.clone(),
-        dir: node.audit_dir.clone(),
-    };
-    let mut changes = node.watch_config();
-    loop {
-        let outputs = changes.borrow_and_update().audit.outputs.clone();
-        let served = async {
-            // An output ends only if its position cannot be read.
-            join_all(outputs.iter().map(|output| run_output(&source, output))).await;
-            std::future::pending::<()>().await;
-        };
-        tokio::select! {
-            () = served => {}
-            told = changes.wait_for(|config| config.audit.outputs != outputs) => {
-                if told.is_err() {
-                    return;
-                }
-            }
-        }
-    }
-}
-
-async fn run_output(source: &RecordSource, output: &AuditOutput) {
-    let name = name_of(output);
-    let file = source.dir.join(format!("output-{name}.place"));
-    // A new output starts with new records.
-    let begin = source.state.read(|view| view.state.audit_head().last) + 1;
-    let mut position = match OutputPosition::open(
-        file,
-        begin,
-        matches!(output, AuditOutput::Syslog(_)),
-    )
-    .await
-    {
-        Ok(position) => position,
-        Err(error) => {
-            tracing::error!(%error, output = name, "audit.output cannot read or write its position file");
-            return;
-        }
-    };
-    let mut pause = AFTER_FAILURE;
-    loop {
-        let delivered = position.delivered;
-        let Err(error) = copy_records(source, output, &name, &mut position).await;
-        if position.delivered > delivered {
-            pause = AFTER_FAILURE;
-        }
-        tracing::warn!(%error, output = name, "audit.output failed; will retry");
-        position.sent.clear();
-        sleep(pause).await;
-        pause = AFTER_FAILURE_MAX.min(pause * 2);
-    }
-}
-
-/// A name that is valid in a file name.
-fn name_of(output: &AuditOutput) -> String {
-    let text = match output {
-        AuditOutput::Stdout => return "stdout".to_owned(),
-        AuditOutput::File(path) => format!("file-{}", path.display()),
-        AuditOutput::Syslog(syslog) => format!("syslog-{}", syslog.address),
-    };
-    let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
-    text.chars().map(|c| if fits(c) { c } else { '_' }).collect()
-}
-
-/// Copies records until an error occurs.
-async fn copy_records(
-    source: &RecordSource,
-    output: &AuditOutput,
-    name: &str,
-    position: &mut OutputPosition,
-) -> Result<std::convert::Infallible, io::Error> {
-    position.follow(&source.state).await?;
-    let mut sink = Sink::open(output).await?;
-    let lag = gauge!(AUDIT_OUTPUT_LAG, "output" => name.to_owned());
-    loop {
-        let head = position.follow(&source.state).await?;
-        let mut next = position.sent.back().map_or(position.delivered, |(_, next)| *next);
-        #[expect(clippy::cast_precision_loss, reason = "gauges are floats; far below 2^53")]
-        lag.set((head.last + 1).saturating_sub(position.delivered) as f64);
-        let mut lines = Vec::new();
-        if next < head.first {
-            lines.push(syslog_gap_line(&source.host, next, head.first - 1));
-            next = head.first;
-        }
-        if next <= head.last {
-            let (state, host) = (source.state.clone(), source.host.clone());
-            let own = source.node;
-            let read = tokio::task::spawn_blocking(move || lines_from(&state, own, &host, next));
-            let (after, more) = read.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
-            lines.extend(more);
-            next = after;
-        }
-        if !lines.is_empty() {
-            sink.write(&lines).await?;
-        }
-        position.mark_sent(next, Instant::now()).await?;
-        if next > head.last {
-            sink.wait(LOOK_EVERY).await?;
-        }
-    }
-}
-
-/// Lines for the records from a number on that belong to this node or to the cluster itself, and
-/// the next number.
-fn lines_from(
-    state: &StateStore,
-    own: u64,
-    host: &str,
-    from: u64,
-) -> Result<(u64, Vec<String>), StorageError> {
-    let records = state.audit_records(from, RECORDS_MAX, BYTES_MAX)?;
-    let next = records.last().map_or(from, |(number, _)| number + 1);
-    let is_ours = |node: u64| node == own || node == 0;
-    let matching = records.iter().filter(|(_, record)| is_ours(record.origin().0));
-    Ok((next, matching.map(|(number, record)| syslog_line(host, *number, record)).collect()))
-}
-
-/// The position of an output in the chain.
-struct OutputPosition {
-    file: PathBuf,
-    /// The number to continue from after an interruption or a restart.
-    delivered: u64,
-    saved: u64,
-    saved_at: Instant,
-    /// When records were sent, and the number that follows them.
-    sent: VecDeque<(Instant, u64)>,
-    settle_time: Duration,
-    /// Empty in a cluster without sites.
-    marks: ChainMarks,
-    /// The timeline against which the marks were last verified.
-    timeline: Option<Promotion>,
-}
-
-impl OutputPosition {
-    /// Reads the position from the file; `begin` if there is no file.
-    async fn open(file: PathBuf, begin: u64, is_remote: bool) -> io::Result<Self> {
-        let (stored, marks) = match tokio::fs::read_to_string(&file).await {
-            Ok(text) => Self::parse(&text).ok_or_else(|| {
-                io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged", file.display()))
-            })?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => (begin, ChainMarks::default()),
-            Err(error) => return Err(error),
-        };
-        let settle = if is_remote { SETTLE_TIME } else { Duration::ZERO };
-        let sent = VecDeque::new();
-        let mut position = Self {
-            file,
-            delivered: stored,
-            saved: stored,
-            saved_at: Instant::now(),
-            sent,
-            settle_time: settle,
-            marks,
-            timeline: None,
-        };
-        position.save().await?;
-        Ok(position)
-    }
-
-    /// The file has the position, and then the marks if there are any.
-    fn parse(text: &str) -> Option<(u64, ChainMarks)> {
-        let (number, marks) = text.trim().split_once('\n').unwrap_or((text, "[]"));
-        Some((number.trim().parse().ok()?, serde_json::from_str(marks).ok()?))
-    }
-
-    /// Returns the head of the chain, after moving back over any records that a promotion has replaced.
-    async fn follow(&mut self, state: &StateStore) -> io::Result<AuditHead> {
-        let (head, timeline) = state.read(|view| (view.state.audit_head(), promotion(view.state)));
-        if timeline != self.timeline && !self.marks.is_empty() {
-            let (mut marks, state) = (self.marks.clone(), state.clone());
-            let verify = move || marks.verify(&state).map(|replaced| (replaced, marks));
-            let (replaced, marks) =
-                tokio::task::spawn_blocking(verify).await?.map_err(io::Error::other)?;
-            (self.delivered, self.marks) = (self.delivered.min(replaced), marks);
-            self.sent.clear();
-        }
-        self.timeline = timeline;
-        if state.sites().is_some() {
-            self.marks.add(head.last, &head.hash.0);
-        }
-        Ok(head)
-    }
-
-    /// Records that everything before `next` has been sent.
-    async fn mark_sent(&mut self, next: u64, now: Instant) -> io::Result<()> {
-        if self.sent.back().is_none_or(|(_, last)| *last < next) && next > self.delivered {
-            self.sent.push_back((now, next));
-        }
-        while let Some((_, next)) =
-            self.sent.pop_front_if(|(at, _)| now.duration_since(*at) >= self.settle_time)
-        {
-            self.delivered = next;
-        }
-        if self.delivered != self.saved && now.duration_since(self.saved_at) >= SAVE_EVERY {
-            self.save().await?;
-        }
-        Ok(())
-    }
-
-    async fn save(&mut self) -> io::Result<()> {
-        let fresh = self.file.with_extension("new");
-        let marks =
-            if self.marks.is_empty() { String::new() } else { serde_json::to_string(&self.marks)? };
-        tokio::fs::write(&fresh, format!("{}\n{marks}", self.delivered)).await?;
-        tokio::fs::rename(&fresh, &self.file).await?;
-        (self.saved, self.saved_at) = (self.delivered, Instant::now());
-        Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use conclave_api_core::audit::{Durability, Outcome, Record, Severity, Spool, SpoolReader};
-    use conclave_domain::audit::AuditTexts;
-    use conclave_domain::command::{Actor, Command, Envelope, codec};
-    use conclave_domain::records::{ClusterMember, MemberRole, RequestId};
-    use conclave_domain::time::Timestamp;
-    use conclave_storage::{CommittedEntry, Datadir, EntryKind, FailPoints};
-    use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
-    use rustls_pki_types::PrivateKeyDer;
-    use rustls_pki_types::pem::PemObject;
-    use tokio::io::AsyncReadExt;
-    use tokio::net::TcpListener;
-    use tokio::time::timeout;
-    use tokio_rustls::TlsAcceptor;
-
-    use super::*;
-    use crate::config::{SyslogConfig, SyslogFraming};
-
-    /// A chain with one node, and the spool of that node.
-    struct TestChain {
-        dir: tempfile::TempDir,
-        source: RecordSource,
-        spool: Spool,
-        reader: SpoolReader,
-        chained: u64,
-        index: u64,
-    }
-
-    impl TestChain {
-        fn new() -> Self {
-            let folder = tempfile::tempdir().unwrap();
-            let data = Datadir::open(&folder.path().join("data"), FailPoints::new()).unwrap();
-            let state = StateStore::open(&data).unwrap();
-            let audit = folder.path().join("audit");
-            let spool = Spool::open(&audit, Durability::Os, Timestamp(1)).unwrap();
-            let reader = SpoolReader::new(audit.clone());
-            let source = RecordSource { state, node: 1, host: "n1".to_owned(), dir: audit };
-            let mut fixture = Self { dir: folder, source, spool, reader, chained: 0, index: 0 };
-            let member = ClusterMember {
-                name: "n1".to_owned(),
-                role: MemberRole::Voter,
-                node_key: [1; 32],
-                peer_address: "127.0.0.1:1".to_owned(),
-                api_url: "https://localhost:1".to_owned(),
-            };
-            fixture.propose(Command::AdmitMember { token: None, member });
-            fixture
-        }
-
-        fn propose(&mut self, body: Command) {
-            self.index += 1;
-            let mut id = [0; 16];
-            id[..8].copy_from_slice(&self.index.to_be_bytes());
-            let (request_id, client_ip) = (RequestId(id), String::new());
-            let at = Timestamp(1_700_000_000_000);
-            let envelope = Envelope { request_id, actor: Actor::Node, at, client_ip, body };
-            let kind = EntryKind::Command(codec::encode(&envelope).into());
-            let log_id = bytes::Bytes::new();
-            let reply =
-                self.source.state.apply(&[CommittedEntry { index: self.index, log_id, kind }]);
-            conclave_domain::outcome::codec::decode(&reply.unwrap()[0]).unwrap().unwrap();
-        }
-
-        /// Writes the audit record of a request.
-        async fn append_request_record(&self, number: u64) {
-            let record = Record {
-                at: Timestamp(1_700_000_000_000),
-                request_id: format!("request-{number}"),
-                message_id: "fetch",
-                operation: "fetch".into(),
-                outcome: Outcome::Success,
-                severity: Severity::Info,
-                user: None,
-                authenticator: None,
-                service: None,
-                subject: Vec::new(),
-                client_ip: "::1".into(),
-                policy: None,
-                message: "read".into(),
-            };
-            self.spool.append(&[record]).await.unwrap();
-        }
-
-        /// Moves records from the spool to the chain, as the leader does.
-        fn chain(&mut self) {
-            let synced = *self.spool.synced().borrow();
-            if synced == self.chained {
-                return;
-            }
-            let batch = self.reader.read(self.chained + 1, synced, usize::MAX).unwrap();
-            self.chained = batch.first + batch.records.len() as u64 - 1;
-            let (first, lost) = (batch.first, batch.lost);
-            let texts = AuditTexts::compressed(&batch.records);
-            self.propose(Command::ChainAudit { node: 1, first, lost, texts });
-            self.spool.mark_chained(self.chained);
-        }
-
-        /// The configuration of a collector, and its TLS acceptor.
-        fn collector(&self, address: String) -> (AuditOutput, TlsAcceptor) {
-            let write = |name: &str, text: &str| {
-                let file = self.dir.path().join(name);
-                std::fs::write(&file, text).unwrap();
-                file
-            };
-            let mut authority = CertificateParams::new(Vec::new()).unwrap();
-            authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-            let authority_key = KeyPair::generate().unwrap();
-            let root = authority.self_signed(&authority_key).unwrap();
-            let issuer = Issuer::new(authority, authority_key);
-            let key = KeyPair::generate().unwrap();
-            let leaf = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
-            let leaf = leaf.signed_by(&key, &issuer).unwrap();
-            let syslog = SyslogConfig {
-                address,
-                ca_file: write("ca.pem", &root.pem()),
-                certificate_file: write("leaf.pem", &leaf.pem()),
-                key_file: write("leaf.key", &key.serialize_pem()),
-                framing: SyslogFraming::OctetCounting,
-            };
-            let server = rustls::ServerConfig::builder_with_provider(
-                rustls::crypto::aws_lc_rs::default_provider().into(),
-            )
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_no_client_auth();
-            let key = PrivateKeyDer::from_pem_file(&syslog.key_file).unwrap();
-            let server = server.with_single_cert(vec![leaf.der().clone()], key).unwrap();
-            (AuditOutput::Syslog(syslog), TlsAcceptor::from(Arc::new(server)))
-        }
-    }
-
-    /// Gives sockets and threads time to work while the test clock is paused.
-    async fn let_io_progress() {
-        for _ in 0..4 {
-            std::thread::park_timeout(Duration::from_micros(200));
-            for _ in 0..80 {
-                tokio::task::yield_now().await;
-            }
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn unreachable_collector_delays_no_request_and_later_gets_every_record() {
-        // While a blocking task runs, the paused clock advances only when this test says so.
-        let (end, ends) = std::sync::mpsc::channel::<()>();
-        let blocker = tokio::task::spawn_blocking(move || ends.recv().is_ok());
-
-        let mut fixture = TestChain::new();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = format!("localhost:{}", listener.local_addr().unwrap().port());
-        let (output, acceptor) = fixture.collector(address);
-        let source = RecordSource {
-            state: fixture.source.state.clone(),
-            host: fixture.source.host.clone(),
-            dir: fixture.source.dir.clone(),
-            ..fixture.source
-        };
-        let sender = tokio::spawn(async move { run_output(&source, &output).await });
-        let_io_progress().await;
-
-        // For half an hour connections are not even accepted; then they are, but nobody reads from
-        // them.
-        let mut deaf = Vec::new();
-        let start = Instant::now();
-        let mut requests = 0;
-        while start.elapsed() < Duration::from_hours(1) {
-            let before = Instant::now();
-            for _ in 0..3 {
-                requests += 1;
-                fixture.append_request_record(requests).await;
-            }
-            assert_eq!(before.elapsed(), Duration::ZERO, "a request waited for the collector");
-            if requests % 90 == 0 {
-                fixture.chain();
-            }
-            if start.elapsed() > Duration::from_mins(30) {
-                // Connections from the first half hour are closed by the client already.
-                if let Ok(Ok((stream, _))) = timeout(Duration::ZERO, listener.accept()).await {
-                    deaf.push(stream);
-                }
-            }
-            tokio::time::advance(Duration::from_secs(1)).await;
-        }
-        assert_eq!(requests, 10_800);
-        while fixture.chained < requests {
-            let_io_progress().await;
-            fixture.chain();
-        }
-        assert_eq!(fixture.source.state.read(|view| view.state.audit_head().last), requests);
-
-        // The collector works again.
-        drop(deaf);
-        let (tx, mut rx) = tokio::sync::mpsc::unbounded_channel::<u64>();
-        let collector = tokio::spawn(async move {
-            loop {
-                let Ok((stream, _)) = listener.accept().await else { return };
-                let Ok(mut stream) = acceptor.accept(stream).await else { continue };
-                let mut text = Vec::new();
-                let mut piece = vec![0; 64 << 10];
-                while let Ok(read @ 1..) = stream.read(&mut piece).await {
-                    text.extend_from_slice(&piece[..read]);
-                    while let Some(number) = take_frame(&mut text) {
-                        tx.send(number).unwrap();
-                    }
-                }
-            }
+impl AuditOutputs {
+    pub(super) fn new(node: Arc<RunningNode>) -> Self {
+        let source = Arc::new(RecordSource {
+            state: node.core.state.clone(),
+            node: node.identity.node_id,
+            host: node.identity.name.clone(),
+            dir: node.audit_dir.clone(),
+            errors: Mutex::default(),
         });
-        let mut numbers = Vec::new();
-        for _ in 0..20_000 {
-            let_io_progress().await;
-            while let Ok(number) = rx.try_recv() {
-                numbers.push(number);
-            }
-            if numbers.last() == Some(&requests) {
-                break;
-            }
-            tokio::time::advance(Duration::from_millis(20)).await;
+        Self { node, outputs: Vec::new(), source, workers: JoinSet::new() }
+    }
+}
+
+impl Job for AuditOutputs {
+    const SPEC: Spec = Spec::new(
+        "audit-outputs",
+        Scope::Member,
+        "Check the collector or the file in the member's [audit] section. It receives the missed \
+         records when it works again.",
+    )
+    .every(Duration::from_secs(1))
+    .retry(Duration::from_secs(1), Duration::from_secs(1))
+    .serves_requests();
+
+    async fn round(&mut self, _: &Control) -> Result<Next, Failure> {
+        if let Some(Err(error)) = self.workers.try_join_next() {
+            return Ok(Next::StopNode(Failure::new(Exit::Fault, format!("audit output: {error}"))));
         }
-        // In order, none missing, and none reported as lost.
-        assert!(numbers.iter().copied().eq(1..=requests), "{} arrived", numbers.len());
-        sender.abort();
-        collector.abort();
-        drop(end);
-        blocker.await.unwrap();
-    }
-
-    /// Removes the first complete frame and returns the number of its request.
-    fn take_frame(text: &mut Vec<u8>) -> Option<u64> {
-        let space = text.iter().position(|byte| *byte == b' ')?;
-        let length: usize = std::str::from_utf8(&text[..space]).unwrap().parse().unwrap();
-        let frame = text.get(space + 1..space + 1 + length)?;
-        let frame = String::from_utf8(frame.to_vec()).unwrap();
-        text.drain(..space + 1 + length);
-        let (_, number) = frame.split_once("request-").unwrap_or_else(|| panic!("{frame}"));
-        let digits: String = number.chars().take_while(char::is_ascii_digit).collect();
-        digits.parse().ok()
-    }
-
-    #[tokio::test]
-    async fn sent_records_count_as_delivered_after_the_settle_time() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("output-x.place");
-        let mut position = OutputPosition::open(file.clone(), 7, true).await.unwrap();
-        let start = Instant::now() + SAVE_EVERY;
-        position.mark_sent(9, start).await.unwrap();
-        position.mark_sent(12, start + SETTLE_TIME / 2).await.unwrap();
-        assert_eq!(position.delivered, 7);
-        position.mark_sent(12, start + SETTLE_TIME).await.unwrap();
-        assert_eq!(position.delivered, 9);
-        // After an interruption, and after a restart, only what has settled counts as delivered.
-        assert_eq!(OutputPosition::open(file.clone(), 100, true).await.unwrap().delivered, 9);
-        position.sent.clear();
-        position.mark_sent(12, start + 2 * SETTLE_TIME).await.unwrap();
-        assert_eq!(position.delivered, 9);
-        position.mark_sent(12, start + 3 * SETTLE_TIME).await.unwrap();
-        assert_eq!(OutputPosition::open(file, 100, true).await.unwrap().delivered, 12);
-    }
-
-    #[test]
-    fn output_names_are_valid_file_names() {
-        let file = AuditOutput::File("/var/log/a b/../x.log".into());
-        assert_eq!(name_of(&file), "file-_var_log_a_b_.._x.log");
-        assert_eq!(name_of(&AuditOutput::Stdout), "stdout");
+        let config = self.node.config();
+        if config.audit.outputs != self.outputs {
+            self.workers.shutdown().await;
+            self.source.errors().clear();
+            self.outputs.clone_from(&config.audit.outputs);
+            for output in self.outputs.clone() {
+                let source = self.source.clone();
+                self.workers.spawn(async move { run_output(&source, &output).await });
+            }
+        }
+        match self.source.errors().first_key_value() {
+            Some((name, error)) => Err(Failure::new(Exit::Failed, format!("{name}: {error}"))),
+            None => Ok(Next::Idle),
+        }
     }
 }
