@@ -4,8 +4,9 @@
 
 pub use conclave_client as client;
 pub use conclave_common::{clock, exit, text};
+pub use conclave_control as propose;
 pub use conclave_server::audit::{events as audit_events, export as audit_export, refusals};
-pub use conclave_server::cluster::{join, peer_service, propose};
+pub use conclave_server::cluster::{join, peer_service};
 pub use conclave_server::data_dir::{self as node_dir, disk_space};
 pub use conclave_server::membership::{members, seed};
 pub use conclave_server::operations::{history, reload, seeds as seed_service};

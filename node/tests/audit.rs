@@ -4,6 +4,7 @@
 
 #[path = "audit/impersonation.rs"]
 mod impersonation;
+#[expect(dead_code, reason = "each test uses only a part of it")]
 #[path = "support/in_process.rs"]
 mod in_process;
 
@@ -21,11 +22,10 @@ use conclave_server::audit::export_files::verify_files;
 use conclave_server::cluster::join::join;
 use conclave_server::cluster::peer_service::{PeerService, SERVICE_AUDIT, SERVICE_AUDIT_GROUPED};
 use conclave_server::config::Config;
-use conclave_server::jobs;
 use conclave_server::membership::seed::{Seed, SeedRole};
 use conclave_server::running_node::RunningNode;
 
-use self::in_process::{issue_seed, record, start_single_node, wait_until, write_config};
+use self::in_process::{issue_seed, record, run_jobs, start_single_node, wait_until, write_config};
 
 fn batch(node: u64, first: u64, records: &[&str]) -> Vec<u8> {
     let texts = AuditTexts::compressed(records);
@@ -60,7 +60,7 @@ async fn expired_audit_records_are_pruned_and_lost_ones_leave_a_gap() {
             .unwrap();
     })
     .await;
-    let ship = tokio::spawn(jobs::ship_audit(node.clone()));
+    let ship = run_jobs(&node, &["audit-shipping", "audit-groups"]);
     let head = || node.core.state.read(|view| view.state.audit_head());
     wait_until("the gap and two records", || head().last == 3).await;
     assert_eq!(verify_chain(&node).gaps(), 1);
@@ -70,17 +70,17 @@ async fn expired_audit_records_are_pruned_and_lost_ones_leave_a_gap() {
     wait_until("two more", || head().last == 5).await;
 
     // Records older than a day are deleted after a checkpoint; the rest of the chain still verifies.
-    let tend = tokio::spawn(jobs::maintain_audit_chain(node.clone()));
-    let expire = tokio::spawn(conclave_server::audit_retention::expire_audit_records(node.clone()));
+    let tend = run_jobs(&node, &["audit-checkpoints"]);
+    let expire = run_jobs(&node, &["audit-retention"]);
     wait_until("the end of the old ones", || head().first == 5).await;
     assert!(head().last_checkpointed >= 5);
     assert_eq!(verify_chain(&node).gaps(), 0);
     // Spool files whose records are all in the chain are deleted, too, except for the newest.
     node.spool.append(&[record(SystemClock.now())]).await.unwrap();
     wait_until("deletion", || std::fs::read_dir(&node.audit_dir).unwrap().count() == 1).await;
-    expire.abort();
-    ship.abort();
-    tend.abort();
+    drop(expire);
+    drop(ship);
+    drop(tend);
     node.core.stop().await;
 }
 
@@ -89,13 +89,13 @@ async fn one_archive_covers_several_deletions_and_no_unexpired_record() {
     let settings = "retention_days = 1\narchive = true\n[backup]\nto = '.'\nkey_file = 'unused'";
     let (folder, node) = start_single_node(settings, |_| {}).await;
     let head = || node.core.state.read(|view| view.state.audit_head());
-    let mut tasks = tokio::task::JoinSet::new();
-    tasks.spawn(jobs::ship_audit(node.clone()));
+    let mut tasks = Vec::new();
+    tasks.push(run_jobs(&node, &["audit-shipping", "audit-groups"]));
     let times = std::iter::repeat_n(Timestamp(0), 9000).chain([SystemClock.now(); 2]);
     node.spool.append(&times.map(record).collect::<Vec<_>>()).await.unwrap();
     wait_until("all records", || head().last == 9002).await;
-    tasks.spawn(jobs::maintain_audit_chain(node.clone()));
-    tasks.spawn(conclave_server::audit_retention::expire_audit_records(node.clone()));
+    tasks.push(run_jobs(&node, &["audit-checkpoints"]));
+    tasks.push(run_jobs(&node, &["audit-retention"]));
     wait_until("deletion", || head().first == 9001).await;
 
     let entries = std::fs::read_dir(folder.path().join("audit")).unwrap();
@@ -103,7 +103,7 @@ async fn one_archive_covers_several_deletions_and_no_unexpired_record() {
     let chain = verify_files(&archives, None).unwrap().unwrap();
     assert_eq!((archives.len(), chain.first, chain.last), (1, 1, 9000));
     assert_eq!(chain.hash, conclave_domain::digest::hex(&head().base.0));
-    tasks.shutdown().await;
+    drop(tasks);
     node.core.stop().await;
 }
 
@@ -116,11 +116,11 @@ async fn quorum_durability_waits_until_record_is_in_audit_chain() {
     };
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert!(!waiting.is_finished() && node.spool.status().synced == 1);
-    let ship = tokio::spawn(jobs::ship_audit(node.clone()));
+    let ship = run_jobs(&node, &["audit-shipping", "audit-groups"]);
     waiting.await.unwrap().unwrap();
     assert_eq!(node.core.state.read(|view| view.state.audit_head().last), 1);
     // If records do not reach the chain, the request is refused.
-    ship.abort();
+    drop(ship);
     let refused = node.spool.append(&[record(SystemClock.now())]).await;
     assert_eq!(refused, Err(SpoolError::NotChained));
     node.core.stop().await;
@@ -130,13 +130,8 @@ async fn quorum_durability_waits_until_record_is_in_audit_chain() {
 async fn audit_batch_for_another_node_is_refused_and_recorded() {
     let (_folder, node) = start_single_node("", |_| {}).await;
     let core = &node.core;
-    let service = PeerService::new(
-        core.raft.clone(),
-        core.state.clone(),
-        core.keys.clone(),
-        Some(node.spool.clone()),
-        core.certificate_reports.clone(),
-    );
+    let service =
+        PeerService::new(&core.control, core.keys.clone(), true, core.certificate_reports.clone());
     let address = Some("10.0.0.7:7443".parse().unwrap());
     let member =
         |id| PeerIdentity { who: PeerKind::Member(id), follower_certificate: id != 1, address };
@@ -163,8 +158,8 @@ async fn audit_batch_for_another_node_is_refused_and_recorded() {
     assert!(record.records[0].contains("\"client_ip\":\"10.0.0.7\""), "{}", record.records[0]);
 
     // The leader's own records are added once, and get a checkpoint.
-    let ship = tokio::spawn(jobs::ship_audit(node.clone()));
-    let tend = tokio::spawn(jobs::maintain_audit_chain(node.clone()));
+    let ship = run_jobs(&node, &["audit-shipping", "audit-groups"]);
+    let tend = run_jobs(&node, &["audit-checkpoints"]);
     let head = || core.state.read(|view| view.state.audit_head());
     wait_until("a checkpoint", || head().last_checkpointed == 1).await;
     wait_until("news of it", || node.spool.status().chained == 1).await;
@@ -174,8 +169,8 @@ async fn audit_batch_for_another_node_is_refused_and_recorded() {
     assert_eq!(head().last, 2);
     let verifier = verify_chain(&node);
     assert_eq!((verifier.checkpoints(), verifier.gaps()), (1, 0));
-    ship.abort();
-    tend.abort();
+    drop(ship);
+    drop(tend);
     node.core.stop().await;
 }
 
@@ -186,8 +181,8 @@ async fn issue_follower_seed(node: &Arc<RunningNode>) -> Seed {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn forged_audit_batch_from_peer_is_refused_and_recorded_with_its_address() {
     let (_folder, node) = start_single_node("", |_| {}).await;
-    let ship = tokio::spawn(jobs::ship_audit(node.clone()));
-    let membership = tokio::spawn(jobs::membership(node.clone()));
+    let ship = run_jobs(&node, &["audit-shipping", "audit-groups"]);
+    let membership = run_jobs(&node, &["membership"]);
     let seed = issue_follower_seed(&node).await;
     let folder = tempfile::tempdir().unwrap();
     let config = Config::load(&write_config(folder.path(), "f1", "")).unwrap();
@@ -209,8 +204,8 @@ async fn forged_audit_batch_from_peer_is_refused_and_recorded_with_its_address()
     wait_until("the record", || chain().iter().any(|(_, record)| is_it(&record.text))).await;
     assert!(!chain().iter().any(|(_, record)| record.text.contains("forged")));
     drop(verify_chain(&node));
-    ship.abort();
-    membership.abort();
+    drop(ship);
+    drop(membership);
     follower.core.stop().await;
     node.core.stop().await;
 }
@@ -226,9 +221,9 @@ async fn grouped_batches_wait_for_their_group_and_are_appended_once() {
     assert!(futures::poll!(&mut grouped).is_pending());
     // The others would be ignored if they were appended before record 1.
     assert_eq!(send(SERVICE_AUDIT, 1).await.unwrap(), 1_u64.to_be_bytes());
-    let ship = tokio::spawn(jobs::ship_audit(node.clone()));
+    let ship = run_jobs(&node, &["audit-shipping", "audit-groups"]);
     assert_eq!(grouped.await.unwrap(), [2, 3, 3, 4].map(u64::to_be_bytes));
     assert_eq!(verify_chain(&node).next_number(), 5);
-    ship.abort();
+    drop(ship);
     node.core.stop().await;
 }

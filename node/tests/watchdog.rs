@@ -11,18 +11,12 @@ use std::sync::{Arc, Mutex, OnceLock, mpsc};
 use std::time::Duration;
 
 use conclave_domain::time::Timestamp;
-use conclave_server::cluster::join::join;
-use conclave_server::config::Config;
-use conclave_server::jobs;
-use conclave_server::membership::seed::SeedRole;
 use conclave_server::running_node::RunningNode;
 use conclave_server::runtime::watchdog::{Watchdog, exit_process};
 use conclave_storage::failpoint::Action;
-use futures::FutureExt as _;
 use tokio::runtime::{Builder, Handle};
-use tokio::task::{JoinHandle, JoinSet};
 
-use self::in_process::{issue_seed, record, start_single_node, wait_until, write_config};
+use self::in_process::{record, run_jobs, start_single_node, start_voters, wait_until};
 
 /// The node steps aside after 60 checks and exits after 240.
 const INTERVAL: Duration = Duration::from_millis(20);
@@ -53,7 +47,7 @@ struct HangingNode {
     node: Arc<RunningNode>,
     exit_message: Arc<OnceLock<String>>,
     open: mpsc::Sender<()>,
-    ship: JoinHandle<()>,
+    ship: conclave_control::Supervisor,
     _guards: (Watchdog, tempfile::TempDir),
 }
 
@@ -69,7 +63,7 @@ impl HangingNode {
             wait();
         };
         node.core.state.fail_points().arm_action(fail_point, 1, Action::Wait(Arc::new(hang)));
-        let ship = tokio::spawn(jobs::ship_audit(node.clone()).map(drop));
+        let ship = run_jobs(&node, &["audit-shipping", "audit-groups"]);
         node.spool.append(&[record(Timestamp(0))]).await.unwrap();
         wait_until("the fail point", || is_reached.load(Ordering::Relaxed)).await;
         Self { node, exit_message, open, ship, _guards: (watchdog, folder) }
@@ -77,7 +71,7 @@ impl HangingNode {
 
     async fn stop(self) {
         drop(self.open);
-        self.ship.abort();
+        drop(self.ship);
         self.node.core.stop().await;
     }
 }
@@ -123,23 +117,8 @@ fn stuck_process_exits_with_code_70() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_that_serves_no_requests_hands_over_and_stays_if_it_recovers() {
     let _alone = ALONE.lock().await;
-    let (_folder, first) = start_single_node("", |_| {}).await;
-    let (membership, autopilot) = (jobs::membership(first.clone()), jobs::autopilot(first.clone()));
-    let mut jobs = JoinSet::new();
-    jobs.spawn(membership);
-    jobs.spawn(autopilot);
-    let mut others = Vec::new();
-    for name in ["n2", "n3"] {
-        let folder = tempfile::tempdir().unwrap();
-        let config = Config::load(&write_config(folder.path(), name, "")).unwrap();
-        join(&config, &issue_seed(&first, name, SeedRole::Voter).await, None).await.unwrap();
-        let node = Arc::new(RunningNode::build(&config, None).await.unwrap());
-        // Only a healthy member gets a vote, and it is not healthy without its keys.
-        jobs.spawn(jobs::open_cipher(node.clone()).map(drop));
-        others.push((node, folder));
-    }
-    let voters = || first.core.raft.status().members.iter().filter(|one| one.voter).count();
-    wait_until("three voters", || voters() == 3).await;
+    let cluster = start_voters(3).await;
+    let first = cluster.nodes[0].clone();
 
     let requests = Builder::new_multi_thread().worker_threads(1).build().unwrap();
     let (_watchdog, message) = watch(&first, requests.handle().clone());
@@ -152,9 +131,5 @@ async fn leader_that_serves_no_requests_hands_over_and_stays_if_it_recovers() {
     wait_until("the recovery", || !is_stuck(&first)).await;
     assert_eq!(message.get(), None);
     requests.shutdown_background();
-    jobs.shutdown().await;
-    first.core.stop().await;
-    for (node, _folder) in &others {
-        node.core.stop().await;
-    }
+    cluster.stop().await;
 }

@@ -8,13 +8,13 @@
 //! operations     what the admin socket does: status, seeds, certificates, keys, reload
 //! setup          create, restore and recover a cluster
 //! startup        wait for the master key, and build the node
+//! jobs           the node's own work
 //! lost           the changes that a promotion has lost
 //! backup_store   scheduled backups in a directory or an S3 bucket
-//! backup, jobs   backups; background tasks
+//! backup         backups
 //! running_node   the node that jobs and operations work with
-//! cluster        calls between nodes, joining, proposals, the members' health
+//! cluster        calls between nodes, joining, the members' health
 //! keys           the root key and the cipher, which follow the replicated state
-//! timeline       detects that a promotion has replaced the state
 //! data_dir       the node's own files
 //! haproxy        the configuration of a load balancer
 //! cluster_ca     the certificates of the nodes
@@ -28,7 +28,6 @@
 
 pub mod admin;
 pub mod audit;
-pub mod audit_retention;
 pub mod backup;
 pub mod backup_store;
 pub mod cluster;
@@ -46,5 +45,4 @@ pub mod running_node;
 pub mod runtime;
 pub mod setup;
 pub mod startup;
-mod timeline;
 pub mod unseal;

@@ -14,7 +14,6 @@ use conclave_server::cluster::join::{JoinResult, join};
 use conclave_server::cluster_ca::template::peer_name;
 use conclave_server::config::Config;
 use conclave_server::data_dir::NodeDir;
-use conclave_server::jobs;
 use conclave_server::membership::members::known_members;
 use conclave_server::membership::seed::Seed;
 use conclave_server::running_node::RunningNode;
@@ -23,7 +22,9 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::time::Instant;
 
-use crate::{issue_follower_seed, start_single_node, verify_chain, wait_until, write_config};
+use crate::{
+    issue_follower_seed, run_jobs, start_single_node, verify_chain, wait_until, write_config,
+};
 
 /// Time limit until a refusal is in the audit chain, also on a busy machine.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,15 +36,14 @@ struct Fixture {
     seed: Seed,
     joined: JoinResult,
     config: Config,
-    jobs: Vec<tokio::task::JoinHandle<()>>,
+    jobs: conclave_control::Supervisor,
     _folders: [tempfile::TempDir; 2],
 }
 
 impl Fixture {
     async fn new() -> Self {
         let (folder, node) = start_single_node("", |_| {}).await;
-        let (ship, membership) = (jobs::ship_audit(node.clone()), jobs::membership(node.clone()));
-        let jobs = vec![tokio::spawn(ship), tokio::spawn(membership)];
+        let jobs = run_jobs(&node, &["audit-shipping", "audit-groups", "membership"]);
         let seed = issue_follower_seed(&node).await;
         let second = tempfile::tempdir().unwrap();
         let config = Config::load(&write_config(second.path(), "f1", "")).unwrap();
@@ -124,9 +124,7 @@ impl Fixture {
 
     async fn shutdown(self) {
         drop(verify_chain(&self.node));
-        for job in self.jobs {
-            job.abort();
-        }
+        drop(self.jobs);
         self.node.core.stop().await;
     }
 }

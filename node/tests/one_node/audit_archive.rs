@@ -10,9 +10,13 @@ use crate::node::{MASTER_KEY_SETTING, SingleNode, get, random_hex_key};
 const ARCHIVE: &str = "[audit]\nretention_days = 1\narchive = true\n\
                        [backup]\nto = 'store'\nkey_file = 'backup.key'";
 
+/// From the next level on, a record's age would count from its arrival in the chain.
+const DATED_BY_TIMESTAMPS: &str = "[cluster]\nfeature_level_max = 14\n";
+
 /// A stopped node whose first ten records have expired.
 fn node_with_expired_records() -> SingleNode {
     let node = SingleNode::new(MASTER_KEY_SETTING);
+    configure(&node, "");
     node.run_ok(&["cluster", "init"]);
     node.write_secret("backup.key", &random_hex_key());
     let line = |seq, year| format!("{{\"seq\":{seq},\"at\":\"{year}-01-01T00:00:00.000Z\"}}\n");
@@ -21,8 +25,12 @@ fn node_with_expired_records() -> SingleNode {
     node
 }
 
+fn configure(node: &SingleNode, sections: &str) {
+    node.configure_with(MASTER_KEY_SETTING, &[DATED_BY_TIMESTAMPS, sections].concat());
+}
+
 fn start(node: &mut SingleNode, sections: &str) {
-    node.configure_with(MASTER_KEY_SETTING, sections);
+    configure(node, sections);
     node.start();
     node.wait_until_healthy();
 }
@@ -91,7 +99,7 @@ fn archiving_that_is_repeated_with_another_key_replaces_nothing_and_links_to_the
     start(&mut node, "");
     node.wait_until("a checkpoint", || verify(&node, &[])["vouched"].as_u64() > Some(10));
     node.wait_until("rotation", || node.run(&["keys", "rotate-root"]).status.success());
-    node.configure_with(MASTER_KEY_SETTING, ARCHIVE);
+    configure(&node, ARCHIVE);
     node.run_ok(&["config", "reload"]);
     wait_for_deletion(&node);
 

@@ -6,9 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api_core::audit::{Outcome, Record, Severity};
+use conclave_control::Supervisor;
 use conclave_domain::command::Actor;
 use conclave_domain::time::Timestamp;
+use conclave_pki::CaService;
+use conclave_server::cluster::join::join;
 use conclave_server::config::Config;
+use conclave_server::jobs::all_jobs;
 use conclave_server::membership::seed::{Seed, SeedRole};
 use conclave_server::operations::seeds::{self, SeedRequest};
 use conclave_server::running_node::RunningNode;
@@ -88,5 +92,49 @@ pub(crate) fn record(at: Timestamp) -> Record {
         client_ip: "::1".to_owned(),
         policy: None,
         message: "m".to_owned(),
+    }
+}
+
+/// Runs the named jobs of a node until the result is dropped.
+pub(crate) fn run_jobs(node: &Arc<RunningNode>, names: &[&str]) -> Supervisor {
+    let cas = CaService::new(Arc::<RunningNode>::downgrade(node));
+    let rows: Vec<_> =
+        all_jobs(node, &cas).into_iter().filter(|row| names.contains(&row.name())).collect();
+    assert_eq!(rows.len(), names.len(), "unknown job in {names:?}");
+    Supervisor::start(&node.core.control, rows)
+}
+
+/// Voters that run only the jobs with which they form a cluster. The first one leads.
+pub(crate) struct Voters {
+    pub(crate) nodes: Vec<Arc<RunningNode>>,
+    jobs: Vec<Supervisor>,
+    _folders: Vec<tempfile::TempDir>,
+}
+
+pub(crate) async fn start_voters(count: usize) -> Voters {
+    let (folder, first) = start_single_node("", |_| {}).await;
+    let mut jobs = vec![run_jobs(&first, &["membership", "autopilot"])];
+    let (mut nodes, mut folders) = (vec![first.clone()], vec![folder]);
+    for name in (2..=count).map(|number| format!("n{number}")) {
+        let folder = tempfile::tempdir().unwrap();
+        let config = Config::load(&write_config(folder.path(), &name, "")).unwrap();
+        join(&config, &issue_seed(&first, &name, SeedRole::Voter).await, None).await.unwrap();
+        let node = Arc::new(RunningNode::build(&config, None).await.unwrap());
+        // Only a healthy member gets a vote, and it is not healthy without its keys.
+        jobs.push(run_jobs(&node, &["keyring"]));
+        nodes.push(node);
+        folders.push(folder);
+    }
+    let voters = || first.core.raft.status().members.iter().filter(|one| one.voter).count();
+    wait_until("all votes", || voters() == count).await;
+    Voters { nodes, jobs, _folders: folders }
+}
+
+impl Voters {
+    pub(crate) async fn stop(self) {
+        drop(self.jobs);
+        for node in &self.nodes {
+            node.core.stop().await;
+        }
     }
 }

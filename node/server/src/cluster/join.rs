@@ -9,24 +9,24 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use conclave_api_core::audit::Spool;
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
+use conclave_control::{Change, Control};
+use conclave_domain::command::Actor;
 use conclave_domain::command::Command;
 use conclave_domain::digest::{hex, unhex};
 use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::records::{ClusterMember, Digest};
 use conclave_domain::time::Clock;
 use conclave_raft::transport::Tls;
-use conclave_raft::{Identity, NodeKey, RaftHandle, ServiceError, join_call};
+use conclave_raft::{Identity, NodeKey, ServiceError, join_call};
 use conclave_storage::seal::{RootKey, Secret};
-use conclave_storage::{Datadir, FailPoints, StateStore};
+use conclave_storage::{Datadir, FailPoints};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 use zeroize::{Zeroize, Zeroizing};
 
-use super::propose::propose_from;
 use crate::audit::events::{self, ClusterAuditEvent};
 use crate::cluster_ca::node_names::check_new_member;
 use crate::cluster_ca::tls::peer_material;
@@ -225,10 +225,8 @@ pub fn new_token() -> Result<Zeroizing<String>, Failure> {
 ///
 /// Tokens are checked here before anything is proposed, so that a refused node causes no log entry.
 pub struct JoinService {
-    raft: RaftHandle,
-    state: StateStore,
+    control: Control,
     keys: Arc<KeyProvider>,
-    spool: Option<Arc<Spool>>,
     slots: Semaphore,
     /// Set once the node serves.
     pub(super) config: OnceLock<watch::Receiver<Arc<Config>>>,
@@ -236,20 +234,8 @@ pub struct JoinService {
 
 impl JoinService {
     /// A service that hands out the root key and records join attempts in the spool.
-    pub fn new(
-        raft: RaftHandle,
-        state: StateStore,
-        keys: Arc<KeyProvider>,
-        spool: Option<Arc<Spool>>,
-    ) -> Self {
-        Self {
-            raft,
-            state,
-            keys,
-            spool,
-            slots: Semaphore::new(CONCURRENT_JOINS_MAX),
-            config: OnceLock::new(),
-        }
+    pub fn new(control: Control, keys: Arc<KeyProvider>) -> Self {
+        Self { control, keys, slots: Semaphore::new(CONCURRENT_JOINS_MAX), config: OnceLock::new() }
     }
 
     /// Handles one join request from a node whose node key the connection has proven.
@@ -270,23 +256,21 @@ impl JoinService {
         // IPv6.
         let from = from.map(|from| from.ip().to_canonical().to_string()).unwrap_or_default();
         let answer = self.try_admit(node_key, &from, body, &mut subject).await;
-        if let Some(spool) = &self.spool {
-            let field = |name| subject.iter().find(|(known, _)| *known == name);
-            let name = field("name").map_or("a node", |(_, name)| name.as_str());
-            let text = match &answer {
-                Ok(_) => format!("{name} joined from {from}"),
-                Err(_) => format!("{name} tried to join from {from}"),
-            };
-            let refused = answer.as_ref().err().map(ToString::to_string);
-            let event = ClusterAuditEvent {
-                operation: "join",
-                subject: subject.clone(),
-                client_ip: from,
-                message: text,
-                error: refused,
-            };
-            events::record(spool, event).await;
-        }
+        let field = |name| subject.iter().find(|(known, _)| *known == name);
+        let name = field("name").map_or("a node", |(_, name)| name.as_str());
+        let text = match &answer {
+            Ok(_) => format!("{name} joined from {from}"),
+            Err(_) => format!("{name} tried to join from {from}"),
+        };
+        let refused = answer.as_ref().err().map(ToString::to_string);
+        let event = ClusterAuditEvent {
+            operation: "join",
+            subject: subject.clone(),
+            client_ip: from,
+            message: text,
+            error: refused,
+        };
+        events::record(&self.control, event).await;
         answer
     }
 
@@ -310,7 +294,7 @@ impl JoinService {
         }
         let digest = token_digest(&request.token);
         request.token.zeroize();
-        let level = self.state.read(|view| view.state.feature_level());
+        let level = self.control.state().read(|view| view.state.feature_level());
         if request.level < level {
             return Err(refuse(format!(
                 "the cluster is at feature level {level}, but the joining node supports only {}: \
@@ -334,7 +318,7 @@ impl JoinService {
         subject.push(("name", request.name.clone()));
         subject.push(("role", request.role.as_str().to_owned()));
         let is_allowed = || {
-            self.state.read(|view| {
+            self.control.state().read(|view| {
                 view.state.join_token(&digest).is_some()
                     || view
                         .state
@@ -345,7 +329,7 @@ impl JoinService {
         };
         if !is_allowed() {
             // The token may be so new that this node does not have it yet.
-            self.raft.read_barrier().await.map_err(|error| refuse(error.to_string()))?;
+            self.control.raft().read_barrier().await.map_err(|error| refuse(error.to_string()))?;
             if !is_allowed() {
                 let rejection = Rejection::JoinTokenRefused("unknown or already used".to_owned());
                 return Err(refuse(rejection.to_string()));
@@ -358,26 +342,29 @@ impl JoinService {
             peer_address: request.peer_address,
             api_url: request.api_url,
         };
-        let permitted =
-            self.state.read(|view| check_new_member(view.state, &member, SystemClock.now()));
+        let permitted = self
+            .control
+            .state()
+            .read(|view| check_new_member(view.state, &member, self.control.now()));
         permitted.map_err(|error| refuse(error.to_string()))?;
         let admit = Command::AdmitMember { token: Some(digest), member };
-        let outcome = propose_from(&self.raft, from.to_owned(), admit)
-            .await
-            .map_err(|failure| refuse(failure.message))?;
+        let admit = Change::from(admit).by(Actor::Node, from.to_owned());
+        let (_, outcome) =
+            self.control.commit(admit).await.map_err(|error| refuse(error.to_string()))?;
         let Outcome::MemberAdmitted { node: node_id } = outcome else {
             return Err(refuse("unexpected reply to the admission request".to_owned()));
         };
         subject.push(("node", node_id.to_string()));
         tracing::info!(node_id, name = request.name, role = request.role.as_str(), "node.admitted");
         // The new node has no envelope from a rotation before its admission, whose log index is its ID.
-        self.raft
+        self.control
+            .raft()
             .wait_applied(node_id, DEADLINE)
             .await
             .map_err(|error| refuse(error.to_string()))?;
         let keys = self.keys.current().map_err(|failure| refuse(failure.message))?;
         // Checked last, so that a node that was removed meanwhile cannot receive a later key.
-        if !self.state.read(|view| view.state.cluster_members().contains_key(&node_id)) {
+        if !self.control.state().read(|view| view.state.cluster_members().contains_key(&node_id)) {
             return Err(refuse(format!("node {node_id} was removed while it was joining")));
         }
         let root_key = keys.root.to_secret();
@@ -385,7 +372,7 @@ impl JoinService {
             version: VERSION,
             node_id,
             root_key: STANDARD.encode(root_key.expose_secret()),
-            members: known_members(&self.raft),
+            members: known_members(self.control.raft()),
             settings: self.config.get().map(|config| SharedSettings::of(&config.borrow())),
         };
         let bytes = serde_json::to_vec(&answer).map_err(|error| refuse(error.to_string()));

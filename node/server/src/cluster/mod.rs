@@ -2,11 +2,14 @@
 //! reports of their health.
 
 pub(crate) mod audit_groups;
+pub(crate) mod backup_progress;
+pub mod certificates;
+pub(crate) mod control_host;
+pub(crate) mod job_status;
 pub mod join;
 pub mod member_monitor;
 pub mod monitor;
 pub mod peer_service;
-pub mod propose;
 pub(crate) mod retirement;
-mod scrubber;
+pub mod scrubber;
 pub(crate) mod site_health;

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin::cluster_history::{ClusterHistory, Election, Sample};
 use crate::admin::health::Problem;
-use crate::admin::protocol::BackupStatus;
+use crate::admin::protocol::{BackupStatus, JobStatus};
 
 /// A member that was not heard for this long is silent.
 const SILENT_AFTER_MS: u128 = 3000;
@@ -45,7 +45,10 @@ pub struct Observation {
     /// Its scheduled backups, if it has any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
-    /// On the leader's own entry: the problems that no other member can know.
+    /// On the leader's own entry: the jobs that run only there.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub jobs: Vec<JobStatus>,
+    /// The problems of its jobs, and on the leader's own entry those that no other member can know.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
 }
@@ -169,6 +172,7 @@ impl ClusterMonitor {
             let (last_heard, version) = before.unwrap_or_default();
             let mut observation = observations.get(&member.id).cloned().unwrap_or_default();
             observation.version = observation.version.or(version);
+            observation.jobs.clear();
             if member.id == status.node_id {
                 observation.silent_ms = Some(0);
             }

@@ -5,35 +5,33 @@
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
-use arc_swap::ArcSwapOption;
 use conclave_api::App;
-use conclave_api_core::audit::Spool;
 use conclave_api_core::disk_space::DiskSpace;
 use conclave_api_core::ports::SERVICE_HEALTH;
-use conclave_common::clock::SystemClock;
+use conclave_control::{Control, SERVICE_TIME};
 use conclave_domain::command::{Command, codec};
-use conclave_domain::time::Clock;
 use conclave_raft::service::SERVICE_RETIRE;
 use conclave_raft::status::NodeState;
 use conclave_raft::{
     PeerIdentity, PeerKind, RaftHandle, RefusedPeer, SERVICE_JOIN, Service, ServiceError,
 };
-use conclave_storage::StateStore;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::audit_groups::{AuditGroups, Urgency};
+use super::backup_progress::BackupSchedule;
+use super::certificates::{SERVICE_CERTIFICATES, receive_report};
+use super::job_status;
 use super::join::JoinService;
 use super::monitor::Observations;
 use super::retirement::{RetirementService, Verdict};
 use super::scrubber::Scrubber;
+use crate::admin::health::Problem;
 use crate::admin::protocol::BackupStatus;
 use crate::audit::refusals::{Refusal, RefusalRecorder};
-use crate::cluster_ca::inventory::{
-    CertificateReport, CertificateReports, REPORT_TTL, ReportSnapshot,
-};
+use crate::cluster_ca::inventory::CertificateReports;
 use crate::config::Config;
 use crate::data_dir::disk_space::ClusterDiskSpace;
 use crate::keys::KeyProvider;
@@ -48,14 +46,11 @@ pub(crate) const SERVICE_TRANSFER: u8 = 2;
 pub const SERVICE_AUDIT: u8 = 3;
 /// As [`SERVICE_AUDIT`], but the batch waits for the next group.
 pub const SERVICE_AUDIT_GROUPED: u8 = 13;
-/// Tells the leader which certificates the caller has loaded. Body: a [`CertificateReport`], JSON.
-/// Response: the reports of all members ([`ReportSnapshot`]), JSON.
-pub(crate) const SERVICE_CERTIFICATES: u8 = 5;
 
 /// Asks a member for its status. Body: the [`ClusterDiskSpace`] that the leader knows, JSON, or
 /// empty. Response: a [`PeerStatus`], JSON. Versions without feature levels do not support this
 /// call.
-pub(crate) const SERVICE_STATUS: u8 = 6;
+pub const SERVICE_STATUS: u8 = 6;
 
 /// Asks the leader what it knows about the members. No body. Response: [`Observations`], JSON. A leader
 /// of a version without this call refuses it.
@@ -96,11 +91,15 @@ pub struct PeerStatus {
     /// Whether it has `cluster.leads = false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_witness: bool,
+    /// Those of its jobs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<Problem>,
 }
 
 /// Handles calls of other nodes.
 pub struct PeerService {
     raft: RaftHandle,
+    control: Control,
     join_service: JoinService,
     retirement: RetirementService,
     refusals: Option<RefusalRecorder>,
@@ -113,7 +112,7 @@ pub struct PeerService {
     certificate_reports: Arc<CertificateReports>,
     /// The disk space of all members as the leader last sent it, and when.
     disk_space: Mutex<Option<(ClusterDiskSpace, Instant)>>,
-    pub(crate) backup_status: Arc<ArcSwapOption<BackupStatus>>,
+    pub(crate) backups: BackupSchedule,
     pub(crate) audit_groups: AuditGroups,
     pub(crate) scrubber: Scrubber,
 }
@@ -122,22 +121,22 @@ impl PeerService {
     /// A service that admits nodes with valid join tokens, gives them the root key, and records
     /// refused calls in the spool.
     pub fn new(
-        raft: RaftHandle,
-        state: StateStore,
+        control: &Control,
         keys: Arc<KeyProvider>,
-        spool: Option<Arc<Spool>>,
+        has_spool: bool,
         reports: Arc<CertificateReports>,
     ) -> Arc<Self> {
-        let refusals =
-            spool.clone().map(|spool| RefusalRecorder::new(raft.clone(), state.clone(), spool));
-        let scrubber = Scrubber::new(state.clone());
-        let retirement = RetirementService { raft: raft.clone(), state: state.clone() };
-        let join_service = JoinService::new(raft.clone(), state, keys, spool);
+        let (raft, state) = (control.raft().clone(), control.state().clone());
+        let refusals = has_spool.then(|| RefusalRecorder::new(control.clone()));
+        let scrubber = Scrubber::new(control.clone());
+        let retirement = RetirementService { raft: raft.clone(), state };
+        let join_service = JoinService::new(control.clone(), keys);
         let disks = Mutex::default();
         Arc::new(Self {
             join_service,
             retirement,
-            audit_groups: AuditGroups::new(raft.clone()),
+            audit_groups: AuditGroups::new(control.clone()),
+            control: control.clone(),
             raft,
             refusals,
             app: OnceLock::new(),
@@ -146,7 +145,7 @@ impl PeerService {
             lost: OnceLock::new(),
             certificate_reports: reports,
             disk_space: disks,
-            backup_status: Arc::default(),
+            backups: BackupSchedule::default(),
             scrubber,
         })
     }
@@ -275,14 +274,16 @@ impl PeerService {
     /// What this node reports about itself.
     pub(crate) fn own_status(&self) -> Result<PeerStatus, ServiceError> {
         let (app, level) = self.app()?;
-        let config = self.join_service.config.get();
+        let config = self.join_service.config.get().map(|config| config.borrow().clone());
+        let name = config.as_ref().map_or("", |config| &config.node.name);
         Ok(PeerStatus {
-            is_witness: config.is_some_and(|config| !config.borrow().cluster.leads),
+            problems: job_status::problems(&self.control, name),
+            is_witness: config.as_ref().is_some_and(|config| !config.cluster.leads),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             level,
             unhealthy_reason: app.unhealthy_reason().map(str::to_owned),
             disk: Some(app.storage_status().disk).filter(|disk| *disk != DiskSpace::default()),
-            backup: self.backup_status.load().as_deref().cloned(),
+            backup: self.backups.status(self.control.now()),
         })
     }
 
@@ -291,31 +292,6 @@ impl PeerService {
         let target = Some(target).filter(|id| *id != 0);
         let leader = self.raft.transfer_leader(target).await;
         leader.map(|id| id.to_be_bytes().to_vec()).map_err(|error| ServiceError(error.to_string()))
-    }
-}
-
-/// A member's report about its certificates.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct CertificateReportRequest {
-    #[serde(flatten)]
-    pub(crate) report: CertificateReport,
-    /// Whether the caller does not need the other reports, which are long in large clusters.
-    #[serde(default)]
-    pub(crate) brief: bool,
-}
-
-impl PeerService {
-    fn certificates(&self, from: u64, body: &[u8]) -> Result<Vec<u8>, ServiceError> {
-        let refuse = |error: serde_json::Error| ServiceError(error.to_string());
-        let CertificateReportRequest { report, brief } =
-            serde_json::from_slice(body).map_err(refuse)?;
-        self.certificate_reports.record(from, report, SystemClock.now());
-        let reports = if brief {
-            ReportSnapshot::default()
-        } else {
-            self.certificate_reports.snapshot(REPORT_TTL)
-        };
-        serde_json::to_vec(&reports).map_err(refuse)
     }
 }
 
@@ -358,7 +334,11 @@ impl Service for PeerService {
                 (SERVICE_AUDIT_GROUPED, PeerKind::Member(caller)) => {
                     self.append_audit(from, caller, &body, Urgency::NextGroup).await
                 }
-                (SERVICE_CERTIFICATES, PeerKind::Member(id)) => self.certificates(id, &body),
+                (SERVICE_CERTIFICATES, PeerKind::Member(id)) => {
+                    receive_report(&self.control, &self.certificate_reports, id, &body)
+                }
+                (SERVICE_TIME, PeerKind::Member(_)) => self.control.clock().respond(&body).await,
+                // Later versions recognize this text, by which they know that a call is not supported.
                 (kind, _) => Err(ServiceError(format!("no service {kind} for this caller"))),
             }
         })

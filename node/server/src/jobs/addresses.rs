@@ -4,33 +4,54 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_common::exit::Failure;
+use conclave_control::{Control, Job, Next, Scope, Spec};
 use conclave_domain::cluster_ca::CLUSTER_CERT;
-use tokio::time::timeout;
+use tokio::sync::watch;
 
 use crate::running_node::RunningNode;
 
 /// Maximum number of addresses; the oldest are dropped.
 const ADDRESSES_MAX: usize = 64;
-/// How often to check: the load balancer's name can change without a change of members.
-const LOOK_EVERY: Duration = Duration::from_mins(1);
 
-/// Runs as long as the node.
-pub async fn remember_addresses(node: Arc<RunningNode>) {
-    let raft = &node.core.raft;
-    let mut known = node.dir.voter_addresses();
-    raft.add_known_addresses(known.clone());
-    let mut changes = raft.watch_members();
-    loop {
-        let found = current_addresses(&node);
-        if found.iter().any(|address| !known.contains(address)) {
-            known = merge(known, found);
-            raft.add_known_addresses(known.clone());
-            if let Err(error) = node.dir.write_voter_addresses(&known) {
-                tracing::warn!(%error, "addresses.write");
-            }
+pub(super) struct Addresses {
+    node: Arc<RunningNode>,
+    known: Vec<String>,
+    changes: watch::Receiver<u64>,
+}
+
+impl Addresses {
+    pub(super) fn new(node: Arc<RunningNode>) -> Self {
+        let known = node.dir.voter_addresses();
+        node.core.raft.add_known_addresses(known.clone());
+        Self { changes: node.core.raft.watch_members(), known, node }
+    }
+}
+
+impl Job for Addresses {
+    // The load balancer's name can change without a change of members.
+    const SPEC: Spec = Spec::new(
+        "voter-addresses",
+        Scope::Member,
+        "Check that the member can write to its data directory.",
+    )
+    .every(Duration::from_mins(1))
+    .logs_as("addresses.write");
+
+    async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        let found = current_addresses(&self.node);
+        if found.iter().any(|address| !self.known.contains(address)) {
+            let known = merge(self.known.clone(), found);
+            control.raft().add_known_addresses(known.clone());
+            self.node.dir.write_voter_addresses(&known)?;
+            self.known = known;
         }
-        if matches!(timeout(LOOK_EVERY, changes.changed()).await, Ok(Err(_))) {
-            return;
+        Ok(Next::Idle)
+    }
+
+    async fn event(&mut self, _: &Control) {
+        if self.changes.changed().await.is_err() {
+            std::future::pending::<()>().await;
         }
     }
 }

@@ -8,21 +8,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_common::exit::Failure;
+use conclave_control::{Change, Control, Job, Next, Scope, Spec};
 use conclave_domain::command::Command;
 use conclave_domain::records::MemberRole;
 use conclave_domain::state::State;
 use conclave_raft::CallError;
-use conclave_raft::status::NodeState;
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use super::disk_space::cluster_disk_space;
 use crate::audit::events::{self, ClusterAuditEvent};
 use crate::cluster::peer_service::PeerStatus;
-use crate::cluster::propose::propose;
 use crate::config::ClusterConfig;
-use crate::process::cadence::next_round;
-use crate::running_node::RunningNode;
+use crate::running_node::member::Member;
 use crate::running_node::peer_client::fetch_status;
 
 /// How often members are asked, and how many rounds are skipped when nothing is pending.
@@ -33,45 +31,62 @@ const STATUS_DEADLINE: Duration = Duration::from_secs(1);
 /// A member that has not responded for longer than this does not count as alive.
 const ALIVE_WITHIN: Duration = Duration::from_secs(3);
 
-/// Runs as long as the node.
-pub async fn autopilot(node: Arc<RunningNode>) {
-    let mut rest = 0_u32;
-    loop {
-        next_round(EVERY).await;
-        let leads = node.core.raft.is_leader();
-        if leads && node.app.is_draining() {
-            node.transfer_leadership(None, "this node is drained").await;
-        }
-        if !leads {
-            node.member_monitor.clear();
-            rest = 0;
-            continue;
-        }
-        let is_witness = !node.config().cluster.leads;
-        // Whether a change is pending.
-        let is_busy = is_witness
-            || has_pending_voter(&node)
-            || feature_level(&node) < node.config().cluster.level_max;
-        if rest > 0 && !is_busy {
-            rest -= 1;
-            continue;
-        }
-        rest = IDLE_ROUNDS;
-        poll_members(&node).await;
-        node.core.raft.set_witnesses(node.member_monitor.witnesses());
-        if is_witness && let Some(target) = successor(&node) {
-            node.transfer_leadership(Some(target), "this node is a witness").await;
-            if !node.core.raft.is_leader() {
-                continue;
-            }
-        }
-        raise_feature_level(&node).await;
-        remove_dead(&node).await;
+pub(super) struct Autopilot {
+    node: Arc<dyn Member>,
+    rounds_to_skip: u32,
+}
+
+impl Autopilot {
+    pub(super) fn new(node: Arc<dyn Member>) -> Self {
+        Self { node, rounds_to_skip: 0 }
     }
 }
 
-fn feature_level(node: &RunningNode) -> u32 {
-    node.core.state.read(|view| view.state.feature_level())
+impl Drop for Autopilot {
+    fn drop(&mut self) {
+        self.node.member_monitor().clear();
+    }
+}
+
+impl Job for Autopilot {
+    const SPEC: Spec = Spec::new(
+        "autopilot",
+        Scope::Leader,
+        "Run `conclave cluster members`, and check the leader's log.",
+    )
+    .every(EVERY)
+    .retry(Duration::from_secs(2), Duration::from_secs(2));
+
+    async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        let (node, config) = (&*self.node, self.node.config());
+        if node.is_draining() {
+            control.transfer_leadership(None, "this node is drained").await;
+        }
+        let is_witness = !config.cluster.leads;
+        let is_change_pending = is_witness
+            || has_pending_voter(control)
+            || feature_level(control) < config.cluster.level_max;
+        if self.rounds_to_skip > 0 && !is_change_pending {
+            self.rounds_to_skip -= 1;
+            return Ok(Next::Idle);
+        }
+        poll_members(node, control).await;
+        control.raft().set_witnesses(node.member_monitor().witnesses());
+        if is_witness && let Some(target) = successor(node, control) {
+            control.transfer_leadership(Some(target), "this node is a witness").await;
+            if !control.raft().is_leader() {
+                return Ok(Next::Idle);
+            }
+        }
+        let raised = raise_feature_level(node, control).await;
+        raised.and(remove_dead(node, control).await)?;
+        self.rounds_to_skip = IDLE_ROUNDS;
+        Ok(Next::Idle)
+    }
+}
+
+fn feature_level(control: &Control) -> u32 {
+    control.state().read(|view| view.state.feature_level())
 }
 
 fn is_passive(state: &State, id: u64) -> bool {
@@ -79,19 +94,19 @@ fn is_passive(state: &State, id: u64) -> bool {
 }
 
 /// The most up-to-date voter that would keep the leadership. Without one, a witness continues to lead.
-fn successor(node: &RunningNode) -> Option<u64> {
-    let candidates = node.core.raft.status().members.into_iter().filter(|member| {
+fn successor(node: &dyn Member, control: &Control) -> Option<u64> {
+    let candidates = control.raft().status().members.into_iter().filter(|member| {
         member.voter
-            && node.member_monitor.can_lead(member.id)
-            && !node.core.state.read(|view| is_passive(view.state, member.id))
+            && node.member_monitor().can_lead(member.id)
+            && !control.state().read(|view| is_passive(view.state, member.id))
     });
     candidates.max_by_key(|member| member.matched).map(|member| member.id)
 }
 
 /// Whether a member that should vote has no vote yet.
-pub(super) fn has_pending_voter(node: &RunningNode) -> bool {
-    let status = node.core.raft.status();
-    node.core.state.read(|view| {
+pub(super) fn has_pending_voter(control: &Control) -> bool {
+    let status = control.raft().status();
+    control.state().read(|view| {
         let mut voters = view.state.cluster_members().iter();
         voters.any(|(id, member)| {
             member.role == MemberRole::Voter
@@ -101,13 +116,13 @@ pub(super) fn has_pending_voter(node: &RunningNode) -> bool {
     })
 }
 
-async fn poll_members(node: &RunningNode) {
-    let disks = cluster_disk_space(node);
-    let me = node.identity.node_id;
-    let members = node.core.raft.members();
+async fn poll_members(node: &dyn Member, control: &Control) {
+    let disks = node.cluster_disk_space();
+    let me = control.node_id();
+    let members = control.raft().members();
     let (disks, others) = (&disks, members.members.keys().copied().filter(|id| *id != me));
     let requests = others.map(|id| async move {
-        let about = match fetch_status(&node.core.raft, id, disks, STATUS_DEADLINE).await {
+        let about = match fetch_status(control.raft(), id, disks, STATUS_DEADLINE).await {
             Ok(about) => Some(about),
             // The member is alive, but still starting.
             Err(CallError::Refused { reason, .. }) => {
@@ -118,55 +133,48 @@ async fn poll_members(node: &RunningNode) {
         (id, about)
     });
     let answers = join_all(requests).await;
-    node.member_monitor.update(answers, Instant::now());
+    node.member_monitor().update(answers, Instant::now());
 }
 
 /// Raises the feature level to what all members support. Unreachable members block it, since they
 /// may come back with their old version.
-async fn raise_feature_level(node: &RunningNode) {
-    let present = feature_level(node);
+async fn raise_feature_level(node: &dyn Member, control: &Control) -> Result<(), Failure> {
+    let present = feature_level(control);
     let mut ready = node.config().cluster.level_max;
-    let members = node
-        .core
-        .state
+    let members = control
+        .state()
         .read(|view| view.state.cluster_members().keys().copied().collect::<Vec<_>>());
-    for id in members.iter().filter(|id| **id != node.identity.node_id) {
+    for id in members.iter().filter(|id| **id != control.node_id()) {
         let health =
-            node.member_monitor.member(*id).filter(|health| health.silent_for() < ALIVE_WITHIN);
+            node.member_monitor().member(*id).filter(|health| health.silent_for() < ALIVE_WITHIN);
         ready = ready.min(health.and_then(|known| known.status).map_or(0, |about| about.level));
     }
     // An empty list means that the state is not complete yet.
     if members.is_empty() || ready <= present {
-        return;
+        return Ok(());
     }
-    match propose(&node.core.raft, Command::RaiseLevel { level: ready }).await {
-        Ok(_) => {
-            let text = format!("the cluster's feature level was raised from {present} to {ready}");
-            let subject = vec![("level", ready.to_string())];
-            let (operation, from, refused) = ("raise-level", String::new(), None);
-            events::record(
-                &node.spool,
-                ClusterAuditEvent {
-                    operation,
-                    subject,
-                    client_ip: from,
-                    message: text,
-                    error: refused,
-                },
-            )
-            .await;
-        }
-        Err(failure) => tracing::debug!(%failure, "level.raise failed; will retry"),
-    }
+    let event = ClusterAuditEvent {
+        operation: "raise-level",
+        subject: vec![("level", ready.to_string())],
+        client_ip: String::new(),
+        message: format!("the cluster's feature level was raised from {present} to {ready}"),
+        error: None,
+    };
+    let record = events::record_of(control, event);
+    control
+        .commit(Change::from(Command::RaiseLevel { level: ready }).audited(vec![record]))
+        .await?;
+    tracing::info!(level = ready, "level.raised");
+    Ok(())
 }
 
-async fn remove_dead(node: &RunningNode) {
-    let status = node.core.raft.status();
+async fn remove_dead(node: &dyn Member, control: &Control) -> Result<(), Failure> {
+    let status = control.raft().status();
     // During a switch, the votes do not show which voters the cluster needs.
-    if status.state != NodeState::Leader || node.core.raft.is_switching_sites() {
-        return;
+    if control.raft().is_switching_sites() {
+        return Ok(());
     }
-    let mut members: Vec<RemovalCandidate> = node.core.state.read(|view| {
+    let mut members: Vec<RemovalCandidate> = control.state().read(|view| {
         let members = view.state.cluster_members().iter();
         members
             .filter(|(id, _)| !is_passive(view.state, **id))
@@ -176,29 +184,27 @@ async fn remove_dead(node: &RunningNode) {
                 // A future voter without a vote counts as a non-voter.
                 is_voter: status.members.iter().any(|known| known.id == *id && known.voter),
                 silent: node
-                    .member_monitor
+                    .member_monitor()
                     .member(*id)
                     .map_or(Duration::ZERO, |health| health.silent_for()),
             })
             .collect()
     });
     members.sort_by_key(|member| std::cmp::Reverse(member.silent));
-    let Some(dead) = member_to_remove(&members, &node.config().cluster) else { return };
-    let done = propose(&node.core.raft, Command::RemoveMemberNode { node: dead.id }).await;
-    let text = format!(
-        "{} (node {}) was removed: it was unreachable from the leader for {} s",
-        dead.name,
-        dead.id,
-        dead.silent.as_secs()
-    );
-    let subject = vec![("node", dead.id.to_string()), ("name", dead.name.clone())];
-    let refused = done.err().map(|failure| failure.message);
-    let (operation, from) = ("remove-dead", String::new());
-    events::record(
-        &node.spool,
-        ClusterAuditEvent { operation, subject, client_ip: from, message: text, error: refused },
-    )
-    .await;
+    let Some(dead) = member_to_remove(&members, &node.config().cluster) else { return Ok(()) };
+    let event = ClusterAuditEvent {
+        operation: "remove-dead",
+        subject: vec![("node", dead.id.to_string()), ("name", dead.name.clone())],
+        client_ip: String::new(),
+        message: format!(
+            "{} (node {}) was removed: it was unreachable from the leader for {} s",
+            dead.name,
+            dead.id,
+            dead.silent.as_secs()
+        ),
+        error: None,
+    };
+    events::commit(control, Command::RemoveMemberNode { node: dead.id }, event).await.map(drop)
 }
 
 /// A member, as seen when deciding whom to remove.

@@ -4,33 +4,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_common::exit::{Exit, Failure};
+use conclave_control::{Control, Job, Next, Scope, Spec};
 
-use crate::process::cadence::next_round;
 use crate::running_node::RunningNode;
 
-const EVERY: Duration = Duration::from_secs(1);
+pub(super) struct OpenCipher(pub(super) Arc<RunningNode>);
 
-/// Runs until the node has caught up with the leader and still cannot decrypt the keyring.
-pub async fn open_cipher(node: Arc<RunningNode>) -> Failure {
-    let (keys, raft) = (&node.core.keys, &node.core.raft);
-    loop {
+impl Job for OpenCipher {
+    const SPEC: Spec = Spec::new("keyring", Scope::Member, "Check the member's log.")
+        .every(Duration::from_secs(1));
+
+    async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        let (keys, id) = (&self.0.core.keys, control.node_id());
         // A new node first replays keyrings that are older than its root key, and a removed one may
         // still receive a newer keyring.
-        let is_member = || {
-            node.core
-                .state
-                .read(|view| view.state.cluster_members().contains_key(&node.identity.node_id))
-        };
         if keys.cipher().is_none()
-            && raft.read_barrier().await.is_ok()
+            && control.barrier().await
             && let Err(failure) = keys.current()
-            && is_member()
+            && control.state().read(|view| view.state.cluster_members().contains_key(&id))
         {
-            return Failure::new(
-                Exit::Fault,
-                format!("{failure}; remove the node and join it again"),
-            );
+            let text = format!("{failure}; remove the node and join it again");
+            return Ok(Next::StopNode(Failure::new(Exit::Fault, text)));
         }
-        next_round(EVERY).await;
+        Ok(Next::Idle)
     }
 }

@@ -5,16 +5,15 @@
 //! Writes need a majority of voters with enough space. A leader that is low on space transfers
 //! leadership. A full node catches up once it has space again.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use conclave_api_core::disk_space::{DiskSpace, StorageStatus};
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_control::{Control, Job, Next, Scope, Spec};
 use conclave_raft::status::{NodeState, NodeStatus};
 use metrics::gauge;
 
-use crate::data_dir::disk_space::ClusterDiskSpace;
-use crate::process::cadence::next_round;
 use crate::process::metrics::{DISK_FREE, DISK_RESERVE, WRITES_REFUSED};
 use crate::running_node::RunningNode;
 
@@ -43,27 +42,31 @@ impl VoterDisk {
     }
 }
 
-/// Runs as long as the node.
-pub async fn watch_disk_space(node: Arc<RunningNode>) {
-    loop {
-        check_disk_space(&node).await;
-        next_round(EVERY).await;
+pub(super) struct WatchDiskSpace(pub(super) Arc<RunningNode>);
+
+impl Job for WatchDiskSpace {
+    // The leader's part is not a job of its own, because a leader with a full disk may never pass a barrier.
+    const SPEC: Spec = Spec::new(
+        "disk-space",
+        Scope::Member,
+        "Check the file system of the member's data directory.",
+    )
+    .every(EVERY)
+    .retry(EVERY, EVERY)
+    .serves_requests();
+
+    async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        let node = self.0.clone();
+        let disk = control.blocking(move || {
+            let mut reserve = node.disk_reserve.lock().unwrap_or_else(PoisonError::into_inner);
+            reserve.adjust().context(Exit::Failed, "cannot check the disk space")
+        });
+        apply(&self.0, disk.await?).await;
+        Ok(Next::Idle)
     }
 }
 
-async fn check_disk_space(node: &Arc<RunningNode>) {
-    let reserve = node.clone();
-    let found = tokio::task::spawn_blocking(move || {
-        reserve.disk_reserve.lock().unwrap_or_else(PoisonError::into_inner).adjust()
-    });
-    let disk = match found.await {
-        Ok(Ok(disk)) => disk,
-        Ok(Err(error)) => {
-            tracing::warn!(%error, "disk.room: cannot check the disk space");
-            return;
-        }
-        Err(_stopping) => return,
-    };
+async fn apply(node: &RunningNode, disk: DiskSpace) {
     node.core.raft.set_disk_full(disk.is_used_up);
     node.spool.pause(disk.is_used_up);
     let before = node.app.storage_status();
@@ -71,7 +74,10 @@ async fn check_disk_space(node: &Arc<RunningNode>) {
     let writes_refused = if status.state == NodeState::Leader {
         let voters = voters(node, &status, disk);
         if let Some(target) = transfer_target(&voters, status.node_id) {
-            node.transfer_leadership(Some(target), "the disk of this node is nearly full").await;
+            node.core
+                .control
+                .transfer_leadership(Some(target), "the disk of this node is nearly full")
+                .await;
         }
         write_refusal(&voters, status.node_id)
     } else {
@@ -100,19 +106,6 @@ fn publish_metrics(disk: DiskSpace, are_refused: bool) {
     gauge!(DISK_FREE).set(disk.free_bytes as f64);
     gauge!(DISK_RESERVE).set(disk.reserve_bytes as f64);
     gauge!(WRITES_REFUSED).set(f64::from(u8::from(are_refused)));
-}
-
-/// The disk space of all members, to be sent to them.
-pub fn cluster_disk_space(node: &RunningNode) -> ClusterDiskSpace {
-    let room = node.app.storage_status();
-    let members = node.core.raft.members();
-    let others = members
-        .members
-        .keys()
-        .filter_map(|id| Some((*id, node.member_monitor.member(*id)?.status?.disk?)));
-    let mut rooms: BTreeMap<u64, DiskSpace> = others.collect();
-    rooms.insert(node.identity.node_id, room.disk);
-    ClusterDiskSpace { writes_refused: room.writes_refused.clone(), members: rooms }
 }
 
 fn voters(node: &RunningNode, status: &NodeStatus, own: DiskSpace) -> Vec<VoterDisk> {

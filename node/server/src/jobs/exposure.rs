@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use conclave_common::exit::Failure;
+use conclave_control::{Control, Job, Next, Scope, Spec};
 
 use crate::admin::exposure::Filter;
 use crate::running_node::{RunningNode, exposure};
@@ -12,16 +13,22 @@ const PAUSE_MIN: Duration = Duration::from_secs(10);
 /// Limits the scans to one percent of a core, however large the state is.
 const PAUSE_PER_SCAN_TIME: u32 = 100;
 
-/// Runs as long as the node.
-pub async fn count_exposed_secrets(node: Arc<RunningNode>) {
-    loop {
-        let started = Instant::now();
-        if node.core.state.read(|view| view.state.compromise().is_some())
-            && node.core.keys.cipher().is_some()
-            && let Err(failure) = exposure::scan(&node, &Filter::default(), drop)
+pub(super) struct CountExposed(pub(super) Arc<RunningNode>);
+
+impl Job for CountExposed {
+    const SPEC: Spec =
+        Spec::new("exposed-secrets", Scope::Member, "Run `conclave keys exposed` on the member.")
+            .retry(PAUSE_MIN, Duration::from_mins(10))
+            .logs_as("keys.exposed failed");
+
+    async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        let started = control.uptime();
+        if control.state().read(|view| view.state.compromise().is_some())
+            && self.0.core.keys.cipher().is_some()
         {
-            tracing::warn!(%failure, "keys.exposed failed; will retry");
+            exposure::scan(&self.0, &Filter::default(), drop)?;
         }
-        sleep(PAUSE_MIN.max(started.elapsed() * PAUSE_PER_SCAN_TIME)).await;
+        let scan_time = control.uptime().saturating_sub(started);
+        Ok(Next::After(PAUSE_MIN.max(scan_time * PAUSE_PER_SCAN_TIME)))
     }
 }

@@ -1,18 +1,18 @@
 //! After `cluster recover`, tells the members of the former cluster that it was replaced, so that they cannot return
 //! as a second cluster. [`crate::cluster::retirement`] is the other side.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_control::{Backoff, Control, Job, Next, Scope, Spec};
 use conclave_domain::digest::unhex;
-use conclave_domain::time::{Clock, Timestamp};
 use conclave_raft::transport::retire_call;
 use conclave_raft::{CallError, Identity, Peer, Tls};
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
-use tokio::time::sleep;
+use tokio::task::JoinSet;
 
 use crate::audit::events::{self, ClusterAuditEvent};
 use crate::cluster::retirement::{Notice, Objection, Verdict};
@@ -23,57 +23,131 @@ use crate::membership::former_cluster::{FormerCluster, FormerMember};
 use crate::running_node::RunningNode;
 
 /// Most of the members never return. A certificate is valid for this long, so one is enough.
-const GIVE_UP_AFTER_MS: i64 = 30 * 24 * 60 * 60_000;
+const GIVE_UP_AFTER: Duration = Duration::from_hours(30 * 24);
 const PAUSE: Duration = Duration::from_millis(500);
 /// An earlier release, or a node of another cluster, logs each attempt that it refuses.
 const REFUSED_PAUSE_MAX: Duration = Duration::from_mins(5);
 
-/// Runs until no former member is left; on most nodes, there is none.
-pub async fn fence_former_members(node: Arc<RunningNode>) {
-    if let Err(error) = fence_all(&node).await {
-        tracing::error!(%error, "cannot fence the members of the old cluster; make sure that they stay stopped");
-    }
+pub(super) struct Fencing {
+    node: Arc<RunningNode>,
+    former: Option<(FormerCluster, Arc<Sender>)>,
+    calls: JoinSet<(FormerMember, Result<Verdict, CallError>)>,
+    called: BTreeSet<u64>,
+    refusals: BTreeMap<u64, Backoff>,
 }
 
-async fn fence_all(node: &RunningNode) -> Result<(), Failure> {
-    // The file is written first, so it may be all that an interrupted recovery has left.
-    let former =
-        node.dir.former_cluster()?.filter(|former| former.cluster_id != node.identity.cluster_id);
-    let Some(mut former) = former else { return Ok(()) };
-    let sender = Sender::new(node, &former)?;
-    let mut pending: FuturesUnordered<_> =
-        former.members.clone().into_iter().map(|member| sender.notify(member)).collect();
-    while !former.members.is_empty()
-        && let Some((member, outcome)) = pending.next().await
-    {
-        let is_rejected = matches!(outcome, Some(Err(_)));
-        // A copy must not try again: the original might be restarting at that moment.
-        former.members.retain(|other| !is_rejected && *other != member);
-        node.dir.save_former_cluster(&former)?;
-        if let Some(outcome) = outcome {
-            events::record(&node.spool, audit_event(&former.cluster_id, &member, outcome)).await;
+impl Fencing {
+    pub(super) fn new(node: Arc<RunningNode>) -> Self {
+        let (former, calls, called, refusals) = Default::default();
+        Self { node, former, calls, called, refusals }
+    }
+
+    /// The next member that has decided.
+    fn next_outcome(&mut self) -> Option<(FormerMember, Result<(), Objection>)> {
+        loop {
+            let (member, response) = self
+                .calls
+                .try_join_next()?
+                .unwrap_or_else(|error| resume_unwind(error.into_panic()));
+            self.called.remove(&member.id);
+            match response {
+                Ok(Verdict::Accepted) => return Some((member, Ok(()))),
+                Ok(Verdict::Rejected(objection)) => return Some((member, Err(objection))),
+                Err(error @ CallError::Refused { .. }) => {
+                    let new = || Backoff::new(2 * PAUSE, REFUSED_PAUSE_MAX);
+                    let backoff = self.refusals.entry(member.id).or_insert_with(new);
+                    if !backoff.has_failed() && !is_reused(&self.node, &member) {
+                        tracing::warn!(
+                            name = member.name,
+                            error = error.to_string(),
+                            "cannot fence a member of the old cluster; if it is running, stop it"
+                        );
+                    }
+                    backoff.fail();
+                }
+                Ok(Verdict::Undecided) | Err(_) => drop(self.refusals.remove(&member.id)),
+            }
         }
     }
-    Ok(())
 }
 
-struct Sender<'a> {
-    node: &'a RunningNode,
+impl Job for Fencing {
+    const SPEC: Spec = Spec::new(
+        "fencing",
+        Scope::Member,
+        "Make sure that the members of the cluster that `conclave cluster recover` has replaced stay stopped.",
+    )
+    .every(PAUSE);
+
+    async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        let node = self.node.clone();
+        if self.former.is_none() {
+            // The file is written first, so it may be all that an interrupted recovery has left.
+            let former = node.dir.former_cluster()?;
+            let Some(former) = former.filter(|one| one.cluster_id != node.identity.cluster_id)
+            else {
+                return Ok(Next::Done);
+            };
+            let sender = Arc::new(Sender::new(&node, &former)?);
+            self.former = Some((former, sender));
+        }
+        let outcome = self.next_outcome();
+        let Some((former, sender)) = &mut self.former else { return Ok(Next::Done) };
+        let (before, until) = (former.members.len(), former.recovered_at.after(GIVE_UP_AFTER));
+        let is_over = control.clock().known_retention_time().is_some_and(|now| now >= until);
+        former.members.retain(|member| match &outcome {
+            // A copy must not try again: the original might be restarting at that moment.
+            Some((_, Err(_))) => false,
+            Some((decided, Ok(()))) if decided == member => false,
+            _ => !is_over && !is_reused(&node, member),
+        });
+        if former.members.len() != before {
+            node.dir.save_former_cluster(former)?;
+        }
+        if let Some((member, outcome)) = outcome {
+            if outcome.is_err() {
+                self.calls = JoinSet::new();
+            }
+            events::record(control, audit_event(&former.cluster_id, &member, outcome)).await;
+            return Ok(Next::After(Duration::ZERO));
+        }
+        for member in &former.members {
+            if self.refusals.get(&member.id).is_none_or(Backoff::is_due)
+                && self.called.insert(member.id)
+            {
+                self.calls.spawn(sender.clone().notify(member.clone()));
+            }
+        }
+        if former.members.is_empty() {
+            self.calls = JoinSet::new();
+            return Ok(Next::Done);
+        }
+        Ok(Next::Idle)
+    }
+}
+
+fn is_reused(node: &RunningNode, former: &FormerMember) -> bool {
+    node.core.state.read(|view| {
+        view.state.cluster_members().values().any(|one| one.peer_address == former.peer_address)
+    })
+}
+
+struct Sender {
+    from: IpAddr,
     tls: Tls,
     identity: Identity,
     notice: Vec<u8>,
-    until: Timestamp,
 }
 
-impl<'a> Sender<'a> {
-    fn new(node: &'a RunningNode, former: &FormerCluster) -> Result<Self, Failure> {
+impl Sender {
+    fn new(node: &RunningNode, former: &FormerCluster) -> Result<Self, Failure> {
         let (cluster_id, cipher) = (former.cluster_id.as_str(), node.core.keys.current()?.cipher());
         let material = node.core.state.read(|view| {
             let issuer = ClusterIssuer {
                 cluster_id,
                 state: view.state,
                 cipher: &cipher,
-                now: SystemClock.now(),
+                now: node.core.control.now(),
             };
             let certificate = issuer
                 .for_former_cluster(&former.peer_name)
@@ -87,7 +161,7 @@ impl<'a> Sender<'a> {
             successor: parse_id(&node.identity.cluster_id)?,
         };
         Ok(Self {
-            node,
+            from: node.config().peer.listen.ip(),
             tls: Tls::new(material).context(Exit::Failed, "TLS between nodes")?,
             identity: Identity {
                 cluster: parse_id(cluster_id)?,
@@ -96,45 +170,18 @@ impl<'a> Sender<'a> {
                 disk_state: bytes::Bytes::new(),
             },
             notice: serde_json::to_vec(&notice).context(Exit::Failed, "recovery notice")?,
-            until: Timestamp(former.recovered_at.0.saturating_add(GIVE_UP_AFTER_MS)),
         })
     }
 
-    /// Repeats the notice until the member decides. There is no outcome if it is no longer expected to return.
-    async fn notify(&self, member: FormerMember) -> (FormerMember, Option<Result<(), Objection>>) {
+    async fn notify(
+        self: Arc<Self>,
+        member: FormerMember,
+    ) -> (FormerMember, Result<Verdict, CallError>) {
         let peer = Peer { id: member.id, address: member.peer_address.clone() };
-        let from = self.node.config().peer.listen.ip();
-        let mut pause = PAUSE;
-        while SystemClock.now() < self.until && !self.is_reused(&peer.address) {
-            let response =
-                retire_call(&self.tls, self.identity.clone(), from, &peer, self.notice.clone())
-                    .await;
-            pause = match response
-                .map(|bytes| serde_json::from_slice(&bytes).unwrap_or(Verdict::Undecided))
-            {
-                Ok(Verdict::Accepted) => return (member, Some(Ok(()))),
-                Ok(Verdict::Rejected(objection)) => return (member, Some(Err(objection))),
-                Err(error @ CallError::Refused { .. }) => {
-                    if pause == PAUSE && !self.is_reused(&peer.address) {
-                        tracing::warn!(
-                            name = member.name,
-                            error = error.to_string(),
-                            "cannot fence a member of the old cluster; if it is running, stop it"
-                        );
-                    }
-                    (pause * 2).min(REFUSED_PAUSE_MAX)
-                }
-                Ok(Verdict::Undecided) | Err(_) => PAUSE,
-            };
-            sleep(pause).await;
-        }
-        (member, None)
-    }
-
-    fn is_reused(&self, address: &str) -> bool {
-        self.node.core.state.read(|view| {
-            view.state.cluster_members().values().any(|member| member.peer_address == address)
-        })
+        let response =
+            retire_call(&self.tls, self.identity.clone(), self.from, &peer, self.notice.clone())
+                .await;
+        (member, response.map(|bytes| serde_json::from_slice(&bytes).unwrap_or(Verdict::Undecided)))
     }
 }
 

@@ -14,26 +14,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_control::{Control, Job, Next, Scope, Spec};
 use conclave_domain::command::Command;
 use conclave_domain::records::MemberRole;
 use conclave_domain::site_types::SiteCommand;
-use conclave_raft::status::{NodeState, NodeStatus};
-use conclave_raft::{ChangeError, NodeInfo};
-use tokio::time::sleep;
+use conclave_raft::status::NodeStatus;
+use conclave_raft::{NodeInfo, RaftHandle};
 
 use super::autopilot::has_pending_voter;
 use crate::audit::events::{self, ClusterAuditEvent};
-use crate::cluster::propose::propose;
 use crate::membership::members::node_info;
-use crate::process::cadence::next_round;
-use crate::running_node::RunningNode;
+use crate::running_node::member::Member;
 
-/// How often the leader compares the two lists.
-const EVERY: Duration = Duration::from_millis(50);
-/// The same while they match and no entry is applied.
-const IDLE_EVERY: Duration = Duration::from_secs(5);
-/// Pause after a failed step.
-const AFTER_FAILURE: Duration = Duration::from_millis(200);
+/// The shortest time between two comparisons of the lists.
+const PAUSE: Duration = Duration::from_millis(50);
 /// How long a promotion waits for the last entries.
 const CATCH_UP: Duration = Duration::from_secs(2);
 /// A future voter is promoted when it lags by at most this many entries.
@@ -47,69 +42,68 @@ enum MembershipStep {
     Remove(u64),
 }
 
-/// Runs as long as the node.
-pub async fn membership(node: Arc<RunningNode>) {
-    loop {
-        next_round(EVERY).await;
-        let (seen, status) = (node.core.raft.applied_index(), node.core.raft.status());
-        if status.state != NodeState::Leader || is_settled(&node, &status) {
-            // An election also ends this wait, because each new leader commits an entry.
-            node.core.raft.wait_applied(seen + 1, IDLE_EVERY).await.ok();
-            continue;
+pub(super) struct Membership {
+    node: Arc<dyn Member>,
+    /// The entry at which only a new one could give the leader something to do.
+    settled_at: Option<u64>,
+}
+
+impl Membership {
+    pub(super) fn new(node: Arc<dyn Member>) -> Self {
+        Self { node, settled_at: None }
+    }
+}
+
+impl Job for Membership {
+    const SPEC: Spec = Spec::new(
+        "membership",
+        Scope::Leader,
+        "Run `conclave cluster members`, and check that joining members are running and reachable.",
+    )
+    .on_entry()
+    .retry(Duration::from_millis(200), Duration::from_millis(400));
+
+    async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        let (raft, applied) = (control.raft(), Some(control.raft().applied_index()));
+        if applied == self.settled_at {
+            return Ok(Next::Idle);
         }
+        let step = next_step(&*self.node, control, &raft.status());
+        let is_settled = step.is_none()
+            && !has_pending_voter(control)
+            && !raft.is_switching_sites()
+            && control.state().sites().is_none_or(|sites| !sites.is_lease_suspended);
+        self.settled_at = applied.filter(|_| is_settled);
         // Each gets a turn in every round, so that one that keeps failing does not block the others.
-        if let Some(step) = next_step(&node, &status) {
-            take_step(&node, &step).await;
+        let mut result = match step {
+            Some(step) => take_step(raft, &step).await,
+            None => Ok(()),
+        };
+        if raft.is_switching_sites() {
+            let switched = raft.advance_site_switch().await;
+            let switched =
+                switched.inspect_err(|error| tracing::info!(%error, "site.switch failed"));
+            result = result.and(switched.context(Exit::Unavailable, "cannot switch the site"));
         }
-        if node.core.raft.is_switching_sites()
-            && let Err(error) = node.core.raft.advance_site_switch().await
-        {
-            tracing::info!(%error, "site.switch failed; will retry");
-            sleep(AFTER_FAILURE).await;
+        if raft.can_resume_site_lease() {
+            result = result.and(resume_site_lease(control).await);
         }
-        if node.core.raft.can_resume_site_lease() {
-            resume_site_lease(&node).await;
-        }
+        result.map(|()| Next::After(PAUSE))
     }
 }
 
-/// Whether only a new entry can give the leader something to do.
-fn is_settled(node: &RunningNode, status: &NodeStatus) -> bool {
-    next_step(node, status).is_none()
-        && !has_pending_voter(node)
-        && !node.core.raft.is_switching_sites()
-        && node.core.state.sites().is_none_or(|sites| !sites.is_lease_suspended)
-}
-
-async fn take_step(node: &RunningNode, step: &MembershipStep) {
-    let raft = &node.core.raft;
-    // A new leader's state may be far behind its log and lack admitted members, so check again
-    // once all committed entries are applied.
-    if raft.read_barrier().await.is_err() || next_step(node, &raft.status()).as_ref() != Some(step)
-    {
-        return;
-    }
-    let result = match step {
-        MembershipStep::Add(id, info) => raft.add_follower(*id, info.clone()).await,
-        MembershipStep::Promote(id) => raft.promote(*id, CATCH_UP).await,
-        MembershipStep::Remove(id) => raft.remove_member(*id).await,
+async fn take_step(raft: &RaftHandle, step: &MembershipStep) -> Result<(), Failure> {
+    let (result, action, id) = match step {
+        MembershipStep::Add(id, info) => (raft.add_follower(*id, info.clone()).await, "add", id),
+        MembershipStep::Promote(id) => (raft.promote(*id, CATCH_UP).await, "promote", id),
+        MembershipStep::Remove(id) => (raft.remove_member(*id).await, "remove", id),
     };
-    match result {
-        Ok(index) => tracing::info!(?step, index, "membership.step"),
-        Err(ChangeError::NotLeader { .. }) => {}
-        Err(error) => {
-            tracing::debug!(?step, %error, "membership.step failed; will retry");
-            sleep(AFTER_FAILURE).await;
-        }
-    }
+    let index = result.context(Exit::Unavailable, format_args!("cannot {action} node {id}"))?;
+    tracing::info!(?step, index, "membership.step");
+    Ok(())
 }
 
-async fn resume_site_lease(node: &RunningNode) {
-    if let Err(failure) = propose(&node.core.raft, Command::Sites(SiteCommand::ResumeLease)).await {
-        tracing::debug!(%failure, "site.lease_resume failed; will retry");
-        sleep(AFTER_FAILURE).await;
-        return;
-    }
+async fn resume_site_lease(control: &Control) -> Result<(), Failure> {
     let event = ClusterAuditEvent {
         operation: "resume-site-lease",
         subject: Vec::new(),
@@ -117,11 +111,11 @@ async fn resume_site_lease(node: &RunningNode) {
         message: "the site lease is enforced again because both sites are in sync".to_owned(),
         error: None,
     };
-    events::record(&node.spool, event).await;
+    events::commit(control, Command::Sites(SiteCommand::ResumeLease), event).await.map(drop)
 }
 
-fn next_step(node: &RunningNode, status: &NodeStatus) -> Option<MembershipStep> {
-    node.core.state.read(|view| {
+fn next_step(node: &dyn Member, control: &Control, status: &NodeStatus) -> Option<MembershipStep> {
+    control.state().read(|view| {
         let admitted = view.state.cluster_members();
         // Until the first node is admitted, the list in the log is empty.
         if admitted.is_empty() {
@@ -141,7 +135,7 @@ fn next_step(node: &RunningNode, status: &NodeStatus) -> Option<MembershipStep> 
                         && !is_passive(*id)
                         && !is_switching
                         && known.lag.is_some_and(|lag| lag <= LAG_MAX)
-                        && node.member_monitor.is_stable(*id) =>
+                        && node.member_monitor().is_stable(*id) =>
                 {
                     return Some(MembershipStep::Promote(*id));
                 }

@@ -1,50 +1,102 @@
-//! The background tasks of a node. Every node opens the cipher ([`open_cipher`]), watches its disk
-//! ([`watch_disk_space`]), loads certificates (`certificates`), ships audit records to the chain
-//! ([`ship_audit`]) and from there to collectors ([`audit_outputs`]), and saves the addresses
-//! of voters ([`remember_addresses`]). The leader also watches the members ([`autopilot`]), updates
-//! Raft's membership ([`membership`]), deletes what has expired ([`sweep`]), rotates secrets
-//! (`rotation`), manages database users (`leases`),
-//! runs LDAP Sync (`ldap_sync`), signs the audit chain ([`maintain_audit_chain`]) and
-//! reseals old values ([`reseal`]).
+//! The background jobs of a node. Each file has one [`conclave_control::Job`], and each job has one row in the tables
+//! below. `node/docs/development/add-a-job.md` explains how to add one.
+
+#![deny(clippy::disallowed_types)]
 
 mod addresses;
-mod audit;
+mod audit_checkpoints;
 mod audit_compaction;
+mod audit_groups;
 mod audit_marks;
+mod audit_output;
 mod audit_outputs;
+mod audit_retention;
+mod audit_shipping;
 mod audit_sink;
 mod autopilot;
-mod certificates;
+mod backups;
+mod certificate_loading;
+mod certificate_renewal;
 mod cipher;
+mod clock;
 mod disk_space;
+mod elections;
+mod expiry;
 mod exposure;
 mod fencing;
+mod history_retention;
 mod journal_expiry;
 mod ldap_sync;
 pub(crate) mod leases;
+mod lost_changes;
 mod membership;
 pub mod monitor;
 mod reseal;
+mod retention_time;
 pub mod rotation;
-mod sweep;
+mod scrub;
+mod token_expiry;
 
-pub use addresses::remember_addresses;
-pub use audit::{maintain_audit_chain, ship_audit};
-pub use audit_compaction::compact_audit_chain;
-pub use audit_outputs::audit_outputs;
-pub use audit_sink::check_output;
-pub use autopilot::autopilot;
-pub use certificates::{
-    install as install_certificates, load as load_certificates, renew as renew_certificates,
-};
-pub use cipher::open_cipher;
-pub use disk_space::{cluster_disk_space, watch_disk_space};
-pub use exposure::count_exposed_secrets;
-pub use fencing::fence_former_members;
-pub use journal_expiry::expire_journal;
-pub use ldap_sync::ldap_sync;
-pub use membership::membership;
-pub(crate) use reseal::open_all_values;
-pub use reseal::reseal;
-pub use rotation::rotation;
-pub use sweep::sweep;
+use std::sync::Arc;
+
+use conclave_control::{Job, Row};
+use conclave_pki::CaService;
+
+pub use self::audit_sink::check_output;
+use crate::running_node::RunningNode;
+use crate::running_node::member::Member;
+
+/// The jobs that need only a [`Member`]. The simulation runs them too.
+pub fn member_jobs(member: &Arc<dyn Member>) -> Vec<Row> {
+    vec![
+        row(member, clock::Clock::new),
+        row(member, |_| retention_time::RetentionTime),
+        row(member, membership::Membership::new),
+        row(member, autopilot::Autopilot::new),
+        row(member, scrub::Scrub::new),
+        row(member, |_| token_expiry::TokenExpiry),
+        row(member, history_retention::HistoryRetention),
+        row(member, journal_expiry::JournalExpiry),
+        row(member, audit_retention::AuditRetention::new),
+        row(member, certificate_loading::CertificateLoading::new),
+        row(member, certificate_renewal::CertificateRenewal),
+    ]
+}
+
+/// All jobs of a node.
+pub fn all_jobs(node: &Arc<RunningNode>, cas: &Arc<CaService>) -> Vec<Row> {
+    let cas_for_expiry = cas.clone();
+    let mut table = vec![
+        row(node, addresses::Addresses::new),
+        row(node, audit_checkpoints::AuditCheckpoints::new),
+        row(node, |_| audit_compaction::AuditCompaction::default()),
+        row(node, audit_groups::AuditGroups),
+        row(node, audit_outputs::AuditOutputs::new),
+        row(node, audit_shipping::AuditShipping::new),
+        row(node, backups::Backups::new),
+        row(node, cipher::OpenCipher),
+        row(node, disk_space::WatchDiskSpace),
+        row(node, elections::Elections::new),
+        row(node, move |node| expiry::Expiry::new(node, cas_for_expiry.clone())),
+        row(node, exposure::CountExposed),
+        row(node, fencing::Fencing::new),
+        row(node, ldap_sync::LdapSync::new),
+        row(node, leases::Leases::new),
+        row(node, leases::Entitlements::new),
+        row(node, lost_changes::LostChanges),
+        row(node, monitor::Monitor::new),
+        row(node, reseal::Reseal::new),
+        row(node, rotation::Rotation::new),
+    ];
+    table.extend(member_jobs(&(node.clone() as Arc<dyn Member>)));
+    table.extend(conclave_pki::job::jobs(&(node.clone() as Arc<conclave_pki::port::Node>), cas));
+    table
+}
+
+fn row<N: Send + Sync + ?Sized + 'static, J: Job>(
+    node: &Arc<N>,
+    create: impl Fn(Arc<N>) -> J + Send + Sync + 'static,
+) -> Row {
+    let node = node.clone();
+    Row::new(move || create(node.clone()))
+}

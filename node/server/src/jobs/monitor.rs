@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use conclave_common::clock::{SystemClock, format_time};
-use conclave_domain::time::Clock;
+use conclave_common::exit::Failure;
+use conclave_control::{Control, Job, Next, Scope, Spec};
+use conclave_raft::Leadership;
 use conclave_raft::status::{NodeState, NodeStatus};
 use conclave_raft::timeline::Phase;
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
-use tokio::time::{sleep, timeout};
 
-use crate::admin::cluster_history::Election;
 use crate::admin::health::Problem;
+use crate::cluster::job_status;
 use crate::cluster::monitor::{Observation, Observations};
 use crate::cluster::peer_service::{PeerStatus, SERVICE_MEMBERS, SERVICE_STATUS};
 use crate::cluster::site_health;
@@ -25,77 +25,51 @@ const INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_millis(750);
 /// Time for a new leader to hear from the members, which would all count as silent before.
 const NEW_LEADER_DELAY: Duration = Duration::from_millis(500);
-/// A smaller offset between clocks may be no more than the delay of a report.
-const CLOCK_NOISE_MS: u64 = 1000;
 
-/// Keeps the monitor of a node up to date, and lets other members ask it.
-pub(crate) fn monitor_cluster(node: Arc<RunningNode>) -> impl Future<Output = ()> {
-    let weak = Arc::downgrade(&node);
+/// Keeps the monitor of a node up to date.
+pub(super) struct Monitor {
+    node: Arc<RunningNode>,
+    /// The leadership in the last round.
+    seen: Option<Leadership>,
+}
+
+impl Monitor {
+    pub(super) fn new(node: Arc<RunningNode>) -> Self {
+        Self { node, seen: None }
+    }
+}
+
+impl Job for Monitor {
+    const SPEC: Spec =
+        Spec::new("member-status", Scope::Member, "Restart the member.").every(INTERVAL);
+
+    async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        let leadership = Some(control.raft().leadership());
+        if std::mem::replace(&mut self.seen, leadership) != leadership {
+            return Ok(Next::After(NEW_LEADER_DELAY));
+        }
+        refresh(&self.node).await;
+        let has_stopped = control.raft().status().state == NodeState::Stopped;
+        Ok(if has_stopped { Next::Done } else { Next::Idle })
+    }
+
+    async fn event(&mut self, control: &Control) {
+        let seen = self.seen.unwrap_or_else(|| control.raft().leadership());
+        control.raft().wait_leadership_change(seen).await;
+    }
+}
+
+/// Lets other members ask this node about the members while it leads.
+pub(crate) fn serve_observations(node: &Arc<RunningNode>) {
+    let weak = Arc::downgrade(node);
     node.core.peer_service.serve_observations(Box::new(move || observe(&*weak.upgrade()?)));
-    async move {
-        tokio::join!(record_elections(&node), record_samples(&node));
-    }
-}
-
-async fn record_samples(node: &RunningNode) {
-    loop {
-        let leadership = node.core.raft.leadership();
-        sleep(NEW_LEADER_DELAY).await;
-        refresh(node).await;
-        drop(timeout(INTERVAL, node.core.raft.wait_leadership_change(leadership)).await);
-    }
-}
-
-async fn record_elections(node: &RunningNode) {
-    let mut last_term = None;
-    loop {
-        let leadership = node.core.raft.leadership();
-        let status = node.core.raft.status();
-        if status.state == NodeState::Stopped {
-            return;
-        }
-        if let Some(leader) =
-            status.members.into_iter().find(|one| Some(one.id) == leadership.leader)
-        {
-            // The first leader that a node hears of may have been elected long ago.
-            if last_term.is_some_and(|last| last != leadership.term) {
-                let (at, term) = (format_time(SystemClock.now()), leadership.term);
-                node.cluster_monitor.record_election(Election {
-                    at,
-                    term,
-                    leader: leader.info.name,
-                });
-            }
-        }
-        last_term = leadership.leader.map(|_| leadership.term).or(last_term);
-        node.core.raft.wait_leadership_change(leadership).await;
-        tokio::task::yield_now().await;
-    }
 }
 
 pub(crate) async fn refresh(node: &RunningNode) {
     let observations = ask_leader(node).await;
-    let (counts, now) = (node.app.take_request_counts(), SystemClock.now());
-    let status = node.core.raft.status();
-    if let Some(ahead) = own_clock_ahead(&status, &observations) {
-        node.clock_ahead_ms.store(ahead, Ordering::Relaxed);
-    }
-    let sites = node.core.state.sites();
+    let (counts, now) = (node.app.take_request_counts(), node.core.control.now());
+    let (status, sites) = (node.core.raft.status(), node.core.state.sites());
     node.cluster_monitor.record(&status, sites.as_deref(), &observations, counts, now);
-}
-
-/// `None` until all reachable voters, and a majority, have reported: a new leader at first knows only its own clock.
-fn own_clock_ahead(status: &NodeStatus, observations: &Observations) -> Option<i64> {
-    let voters = || status.members.iter().filter(|member| member.voter);
-    let reachable =
-        voters().filter_map(|voter| observations.get(&voter.id)).filter(|one| one.is_reachable());
-    let clocks: Vec<_> = reachable.map(|one| one.clock_ahead_ms).collect::<Option<_>>()?;
-    let ahead = observations.get(&status.node_id)?.clock_ahead_ms?;
-    (2 * clocks.len() > voters().count()).then_some(if ahead.unsigned_abs() < CLOCK_NOISE_MS {
-        0
-    } else {
-        ahead
-    })
 }
 
 /// What can be found out about the members now. Those about which nothing is known are missing.
@@ -107,10 +81,13 @@ pub(crate) async fn survey(node: &RunningNode, status: &NodeStatus) -> Observati
         None => ask_voters(node, status).await,
     };
     // The leader's copy of this node's status may be seconds old.
-    let Observation { lag_entries, problems, .. } =
+    let Observation { lag_entries, jobs, mut problems, .. } =
         observations.remove(&status.node_id).unwrap_or_default();
     let own = from_response(node.core.peer_service.own_status().ok());
-    observations.insert(status.node_id, Observation { lag_entries, problems, ..own });
+    if status.state != NodeState::Leader {
+        problems.clone_from(&own.problems);
+    }
+    observations.insert(status.node_id, Observation { lag_entries, jobs, problems, ..own });
     observations
 }
 
@@ -141,7 +118,9 @@ async fn ask<T: DeserializeOwned>(node: &RunningNode, member: u64, service: u8) 
 }
 
 fn from_response(response: Option<PeerStatus>) -> Observation {
-    let Some(PeerStatus { version, level, unhealthy_reason, disk, backup, .. }) = response else {
+    let Some(PeerStatus { version, level, unhealthy_reason, disk, backup, problems, .. }) =
+        response
+    else {
         return Observation::default();
     };
     Observation {
@@ -151,11 +130,12 @@ fn from_response(response: Option<PeerStatus>) -> Observation {
         unhealthy_reason,
         disk,
         backup,
+        problems,
         ..Observation::default()
     }
 }
 
-/// The problems of the sites, and of the jobs that run only on the leader.
+/// The problems of the sites, and what the leader's jobs have found.
 fn leader_problems(node: &RunningNode, observations: &Observations) -> Vec<Problem> {
     let mut problems = Vec::new();
     if let Some(sites) = node.core.state.sites() {
@@ -166,20 +146,6 @@ fn leader_problems(node: &RunningNode, observations: &Observations) -> Vec<Probl
             "exposed-secrets",
             "Some exposed secrets have not been rotated.",
             "Run `conclave keys exposed` on any member to list them.",
-        ));
-    }
-    if node.rotations.status().iter().any(|rotation| rotation.failures > 0) {
-        problems.push(Problem::warning(
-            "rotation-failing",
-            "The rotation of at least one secret is failing.",
-            "Run `conclave cluster status` on the leader to see the variables and their errors.",
-        ));
-    }
-    if node.issuers.any(|findings| findings.is_failing) {
-        problems.push(Problem::warning(
-            "issuer-failing",
-            "At least one issuer cannot manage the users in its database.",
-            "Run `conclave cluster status` to see the issuers and their errors.",
         ));
     }
     if node.issuers.any(|findings| !findings.leftovers.is_empty()) {
@@ -207,7 +173,7 @@ fn observe(node: &RunningNode) -> Option<Observations> {
         } else {
             (member.silent_for, health.and_then(|health| health.status))
         };
-        let observation = Observation {
+        let mut observation = Observation {
             silent_ms: silent_for.and_then(|time| u32::try_from(time.as_millis()).ok()),
             lag_entries: member.matched.and(member.lag),
             report_age_ms: report_age.and_then(|ms| u64::try_from(ms).ok()),
@@ -217,10 +183,18 @@ fn observe(node: &RunningNode) -> Option<Observations> {
                 .map(|(_, ahead)| ahead.saturating_sub(median)),
             ..from_response(reported)
         };
+        if !observation.is_reachable() {
+            observation.problems.clear();
+        }
         (member.id, observation)
     });
     let mut observations: Observations = observations.collect();
     let problems = leader_problems(node, &observations);
-    observations.entry(status.node_id).and_modify(|own| own.problems = problems);
+    observations.entry(status.node_id).and_modify(|own| {
+        own.problems.extend(problems);
+        own.jobs = job_status::statuses(&node.core.control, &node.identity.name, |scope| {
+            scope != Scope::Member
+        });
+    });
     Some(observations)
 }

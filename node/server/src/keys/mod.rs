@@ -4,6 +4,7 @@ mod envelope;
 pub mod exposure;
 mod key_set;
 mod provider;
+pub(crate) mod sealed_values;
 
 pub use key_set::KeySet;
 pub use provider::KeyProvider;

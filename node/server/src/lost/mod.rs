@@ -14,4 +14,4 @@ mod service;
 
 pub use list::LostList;
 pub(crate) use report::report;
-pub(crate) use service::run;
+pub(crate) use service::{install, update};

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use conclave_api_core::timeline::promotion;
 use conclave_common::clock::format_time;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::event::Event;
@@ -17,7 +18,6 @@ use super::service::{Call, PART_BYTES, respond};
 use crate::admin::lost::{LostChange, LostReport, MissingList};
 use crate::cluster::peer_service::SERVICE_LOST;
 use crate::running_node::RunningNode;
-use crate::timeline;
 
 const CALL_DEADLINE: Duration = Duration::from_secs(15);
 
@@ -32,7 +32,9 @@ pub(crate) async fn report(node: &RunningNode) -> Result<LostReport, Failure> {
         return Err(Failure::new(Exit::Unavailable, text));
     }
     let mut report = LostReport {
-        promoted_at: timeline::current(state).map(|promotion| format_time(promotion.at)),
+        promoted_at: state
+            .read(|view| promotion(view.state))
+            .map(|promotion| format_time(promotion.at)),
         warnings: block_in_place(|| removals(state))
             .context(Exit::Fault, "cannot read the history")?,
         ..LostReport::default()
@@ -104,7 +106,7 @@ fn merge(by_request: &mut BTreeMap<String, LostChange>, changes: Vec<LostChange>
 /// A warning for each member that was removed after the promotion, and took its lists with it.
 fn removals(state: &StateStore) -> Result<Vec<String>, StorageError> {
     let mut warnings = Vec::new();
-    let Some(promotion) = timeline::current(state) else { return Ok(warnings) };
+    let Some(promotion) = state.read(|view| promotion(view.state)) else { return Ok(warnings) };
     state.current().view().journal().history(promotion.index, |entry| {
         for event in entry.events {
             if let Event::MemberRemoved { node } = event {

@@ -34,7 +34,7 @@ pub(super) async fn save(node: Arc<RunningNode>, entries: LostEntries) -> Result
     }
     // With quorum durability, the record is complete only after the node has rejoined.
     let event = audit_event(&node, &entries);
-    tokio::spawn(async move { events::record(&node.spool, event).await });
+    tokio::spawn(async move { events::record(&node.core.control, event).await });
     Ok(())
 }
 

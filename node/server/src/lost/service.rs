@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_raft::timeline::Phase;
@@ -12,16 +11,13 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
 
 use super::files::LostDir;
 use super::save::save;
 use crate::running_node::RunningNode;
-use crate::timeline;
 
 /// A list can be larger than a message, so it is read in parts.
 pub(super) const PART_BYTES: usize = 4 << 20;
-const UPDATE_EVERY: Duration = Duration::from_mins(30);
 const STOPPING: &str = "the node is shutting down";
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -32,10 +28,10 @@ pub(super) enum Call {
     Read { list: usize, offset: usize },
 }
 
-/// Runs as long as the node, which cannot join a new timeline without it.
-pub(crate) async fn run(node: Arc<RunningNode>) {
-    node.core.peer_service.serve_lost(Arc::new(LostService(Arc::downgrade(&node))));
-    let (weak, runtime) = (Arc::downgrade(&node), Handle::current());
+/// Saves lost changes and responds to other members from now on. A node cannot join a new timeline without this.
+pub(crate) fn install(node: &Arc<RunningNode>) {
+    node.core.peer_service.serve_lost(Arc::new(LostService(Arc::downgrade(node))));
+    let (weak, runtime) = (Arc::downgrade(node), Handle::current());
     node.core.raft.on_lost_entries(Arc::new(move |lost| {
         // Raft's own threads must not wait for the disk.
         let saving = weak.upgrade().map(|node| runtime.spawn(save(node, lost)));
@@ -44,17 +40,11 @@ pub(crate) async fn run(node: Arc<RunningNode>) {
             saved.map_err(|failure| failure.message)
         })
     }));
-    loop {
-        timeline::during(&node.core.state, async {
-            if let Err(failure) = respond(&node, Call::Update).await
-                && failure.exit != Exit::Unavailable
-            {
-                tracing::warn!(%failure, "site.lost: cannot update the lists; will retry");
-            }
-            sleep(UPDATE_EVERY).await;
-        })
-        .await;
-    }
+}
+
+/// Removes the changes that the current timeline also has from the lists.
+pub(crate) async fn update(node: &RunningNode) -> Result<(), Failure> {
+    respond(node, Call::Update).await.map(drop)
 }
 
 pub(super) async fn respond(node: &RunningNode, call: Call) -> Result<Vec<u8>, Failure> {

@@ -1,33 +1,32 @@
 //! A running node: what its jobs and the handlers of requests work with. [`crate::startup::compose`] builds it.
 
+mod as_member;
 pub(crate) mod exposure;
 pub(crate) mod issuers;
+pub mod member;
 pub mod peer_client;
 pub mod pki;
 pub mod reseal_progress;
 pub mod rotations;
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use conclave_api::App;
 use conclave_api_core::audit::Spool;
 use conclave_api_core::http::server::ServerTls;
-use conclave_common::clock::SystemClock;
 use conclave_common::exit::Failure;
-use conclave_domain::time::{Clock, Timestamp};
+use conclave_control::Control;
 use conclave_raft::RaftHandle;
-use conclave_raft::status::NodeState;
-use conclave_raft::timeline::Phase;
 use conclave_raft::transport::Tls;
 use conclave_storage::seal::MasterKey;
 use conclave_storage::{LogStore, StateStore};
 use tokio::net::TcpListener;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
-use crate::admin::protocol::BackupStatus;
+use crate::admin::protocol::Expiring;
 use crate::cluster::member_monitor::MemberMonitor;
 use crate::cluster::monitor::ClusterMonitor;
 use crate::cluster::peer_service::PeerService;
@@ -44,6 +43,8 @@ use crate::running_node::rotations::Rotations;
 pub struct Core {
     /// Raft.
     pub raft: RaftHandle,
+    /// The time, the commit of changes, and the condition of the jobs.
+    pub control: Control,
     /// The log.
     pub log: LogStore,
     /// The state.
@@ -92,16 +93,14 @@ pub struct RunningNode {
     pub rotations: Rotations,
     /// State of database issuers while this node leads.
     pub(crate) issuers: Issuers,
-    /// Milliseconds that this node's clock is ahead of the median clock, as a leader last measured it.
-    pub(crate) clock_ahead_ms: AtomicI64,
     /// Progress of resealing old values while this node leads.
     pub reseal_progress: ResealProgress,
     /// The number of exposed secrets at the last scan.
     pub exposed_secrets: AtomicU32,
-    /// The state of its scheduled backups, which the peer service reports; `None` without `[backup]`.
-    pub backup_status: Arc<ArcSwapOption<BackupStatus>>,
-    /// Wakes the schedule after a manual backup, so that the status does not lag behind the store.
-    pub(crate) backup_attempted: Notify,
+    /// What expires soon and cannot be renewed by Conclave, at the last scan.
+    pub(crate) expiring: ArcSwap<Vec<Expiring>>,
+    /// The term of the last leader that this node has heard of; 0 before the first.
+    pub(crate) last_leader_term: AtomicU64,
     /// Health of the other members while this node leads.
     pub member_monitor: MemberMonitor,
     /// The members and their last day, as the leader has told them.
@@ -119,31 +118,6 @@ pub struct RunningNode {
 }
 
 impl RunningNode {
-    /// Transfers leadership to `target`, or to any voter, if this node leads and another can take it.
-    pub async fn transfer_leadership(&self, target: Option<u64>, reason: &str) {
-        let status = self.core.raft.status();
-        let mut others = status.members.iter().filter(|member| member.id != status.node_id);
-        if status.state != NodeState::Leader || !others.any(|member| member.voter) {
-            return;
-        }
-        match self.core.raft.transfer_leader(target).await {
-            Ok(leader) => tracing::info!(leader, reason, "leader.handed_over"),
-            Err(error) => tracing::warn!(%error, target, reason, "leader.hand_over"),
-        }
-    }
-
-    /// Whether this node leads and accepts writes. Only then may its jobs change another system, because they could not
-    /// record the change otherwise, and a promoted site may be running the same jobs.
-    pub(crate) fn is_writing_leader(&self) -> bool {
-        let raft = &self.core.raft;
-        raft.is_leader() && raft.timeline_phase() == Phase::Current && !raft.are_writes_suspended()
-    }
-
-    /// The time by the median of the members' clocks. Every member knows it, also during an election.
-    pub(crate) fn cluster_time(&self) -> Timestamp {
-        Timestamp(SystemClock.now().0.saturating_sub(self.clock_ahead_ms.load(Ordering::Relaxed)))
-    }
-
     /// Its current configuration.
     pub fn config(&self) -> Arc<Config> {
         self.config.borrow().clone()
@@ -154,9 +128,10 @@ impl RunningNode {
         self.config.subscribe()
     }
 
-    /// Changes the configuration.
+    /// Changes the configuration, and lets every job see it at once.
     pub(crate) fn update_config(&self, change: impl FnOnce(&mut Config)) {
         self.config.send_modify(|config| change(Arc::make_mut(config)));
+        self.core.control.wake(|_| true);
     }
 
     /// Its master key.

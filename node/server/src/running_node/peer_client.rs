@@ -10,9 +10,9 @@ use conclave_domain::time::Clock;
 use conclave_raft::{CallError, RaftHandle};
 
 use crate::cluster::audit_groups::Urgency;
+use crate::cluster::certificates;
 use crate::cluster::peer_service::{
-    CertificateReportRequest, PeerStatus, SERVICE_AUDIT, SERVICE_AUDIT_GROUPED,
-    SERVICE_CERTIFICATES, SERVICE_STATUS, SERVICE_TRANSFER, decode_u64,
+    PeerStatus, SERVICE_AUDIT, SERVICE_AUDIT_GROUPED, SERVICE_STATUS, SERVICE_TRANSFER, decode_u64,
 };
 use crate::cluster_ca::inventory::{CertificateReport, REPORT_TTL, ReportSnapshot};
 use crate::data_dir::disk_space::ClusterDiskSpace;
@@ -89,40 +89,17 @@ pub async fn fetch_status(
     })
 }
 
-/// Reports to the leader what this node has loaded; returns the reports of all members.
-///
-/// # Errors
-/// When there is no leader, or it does not respond.
-pub async fn report_certificates(
-    node: &RunningNode,
-    report: &CertificateReport,
-    brief: bool,
-    within: Duration,
-) -> Result<ReportSnapshot, Failure> {
-    let status = node.core.raft.status();
-    let leader =
-        status.leader.ok_or_else(|| Failure::new(Exit::Unavailable, "there is no leader"))?;
-    let now = SystemClock.now();
-    let report = report.with_clock(now);
-    if leader == status.node_id {
-        node.core.certificate_reports.record(leader, report, now);
-        return Ok(node.core.certificate_reports.snapshot(REPORT_TTL));
-    }
-    let request = CertificateReportRequest { report, brief };
-    let body = serde_json::to_vec(&request).context(Exit::Failed, "report")?;
-    let answer = node
-        .core
-        .raft
-        .call(leader, SERVICE_CERTIFICATES, body, within)
-        .await
-        .context(Exit::Unavailable, "report")?;
-    serde_json::from_slice(&answer).context(Exit::Failed, "response to a report")
-}
-
 /// What all members have loaded; without a leader, what this node knows itself.
 pub async fn certificate_reports(node: &RunningNode, within: Duration) -> ReportSnapshot {
     let report = node.loaded_certificates.load().as_deref().map(CertificateReport::from);
     let Some(report) = report else { return ReportSnapshot::default() };
-    let reports = report_certificates(node, &report, false, within).await;
+    let reports = certificates::report(
+        &node.core.control,
+        &node.core.certificate_reports,
+        &report,
+        false,
+        within,
+    )
+    .await;
     reports.unwrap_or_else(|_| node.core.certificate_reports.snapshot(REPORT_TTL))
 }

@@ -46,7 +46,7 @@ impl ResealProgress {
     }
 
     /// Records the result of a pass.
-    pub fn finish(&self, generation: u32, result: Result<(), Failure>) {
+    pub fn finish(&self, generation: u32, result: Result<(), &Failure>) {
         let mut progress = self.lock();
         progress.runs = false;
         match result {
@@ -54,10 +54,7 @@ impl ResealProgress {
             // the pass were skipped, so only a pass that found nothing is the last one.
             Ok(()) if progress.resealed == 0 => progress.through = generation,
             Ok(()) => {}
-            Err(failure) => {
-                tracing::warn!(error = %failure, "keys.reseal failed; will retry");
-                progress.error = Some(failure.to_string());
-            }
+            Err(failure) => progress.error = Some(failure.to_string()),
         }
         let (looked_at, resealed) = (progress.looked_at, progress.resealed);
         tracing::info!(generation, looked_at, resealed, "keys.reseal");

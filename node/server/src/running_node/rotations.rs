@@ -54,8 +54,8 @@ pub struct Rotations {
 struct RotationState {
     failures: u32,
     error: Option<String>,
-    /// The next attempt, unless the trigger changes before.
-    retry_at: Timestamp,
+    /// The uptime of the next attempt, unless the trigger changes before.
+    retry_at: Duration,
     last_trigger: Option<RotationTrigger>,
     in_progress: bool,
 }
@@ -88,11 +88,11 @@ impl Rotations {
 
     /// Marks a variable as in progress, unless it already is or must wait. It need not wait if it
     /// was changed since the last attempt.
-    pub fn start(&self, resource: &ResourceId, trigger: RotationTrigger, now: Timestamp) -> bool {
+    pub fn start(&self, resource: &ResourceId, trigger: RotationTrigger, uptime: Duration) -> bool {
         let mut states = self.lock();
         let one = states.entry(resource.clone()).or_default();
         let changed = one.last_trigger.as_ref() != Some(&trigger);
-        let free = !one.in_progress && (changed || one.retry_at <= now);
+        let free = !one.in_progress && (changed || one.retry_at <= uptime);
         if free {
             (one.in_progress, one.last_trigger) = (true, Some(trigger));
         }
@@ -100,7 +100,7 @@ impl Rotations {
     }
 
     /// Records the result of a rotation, and schedules a retry if it failed.
-    pub fn finish(&self, resource: &ResourceId, failed: Option<&RotationError>, now: Timestamp) {
+    pub fn finish(&self, resource: &ResourceId, failed: Option<&RotationError>, uptime: Duration) {
         let mut states = self.lock();
         let one = states.entry(resource.clone()).or_default();
         one.in_progress = false;
@@ -112,9 +112,9 @@ impl Rotations {
                 PAUSE_FIRST.saturating_mul(1 << one.failures.min(16)).min(PAUSE_MAX)
             };
             one.failures = one.failures.saturating_add(1);
-            one.retry_at = Timestamp(now.0.saturating_add(millis(pause)));
+            one.retry_at = uptime + pause;
         } else {
-            (one.failures, one.retry_at) = (0, now);
+            (one.failures, one.retry_at) = (0, uptime);
         }
         count_failing(&states);
     }
@@ -147,11 +147,6 @@ fn count_failing(states: &BTreeMap<ResourceId, RotationState>) {
     gauge!(ROTATIONS_FAILING).set(u32::try_from(failing).unwrap_or(u32::MAX));
 }
 
-/// Milliseconds, as timestamps count them.
-pub fn millis(duration: Duration) -> i64 {
-    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -169,8 +164,8 @@ mod tests {
         }
     }
 
-    fn at(seconds: i64) -> Timestamp {
-        Timestamp(seconds * 1000)
+    fn at(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
     }
 
     #[test]

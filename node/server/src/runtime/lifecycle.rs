@@ -2,16 +2,17 @@
 //! and then let running requests finish. A fault ends the process at once, with a text that says
 //! what to do.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_control::Supervisor;
 use conclave_pki::CaService;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
 use tokio::runtime::Handle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::local_socket;
@@ -19,8 +20,7 @@ use super::watchdog::{CHECK_INTERVAL, Watchdog, exit_process};
 use crate::config::Config;
 use crate::data_dir::NodeDir;
 use crate::jobs;
-use crate::jobs::leases::{LeaseService, manage_leases};
-use crate::jobs::monitor::monitor_cluster;
+use crate::jobs::leases::LeaseService;
 use crate::operations::dispatch;
 use crate::operations::reload::reload;
 use crate::operations::reporter::Reporter;
@@ -76,6 +76,8 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     node.app.set_certificate_issuer(service_cas.clone());
     node.app.set_cluster_reporter(Arc::new(Reporter(Arc::downgrade(&node))));
     LeaseService::install(&node);
+    jobs::monitor::serve_observations(&node);
+    crate::lost::install(&node);
     let (stop, stopped) = watch::channel(false);
     let http = tokio::spawn(serve_https(node.clone(), stopped.clone()));
     if let Some(listener) = node.take_health_listener() {
@@ -91,43 +93,14 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
         let listener = local_socket::bind(&path)?;
         tokio::spawn(local_socket::serve(listener, node.app.clone(), path, stopped));
     }
-    // Stopped when the node begins to drain.
-    let mut jobs = JoinSet::new();
-    jobs.spawn(jobs::remember_addresses(node.clone()));
-    jobs.spawn(jobs::fence_former_members(node.clone()));
-    jobs.spawn(jobs::membership(node.clone()));
-    jobs.spawn(jobs::autopilot(node.clone()));
-    jobs.spawn(monitor_cluster(node.clone()));
-    jobs.spawn(crate::backup_store::run(node.clone()));
-    jobs.spawn(crate::lost::run(node.clone()));
-    jobs.spawn(jobs::sweep(node.clone()));
-    jobs.spawn(jobs::expire_journal(node.clone()));
-    let scrubbed = node.clone();
-    jobs.spawn(async move { scrubbed.core.peer_service.scrubber.run(&scrubbed.core.raft).await });
-    jobs.spawn(jobs::rotation(node.clone()));
-    jobs.spawn(jobs::ldap_sync(node.clone()));
-    jobs.spawn(jobs::reseal(node.clone()));
-    jobs.spawn(jobs::count_exposed_secrets(node.clone()));
-    jobs.spawn(conclave_pki::job::maintain(node.clone(), service_cas));
-    jobs.spawn(jobs::maintain_audit_chain(node.clone()));
-    jobs.spawn(jobs::compact_audit_chain(node.clone()));
-    jobs.spawn(crate::audit_retention::expire_audit_records(node.clone()));
-    jobs.spawn(jobs::load_certificates(node.clone()));
-    jobs.spawn(jobs::renew_certificates(node.clone()));
-    jobs.spawn(reload_on(hang_ups, node.clone()));
-    // Needed until the last request is answered: it may wait for a lease, or have audit records to ship.
-    let mut last_jobs = JoinSet::new();
-    last_jobs.spawn(manage_leases(node.clone()));
-    last_jobs.spawn(jobs::ship_audit(node.clone()));
-    last_jobs.spawn(jobs::audit_outputs(node.clone()));
-    last_jobs.spawn(jobs::watch_disk_space(node.clone()));
-    let unseal = jobs::open_cipher(node.clone());
+    let mut jobs = Supervisor::start(&node.core.control, jobs::all_jobs(&node, &service_cas));
     let _watchdog = Watchdog::start(&node, Handle::current(), CHECK_INTERVAL, exit_process)
         .context(Exit::Failed, "cannot start the watchdog")?;
     systemd::notify_running();
     let result = tokio::select! {
         end = ends.recv() => Ok(end.unwrap_or(StopReason::Orphaned)),
-        failure = unseal => Err(failure),
+        failure = jobs.fault() => Err(failure),
+        never = reload_on(hang_ups, &node) => match never {},
         failure = wait_for_fault(&node) => Err(failure),
         result = operator => Err(match result {
             Ok(Err(failure)) => failure,
@@ -145,9 +118,9 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     tracing::info!(?end, "node.stopping");
     systemd::notify_stopping();
     node.app.drain();
-    jobs.abort_all();
+    jobs.drain();
     if end == StopReason::Asked {
-        let transfer = node.transfer_leadership(None, "this node is shutting down");
+        let transfer = node.core.control.transfer_leadership(None, "this node is shutting down");
         if timeout(TRANSFER_DEADLINE, transfer).await.is_err() {
             tracing::warn!(limit = ?TRANSFER_DEADLINE, "leader.hand_over timed out");
         }
@@ -158,7 +131,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
         Ok(Err(error)) => tracing::warn!(%error, "http.drain"),
         Err(_) => tracing::warn!(limit = ?DRAIN_DEADLINE, "http.drain timed out"),
     }
-    last_jobs.abort_all();
+    drop(jobs);
     node.core.stop().await;
     tracing::info!("node.stopped");
     Ok(())
@@ -176,10 +149,11 @@ async fn serve_https(node: Arc<RunningNode>, mut stopped: watch::Receiver<bool>)
 }
 
 /// Reloads the configuration on every SIGHUP. The result is in the log and in the audit trail.
-async fn reload_on(mut hang_ups: Signal, node: Arc<RunningNode>) {
+async fn reload_on(mut hang_ups: Signal, node: &RunningNode) -> Infallible {
     while hang_ups.recv().await.is_some() {
-        drop(reload(&node).await);
+        drop(reload(node).await);
     }
+    std::future::pending().await
 }
 
 /// Waits until the storage fails.

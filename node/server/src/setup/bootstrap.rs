@@ -22,7 +22,6 @@ use tokio::time::timeout;
 
 use super::reinitialize::new_cluster_id;
 use crate::admin::protocol::CreatedAccount;
-use crate::cluster::propose::propose;
 use crate::cluster_ca::{issuer, plan};
 use crate::config::Config;
 use crate::data_dir::{NodeDir, NodeFile};
@@ -109,22 +108,22 @@ pub async fn init(
     let founding = async {
         core.raft.initialize(me.clone()).await.context(Exit::Failed, "first election")?;
         let member = voter_in_log(me);
-        propose(&core.raft, Command::AdmitMember { token: None, member }).await?;
+        core.control.commit(Command::AdmitMember { token: None, member }).await?;
         // The leader would raise it too, but only after the first requests have been refused.
         let level = config.cluster.level_max;
         if level > 0 {
-            propose(&core.raft, Command::RaiseLevel { level }).await?;
+            core.control.commit(Command::RaiseLevel { level }).await?;
         }
         let keyring = Keyring::generate().context(Exit::Fault, "keyring")?;
         let wrapped = keyring.wrap(&root_key).context(Exit::Fault, "keyring")?;
-        propose(&core.raft, Command::InstallKeyring { keyring: wrapped }).await?;
+        core.control.commit(Command::InstallKeyring { keyring: wrapped }).await?;
         let cipher = Cipher::new(&root_key, &keyring);
         let sealed = authority.iter().map(|certificate| certificate.seal(&cipher));
         let certificates = sealed.collect::<Result<_, _>>().context(Exit::Fault, "authority")?;
-        propose(&core.raft, Command::InstallCertificates { certificates }).await?;
+        core.control.commit(Command::InstallCertificates { certificates }).await?;
         match account {
             None => Ok(None),
-            Some(name) => create_account(&core.raft, &cipher, name).await.map(Some),
+            Some(name) => create_account(&core.control, &cipher, name).await.map(Some),
         }
     };
     let account = timeout(DEADLINE, founding).await.unwrap_or_else(|_| {
@@ -150,7 +149,7 @@ pub async fn init(
 /// # Errors
 /// When the account exists already, or there is no leader.
 pub async fn create_account(
-    raft: &conclave_raft::RaftHandle,
+    control: &conclave_control::Control,
     cipher: &Cipher,
     name: AccountName,
 ) -> Result<CreatedAccount, Failure> {
@@ -159,7 +158,7 @@ pub async fn create_account(
         conclave_api_core::credentials::api_keys::new_account(cipher, &name)
     })
     .context(Exit::Fault, "account")?;
-    propose(raft, command).await?;
+    control.commit(command).await?;
     Ok(CreatedAccount {
         account: name.to_string(),
         login: "admin".to_owned(),

@@ -20,7 +20,6 @@ use conclave_storage::seal::MasterKey;
 use tokio::time::timeout;
 
 use crate::audit::events::ClusterAuditEvent;
-use crate::cluster::propose::propose;
 use crate::cluster_ca::issuer::{ClusterIssuer, NewCertificate};
 use crate::cluster_ca::node_names::check_new_cluster;
 use crate::cluster_ca::plan;
@@ -77,7 +76,7 @@ pub async fn reinitialize_cluster(
             .await
             .context(Exit::Failed, "first election")?;
         let member = voter_in_log(info);
-        propose(&core.raft, Command::RefoundCluster { node: id, member }).await?;
+        core.control.commit(Command::RefoundCluster { node: id, member }).await?;
         let certificate = issue_cluster_certificate(config, &core, &node.cluster_id).await?;
         // Written before the node serves anybody; it reaches the chain like any other record.
         spool.start_after(core.state.read(|view| view.state.last_audit_sequence(id)));
@@ -116,6 +115,6 @@ async fn issue_cluster_certificate(
     let certificate = certificate.context(Exit::Failed, "certificate of the new cluster")?;
     let sealed =
         certificate.seal(&cipher).context(Exit::Failed, "certificate of the new cluster")?;
-    propose(&core.raft, Command::InstallCertificates { certificates: vec![sealed] }).await?;
+    core.control.commit(Command::InstallCertificates { certificates: vec![sealed] }).await?;
     Ok(certificate)
 }

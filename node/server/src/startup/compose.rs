@@ -8,7 +8,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use conclave_api::App;
 use conclave_api_core::audit::{Durability, Spool};
 use conclave_api_core::http::server::{ServerTls, accept_any_client_certificate, bind};
@@ -16,6 +16,7 @@ use conclave_api_core::ports::RaftProposer;
 use conclave_api_core::services::{Dependencies, MetricsText};
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_control::Control;
 use conclave_domain::command::codec;
 use conclave_domain::digest::unhex;
 use conclave_domain::feature_level;
@@ -30,6 +31,7 @@ use tokio::sync::watch;
 
 use super::api_settings::settings;
 use super::master_key::master_key_now;
+use crate::cluster::control_host::ProcessHost;
 use crate::cluster::member_monitor::MemberMonitor;
 use crate::cluster::monitor::ClusterMonitor;
 use crate::cluster::peer_service::PeerService;
@@ -43,7 +45,7 @@ use crate::membership::members::KnownMemberRecord;
 use crate::membership::seed::SeedRole;
 use crate::process::host::SystemHost;
 use crate::process::raft_runtime::raft_runtime;
-use crate::process::site_metrics;
+use crate::process::{job_metrics, site_metrics};
 use crate::running_node::issuers::Issuers;
 use crate::running_node::reseal_progress::ResealProgress;
 use crate::running_node::rotations::Rotations;
@@ -133,11 +135,13 @@ impl Core {
         let raft = runtime.spawn(RaftHandle::start(parts)).await.context(Exit::Fault, "raft")?;
         let raft = raft.context(Exit::Fault, "raft")?;
         let reports = Arc::new(CertificateReports::default());
-        let peers =
-            PeerService::new(raft.clone(), state.clone(), keys.clone(), spool, reports.clone());
+        let host = Arc::new(ProcessHost::new(spool.clone(), reports.clone()));
+        let control = Control::new(raft.clone(), state.clone(), host);
+        let peers = PeerService::new(&control, keys.clone(), spool.is_some(), reports.clone());
         raft.set_service(peers.clone());
         Ok(Self {
             raft,
+            control,
             log,
             state,
             keys,
@@ -230,7 +234,11 @@ impl RunningNode {
         spool.start_after(core.state.read(|view| view.state.last_audit_sequence(identity.node_id)));
         let metrics_text = metrics_text.map(|render| {
             let (raft, meters) = (core.raft.clone(), RaftMetrics::new());
+            let (control, peers) = (core.control.clone(), core.peer_service.clone());
+            job_metrics::describe();
             let with_raft = move || {
+                job_metrics::publish(&control);
+                peers.backups.publish_metrics(control.now());
                 meters.publish(&raft.status(), raft.fsync_wait());
                 site_metrics::publish(&raft);
                 render()
@@ -256,7 +264,6 @@ impl RunningNode {
         let rotations = Rotations::default();
         let loaded = ArcSwapOption::empty();
         let resealing = ResealProgress::default();
-        let backup_status = core.peer_service.backup_status.clone();
         Ok(Self {
             core,
             identity,
@@ -268,11 +275,10 @@ impl RunningNode {
             audit_dir: audit_folder,
             rotations,
             issuers: Issuers::default(),
-            clock_ahead_ms: 0.into(),
             reseal_progress: resealing,
             exposed_secrets: 0.into(),
-            backup_status,
-            backup_attempted: tokio::sync::Notify::new(),
+            expiring: ArcSwap::default(),
+            last_leader_term: 0.into(),
             member_monitor: MemberMonitor::default(),
             cluster_monitor,
             disk_reserve: Mutex::new(reserve),
