@@ -19,8 +19,8 @@ use super::search::{Newest, TimeRange, parse_id};
 /// The operations that this version records.
 const OPERATIONS: &str = "\
     access, add, append, append-audit, archive-audit, ask, authenticate, authorize, backup, bind, change, \
-    change-intention, change-key, check, configure, connect, create, create-host, create-tokens, create-user, \
-    deactivate, delete, destroy, diff, dismiss-exposed, drain, drop-user, enable, expire, fence, fetch, \
+    change-intention, change-key, check, configure, confirm-time, connect, create, create-host, create-tokens, \
+    create-user, deactivate, delete, destroy, diff, dismiss-exposed, drain, drop-user, enable, expire, fence, fetch, \
     fetch minimum, forget, generate, get, graph, \
     import, issue, issue-seed, join, k8s-inject-client-cert, leaf, list, list-cas, lock-user, login, \
     logout, lost, name-site, order, promote-site, propose, prove, raise-level, read, read-configuration, read-crl, \

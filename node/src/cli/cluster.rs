@@ -19,6 +19,8 @@ use conclave_server::membership::seed::{Seed, SeedRole};
 use conclave_server::process::systemd::start_command;
 use conclave_server::setup::{bootstrap, recover};
 use serde_json::json;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 use zeroize::Zeroizing;
 
 use super::cluster_cert::{self, ClusterCertCommand};
@@ -92,6 +94,12 @@ Examples:
 Clients keep their API keys and the root certificate that they trust. Wipe the data directories of all
 other members of the old cluster, and join them again with new seeds.")]
     Recover(RecoverArgs),
+    /// Confirm that the clocks are right, so that expired data is deleted on time again.
+    ///
+    /// Conclave deletes old audit records, history, trash, backups and CA keys by its retention time, which follows
+    /// the clocks but cannot jump. After a downtime, that time is behind. This command moves it to the time of the
+    /// voters' clocks. Everything that has expired by then is deleted permanently.
+    ConfirmTime(ConfirmTimeArgs),
     /// Show a hash of the node's state. Members at the same log index have the same hash.
     StateHash(ConfigArg),
     /// Take a Raft snapshot now, so that the log can be purged.
@@ -208,6 +216,22 @@ pub struct RemoveArgs {
     config: ConfigArg,
     /// Name or ID of the member.
     member: String,
+}
+
+/// Arguments of `cluster confirm-time`.
+#[derive(Debug, Args)]
+pub struct ConfirmTimeArgs {
+    #[command(flatten)]
+    config: ConfigArg,
+    /// Today's date, from a source other than the cluster's clocks. Nothing changes unless they show this date in some
+    /// time zone.
+    #[arg(value_name = "YYYY-MM-DD", value_parser = date)]
+    date: String,
+}
+
+fn date(text: &str) -> Result<String, &'static str> {
+    let midnight = OffsetDateTime::parse(&format!("{text}T00:00:00Z"), &Rfc3339);
+    midnight.map(|_| text.to_owned()).map_err(|_| "specify a date in the form YYYY-MM-DD")
 }
 
 /// Arguments of `cluster recover`.
@@ -337,6 +361,16 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<Ex
             output.show(&json!({ "removed": args.member }), || format!("Removed {}", args.member))
         }
         ClusterCommand::Recover(args) => recover(&args, output).await,
+        ClusterCommand::ConfirmTime(ConfirmTimeArgs { config, date }) => {
+            let data = config.load()?.node.data;
+            let response = client::send(&data, &Request::ConfirmTime { date }).await?;
+            let Response::TimeConfirmed { time } = response else {
+                return Err(response.into_failure());
+            };
+            output.show(&json!({ "retention_time": time }), || {
+                format!("The retention time is now {time}")
+            })
+        }
         ClusterCommand::StateHash(config) => {
             let hash = client::state_hash(&config.load()?.node.data).await?;
             output.show(&hash, || format!("{} at index {}", hash.state_hash, hash.applied))

@@ -27,6 +27,9 @@ pub struct ClusterStatusArgs {
     /// Report the cluster's health in the exit code: 0 for healthy, 9 for warning or 10 for critical.
     #[arg(long)]
     check: bool,
+    /// Also list the background jobs, with their last success and error.
+    #[arg(long)]
+    jobs: bool,
 }
 
 pub(super) async fn show(
@@ -36,8 +39,10 @@ pub(super) async fn show(
     let status = Connection::open(&args.config).await?.status().await?;
     // Scripts expect the output to end with the members.
     let health = status.health.as_ref().filter(|_| args.check || stdout().is_terminal());
-    output
-        .show(&status, || status_text(&status).then(health.map(health_text).unwrap_or_default()))?;
+    output.show(&status, || {
+        let jobs = if args.jobs { jobs_table(&status) } else { Text::default() };
+        status_text(&status).then(jobs).then(health.map(health_text).unwrap_or_default())
+    })?;
     if !args.check {
         return Ok(ExitCode::SUCCESS);
     }
@@ -59,8 +64,38 @@ fn health_text(health: &Health) -> Text {
             format!("{:10} {}", "", problem.remedy),
         ]
     });
+    let advice = health.advice.iter().flat_map(|advice| {
+        [format!("  {:8} {}", "advice", advice.message), format!("{:10} {}", "", advice.remedy)]
+    });
     Text::lines([String::new(), format!("health     {}", health.status.as_str())])
-        .then(Text::lines(problems))
+        .then(Text::lines(problems.chain(advice)))
+}
+
+fn jobs_table(status: &AdminStatus) -> Text {
+    let heading =
+        ["JOB", "MEMBER", "STATE", "LAST SUCCESS", "LAST ERROR"].map(str::to_owned).to_vec();
+    let rows = status.jobs.iter().map(|job| {
+        let error = job.last_error_at.as_ref().zip(job.last_error.as_ref());
+        vec![
+            job.name.clone(),
+            job.member.clone(),
+            if job.failing { "failing" } else { "ok" }.to_owned(),
+            job.last_success_at.clone().unwrap_or_else(|| "-".to_owned()),
+            error.map_or_else(|| "-".to_owned(), |(at, error)| format!("{at}: {error}")),
+        ]
+    });
+    Text::line("").then(Text::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>()))
+}
+
+/// One line for each job that is failing, and for each certificate that the operator must replace.
+fn attention_text(status: &AdminStatus) -> Text {
+    let jobs = status.jobs.iter().filter(|job| job.failing).map(|job| {
+        let error = job.last_error.as_deref().unwrap_or("it has not finished");
+        format!("job        {} is failing on {}: {error}", job.name, job.member)
+    });
+    let expiring = status.expiring.iter();
+    let expiring = expiring.map(|one| format!("expires    {} at {}", one.name, one.expires_at));
+    Text::lines(jobs.chain(expiring))
 }
 
 fn status_text(status: &AdminStatus) -> Text {
@@ -95,6 +130,7 @@ fn status_text(status: &AdminStatus) -> Text {
     .then(rotations_text(status))
     .then(issuers_text(status))
     .then(backups_text(status))
+    .then(attention_text(status))
     .then("")
     .then(members_text(status))
 }

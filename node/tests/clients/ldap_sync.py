@@ -372,6 +372,12 @@ def leader_dies(slapd, watch):
     watch.scheduled(run["at"], outcome="unchanged")
 
 
+def problems():
+    name = until("a leader", lambda: next((node["name"] for node in nodes() if node["part"] == "leader"), None))
+    config = pathlib.Path(os.environ["CONCLAVE_DEV_DIR"], name, "conclave.toml")
+    return [one["code"] for one in document("cluster", "status", "--config", config)["health"]["problems"]]
+
+
 def guarded(slapd, watch):
     """A scheduled run never removes more than the guard allows; `apply --force` does. The users are disabled while the
     directory is down, so that one run sees all changes."""
@@ -390,10 +396,12 @@ def guarded(slapd, watch):
     assert f"# guard: {why}" in done("ldap-sync", "show", "corp")
     assert document("ldap-sync", "show", "corp")["guard"] == why
     assert why in refused(REFUSED, "ldap-sync", "apply", "corp")
+    until("the warning", lambda: "ldap-sync-stopped" in problems())
     told = done("ldap-sync", "apply", "corp", "--force")
     assert told.startswith("applied: 0 created, ") and ", 5 removed, of 18 users" in told, told
     assert logs_in(login, key) == (401, b"")
     watch.scheduled(now(), outcome="unchanged")
+    until("the end of the warning", lambda: "ldap-sync-stopped" not in problems())
 
 
 def recorded():

@@ -78,6 +78,20 @@ pub struct Health {
     pub status: Severity,
     /// The worst first.
     pub problems: Vec<Problem>,
+    /// Risks that the operator may have accepted. They do not affect the status.
+    #[serde(default)]
+    pub advice: Vec<Advice>,
+}
+
+/// A risk in the setup of a cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Advice {
+    /// A stable name for scripts; `monitoring.md` lists them.
+    pub code: String,
+    /// The risk.
+    pub message: String,
+    /// How to avoid it.
+    pub remedy: String,
 }
 
 impl Health {
@@ -86,6 +100,7 @@ impl Health {
         Self {
             status: problems.first().map_or(Severity::Healthy, |worst| worst.severity),
             problems,
+            advice: Vec::new(),
         }
     }
 }

@@ -12,8 +12,9 @@ use zeroize::Zeroize;
 
 pub use super::results::{
     AdminStatus, BackupInfo, BackupStatus, CertificateInfo, ClockOffset, ClusterCertificates,
-    Consumer, CreatedAccount, HistoryEvent, HistoryItem, HistoryPage, KeysStatus, MemberReport,
-    MemberStatus, RecoveryStatus, ResealStatus, RotationStatus, StateHash,
+    Consumer, CreatedAccount, Expiring, HistoryEvent, HistoryItem, HistoryPage, JobStatus,
+    KeysStatus, MemberReport, MemberStatus, RecoveryStatus, ResealStatus, RotationStatus,
+    StateHash,
 };
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
@@ -213,6 +214,11 @@ pub enum Request {
     Backup,
     /// Creates a backup in the configured store.
     StoreBackup,
+    /// Moves the retention time to that of the clocks, if they show this date.
+    ConfirmTime {
+        /// Today's date, as YYYY-MM-DD.
+        date: String,
+    },
 }
 
 /// A secret in a request. It is zeroed on drop, and not shown by `Debug`.
@@ -340,6 +346,11 @@ pub enum Response {
         /// PEM.
         pem: String,
     },
+    /// To [`Request::ConfirmTime`].
+    TimeConfirmed {
+        /// The new retention time, in RFC 3339 format.
+        time: String,
+    },
     /// Success without a result.
     Done,
     /// The request failed.
@@ -397,6 +408,7 @@ impl Response {
             | Self::Backup(_)
             | Self::StoredBackup { .. }
             | Self::TrustBundle { .. }
+            | Self::TimeConfirmed { .. }
             | Self::Done => Failure::new(Exit::Failed, "unexpected response from the node"),
         }
     }

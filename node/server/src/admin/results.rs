@@ -76,9 +76,47 @@ pub struct AdminStatus {
     /// The active site, if the cluster has sites.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active_site: Option<String>,
+    /// The jobs of this node, and those that run only on the leader.
+    #[serde(default)]
+    pub jobs: Vec<JobStatus>,
+    /// What expires within 30 days, and cannot be renewed by Conclave.
+    #[serde(default)]
+    pub expiring: Vec<Expiring>,
+    /// Seconds by which the retention time is behind the clocks; `None` while no majority confirms the time.
+    #[serde(default)]
+    pub retention_lag_s: Option<u64>,
     /// The verdict and its reasons; older versions do not send it.
     #[serde(default)]
     pub health: Option<Health>,
+}
+
+/// The last results of a background job. It travels as JSON, so only add fields.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct JobStatus {
+    /// Its name.
+    pub name: String,
+    /// The member on which it runs.
+    pub member: String,
+    /// Whether it keeps failing or has stopped.
+    pub failing: bool,
+    /// When it last succeeded, in RFC 3339 format.
+    pub last_success_at: Option<String>,
+    /// Its last error, even if it has succeeded since.
+    pub last_error: Option<String>,
+    /// When that occurred.
+    pub last_error_at: Option<String>,
+}
+
+/// A certificate that the operator must replace.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Expiring {
+    /// `service-ca`, `trusted-ca` or `audit-output`.
+    pub kind: String,
+    /// The ID of the CA or the variable, which starts with its account, or the path of the file.
+    pub name: String,
+    /// When it expires, in RFC 3339 format.
+    pub expires_at: String,
 }
 
 /// One member of the cluster.

@@ -2,21 +2,18 @@
 
 use std::time::Duration;
 
-use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::cluster_ca::{
     CLUSTER_CA, CertificateKey, CertificateOrigin, ROOT_CA, RenewalStatus,
 };
 use conclave_domain::command::Command;
-use conclave_domain::time::Clock;
 use tokio::time::{Instant, sleep};
 
 use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL, sealed_failure};
 use crate::admin::protocol::{ClusterCertificates, PrivateText, Response};
-use crate::cluster::propose::propose;
+use crate::cluster::certificates::install;
 use crate::cluster_ca::issuer::{ClusterIssuer, NewCertificate};
 use crate::cluster_ca::{import, inventory, plan};
-use crate::jobs;
 use crate::running_node::{RunningNode, peer_client};
 
 /// How long to wait for the leader's report of which member has loaded which certificate.
@@ -35,7 +32,7 @@ pub(super) async fn read_inventory(
 ) -> Result<ClusterCertificates, Failure> {
     let reports = peer_client::certificate_reports(node, timeout).await;
     let (rows, clocks) = node.core.state.read(|view| {
-        let rows = inventory::list_certificates(view.state, &reports, SystemClock.now());
+        let rows = inventory::list_certificates(view.state, &reports, node.core.control.now());
         (rows, inventory::clock_offsets(view.state, &reports))
     });
     let certificates = rows.context(Exit::Fault, "cannot read the stored certificates")?;
@@ -80,12 +77,10 @@ pub(super) async fn renew_certificate(node: &RunningNode, name: &str) -> Result<
 /// Marks a certificate for renewal, and returns the generation that the leader has issued.
 async fn reissue(node: &RunningNode, key: &CertificateKey) -> Result<u32, Failure> {
     let name = &key.name;
+    // The leader would wait for this without telling the operator why.
+    node.core.control.clock().confirm().await?;
     let command = Command::MarkCertificate { key: key.clone(), status: RenewalStatus::Issuing };
-    propose(&node.core.raft, command).await?;
-    // So that the state read below includes the command. On a follower this is best effort.
-    if let Err(error) = node.core.raft.read_barrier().await {
-        tracing::debug!(%error, "certificates.renew");
-    }
+    node.core.control.commit(command).await?;
     let deadline = Instant::now() + CHANGE_DEADLINE;
     loop {
         let (now, failed) = node
@@ -125,7 +120,7 @@ pub(super) async fn import_certificate(
     roots_pem: &str,
 ) -> Result<Response, Failure> {
     let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
-    let now = SystemClock.now();
+    let now = node.core.control.now();
     let imported = import::check(chain_pem, key_pem.expose(), roots_pem, now)
         .context(Exit::Refused, "certificate")?;
     let (names, root) = (imported.names.clone(), imported.root.clone());
@@ -135,7 +130,7 @@ pub(super) async fn import_certificate(
             .imported(name, imported)
     });
     let certificate = certificate.context(Exit::Refused, "certificate")?;
-    jobs::install_certificates(node, &cipher, std::slice::from_ref(&certificate)).await?;
+    install(&node.core.control, &cipher, std::slice::from_ref(&certificate)).await?;
     let CertificateKey { name, generation } = certificate.key().clone();
     Ok(Response::Imported { name, revision: generation, names, root })
 }
@@ -144,11 +139,16 @@ pub(super) async fn request_authority(node: &RunningNode) -> Result<Response, Fa
     let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
     let request = node.core.state.read(|view| {
         let cluster_id = &node.identity.cluster_id;
-        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now: SystemClock.now() }
-            .request()
+        ClusterIssuer {
+            cluster_id,
+            state: view.state,
+            cipher: &cipher,
+            now: node.core.control.now(),
+        }
+        .request()
     });
     let request = request.context(Exit::Failed, "request")?;
-    jobs::install_certificates(node, &cipher, std::slice::from_ref(&request)).await?;
+    install(&node.core.control, &cipher, std::slice::from_ref(&request)).await?;
     Ok(Response::Requested { pem: request.issued().certificate_pem.clone() })
 }
 
@@ -160,11 +160,16 @@ pub(super) async fn import_authority(
     let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
     let certificates = node.core.state.read(|view| {
         let cluster_id = &node.identity.cluster_id;
-        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now: SystemClock.now() }
-            .import_signed_authority(chain_pem, roots_pem)
+        ClusterIssuer {
+            cluster_id,
+            state: view.state,
+            cipher: &cipher,
+            now: node.core.control.now(),
+        }
+        .import_signed_authority(chain_pem, roots_pem)
     });
     let certificates = certificates.context(Exit::Refused, "certificate")?;
-    jobs::install_certificates(node, &cipher, &certificates).await?;
+    install(&node.core.control, &cipher, &certificates).await?;
     let first = certificates.first().map(NewCertificate::key).cloned();
     let key = first.ok_or_else(|| Failure::new(Exit::Failed, "no certificate was created"))?;
     let root = if key.name == ROOT_CA { key.to_string() } else { "the current root".to_owned() };
@@ -184,7 +189,7 @@ pub(super) async fn remove_certificate(
     });
     let key = found
         .ok_or_else(|| Failure::new(Exit::NotFound, format!("certificate {name} not found")))?;
-    propose(&node.core.raft, Command::RetireCertificate { key }).await?;
+    node.core.control.commit(Command::RetireCertificate { key }).await?;
     Ok(Response::Done)
 }
 
@@ -195,13 +200,17 @@ pub(super) async fn remove_name(
     name: &str,
 ) -> Result<Response, Failure> {
     let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
+    let now = node.core.control.clock().confirm().await?;
     let issued = node.core.state.read(|view| {
         let cluster_id = &node.identity.cluster_id;
-        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now: SystemClock.now() }
-            .without_name(certificate, name, &node.config().tls.names)
+        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }.without_name(
+            certificate,
+            name,
+            &node.config().tls.names,
+        )
     });
     let issued = issued.context(Exit::Refused, "cannot remove the name")?;
-    jobs::install_certificates(node, &cipher, std::slice::from_ref(&issued)).await?;
+    install(&node.core.control, &cipher, std::slice::from_ref(&issued)).await?;
     Ok(Response::Renewed { revision: issued.key().generation })
 }
 

@@ -24,11 +24,10 @@ use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL, sealed_failure};
 use super::reload::reload;
 use super::seeds::{self, SeedRequest};
 use super::status::status;
-use super::{exposure, history, keys, rewrap, sites};
+use super::{exposure, history, keys, rewrap, sites, time};
 use crate::admin::protocol::{self, Request, Response};
 use crate::admin::socket::{listen, reply};
 use crate::audit::events::{self, ClusterAuditEvent};
-use crate::cluster::propose::propose;
 use crate::cluster_ca::plan;
 use crate::running_node::{RunningNode, peer_client};
 use crate::setup::bootstrap::create_account;
@@ -134,7 +133,7 @@ async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failur
         Request::CreateAccount { name } => {
             let name = AccountName::new(&name).context(Exit::Usage, "invalid account name")?;
             let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
-            create_account(&node.core.raft, &cipher, name).await.map(Response::Account)
+            create_account(&node.core.control, &cipher, name).await.map(Response::Account)
         }
         Request::DeleteAccount { name } => {
             let account = AccountName::new(&name).context(Exit::Usage, "invalid account name")?;
@@ -143,7 +142,7 @@ async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failur
             if !known {
                 return Err(Failure::new(Exit::NotFound, format!("account {name} not found")));
             }
-            propose(&node.core.raft, Command::DeleteAccount { account }).await?;
+            node.core.control.commit(Command::DeleteAccount { account }).await?;
             Ok(Response::Done)
         }
         Request::Accounts => {
@@ -233,6 +232,7 @@ async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failur
         Request::RemoveCertificate { name, generation } => {
             remove_certificate(node, name, generation).await
         }
+        Request::ConfirmTime { date } => time::confirm(node, &date).await,
         Request::StoreBackup => backup_store::back_up_now(node).await,
         Request::Backup => {
             Err(Failure::new(Exit::Usage, "a backup cannot be sent as a single response"))
@@ -256,7 +256,7 @@ async fn record_operation(
         message: text,
         error: refused,
     };
-    events::record(&node.spool, event).await;
+    events::record(&node.core.control, event).await;
     outcome
 }
 
@@ -320,7 +320,7 @@ async fn remove_member(node: &RunningNode, member: &str) -> Result<Response, Fai
         ));
     }
     sites::check_removal(node, id).await?;
-    propose(&node.core.raft, Command::RemoveMemberNode { node: id }).await?;
+    node.core.control.commit(Command::RemoveMemberNode { node: id }).await?;
     // A removed member gets no more messages, so it cannot wait for its own removal.
     if id == node.identity.node_id {
         return Ok(Response::Done);

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use conclave_api_core::credentials::api_keys::{new_api_key, seal_api_key};
 use conclave_api_core::credentials::signing_keys::new_signing_key;
-use conclave_common::clock::{SystemClock, format_time};
+use conclave_common::clock::format_time;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::command::Command;
 use conclave_domain::keys::KeyCommand;
 use conclave_domain::rbac::admin_role;
 use conclave_domain::state::State;
-use conclave_domain::time::{Clock, LogIndex};
+use conclave_domain::time::LogIndex;
 use futures::future::join_all;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
@@ -19,8 +19,8 @@ use tokio::time::timeout;
 use super::keys::{begin, commit, event, find_account};
 use crate::admin::exposure::{Filter, Group, Kind, Name, Report, Selection};
 use crate::admin::protocol::{CreatedAccount, Response};
+use crate::cluster::certificates::install;
 use crate::cluster_ca::issuer::ClusterIssuer;
-use crate::jobs;
 use crate::keys::exposure::Item;
 use crate::running_node::RunningNode;
 use crate::running_node::exposure::scan;
@@ -78,10 +78,10 @@ pub(super) async fn revoke(node: &RunningNode, selection: &Selection) -> Result<
     if selection.kind == Kind::PreparedRoot && !items.is_empty() {
         // Only a root that has a successor can be retired.
         let (cluster_id, cipher) = (&node.identity.cluster_id, &keys.cipher());
-        let root =
-            ClusterIssuer { cluster_id, state: &state, cipher, now: SystemClock.now() }.next_root();
-        jobs::install_certificates(
-            node,
+        let now = node.core.control.clock().confirm().await?;
+        let root = ClusterIssuer { cluster_id, state: &state, cipher, now }.next_root();
+        install(
+            &node.core.control,
             cipher,
             &[root.context(Exit::Fault, "cannot generate a root")?],
         )

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use conclave_api_core::outage::Outage;
-use conclave_common::clock::{SystemClock, format_time};
+use conclave_common::clock::format_time;
 use conclave_common::exit::Failure;
 use conclave_domain::state::State;
-use conclave_domain::time::{Clock, Timestamp};
+use conclave_domain::time::Timestamp;
 
 use crate::admin::cluster_history::ClusterHistory;
-use crate::admin::health::Problem;
+use crate::admin::health::{Advice, Problem};
 use crate::admin::protocol::{AdminStatus, BackupStatus, ClusterCertificates, MemberStatus};
 use crate::cluster::site_health;
 use crate::running_node::RunningNode;
@@ -48,11 +48,78 @@ pub(super) fn problems(
     problems.extend(
         reachable.filter_map(|one| Some(backups(&one.name, one.backup.as_ref()?))).flatten(),
     );
-    problems.extend(frequent_elections(&node.cluster_monitor.history(), SystemClock.now()));
+    problems.extend(frequent_elections(&node.cluster_monitor.history(), node.core.control.now()));
     problems.extend(certificates_and_clocks(inventory));
     problems.extend(node.core.state.read(|view| issuance(view.state)));
     problems.extend(node.core.state.read(|view| key_rotation(view.state)));
+    problems.extend(clock_behind(node));
+    problems.extend(retention_lag(node, status));
+    problems.extend(manual_renewal(status));
     problems
+}
+
+pub(super) fn advice(status: &AdminStatus) -> Vec<Advice> {
+    let advice = |code: &str, message: &str, remedy: &str| Advice {
+        code: code.to_owned(),
+        message: message.to_owned(),
+        remedy: remedy.to_owned(),
+    };
+    // An unreachable member may be the one that makes the backups.
+    let has_no_backups = |one: &MemberStatus| one.reachable == Some(true) && one.backup.is_none();
+    let backups = status.members.iter().all(has_no_backups).then(|| {
+        advice(
+            "no-backups",
+            "No member creates scheduled backups.",
+            "Add a [backup] section to the configuration, unless another tool creates them.",
+        )
+    });
+    let voters = (status.members.iter().filter(|one| one.votes).count() == 2).then(|| {
+        advice(
+            "no-failure-tolerance",
+            "The cluster has two voters, so it stops accepting writes if either one fails.",
+            "Add a third voter.",
+        )
+    });
+    backups.into_iter().chain(voters).collect()
+}
+
+/// Such a node cannot connect to the others, so the problems that follow from it would hide the cause.
+fn clock_behind(node: &RunningNode) -> Option<Problem> {
+    let (clock, name) = (node.core.control.clock(), &node.identity.name);
+    let reached = format_time(clock.time_ahead_of_local_clock()?);
+    let message = format!(
+        "The clock of member {name} shows {}, but the cluster has already reached {reached}.",
+        format_time(clock.local_time())
+    );
+    let remedy = "Correct the clock before you act on any other problem. If all clocks are right, \
+                  run `conclave cluster confirm-time DATE` with today's date.";
+    Some(Problem::critical("clock-behind", message, remedy).on_member(name))
+}
+
+fn retention_lag(node: &RunningNode, status: &AdminStatus) -> Option<Problem> {
+    let hours = status.retention_lag_s? / 3600;
+    node.core.control.clock().is_retention_lagging().then(|| {
+        Problem::warning(
+            "retention-lagging",
+            format!(
+                "The retention time is {} days and {} hours behind the clocks, so expired data is \
+                 deleted that much later.",
+                hours / 24,
+                hours % 24
+            ),
+            "If the clocks are wrong, correct them. If they are right, as after a downtime, run \
+             `conclave cluster confirm-time DATE` with today's date.",
+        )
+    })
+}
+
+fn manual_renewal(status: &AdminStatus) -> Option<Problem> {
+    let first = status.expiring.iter().map(|one| &one.expires_at).min()?;
+    Some(Problem::warning(
+        "manual-renewal",
+        format!("A certificate that Conclave cannot renew has the expiry date {first}."),
+        "Replace each certificate that `conclave cluster status --config FILE` lists as `expires`.",
+    ))
 }
 
 fn leadership(status: &AdminStatus) -> Option<Problem> {

@@ -3,12 +3,11 @@
 
 use std::time::Duration;
 
-use conclave_api_core::audit::with_audit;
 use conclave_api_core::credentials::signing_keys::new_signing_key;
 use conclave_common::clock::{SystemClock, format_time};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::cluster_ca::{CLUSTER_CA, CertificateOrigin};
-use conclave_domain::command::{Actor, Command};
+use conclave_domain::command::Command;
 use conclave_domain::digest::hex;
 use conclave_domain::id::AccountName;
 use conclave_domain::keys::KeyCommand;
@@ -22,7 +21,6 @@ use tokio::time::{Instant, sleep};
 use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL};
 use crate::admin::protocol::{KeysStatus, RecoveryStatus, Response};
 use crate::audit::events::{self, ClusterAuditEvent};
-use crate::cluster::propose::propose_at;
 use crate::cluster_ca::plan;
 use crate::keys::{KeySet, exposure};
 use crate::running_node::RunningNode;
@@ -135,19 +133,10 @@ pub(super) async fn begin(node: &RunningNode) -> Result<(State, KeySet), Failure
 pub(super) async fn commit(
     node: &RunningNode,
     command: Command,
-    mut event: ClusterAuditEvent,
+    event: ClusterAuditEvent,
 ) -> Result<(), Failure> {
-    let (raft, state) = (&node.core.raft, &node.core.state);
-    let records = [event.clone().into_record(SystemClock.now())];
-    let (command, includes_record) = with_audit(state, node.identity.node_id, &records, command);
-    let result =
-        propose_at(raft, state, Actor::Node, String::new(), command).await.map_err(Failure::from);
-    if result.is_err() || !includes_record {
-        event.error = result.as_ref().err().map(|failure| failure.message.clone());
-        events::record(&node.spool, event).await;
-    }
-    let (index, _) = result?;
-    let applied = raft.wait_applied(index, CHANGE_DEADLINE).await;
+    let index = events::commit(&node.core.control, command, event).await?;
+    let applied = node.core.raft.wait_applied(index, CHANGE_DEADLINE).await;
     applied
         .map(drop)
         .context(Exit::Unavailable, "the change is committed, but has not reached this node yet")

@@ -13,3 +13,4 @@ pub mod rewrap;
 pub mod seeds;
 mod sites;
 mod status;
+mod time;

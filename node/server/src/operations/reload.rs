@@ -1,8 +1,8 @@
 //! Reloads the configuration file of a running node: validates all of it, applies what can change
 //! at run time, and reports what needs a restart.
 
-use conclave_api_core::audit::Spool;
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_control::Control;
 
 use crate::audit::events::{self, ClusterAuditEvent};
 use crate::config::{Config, ConfigChange, LoadPurpose, ReloadResult};
@@ -39,7 +39,7 @@ pub fn check_settings(config: &Config) -> Result<(), Failure> {
 /// What is wrong with the file.
 pub async fn reload(node: &RunningNode) -> Result<ReloadResult, Failure> {
     let result = apply(node);
-    record_reload(&node.spool, &result).await;
+    record_reload(&node.core.control, &result).await;
     result
 }
 
@@ -53,13 +53,12 @@ fn apply(node: &RunningNode) -> Result<ReloadResult, Failure> {
     node.app.change_settings(changed).context(Exit::Configuration, "api")?;
     node.tls.set_proxy_protocol(next.api.proxy_protocol.clone());
     telemetry::change_level(&next.log.level);
-    // Jobs read the new values on their next run, or are notified.
     node.update_config(|config| *config = next);
     Ok(reloaded)
 }
 
 /// Writes the result to the log and to the audit trail.
-async fn record_reload(spool: &Spool, result: &Result<ReloadResult, Failure>) {
+async fn record_reload(control: &Control, result: &Result<ReloadResult, Failure>) {
     let named = |changes: &[ConfigChange]| {
         changes.iter().map(|change| change.key.as_str()).collect::<Vec<_>>().join(", ")
     };
@@ -88,5 +87,5 @@ async fn record_reload(spool: &Spool, result: &Result<ReloadResult, Failure>) {
         message: "the operator reloaded the configuration".to_owned(),
         error: result.as_ref().err().map(|failure| failure.message.clone()),
     };
-    events::record(spool, event).await;
+    events::record(control, event).await;
 }

@@ -38,6 +38,8 @@ impl ClusterReporter for Reporter {
             let mut status = status(&*self.node()?).await;
             let prefix = format!("{account}:");
             status.rotations.retain(|rotation| rotation.resource.starts_with(&prefix));
+            // Files and CAs of other accounts are left out as well.
+            status.expiring.retain(|one| one.name.starts_with(&prefix));
             status.issuers.retain(|issuer| issuer.account == account.as_str());
             Ok(json!(status))
         })

@@ -29,7 +29,7 @@ pub async fn rewrap(node: &RunningNode, secret: Option<PrivateText>) -> Result<(
         message: "the operator changed the node's master key".to_owned(),
         error: result.as_ref().err().map(|failure| failure.message.clone()),
     };
-    events::record(&node.spool, event).await;
+    events::record(&node.core.control, event).await;
     let now = node.master_key().id();
     result.map(|after| {
         tracing::info!(from = before.0, to = now, unseal = after, "keys.rewrap");

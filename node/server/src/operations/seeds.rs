@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use conclave_api_core::ports::{FollowerSeedRequest, SeedError, SeedIssuer};
-use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_control::{Change, ChangeError};
 use conclave_domain::cluster_ca::CLUSTER_CERT;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::id::RoleId;
@@ -14,17 +14,16 @@ use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::rbac::admin_role;
 use conclave_domain::records::JoinToken;
 use conclave_domain::state::State;
-use conclave_domain::time::{Clock, Timestamp};
+use conclave_domain::time::Timestamp;
 use futures::future::BoxFuture;
 use ipnet::IpNet;
 use zeroize::Zeroizing;
 
+use crate::cluster::certificates::install;
 use crate::cluster::join::{new_token, token_digest};
-use crate::cluster::propose::{ProposalFailure, propose_as};
 use crate::cluster_ca::issuer::{self, ClusterIssuer};
 use crate::cluster_ca::{CertificateError, CertificateWithKey, plan};
 use crate::config::validate_node_name;
-use crate::jobs;
 use crate::membership::seed::{Seed, SeedRole};
 use crate::running_node::RunningNode;
 
@@ -58,18 +57,18 @@ pub async fn issue(
     actor: Actor,
     client_ip: String,
     request: SeedRequest,
-) -> Result<Seed, ProposalFailure> {
+) -> Result<Seed, ChangeError> {
     let SeedRequest { name, role, valid_for: life, group, names, cidr, groups, site } = request;
     if let Actor::Role(caller) = &actor {
         node.core
             .state
             .read(|view| ensure_not_exposed(view.state, caller))
-            .map_err(ProposalFailure::Rejected)?;
+            .map_err(ChangeError::Rejected)?;
     }
     let (root_pem, issued) = initial_certificate(node, role, &name, group, &names).await?;
     let token = new_token()?;
     let life = i64::try_from(life.as_millis()).unwrap_or(i64::MAX);
-    let expires_at = Timestamp(SystemClock.now().0.saturating_add(life));
+    let expires_at = Timestamp(node.core.control.now().0.saturating_add(life));
     let grant = JoinToken { name: name.clone(), role: role.into(), expires_at, cidr };
     let digest = token_digest(&token);
     let command = match site {
@@ -81,8 +80,8 @@ pub async fn issue(
     } else {
         Command::AsMember { groups, command: Box::new(command) }
     };
-    let Outcome::Done =
-        propose_as(&node.core.raft, &node.core.state, actor, client_ip, command).await?
+    let (_, Outcome::Done) =
+        node.core.control.commit(Change::from(command).by(actor, client_ip)).await?
     else {
         return Err(
             Failure::new(Exit::Fault, "unexpected response while creating the join token").into()
@@ -142,9 +141,9 @@ async fn initial_certificate(
     }
     if role == SeedRole::Follower {
         let group = group.unwrap_or_else(|| name.to_owned());
+        let now = node.core.control.clock().confirm().await?;
         let certificate = node.core.state.read(|view| {
             let cluster_id = &node.identity.cluster_id;
-            let now = SystemClock.now();
             let certificate_issuer =
                 ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now };
             certificate_issuer.follower_certificate(name, &group, names)
@@ -152,7 +151,7 @@ async fn initial_certificate(
         if let Some(certificate) =
             certificate.context(Exit::Failed, "cannot issue the follower's certificate")?
         {
-            jobs::install_certificates(node, &cipher, std::slice::from_ref(&certificate)).await?;
+            install(&node.core.control, &cipher, std::slice::from_ref(&certificate)).await?;
             let roots_pem = node.core.state.read(|view| plan::roots_pem(view.state));
             return Ok((roots_pem, certificate.issued().clone()));
         }
@@ -205,8 +204,8 @@ impl SeedIssuer for SeedService {
                     let bytes = serde_json::to_vec_pretty(&seed);
                     bytes.map(Zeroizing::new).map_err(|_| unavailable("cannot encode the seed"))
                 }
-                Err(ProposalFailure::Rejected(rejection)) => Err(SeedError::Rejected(rejection)),
-                Err(ProposalFailure::Failed(failure)) => {
+                Err(ChangeError::Rejected(rejection)) => Err(SeedError::Rejected(rejection)),
+                Err(ChangeError::Failed(failure)) => {
                     let is_askers =
                         matches!(failure.exit, Exit::Usage | Exit::Refused | Exit::Failed);
                     Err(if is_askers {

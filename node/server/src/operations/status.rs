@@ -3,18 +3,20 @@
 use std::time::Duration;
 
 use conclave_api_core::outage::Outage;
+use conclave_control::Scope;
 use conclave_raft::status::{NodeState, NodeStatus};
 
 use super::certificates::read_inventory;
 use super::change::NO_KEYRING;
 use super::health;
-use crate::admin::health::Health;
+use crate::admin::health::{Health, Problem};
 use crate::admin::protocol;
+use crate::cluster::job_status;
 use crate::cluster::monitor::{Observation, Observations};
-use crate::jobs;
 use crate::jobs::leases::issuer_statuses;
 use crate::jobs::monitor::{CALL_TIMEOUT, survey};
 use crate::running_node::RunningNode;
+use crate::running_node::member::Member as _;
 
 pub(super) async fn status(node: &RunningNode) -> protocol::AdminStatus {
     let raft = node.core.raft.status();
@@ -23,15 +25,27 @@ pub(super) async fn status(node: &RunningNode) -> protocol::AdminStatus {
         read_inventory(node, CALL_TIMEOUT),
         issuer_statuses(node, None, CALL_TIMEOUT)
     );
-    let status = describe(node, raft, &observations);
+    let (control, name) = (&node.core.control, &node.identity.name);
+    let mut status = describe(node, raft, &observations);
+    status.jobs = job_status::statuses(control, name, |scope| scope == Scope::Member);
     let mut problems = health::problems(node, &status, inventory);
-    for problem in observations.into_values().flat_map(|observation| observation.problems) {
-        if !problems.contains(&problem) {
-            problems.push(problem);
+    for observation in observations.into_values() {
+        status.jobs.extend(observation.jobs);
+        for problem in observation.problems {
+            // Some jobs have a more specific report, and without a leader most of them fail.
+            let is_reported = |one: &Problem| {
+                *one == problem
+                    || one.code == "backup-failing"
+                        && (&one.code, &one.member) == (&problem.code, &problem.member)
+            };
+            if status.leader.is_some() && !problems.iter().any(is_reported) {
+                problems.push(problem);
+            }
         }
     }
+    status.jobs.sort_by(|one, other| one.name.cmp(&other.name));
     protocol::AdminStatus {
-        health: Some(Health::of(problems)),
+        health: Some(Health { advice: health::advice(&status), ..Health::of(problems) }),
         issuers: issuers.unwrap_or_default(),
         ..status
     }
@@ -46,7 +60,7 @@ fn describe(
     let counters = node.core.log.counters();
     let leads = status.state == NodeState::Leader;
     let mut disks = if leads {
-        jobs::cluster_disk_space(node).members
+        node.cluster_disk_space().members
     } else {
         node.core.peer_service.cluster_disk_space().members
     };
@@ -85,6 +99,9 @@ fn describe(
         writes_refused: node.app.storage_status().writes_refused.clone(),
         remove_dead_after_s: node.config().cluster.remove_dead_after.map(|after| after.as_secs()),
         active_site: sites.as_ref().map(|sites| sites.active.clone()),
+        jobs: Vec::new(),
+        expiring: node.expiring.load().to_vec(),
+        retention_lag_s: node.core.control.clock().retention_lag().map(|lag| lag.as_secs()),
         health: None,
         members: status
             .members

@@ -47,6 +47,9 @@ pub const AUDIT_OUTPUT_LAG: &str = "conclave_audit_output_lag_records";
 /// 1 if the last attempt to archive or delete audit records failed; on the leader, else 0.
 pub const AUDIT_RETENTION_FAILING: &str = "conclave_audit_retention_failing";
 
+/// Seconds until the first of the certificates that Conclave cannot renew expires, by their kind.
+pub const MANUAL_RENEWAL: &str = "conclave_manual_renewal_seconds_left";
+
 /// Bytes that this node can still write to the disk of its data directory.
 pub const DISK_FREE: &str = "conclave_disk_free_bytes";
 /// Below this many bytes the disk is nearly full.
@@ -155,6 +158,11 @@ fn describe() {
         "Database users that could not be dropped (leader only)"
     );
     conclave_pki::metrics::describe();
+    describe_gauge!(
+        MANUAL_RENEWAL,
+        Unit::Seconds,
+        "Time until the first certificate that Conclave cannot renew expires, by kind"
+    );
     describe_gauge!(AUDIT_UNINDEXED, Unit::Count, "Audit records not yet compressed and indexed");
     describe_counter!(AUDIT_GROUPS, Unit::Count, "Groups of audit batches proposed as the leader");
     describe_gauge!(AUDIT_OUTPUT_LAG, Unit::Count, "Audit records not yet delivered, by output");

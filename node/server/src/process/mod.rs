@@ -1,7 +1,7 @@
 //! The process around a node: stop signals, systemd, logs, metrics, and the threads of Raft.
 
-pub(crate) mod cadence;
 pub mod host;
+pub(crate) mod job_metrics;
 pub mod metrics;
 pub mod raft_runtime;
 pub mod shutdown;

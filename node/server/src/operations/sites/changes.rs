@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::command::{Actor, Command};
+use conclave_domain::command::Command;
 use conclave_domain::site_types::{SiteCommand, Sites};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
@@ -12,9 +12,8 @@ use tokio::time::{Instant, sleep};
 use super::survey::{current_sites, member_name, voters_in_sync};
 use crate::admin::protocol::Response;
 use crate::admin::sites::COMPLETION_DEADLINE;
-use crate::cluster::propose::propose_at;
-use crate::jobs::cluster_disk_space;
 use crate::running_node::RunningNode;
+use crate::running_node::member::Member as _;
 use crate::running_node::peer_client::fetch_status;
 
 /// A failed check is repeated for this long, so that an election or a brief lag causes no refusal.
@@ -102,12 +101,8 @@ pub(in crate::operations) async fn check_removal(
     Err(Failure::new(Exit::Refused, message))
 }
 
-/// Waits for this node's state too, so that the operator's next command sees the change.
 async fn commit(node: &RunningNode, command: SiteCommand) -> Result<Response, Failure> {
-    let (raft, state) = (&node.core.raft, &node.core.state);
-    let (index, _) =
-        propose_at(raft, state, Actor::Node, String::new(), Command::Sites(command)).await?;
-    raft.wait_applied(index, PATIENCE).await.ok();
+    node.core.control.commit(Command::Sites(command)).await?;
     Ok(Response::Done)
 }
 
@@ -145,7 +140,7 @@ async fn health_problem(node: &RunningNode, id: u64) -> Option<String> {
     let status = if id == node.identity.node_id {
         node.core.peer_service.own_status().ok()
     } else {
-        fetch_status(&node.core.raft, id, &cluster_disk_space(node), STATUS_DEADLINE).await.ok()
+        fetch_status(&node.core.raft, id, &node.cluster_disk_space(), STATUS_DEADLINE).await.ok()
     };
     let Some(status) = status else { return Some("not serving requests".to_owned()) };
     let low_disk = status.disk.filter(|disk| disk.is_low).map(|_| "low on disk space".to_owned());

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use conclave_common::clock::{SystemClock, format_time};
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::command::{Actor, Command, codec};
+use conclave_domain::command::{Actor, Command, Envelope, codec};
+use conclave_domain::records::RequestId;
 use conclave_domain::site_types::SiteCommand;
 use conclave_domain::time::Clock;
 use conclave_raft::sites::{PromoteError, PromotionPlan};
@@ -14,7 +15,6 @@ use super::changes::POLL_INTERVAL;
 use super::survey::{current_sites, member_name};
 use crate::admin::protocol::Response;
 use crate::admin::sites::{COMPLETION_DEADLINE, SitePromotion};
-use crate::cluster::propose::envelope;
 use crate::running_node::RunningNode;
 
 pub(in crate::operations) async fn plan_promotion(node: &RunningNode) -> Result<Response, Failure> {
@@ -37,7 +37,11 @@ pub(in crate::operations) async fn promote(
     aws_lc_rs::rand::fill(&mut random).context(Exit::Fault, "randomness")?;
     let command =
         Command::Sites(SiteCommand::Promote { site: plan.site.clone(), timeline: random });
-    let command = codec::encode(&envelope(Actor::Node, String::new(), command)?);
+    // There is no leader to propose it to: the new leader starts its timeline with it.
+    let (request_id, at) = (RequestId(random), node.core.control.now());
+    let envelope =
+        Envelope { request_id, actor: Actor::Node, at, client_ip: String::new(), body: command };
+    let command = codec::encode(&envelope);
     let timeline = node.core.raft.promote_site(candidate, random, command).await;
     let timeline = timeline.map_err(|error| explain(node, &error))?;
     Ok(Response::Promotion(SitePromotion {
