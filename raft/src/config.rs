@@ -101,7 +101,7 @@ pub enum SiteBug {
     TimelineNotChecked,
     /// The founder does not wait for the old leader's lease to expire.
     LeaseNotAwaited,
-    /// A new timeline has no followers.
+    /// A new timeline has no followers, and accepts none.
     FollowersNotKept,
 }
 

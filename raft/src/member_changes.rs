@@ -9,6 +9,7 @@ use openraft::{ChangeMembers, ServerState};
 use tokio::time::Instant;
 
 use crate::clock::to_real_time;
+use crate::config::SiteBug;
 use crate::error::ChangeError;
 use crate::handle::RaftHandle;
 use crate::node::RaftNode;
@@ -25,7 +26,9 @@ impl RaftHandle {
     /// # Errors
     /// [`ChangeError`]; only the leader can do it.
     pub async fn add_follower(&self, id: u64, info: NodeInfo) -> Result<u64, ChangeError> {
-        if self.0.members.get(id).is_some() {
+        let is_omitted = self.0.has_bug(SiteBug::FollowersNotKept)
+            && self.0.fence.current().is_some_and(|timeline| !timeline.is_first());
+        if self.0.members.get(id).is_some() || is_omitted {
             return Err(ChangeError::AlreadyAMember(id));
         }
         self.0.change(ChangeMembers::AddNodes(BTreeMap::from([(id, info)])), false).await

@@ -20,10 +20,25 @@ pub enum Bug {
     AnswerBeforeCaughtUp,
     /// A bug in the switch or promotion of a site.
     Site(SiteBug),
+    /// A bug in what the jobs rely on.
+    Job(JobBug),
+}
+
+/// A bug in the clocks or the certificates of a process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JobBug {
+    /// The leader confirms the time without the other voters.
+    OwnClockConfirms,
+    /// The uptime jumps with the wall clock.
+    UptimeFromWallClock,
+    /// A node presents only certificates from the state.
+    StopgapNotUsed,
+    /// A node never replaces its certificate by one with an earlier start.
+    PostdatedCertificateKept,
 }
 
 /// The names of all bugs.
-pub const NAMES: [&str; 20] = [
+pub const NAMES: [&str; 24] = [
     "skip-vote-fsync",
     "skip-log-fsync",
     "acknowledge-before-flush",
@@ -44,6 +59,10 @@ pub const NAMES: [&str; 20] = [
     "timeline-not-checked",
     "lease-not-awaited",
     "followers-not-kept",
+    "own-clock-confirms",
+    "uptime-from-wall-clock",
+    "stopgap-not-used",
+    "postdated-certificate-kept",
 ];
 
 impl Bug {
@@ -72,8 +91,16 @@ impl Bug {
             "timeline-not-checked" => Self::Site(SiteBug::TimelineNotChecked),
             "lease-not-awaited" => Self::Site(SiteBug::LeaseNotAwaited),
             "followers-not-kept" => Self::Site(SiteBug::FollowersNotKept),
+            "own-clock-confirms" => Self::Job(JobBug::OwnClockConfirms),
+            "uptime-from-wall-clock" => Self::Job(JobBug::UptimeFromWallClock),
+            "stopgap-not-used" => Self::Job(JobBug::StopgapNotUsed),
+            "postdated-certificate-kept" => Self::Job(JobBug::PostdatedCertificateKept),
             _ => return None,
         })
+    }
+
+    pub(super) fn of_jobs(self) -> Option<JobBug> {
+        if let Self::Job(bug) = self { Some(bug) } else { None }
     }
 
     /// The workload that can find it.
@@ -90,6 +117,8 @@ impl Bug {
             Workload::Journal
         } else if matches!(self, Self::Site(_)) {
             Workload::Sites
+        } else if self.of_jobs().is_some() {
+            Workload::Jobs
         } else {
             Workload::Secrets
         }

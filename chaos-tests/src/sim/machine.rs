@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use conclave_control::Supervisor;
 use conclave_raft::resume::MarkFile;
 use conclave_raft::sim::{self as raft_sim, Tweaks};
 use conclave_raft::{Config, KnownMember, NodeInfo, NodeParts, NodeRole, RaftHandle};
@@ -17,7 +18,9 @@ use conclave_storage::state::StateStore;
 use super::bug::Bug;
 use super::host::SimHost;
 use super::network::SimNetwork;
+use super::process::{Installation, Process};
 use crate::checker::terms::TermSample;
+use crate::rng::Rng;
 
 /// The data directory on every simulated disk.
 pub const ROOT: &str = "/conclave";
@@ -31,6 +34,8 @@ pub struct RunningNode {
     pub handle: RaftHandle,
     /// The state for reads.
     pub state: StateStore,
+    /// Its control plane, if it runs jobs.
+    pub(super) process: Option<Arc<Process>>,
     /// The first error of its storage, if any.
     storage_error: Arc<Mutex<Option<String>>>,
     /// Set when the process was killed.
@@ -62,6 +67,8 @@ pub struct Machine {
     pub skew_ms: i64,
     /// Its process, if it runs.
     pub running: Option<RunningNode>,
+    installation: Option<Arc<Installation>>,
+    jobs: Option<Supervisor>,
     incarnation: u64,
     tweaks: Tweaks,
     /// The settings of its next process.
@@ -81,7 +88,7 @@ impl Machine {
             // Each node assumes the vote of the next voter.
             Some(Bug::QuorumOffByOne) => tweaks.phantom = Some(id % voters + 1),
             Some(Bug::Site(bug)) => tweaks.site_bug = Some(bug),
-            None => {}
+            Some(Bug::Job(_)) | None => {}
         }
         let disk = SimDisk::new(disk_seed);
         Self {
@@ -92,9 +99,42 @@ impl Machine {
             points,
             skew_ms: 0,
             running: None,
+            installation: None,
+            jobs: None,
             incarnation: 0,
             tweaks,
             config: config(id),
+        }
+    }
+
+    /// As [`Self::new`], with elections that take a fraction of a second.
+    pub(super) fn with_short_timers(
+        id: u64,
+        role: NodeRole,
+        bug: Option<Bug>,
+        rng: &mut Rng,
+    ) -> Self {
+        let mut machine = Self::new(id, role, rng.next_u64(), 1, bug);
+        let config = &mut machine.config;
+        config.heartbeat = Duration::from_millis(100);
+        config.election_min = Duration::from_millis(300);
+        config.election_max = Duration::from_millis(450);
+        config.propose_timeout = Duration::from_secs(1);
+        config.snapshot_stall = Duration::from_secs(1);
+        machine
+    }
+
+    /// Runs jobs in the current process, and in all later ones.
+    pub(super) fn install(&mut self, installation: Arc<Installation>) {
+        self.installation = Some(installation);
+        self.start_jobs();
+    }
+
+    fn start_jobs(&mut self) {
+        if let (Some(installation), Some(running)) = (&self.installation, &mut self.running) {
+            let (process, jobs) =
+                Process::start(installation, self.role, &running.handle, &running.state);
+            (running.process, self.jobs) = (Some(process), Some(jobs));
         }
     }
 
@@ -161,7 +201,9 @@ impl Machine {
             storage_error: fault,
             is_stopped: is_over,
             had_voted,
+            process: None,
         });
+        self.start_jobs();
         Ok(())
     }
 
@@ -177,6 +219,7 @@ impl Machine {
     /// Kills the process. With a seed it also cuts the power, so that unsynced data may be lost.
     pub fn crash(&mut self, network: &SimNetwork, power: Option<u64>) {
         network.detach(self.id);
+        self.jobs = None;
         self.host.kill_process();
         if let Some(running) = &self.running {
             running.is_stopped.store(true, Ordering::SeqCst);

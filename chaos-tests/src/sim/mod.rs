@@ -5,7 +5,8 @@
 //!   [`host`]: its clocks
 //! - [`client`]: the recorded load; [`faults`]: injected faults
 //! - [`workload`]: selects the load; `journal`: policy changes, undo, destroy and watchers; `sites`: switches and
-//!   promotions
+//!   promotions; `jobs`: deletions and renewals with wrong `clocks`
+//! - `process`: runs the server's own jobs on a machine
 //! - `setup`: creates the cluster; `final_state`: checks it at the end; `findings`: collects violations
 //! - [`bug`]: known bugs to enable; [`trace`]: a digest to check that runs are deterministic
 //!
@@ -17,14 +18,17 @@
 
 pub mod bug;
 pub mod client;
+mod clocks;
 pub mod faults;
 mod final_state;
 mod findings;
 pub mod host;
+mod jobs;
 mod journal;
 mod load;
 pub mod machine;
 pub mod network;
+mod process;
 mod setup;
 mod sites;
 mod terms;
@@ -49,7 +53,7 @@ use crate::rng::Rng;
 use bug::Bug;
 use client::SimulationState;
 use final_state::{HEAL_TIMEOUT, check_final_state, wait_converged};
-use findings::HARNESS;
+use findings::{Finished, HARNESS};
 use journal::Journal;
 use network::{NetworkConditions, SimNetwork};
 use terms::sample_terms;
@@ -289,10 +293,12 @@ fn harness_failure(detail: &str) -> SeedResult {
 
 async fn simulate_in_runtime(workload: Workload, seed: u64, bug: Option<Bug>) -> SeedResult {
     let rng = Rng::new(seed);
-    let trace = Trace::default();
+    let trace = if workload == Workload::Jobs { Trace::without_bytes() } else { Trace::default() };
     let network = SimNetwork::new(rng.fork("network"), trace.clone());
-    if workload == Workload::Sites {
-        return Box::pin(run_sites(rng, bug, network, trace)).await;
+    match workload {
+        Workload::Sites => return result_of(Box::pin(sites::run(rng, bug, network, trace)).await),
+        Workload::Jobs => return result_of(Box::pin(jobs::run(rng, bug, network, trace)).await),
+        Workload::Secrets | Workload::Journal => {}
     }
     match Box::pin(setup::create_cluster(workload, &rng, bug, &network, trace)).await {
         Ok(simulation) => Box::pin(run_phases(simulation, rng, network)).await,
@@ -300,13 +306,13 @@ async fn simulate_in_runtime(workload: Workload, seed: u64, bug: Option<Bug>) ->
     }
 }
 
-async fn run_sites(rng: Rng, bug: Option<Bug>, network: SimNetwork, trace: Trace) -> SeedResult {
-    match sites::run(rng, bug, network, trace).await {
-        Ok(sites::Finished { simulation, findings, faults }) => {
+fn result_of(finished: Result<Finished, String>) -> SeedResult {
+    match finished {
+        Ok(Finished { simulation, findings, faults, acknowledged }) => {
             let history = simulation.history.take();
             SeedResult {
-                operations: history.operations().len() as u64,
-                acknowledged: history.acknowledged(),
+                operations: history.operations().len() as u64 + acknowledged,
+                acknowledged: history.acknowledged() + acknowledged,
                 faults,
                 coverage: findings.coverage.take(),
                 violations: findings.violations.take(),
@@ -323,7 +329,9 @@ async fn run_phases(simulation: Rc<SimulationState>, rng: Rng, network: SimNetwo
     let terms = Rc::new(RefCell::new(TermChecker::default()));
     let mut tasks = Vec::new();
     let (clients, mut journal) = match simulation.workload {
-        Workload::Secrets | Workload::Sites => (rng.fork("shape of load").between(3, 8), None),
+        Workload::Secrets | Workload::Sites | Workload::Jobs => {
+            (rng.fork("shape of load").between(3, 8), None)
+        }
         Workload::Journal => {
             match Journal::start(Rc::clone(&simulation), rng.fork("journal")).await {
                 Ok(journal) => (1, Some(journal)),

@@ -53,6 +53,9 @@ impl NetworkConditions {
 #[derive(Clone)]
 pub struct SimNetwork(Arc<Mutex<NetworkState>>);
 
+/// Whether the second node accepts the certificate of the first.
+type CertificateCheck = Arc<dyn Fn(u64, u64) -> bool + Send + Sync>;
+
 struct NetworkState {
     rng: Rng,
     conditions: NetworkConditions,
@@ -65,6 +68,7 @@ struct NetworkState {
     attached: BTreeMap<u64, AttachedNode>,
     /// Pairs of processes that have completed the handshake.
     handshakes: BTreeSet<[(u64, u64); 2]>,
+    accepts_certificate: Option<CertificateCheck>,
     /// The highest term that each node has promised.
     promised_terms: BTreeMap<u64, u64>,
     start: Instant,
@@ -90,6 +94,7 @@ impl SimNetwork {
             responses: BTreeMap::new(),
             attached: BTreeMap::new(),
             handshakes: BTreeSet::new(),
+            accepts_certificate: None,
             promised_terms: BTreeMap::new(),
             start: Instant::now(),
             trace,
@@ -130,6 +135,16 @@ impl SimNetwork {
     /// Restores all links, except the one between sites.
     pub fn heal(&self) {
         self.lock().cut.clear();
+    }
+
+    /// Checks certificates in each handshake from now on.
+    pub(super) fn check_certificates(&self, check: CertificateCheck) {
+        self.lock().accepts_certificate = Some(check);
+    }
+
+    /// Makes all further calls and pipes start with a new handshake.
+    pub(super) fn forget_handshakes(&self) {
+        self.lock().handshakes.clear();
     }
 
     /// Removes a node whose process has ended.
@@ -205,6 +220,11 @@ impl SimNetwork {
         }
         let ends = [from, (peer.id, target.incarnation)];
         if !self.lock().handshakes.contains(&ends) {
+            let accepts = self.lock().accepts_certificate.clone();
+            if accepts.is_some_and(|accepts| !accepts(from.0, peer.id) || !accepts(peer.id, from.0))
+            {
+                return Err(unreachable("invalid certificate"));
+            }
             let refused = |error: AdmissionError| unreachable(&format!("refused: {error}"));
             target.server.admit(from.0, sender.disk_state.clone()).await.map_err(refused)?;
             sender.server.admit(peer.id, target.disk_state.clone()).await.map_err(refused)?;

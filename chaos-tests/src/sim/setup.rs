@@ -8,7 +8,9 @@ use std::time::Duration;
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode, codec as command_codec};
 use conclave_domain::id::{AccountName, Id, ResourceKind, RoleId};
 use conclave_domain::outcome;
-use conclave_domain::records::{Digest, NewApiKey, RequestId, Sealed, SigningKey};
+use conclave_domain::records::{
+    ClusterMember, Digest, JoinToken, MemberRole, NewApiKey, RequestId, Sealed, SigningKey,
+};
 use conclave_domain::time::Timestamp;
 use conclave_raft::{ChangeError, NodeRole, RaftHandle};
 use tokio::time::{Instant, sleep};
@@ -83,6 +85,40 @@ pub(super) async fn add_member(
             .map_err(|error| format!("promoting {}: {error}", machine.id))?;
     }
     Ok(())
+}
+
+pub(super) fn member(role: MemberRole, rng: &mut Rng) -> ClusterMember {
+    let name = format!("n{:x}", rng.next_u64());
+    ClusterMember {
+        name,
+        role,
+        node_key: rng.bytes(),
+        peer_address: String::new(),
+        api_url: String::new(),
+    }
+}
+
+/// Admits a member, and returns its node ID.
+pub(super) async fn admit(
+    leader: &RaftHandle,
+    role: NodeRole,
+    site: Option<String>,
+    rng: &mut Rng,
+) -> Result<u64, String> {
+    let role = if role == NodeRole::Voter { MemberRole::Voter } else { MemberRole::Follower };
+    let (member, digest) = (member(role, rng), Digest(rng.bytes()));
+    let token = JoinToken {
+        name: member.name.clone(),
+        role,
+        expires_at: Timestamp(1_000),
+        cidr: Vec::new(),
+    };
+    let issue = match site {
+        Some(site) => Command::IssueSiteJoinToken { digest, token, site },
+        None => Command::IssueJoinToken { digest, token },
+    };
+    commit(leader, issue, rng).await?;
+    commit(leader, Command::AdmitMember { token: Some(digest), member }, rng).await
 }
 
 /// Encodes a command whose actor is a node.

@@ -15,6 +15,8 @@ pub enum Workload {
     Journal,
     /// Read and write secrets while two sites are switched and promoted.
     Sites,
+    /// Let the jobs delete old data and renew certificates while clocks go wrong.
+    Jobs,
 }
 
 impl Workload {
@@ -23,6 +25,7 @@ impl Workload {
             Self::Secrets => "secrets",
             Self::Journal => "journal",
             Self::Sites => "sites",
+            Self::Jobs => "jobs",
         }
     }
 
@@ -31,13 +34,14 @@ impl Workload {
         match self {
             Self::Secrets => 120,
             Self::Journal | Self::Sites => 16,
+            Self::Jobs => 1,
         }
     }
 
     /// Scales the schedule of faults. The checks of the journal are expensive, so it gets as many faults in less time.
     pub(super) fn scaled(self, milliseconds: u64) -> Duration {
         Duration::from_millis(match self {
-            Self::Secrets => milliseconds,
+            Self::Secrets | Self::Jobs => milliseconds,
             Self::Journal | Self::Sites => milliseconds / 5,
         })
     }

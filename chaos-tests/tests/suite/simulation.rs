@@ -4,12 +4,14 @@
 use conclave_chaos::drill::report::Verdict;
 use conclave_chaos::sim;
 use conclave_chaos::sim::bug::{Bug, NAMES};
-use conclave_chaos::sim::workload::Workload::{Journal, Secrets, Sites};
+use conclave_chaos::sim::workload::Workload::{Jobs, Journal, Secrets, Sites};
 
 /// A bug must be found within this many seeds.
 const BUG_SEEDS_MAX: u64 = 60;
 /// The number of coverage counters of the journal workload.
 const JOURNAL_SITUATIONS: usize = 27;
+/// The same for the jobs workload.
+const JOB_SITUATIONS: usize = 9;
 
 /// Each bug of sites, its invariant, and the seed at which the search starts because its scenario suits the bug.
 const SITE_BUGS: [(&str, &str, u64); 9] = [
@@ -22,6 +24,14 @@ const SITE_BUGS: [(&str, &str, u64); 9] = [
     ("timeline-not-checked", "E8 ", 4),
     ("lease-not-awaited", "E8 ", 41),
     ("followers-not-kept", "E9 ", 1),
+];
+
+/// The same for the bugs of jobs.
+const JOB_BUGS: [(&str, &str, u64); 4] = [
+    ("own-clock-confirms", "J1 ", 1),
+    ("uptime-from-wall-clock", "J1 ", 1),
+    ("stopgap-not-used", "J2 ", 1),
+    ("postdated-certificate-kept", "J2 ", 1),
 ];
 
 #[test]
@@ -53,8 +63,9 @@ fn regression_seeds_have_no_violation() {
 
 #[test]
 fn every_seeded_bug_is_found() {
-    // The bugs of sites have a stricter test of their own.
-    for name in NAMES.into_iter().filter(|name| SITE_BUGS.iter().all(|(other, ..)| name != other)) {
+    // The bugs of sites and jobs have stricter tests of their own.
+    let others = || SITE_BUGS.iter().chain(&JOB_BUGS);
+    for name in NAMES.into_iter().filter(|name| others().all(|(other, ..)| name != other)) {
         let report = sim::run(Secrets, 1, BUG_SEEDS_MAX, Some(name)).expect("the simulation runs");
         assert_eq!(report.verdict, Verdict::Valid, "{}", report.to_text());
     }
@@ -115,10 +126,34 @@ fn same_site_seed_gives_the_same_run() {
 }
 
 #[test]
+fn job_seeds_delete_and_renew_on_time_with_wrong_clocks() {
+    let report = sim::run(Jobs, 1, 20, None).expect("the simulation runs");
+    assert_eq!(report.verdict, Verdict::Valid, "{}", report.to_text());
+    let reached = report.coverage.values().filter(|count| **count > 0).count();
+    assert_eq!(reached, JOB_SITUATIONS, "{}", report.to_text());
+}
+
+#[test]
+fn same_job_seed_gives_the_same_run() {
+    let [first, again] = [2, 2].map(|seed| sim::simulate(Jobs, seed, None));
+    assert_eq!((first.trace_hash, first.coverage), (again.trace_hash, again.coverage));
+}
+
+#[test]
 fn each_site_bug_violates_its_own_invariant() {
-    for (name, invariant, from) in SITE_BUGS {
+    assert_each_is_found(&SITE_BUGS);
+}
+
+#[test]
+fn each_job_bug_violates_its_own_invariant() {
+    assert_each_is_found(&JOB_BUGS);
+}
+
+fn assert_each_is_found(bugs: &[(&str, &str, u64)]) {
+    for &(name, invariant, from) in bugs {
+        let bug = Bug::parse(name).expect("a known bug");
         let is_found = (from..from + BUG_SEEDS_MAX).any(|seed| {
-            let violations = sim::simulate(Sites, seed, Bug::parse(name)).violations;
+            let violations = sim::simulate(bug.workload(), seed, Some(bug)).violations;
             violations.iter().any(|violation| violation.invariant.starts_with(invariant))
         });
         assert!(is_found, "{name} was not found");

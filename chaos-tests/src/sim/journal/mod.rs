@@ -26,6 +26,8 @@ use tokio::task::{JoinHandle, spawn_local};
 use self::invariants::UNDO;
 use self::scenario::Scenario;
 use super::client::SimulationState;
+use super::clocks::{TrueTime, WallClock};
+use super::process::Installation;
 use crate::checker::Violation;
 use crate::rng::Rng;
 
@@ -51,7 +53,11 @@ impl Journal {
             let role = Id::from_login(scenario.admin.account(), login)?;
             tasks.push(spawn_local(watcher::run(shared(), role, rng.fork(login))));
         }
+        let true_time = TrueTime::new(1);
         for at in 0..scenario.member_count() {
+            let clock = WallClock::new(&true_time);
+            let installation = Installation::new(&["scrub"], "", clock, rng.fork("jobs"))?;
+            scenario.simulation.machines.borrow_mut()[at].install(installation.into());
             tasks.push(spawn_local(scrubber::run(
                 shared(),
                 at,

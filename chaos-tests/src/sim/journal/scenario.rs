@@ -12,7 +12,7 @@ use conclave_domain::rbac::admin_role;
 use conclave_domain::records::{Digest, NewApiKey, RequestId, Sealed, SigningKey};
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_domain::{feature_level, outcome};
-use conclave_storage::{StorageError, View};
+use conclave_storage::View;
 use tokio::time::sleep;
 
 use super::model::Model;
@@ -22,6 +22,7 @@ use crate::sim::client::{SimulationState, variable_id};
 use crate::sim::findings::Findings;
 use crate::sim::load::Load;
 use crate::sim::machine::RunningNode;
+use crate::sim::process::has_power;
 
 pub(super) struct Scenario {
     pub(super) simulation: Rc<SimulationState>,
@@ -118,9 +119,8 @@ impl Scenario {
     }
 }
 
-/// A power cut inside the storage invalidates the disk's handles before the process is killed.
 pub(super) fn is_alive(node: &RunningNode) -> bool {
-    !matches!(node.state.history(u64::MAX, 1), Err(StorageError::Stopped { .. }))
+    has_power(&node.state)
 }
 
 /// The error describes a violation.

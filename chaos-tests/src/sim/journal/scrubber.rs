@@ -1,22 +1,22 @@
-//! Scrubs each member as its server would, and searches its disk for the values that it reports as erased (E4).
+//! Asks each member for a scrub, and searches its disk for the values that it reports as erased (E4).
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::error::Error;
-use std::future::poll_fn;
 use std::io::BufRead;
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::rc::Rc;
-use std::task::Poll;
 use std::time::Duration;
 
 use conclave_domain::time::LogIndex;
+use conclave_server::running_node::member::Member as _;
 use conclave_storage::StorageError;
 use conclave_storage::disk::Disk;
 use conclave_storage::engine::Profile;
 use conclave_storage::sim_disk::SimDisk;
 use futures::future::join_all;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::invariants::DESTROY;
 use super::rows::{VALUE_MARK, Value};
@@ -26,23 +26,13 @@ use crate::sim::machine::{ROOT, RunningNode};
 
 /// Far longer than a scrub needs without faults.
 const SCRUB_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) async fn run(scenario: Rc<Scenario>, at: usize, mut rng: Rng) {
     while scenario.pause(&mut rng, 200).await {
         let Some((node, _)) = scenario.member(at).filter(|_| rng.chance(80)) else { continue };
-        // Otherwise the scrub of a killed process would continue to change the disk.
-        let ended = poll_fn(|_| {
-            if is_alive(&node) && !scenario.is_stopped.get() {
-                Poll::Pending
-            } else {
-                Poll::Ready(())
-            }
-        });
-        tokio::select! {
-            biased;
-            () = ended => scenario.findings.count("E4 scrubs interrupted by a crash", !is_alive(&node)),
-            _ = scrub(&scenario, at, &node) => {}
-        }
+        scrub(&scenario, at, &node, &scenario.is_stopped).await.ok();
+        scenario.findings.count("E4 scrubs interrupted by a crash", !is_alive(&node));
     }
 }
 
@@ -50,7 +40,7 @@ pub(super) async fn run(scenario: Rc<Scenario>, at: usize, mut rng: Rng) {
 pub(super) async fn check_all_members(scenario: &Scenario) {
     join_all((0..scenario.member_count()).map(async |at| {
         let Some((node, _)) = scenario.member(at) else { return };
-        let result = timeout(SCRUB_TIMEOUT, scrub(scenario, at, &node)).await;
+        let result = timeout(SCRUB_TIMEOUT, scrub(scenario, at, &node, &Cell::new(false))).await;
         scenario.check(DESTROY, &node, |_, model| {
             let reported = result.map_err(|_| "the scrub does not finish")??;
             if model.at(reported).destroyed != model.newest().destroyed {
@@ -67,9 +57,14 @@ async fn scrub(
     scenario: &Scenario,
     at: usize,
     node: &RunningNode,
+    is_stopped: &Cell<bool>,
 ) -> Result<LogIndex, Box<dyn Error>> {
-    if node.state.scrubbed_index()? < node.state.last_destroy() {
-        node.handle.scrub().await?;
+    let (process, destroyed) = (node.process.as_ref().ok_or("no jobs")?, node.state.last_destroy());
+    while !process.scrubber().request(destroyed) {
+        if is_stopped.get() || !is_alive(node) {
+            return Err("the scrub was interrupted".into());
+        }
+        sleep(POLL_INTERVAL).await;
     }
     let reported = LogIndex(node.state.scrubbed_index()?);
     scenario.check(DESTROY, node, |_, model| {

@@ -10,9 +10,8 @@ use std::time::Duration;
 use conclave_domain::command::Command;
 use conclave_domain::feature_level;
 use conclave_domain::id::ResourceId;
-use conclave_domain::records::{ClusterMember, Digest, FIRST_NODE_ID, JoinToken, MemberRole};
+use conclave_domain::records::{FIRST_NODE_ID, MemberRole};
 use conclave_domain::site_types::SiteCommand;
-use conclave_domain::time::Timestamp;
 use conclave_raft::timeline::{Timeline, TimelineId};
 use conclave_raft::{NodeRole, RaftHandle};
 use conclave_storage::StateStore;
@@ -24,10 +23,12 @@ use crate::history::Value;
 use crate::rng::Rng;
 use crate::sim::bug::Bug;
 use crate::sim::client::{SimulationState, sealed_text, variable_id};
+use crate::sim::clocks::{TrueTime, WallClock};
 use crate::sim::findings::Findings;
 use crate::sim::machine::{Machine, RunningNode};
 use crate::sim::network::SimNetwork;
-use crate::sim::setup::{add_member, commit, create_secrets, initialize};
+use crate::sim::process::Installation;
+use crate::sim::setup::{add_member, admit, commit, create_secrets, initialize, member};
 use crate::sim::trace::Trace;
 use crate::sim::workload::Workload;
 
@@ -88,6 +89,7 @@ pub(super) struct Cluster {
     /// Whether a site was promoted without necessarily knowing of the other's promotion.
     pub(super) may_conflict: Cell<bool>,
     pub(super) requests: RefCell<JoinSet<()>>,
+    true_time: Arc<TrueTime>,
     layout: (usize, usize),
     rng: RefCell<Rng>,
 }
@@ -116,7 +118,12 @@ impl Cluster {
         }
         for &site in &places[1..] {
             let role = site.map_or(NodeRole::Follower, |_| NodeRole::Voter);
-            let mut machine = machine(admit(&first, site, &mut rng).await?, role, bug, &mut rng);
+            let mut machine = machine(
+                admit(&first, role, site.map(Site::name), &mut rng).await?,
+                role,
+                bug,
+                &mut rng,
+            );
             machine.set_founder(&machines[0]);
             machines.push(machine);
         }
@@ -147,17 +154,31 @@ impl Cluster {
             bad_disks: RefCell::default(),
             may_conflict: Cell::new(false),
             requests: RefCell::default(),
-
+            true_time: TrueTime::new(1),
             layout,
             rng: RefCell::new(rng),
         })
     }
 
+    /// Lets a machine run the jobs that change the membership, from now on.
+    pub(super) fn install_jobs(&self, at: usize) -> Result<(), String> {
+        let settings = format!("[cluster]\nfeature_level_max = {}", feature_level::SITES);
+        let clock = WallClock::new(&self.true_time);
+        let installation =
+            Installation::new(&["membership", "autopilot"], &settings, clock, self.rng())?;
+        self.simulation.machines.borrow_mut()[at].install(Arc::new(installation));
+        Ok(())
+    }
+
     /// Returns the new machine.
     pub(super) async fn add_follower(&self) -> Result<usize, String> {
         let (leader, mut rng) = (self.leader().ok_or("no leader")?.1.handle, self.rng());
-        let mut machine =
-            machine(admit(&leader, None, &mut rng).await?, NodeRole::Follower, None, &mut rng);
+        let mut machine = machine(
+            admit(&leader, NodeRole::Follower, None, &mut rng).await?,
+            NodeRole::Follower,
+            None,
+            &mut rng,
+        );
         machine.config.known_members = leader.members().members.values().cloned().collect();
         add_member(&leader, &machine, false).await?;
         machine.start(&self.network).await?;
@@ -275,42 +296,7 @@ pub(super) fn values(state: &StateStore, variables: &[ResourceId]) -> BTreeSet<V
 }
 
 fn machine(id: u64, role: NodeRole, bug: Option<Bug>, rng: &mut Rng) -> Machine {
-    let mut machine = Machine::new(id, role, rng.next_u64(), 1, bug);
-    let config = &mut machine.config;
-    config.heartbeat = Duration::from_millis(100);
-    config.election_min = Duration::from_millis(300);
-    config.election_max = Duration::from_millis(450);
-    config.propose_timeout = Duration::from_secs(1);
-    config.snapshot_stall = Duration::from_secs(1);
-    config.promote_after = PROMOTE_AFTER;
+    let mut machine = Machine::with_short_timers(id, role, bug, rng);
+    machine.config.promote_after = PROMOTE_AFTER;
     machine
-}
-
-fn member(role: MemberRole, rng: &mut Rng) -> ClusterMember {
-    let name = format!("n{:x}", rng.next_u64());
-    ClusterMember {
-        name,
-        role,
-        node_key: rng.bytes(),
-        peer_address: String::new(),
-        api_url: String::new(),
-    }
-}
-
-/// Admits a voter of a site, or else a follower, and returns its node ID.
-async fn admit(leader: &RaftHandle, site: Option<Site>, rng: &mut Rng) -> Result<u64, String> {
-    let role = site.map_or(MemberRole::Follower, |_| MemberRole::Voter);
-    let (member, digest) = (member(role, rng), Digest(rng.bytes()));
-    let token = JoinToken {
-        name: member.name.clone(),
-        role,
-        expires_at: Timestamp(1_000),
-        cidr: Vec::new(),
-    };
-    let issue = match site {
-        Some(site) => Command::IssueSiteJoinToken { digest, token, site: site.name() },
-        None => Command::IssueJoinToken { digest, token },
-    };
-    commit(leader, issue, rng).await?;
-    commit(leader, Command::AdmitMember { token: Some(digest), member }, rng).await
 }

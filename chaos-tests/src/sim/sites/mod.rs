@@ -1,12 +1,13 @@
 //! The sites workload, which checks the invariants E5 to E9 of `node/docs/security.md`.
 //!
 //! Each seed creates a `cluster` with two sites and runs one short `scenario` under load, in which an `operator`
-//! switches or promotes sites and the `nemesis` aims faults at the steps of the protocol. `jobs` stands in for the
-//! server. The `observer` checks the members throughout, and `writes` accounts for each acknowledged write at the end.
+//! switches or promotes sites and the `nemesis` aims faults at the steps of the protocol. The server's own jobs
+//! change the membership, and `lost` saves what a promotion discards.
+//! The `observer` checks the members throughout, and `writes` accounts for each acknowledged write at the end.
 
 mod cluster;
 mod invariants;
-mod jobs;
+mod lost;
 mod nemesis;
 mod observer;
 mod operator;
@@ -23,21 +24,15 @@ use self::cluster::Cluster;
 use self::invariants::{CONVERGENCE, SWITCH};
 use self::nemesis::Nemesis;
 use super::bug::Bug;
-use super::client::{SimulationState, final_write_succeeds};
+use super::client::final_write_succeeds;
 use super::final_state::{check_final_state, wait_converged};
-use super::findings::{Findings, HARNESS};
+use super::findings::{Finished, HARNESS};
 use super::network::SimNetwork;
 use super::trace::Trace;
 use crate::rng::Rng;
 
 /// Leaves room in the secrets for the final write.
 const OPERATIONS_MAX: u64 = 200;
-
-pub(super) struct Finished {
-    pub(super) simulation: Rc<SimulationState>,
-    pub(super) findings: Rc<Findings>,
-    pub(super) faults: u64,
-}
 
 /// Runs one seed, until its end or its first violation.
 pub(super) async fn run(
@@ -48,7 +43,8 @@ pub(super) async fn run(
 ) -> Result<Finished, String> {
     let cluster = Rc::new(Cluster::create(&rng, bug, network, trace).await?);
     for at in cluster.all() {
-        jobs::start(&cluster, at);
+        cluster.install_jobs(at)?;
+        lost::save_on_promotion(&cluster, at);
     }
     let mut nemesis = Nemesis::new(Rc::clone(&cluster), &rng);
     tokio::select! {
@@ -60,6 +56,7 @@ pub(super) async fn run(
         simulation: Rc::clone(&cluster.simulation),
         findings: Rc::clone(&cluster.findings),
         faults: nemesis.injected(),
+        acknowledged: 0,
     })
 }
 
@@ -93,7 +90,8 @@ async fn add_follower(cluster: &Cluster) {
     // It fails if the leader changes.
     if let Ok(at) = cluster.add_follower().await {
         cluster.findings.count("joins after a promotion", !cluster.timelines.borrow().is_empty());
-        jobs::start(cluster, at);
+        cluster.install_jobs(at).ok();
+        lost::save_on_promotion(cluster, at);
     }
     observer::settle(cluster).await;
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use conclave_raft::timeline::Phase;
 
 use super::cluster::{Cluster, Site};
-use super::{jobs, observer};
+use super::{lost, observer};
 use crate::rng::Rng;
 use crate::sim::faults::Faults;
 use crate::sim::network::NetworkConditions;
@@ -145,7 +145,7 @@ impl Nemesis {
             if let Some(violation) = self.faults.restart(at).await {
                 cluster.findings.report(violation.invariant, violation.detail);
             }
-            jobs::start(cluster, at);
+            lost::save_on_promotion(cluster, at);
         }
         observer::sample(cluster);
     }

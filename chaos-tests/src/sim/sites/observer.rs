@@ -5,7 +5,6 @@ use tokio::time::{Instant, sleep};
 
 use super::cluster::{Cluster, Founded, POLL_INTERVAL, Site, values};
 use super::invariants::{CONVERGENCE, FENCE, SUCCESSION, SWITCH};
-use super::jobs::missing_votes;
 use crate::sim::final_state::HEAL_TIMEOUT;
 use crate::sim::machine::RunningNode;
 
@@ -138,4 +137,11 @@ fn check_voters(cluster: &Cluster, leader: &RunningNode) {
         let voters: Vec<_> = list.members.keys().filter(|id| has_vote(**id)).collect();
         cluster.findings.report(SWITCH, format!("writes depend on the voters {voters:?} alone"));
     }
+}
+
+/// The voters of the active site that have yet to get their vote.
+fn missing_votes(node: &RunningNode) -> Vec<u64> {
+    let (sites, list) = (node.state.sites(), node.handle.members());
+    let active = sites.iter().flat_map(|sites| sites.voters_of(&sites.active));
+    active.filter(|id| list.members.get(id).is_some_and(|member| !member.voter)).collect()
 }

@@ -1,0 +1,60 @@
+//! Writes data that expires: policy changes, audit records and checkpoints. Each is dated by the clock of its node.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use conclave_common::clock::format_time;
+use conclave_control::{Change, Control};
+use conclave_domain::audit::{AuditCheckpoint, AuditTexts};
+use conclave_domain::command::{Actor, Command, LoadMode};
+use conclave_domain::records::{Digest, NewApiKey, Sealed};
+use tokio::time::sleep;
+
+use super::cluster::Cluster;
+use crate::rng::Rng;
+use crate::sim::load::Load;
+
+pub(super) async fn run(cluster: Rc<Cluster>, mut rng: Rng) {
+    for number in 0_u64.. {
+        // With long pauses, an entry with a wrong time is sometimes the oldest one.
+        let pause_max_ms = if rng.chance(50) { 6_000 } else { 600 };
+        sleep(Duration::from_millis(rng.between(1, pause_max_ms))).await;
+        let Some(process) = cluster.process(rng.index(cluster.voters)) else { continue };
+        if rng.chance(500) {
+            load_policy(&cluster, &process.control, number).await;
+        } else {
+            append_record(&process.control).await;
+        }
+    }
+}
+
+async fn load_policy(cluster: &Cluster, control: &Control, number: u64) {
+    let (admin, text) = (&cluster.simulation.admin, format!("- !variable v{number}\n"));
+    let load = Load { policy: "root", mode: LoadMode::Append, text };
+    let no_key = || NewApiKey { sealed: Sealed(Vec::new()), digest: Digest([0; 32]) };
+    let Ok(command) = control.state().read(|view| load.plan(view.state, admin, no_key)) else {
+        return;
+    };
+    let change = Change::from(command).by(Actor::Role(admin.clone()), String::new());
+    if let Ok((index, _)) = control.commit(change.at(control.clock().local_time())).await {
+        cluster.loads.borrow_mut().push(index);
+    }
+}
+
+async fn append_record(control: &Control) {
+    let (node, at) = (control.node_id(), control.clock().local_time());
+    let first = control.state().read(|view| view.state.last_audit_sequence(node)) + 1;
+    let texts = AuditTexts::compressed(&[format!(r#"{{"at":"{}"}}"#, format_time(at))]);
+    if control.commit(Command::ChainAudit { node, first, lost: 0, texts }).await.is_ok() {
+        // Only signed records are deleted. The log does not verify the signature.
+        let head = control.state().read(|view| view.state.audit_head());
+        let checkpoint = AuditCheckpoint {
+            number: head.last,
+            hash: head.hash,
+            at,
+            key: [0; 32],
+            signature: [0; 64],
+        };
+        control.commit(Command::CheckpointAudit { checkpoint }).await.ok();
+    }
+}

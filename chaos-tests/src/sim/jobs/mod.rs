@@ -1,0 +1,75 @@
+//! The jobs workload, which checks the invariants J1 and J2 of `node/docs/security.md`.
+//!
+//! The members of a `cluster` run the server's own jobs, whose time passes much faster than Raft's. A `client` writes data
+//! that expires within seconds. The `nemesis` sets clocks wrong, and switches machines off for up to years. The `observer`
+//! checks each deletion against the true time, and the certificates after the faults.
+
+mod client;
+mod cluster;
+mod nemesis;
+mod observer;
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use conclave_domain::command::Command;
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+
+use self::cluster::Cluster;
+use self::nemesis::Nemesis;
+use self::observer::{CERTIFICATES, Observer, PROGRESS};
+use super::bug::Bug;
+use super::findings::Finished;
+use super::network::SimNetwork;
+use super::trace::Trace;
+use crate::rng::Rng;
+
+/// In Raft's time. A member that is cut off relies on its last reading of the clocks for 15 seconds.
+const RECOVERY_TIME: Duration = Duration::from_secs(25);
+
+/// Runs one seed.
+pub(super) async fn run(
+    rng: Rng,
+    bug: Option<Bug>,
+    network: SimNetwork,
+    trace: Trace,
+) -> Result<Finished, String> {
+    let cluster = Rc::new(Cluster::create(&rng, bug, network, trace).await?);
+    let observer = Rc::new(Observer::new(Rc::clone(&cluster)));
+    let mut nemesis = Nemesis::new(Rc::clone(&cluster), Rc::clone(&observer), rng.fork("faults"));
+    let load = spawn_local(client::run(Rc::clone(&cluster), rng.fork("client")));
+    let scenario = async {
+        nemesis.run().await;
+        if !observer.eventually(CERTIFICATES, RECOVERY_TIME, Observer::invalid_certificate).await {
+            return;
+        }
+        load.abort();
+        observer.stop_checking_deletions_if_a_majority_was_wrong();
+        confirm_time(&cluster).await;
+        observer.eventually(PROGRESS, RECOVERY_TIME, Observer::unfinished_work).await;
+    };
+    tokio::select! {
+        biased;
+        () = observer.watch() => {}
+        () = Box::pin(scenario) => {}
+    }
+    load.abort();
+    let (simulation, findings) = (Rc::clone(&cluster.simulation), Rc::clone(&cluster.findings));
+    let acknowledged = cluster.loads.borrow().len() as u64;
+    Ok(Finished { simulation, findings, faults: nemesis.injected(), acknowledged })
+}
+
+/// What `conclave cluster confirm-time` does. The operator repeats it until it succeeds.
+async fn confirm_time(cluster: &Cluster) {
+    for _ in 0..RECOVERY_TIME.as_secs() {
+        let mut controls = cluster.processes().map(|process| process.control.clone());
+        if let Some(control) = controls.find(|control| control.raft().is_leader())
+            && let Ok(command) = control.clock().retention_command(true).await
+            && control.commit(Command::RetentionTime(command)).await.is_ok()
+        {
+            return;
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+}
