@@ -34,7 +34,7 @@ class Machine:
     """A node with its own directory."""
 
     def __init__(self, name):
-        self.name, self.process = name, None
+        self.name, self.process, self.environment = name, None, None
         self.home = WORK / name
         self.home.mkdir()
         self.config, self.data = self.home / "conclave.toml", self.home / "data"
@@ -57,7 +57,8 @@ class Machine:
         command = [CONCLAVE, *words, "--config", self.config, "--output", "json"]
         end = time.monotonic() + PATIENCE_S
         while True:
-            run = subprocess.run(command, capture_output=True, check=False, stdin=subprocess.DEVNULL)
+            run = subprocess.run(command, capture_output=True, check=False, stdin=subprocess.DEVNULL,
+                                 env=self.environment)
             error = run.stderr.decode()
             # A busy machine may be without a leader for a moment.
             if run.returncode != UNAVAILABLE or code == UNAVAILABLE or time.monotonic() > end:
@@ -69,7 +70,7 @@ class Machine:
     def start(self):
         log = open(self.home / "server.log", "ab")
         command = [CONCLAVE, "server", "--end-with-stdin", "--config", self.config]
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stderr=log)
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stderr=log, env=self.environment)
         until(f"{self.name}'s start", lambda: (self.status() or {}).get("sealed") is False)
         return self
 

@@ -5,6 +5,7 @@
 mod backup_keys;
 mod backup_s3;
 mod clients;
+mod clocks;
 mod cluster_certificates;
 mod connect;
 mod console;
