@@ -105,8 +105,8 @@ export function HealthSummary({ describe }) {
 /** @param {string} text */
 const withCode = (text) => text.split('`').map((piece, index) => (index % 2 ? html`<code>${piece}</code>` : piece));
 
-/** @param {HealthProblem} props */
-function Problem({ code, message, remedy }) {
+/** @param {Omit<HealthProblem, 'severity'>} props */
+export function Problem({ code, message, remedy }) {
   return html`<li>
     <strong>${withCode(message)}</strong> ${DETAILS[code] && html`<a href=${DETAILS[code]}>View details</a>`}
     <div class="soft">${withCode(remedy)}</div>

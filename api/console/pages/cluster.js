@@ -2,7 +2,7 @@
 
 import { get, useLoaded } from '../lib/api.js';
 import { Chart } from '../lib/chart.js';
-import { HealthSummary, currentProblems } from '../lib/health.js';
+import { HealthSummary, Problem, currentProblems } from '../lib/health.js';
 import { Card, Command, PageHeader, Tag, Time, shown, soft, table, useFirst } from '../lib/parts.js';
 import { Topology, memberState } from '../lib/topology.js';
 import { h, html } from '../lib/ui.js';
@@ -35,11 +35,14 @@ export function Cluster() {
     const cluster = await get('/cluster', { signal });
     /** @type {ClusterHistory} */
     const history = await get('/cluster/history', { signal });
-    return { cluster, history };
+    /** @type {ClusterStatus} */
+    const status = await get('/cluster/status', { signal });
+    return { cluster, history, status };
   }, ['cluster']);
-  const description = 'Members, replication and leader elections.';
-  /** @param {{cluster: ClusterMembers, history: ClusterHistory}} data */
-  const show = ({ cluster, history }) => html`${h(Leadership, { cluster, history })}${h(Members, cluster)}${h(History, { history })}`;
+  const description = 'Members, replication, background jobs and leader elections.';
+  /** @param {{cluster: ClusterMembers, history: ClusterHistory, status: ClusterStatus}} data */
+  const show = ({ cluster, history, status }) =>
+    html`${h(Leadership, { cluster, history })}${h(Members, cluster)}${h(Upkeep, status)}${h(History, { history })}`;
   return html`${h(PageHeader, { title: 'Cluster', description })}
     ${h(HealthSummary, { describe: ({ health }) => (health.problems.length ? '' : 'No problems detected.') })}
     ${shown({ from: found, rows: 8, needs: NEEDS, show })}`;
@@ -75,6 +78,26 @@ function Members({ node, members }) {
   };
   const list = table('Members', COLUMNS, members, cells, (member) => member.name);
   return h(Card, { title: 'Members' }, list, h(Command, { text: 'conclave cluster status' }));
+}
+
+/** @param {ClusterStatus} props */
+function Upkeep({ jobs = [], expiring = [], health: { advice = [] } }) {
+  const failing = jobs.filter((job) => job.failing);
+  /** @param {JobStatus} job */
+  const cells = (job) => [
+    job.name,
+    job.member,
+    h(Tag, { tone: job.failing ? 'warn' : 'good' }, job.failing ? 'failing' : 'ok'),
+    job.last_success_at && h(Time, { at: job.last_success_at }),
+    job.last_error_at && html`${job.last_error}<div class="hint">${h(Time, { at: job.last_error_at })}</div>`,
+  ];
+  const columns = ['Job', 'Member', 'State', 'Last success', 'Last error'];
+  return h(Card, { title: 'Background jobs' }, html`
+    ${failing.length ? table('Failing jobs', columns, failing, cells) : html`<p>No job is failing.</p>`}
+    <details><summary>Show all jobs</summary>${table('Jobs', columns, jobs, cells)}</details>
+    ${expiring.length > 0 && table('Certificates to replace', ['Certificate to replace', 'Expires'], expiring, (one) => [one.name, h(Time, { at: one.expires_at })])}
+    ${advice.length > 0 && html`<h3>Advice</h3><ul>${advice.map((one) => h(Problem, one))}</ul>`}
+    ${h(Command, { text: 'conclave cluster status --jobs' })}`);
 }
 
 /** @param {{history: ClusterHistory}} props */

@@ -3,7 +3,18 @@ interface ClusterStatus {
   leader: number | null;
   active_site?: string;
   members: { id: number; name: string; votes: boolean; site?: string }[];
-  health: { status: 'healthy' | 'warning' | 'critical'; problems: HealthProblem[] };
+  health: { status: 'healthy' | 'warning' | 'critical'; problems: HealthProblem[]; advice?: Omit<HealthProblem, 'severity'>[] };
+  jobs?: JobStatus[];
+  expiring?: { kind: string; name: string; expires_at: string }[];
+}
+
+interface JobStatus {
+  name: string;
+  member: string;
+  failing: boolean;
+  last_success_at: string | null;
+  last_error: string | null;
+  last_error_at: string | null;
 }
 
 interface HealthProblem {

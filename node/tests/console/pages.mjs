@@ -87,6 +87,8 @@ export async function testPages(browser, { admin, account, id }) {
     await row(page, 'Members', /n1.*leaderhealthy/).waitFor();
     await enter(page.getByText('View as table'));
     await row(page, 'History', 'n1').waitFor();
+    await enter(page.getByText('Show all jobs'));
+    await row(page, 'Jobs', /certificate-renewal.*ok/).waitFor();
   });
   const certificates = await test('certificates hang below their authorities, with usage and consumers', { needs: [loggedIn] }, async () => {
     await turnTo('Certificates');
