@@ -144,3 +144,25 @@ groups:
     annotations:
       summary: "The clock of member {{ $labels.member }} differs from the leader's by more than 30 seconds"
       runbook: monitoring.md#clock-offset
+  - alert: ConclaveJobFailing
+    # Backups and audit retention have alerts of their own.
+    expr: conclave_job_failing{name!~"backups|audit-retention"} > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The job {{ $labels.name }} is failing or has stopped on {{ $labels.instance }}"
+      runbook: monitoring.md#failing-job
+  - alert: ConclaveRetentionLagging
+    expr: max by (job) (conclave_retention_lag_seconds) > 86400
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The retention time of {{ $labels.job }} is more than a day behind its clocks"
+      runbook: monitoring.md#lagging-retention
+  - alert: ConclaveManualRenewalDue
+    expr: min by (job, kind) (conclave_manual_renewal_seconds_left) < 30 * 86400
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A certificate of the kind {{ $labels.kind }} expires within 30 days, and must be replaced manually"
+      runbook: monitoring.md#manual-renewal

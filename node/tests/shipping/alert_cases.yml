@@ -298,3 +298,36 @@ tests:
       exp_annotations:
         summary: "The clock of member 7 differs from the leader's by more than 30 seconds"
         runbook: monitoring.md#clock-offset
+- interval: 1m
+  input_series:
+  - {series: 'conclave_job_failing{instance="n1", name="ldap-sync"}', values: 1x15}
+  - {series: 'conclave_job_failing{instance="n1", name="backups"}', values: 1x15}
+  - {series: 'conclave_job_failing{instance="n1", name="scrub"}', values: 0x15}
+  - {series: 'conclave_retention_lag_seconds{job="conclave"}', values: 90000x15}
+  - {series: 'conclave_retention_lag_seconds{job="conclave-restarted"}', values: 600x15}
+  - {series: 'conclave_manual_renewal_seconds_left{job="conclave", kind="service-ca"}', values: 2000000x15}
+  - {series: 'conclave_manual_renewal_seconds_left{job="conclave", kind="trusted-ca"}', values: 3000000x15}
+  - {series: 'conclave_manual_renewal_seconds_left{job="conclave", kind="audit-output"}', values: +Inf}
+  alert_rule_test:
+  - {alertname: ConclaveJobFailing, eval_time: 14m}
+  - alertname: ConclaveJobFailing
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: {severity: warning, instance: n1, name: ldap-sync}
+      exp_annotations:
+        summary: "The job ldap-sync is failing or has stopped on n1"
+        runbook: monitoring.md#failing-job
+  - alertname: ConclaveRetentionLagging
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: {severity: warning, job: conclave}
+      exp_annotations:
+        summary: "The retention time of conclave is more than a day behind its clocks"
+        runbook: monitoring.md#lagging-retention
+  - alertname: ConclaveManualRenewalDue
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: {severity: warning, job: conclave, kind: service-ca}
+      exp_annotations:
+        summary: "A certificate of the kind service-ca expires within 30 days, and must be replaced manually"
+        runbook: monitoring.md#manual-renewal
