@@ -27,6 +27,8 @@ use crate::rng::Rng;
 
 /// In Raft's time. A member that is cut off relies on its last reading of the clocks for 15 seconds.
 const RECOVERY_TIME: Duration = Duration::from_secs(25);
+/// Data is kept until its timestamp has expired too, and a drifting clock gains up to four times the duration of the faults.
+const DELETION_TIME: Duration = Duration::from_mins(3);
 
 /// Runs one seed.
 pub(super) async fn run(
@@ -47,7 +49,7 @@ pub(super) async fn run(
         load.abort();
         observer.stop_checking_deletions_if_a_majority_was_wrong();
         confirm_time(&cluster).await;
-        observer.eventually(PROGRESS, RECOVERY_TIME, Observer::unfinished_work).await;
+        observer.eventually(PROGRESS, DELETION_TIME, Observer::unfinished_work).await;
     };
     tokio::select! {
         biased;
