@@ -1,11 +1,12 @@
 //! Checks the deletions and the certificates of all members against the true time.
 
 use std::cell::{Cell, RefCell};
+use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::time::Duration;
 
 use conclave_control::Condition;
-use conclave_domain::time::Timestamp;
+use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_server::cluster_ca::check::verify_chain;
 use conclave_storage::StateStore;
 use tokio::time::{Instant, sleep};
@@ -160,7 +161,9 @@ impl Observer {
                 Some(format!("node {id}: the job {} fails: {:?}", job.spec.name, job.last_error))
             } else if process.has_stopgap() {
                 Some(format!("node {id} still has a stopgap"))
-            } else if self.last_deleted(control.state())[..3].iter().any(|last| *last < last_load) {
+            } else if self.last_deleted(control.state())[0] < last_load
+                || has_journal(control.state())
+            {
                 Some(format!("node {id} still has the entry {last_load}"))
             } else {
                 // A checkpoint has no time, so it is deleted only together with the next record.
@@ -170,4 +173,16 @@ impl Observer {
         });
         unfinished.or_else(|| self.invalid_certificate())
     }
+}
+
+/// The bounds of the journal advance only to entries that have a delta, which an acknowledged index may lack.
+fn has_journal(state: &StateStore) -> bool {
+    let mut is_empty = true;
+    let scanned = state.read(|view| {
+        view.journal().summaries(LogIndex(0), LogIndex(u64::MAX), |_| {
+            is_empty = false;
+            Ok(ControlFlow::Break(()))
+        })
+    });
+    scanned.is_err() || !is_empty
 }
