@@ -138,7 +138,7 @@ impl Control {
     fn explain(&self, error: &CommitError) -> Failure {
         match (error, Outage::of(self.raft())) {
             (CommitError::Propose(ProposeError::NotAVoter), _) => {
-                Failure::new(Exit::Refused, error)
+                Failure::new(Exit::Refused, conclave_raft::ProposeError::Forbidden)
             }
             (CommitError::UnreadableReply(_), _) => Failure::new(Exit::Fault, error),
             (_, Some(outage)) => Failure::new(Exit::Unavailable, outage.reason()),
