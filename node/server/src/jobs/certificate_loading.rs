@@ -68,7 +68,7 @@ impl CertificateLoading {
         match reported {
             Ok(_reports) => self.schedule.succeeded(what, self.started.elapsed(), control.jitter()),
             Err(_failure) => {
-                self.schedule.failed(members, self.started.elapsed(), control.jitter())
+                self.schedule.failed(members, self.started.elapsed(), control.jitter());
             }
         }
     }

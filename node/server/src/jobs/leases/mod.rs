@@ -62,7 +62,7 @@ impl Job for Leases {
         let uptime = control.uptime();
         control.state().read(|view| match self.reviewed {
             Some((_, at)) if uptime < at + REVIEW_INTERVAL / 2 => {
-                self.wake_urgent(control, view.state)
+                self.wake_urgent(control, view.state);
             }
             // Workers sleep until their next lease expires, which a jump of the time brings closer.
             Some((entry, at)) if entry == view.applied.0 && uptime < at + 10 * REVIEW_INTERVAL => {}
