@@ -5,7 +5,7 @@
 //! write `recovering` ─▶ apply the log ─▶ become the only member ─▶ node.json, delete `recovering`
 //! ```
 //! The node does not run until the last step is done. Each step can be repeated. Once it runs, it fences the other
-//! members ([`crate::jobs::fence_former_members`]).
+//! members (the job `fencing`).
 
 use std::net::{TcpStream, ToSocketAddrs};
 use std::path::PathBuf;
