@@ -163,7 +163,8 @@ impl Spool {
             open: None,
             lines: Vec::new(),
         };
-        sink.rotate()?;
+        let current = sink.rotate()?;
+        remove_unused_files(folder, &current)?;
         let shared = Arc::new(SpoolState {
             writer: Mutex::new(sink),
             queue: Mutex::new(Queue { last, ..Queue::default() }),
@@ -451,13 +452,13 @@ struct SpoolWriter {
 }
 
 impl SpoolWriter {
-    fn rotate(&mut self) -> io::Result<()> {
-        let name = format!("spool-{:015}-{:012}.jsonl", self.start.0, self.next);
-        let file = OpenOptions::new().create(true).append(true).open(self.folder.join(name))?;
+    fn rotate(&mut self) -> io::Result<PathBuf> {
+        let path = self.folder.join(format!("spool-{:015}-{:012}.jsonl", self.start.0, self.next));
+        let file = OpenOptions::new().create(true).append(true).open(&path)?;
         File::open(&self.folder)?.sync_all()?;
         let bytes = file.metadata()?.len();
         self.open = Some((Arc::new(file), bytes));
-        Ok(())
+        Ok(path)
     }
 
     fn needs_new_file(&self) -> bool {
@@ -552,18 +553,31 @@ fn wait_interval(shared: &SpoolState) -> MutexGuard<'_, Unsynced> {
 fn last_number(folder: &Path) -> io::Result<u64> {
     let files = spool_files(folder)?;
     for (_, path) in files.iter().rev() {
-        let bytes = std::fs::read(path)?;
-        // A power failure can also damage pages before the end.
-        let last = bytes
-            .split_inclusive(|byte| *byte == b'\n')
-            .rev()
-            .filter(|line| line.ends_with(b"\n"))
-            .find_map(line_number);
-        if let Some(last) = last {
+        if let Some(last) = last_number_in(path)? {
             return Ok(last);
         }
     }
     Ok(files.last().map_or(0, |(first, _)| first.saturating_sub(1)))
+}
+
+fn last_number_in(path: &Path) -> io::Result<Option<u64>> {
+    let bytes = std::fs::read(path)?;
+    // A power failure can also damage pages before the end.
+    let lines = bytes.split_inclusive(|byte| *byte == b'\n').rev();
+    Ok(lines.filter(|line| line.ends_with(b"\n")).find_map(line_number))
+}
+
+/// A process that wrote no record leaves a file with the same first number as the next. Only the time in their names
+/// would order the two, and the reader would skip and delete the one that a wrong clock puts first.
+fn remove_unused_files(folder: &Path, current: &Path) -> io::Result<()> {
+    let files = spool_files(folder)?;
+    let ties = files.chunk_by(|one, next| one.0 == next.0).filter(|tie| tie.len() > 1);
+    for (_, path) in ties.flatten() {
+        if path != current && last_number_in(path)?.is_none() {
+            std::fs::remove_file(path)?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -634,6 +648,25 @@ mod tests {
             lines(folder.path()).iter().map(|line| line["seq"].as_u64().unwrap()).collect();
         numbers.sort_unstable();
         assert_eq!(numbers, (1..=120).collect::<Vec<_>>());
+    }
+
+    #[tokio::test]
+    async fn records_are_shipped_after_an_idle_process_whose_clock_was_ahead() {
+        let folder = tempfile::tempdir().unwrap();
+        let open = |time| Spool::open(folder.path(), Durability::Disk, Timestamp(time)).unwrap();
+        let ship = |through| {
+            let mut reader = super::super::SpoolReader::new(folder.path().to_owned());
+            reader.delete_through(0).unwrap();
+            let batch = reader.read(1, through, 9).unwrap();
+            (batch.lost, batch.records.len())
+        };
+        drop(open(9000));
+        open(7).append(&[record("one")]).await.unwrap();
+        assert_eq!(ship(1), (0, 1));
+        // Release 0.1.0 kept the unused file.
+        File::create(folder.path().join("spool-000000000009000-000000000001.jsonl")).unwrap();
+        open(8).append(&[record("two")]).await.unwrap();
+        assert_eq!(ship(2), (0, 2));
     }
 
     #[tokio::test]

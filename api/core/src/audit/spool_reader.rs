@@ -112,7 +112,6 @@ impl SpoolReader {
                 // The last file that starts at or before it, or else the first file.
                 let index = files.iter().rposition(|(first, _)| *first <= start).unwrap_or(0);
                 let Some((_, path)) = files.get(index) else { return Ok(None) };
-                // If several files start with the same number, all but the last are empty.
                 self.open =
                     Some((path.clone(), BufReader::with_capacity(READ_BYTES, File::open(path)?)));
                 continue;
@@ -156,8 +155,7 @@ pub(super) fn spool_files(folder: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
             files.push((first_number(&path), path));
         }
     }
-    // Sort by the number of the first record, since the clock may have changed. If two start with
-    // the same number, one is empty.
+    // Sort by the number of the first record, since the clock may have changed.
     files.sort();
     Ok(files)
 }
