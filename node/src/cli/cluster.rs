@@ -97,8 +97,9 @@ other members of the old cluster, and join them again with new seeds.")]
     /// Confirm that the clocks are right, so that expired data is deleted on time again.
     ///
     /// Conclave deletes old audit records, history, trash, backups and CA keys by its retention time, which follows
-    /// the clocks but cannot jump. After a downtime, that time is behind. This command moves it to the time of the
-    /// voters' clocks. Everything that has expired by then is deleted permanently.
+    /// the clocks but cannot jump. After a downtime or a correction of all clocks, that time is behind. This command
+    /// moves it to the time of the voters' clocks. Audit records, history, trash and backups keep their age, unless
+    /// you add --after-downtime.
     ConfirmTime(ConfirmTimeArgs),
     /// Show a hash of the node's state. Members at the same log index have the same hash.
     StateHash(ConfigArg),
@@ -227,6 +228,10 @@ pub struct ConfirmTimeArgs {
     /// time zone.
     #[arg(value_name = "YYYY-MM-DD", value_parser = date)]
     date: String,
+    /// Count the skipped time toward the age of all data, and permanently delete what has then expired. Use it only if
+    /// the cluster was really switched off for that long, and never ran with clocks that were behind.
+    #[arg(long)]
+    after_downtime: bool,
 }
 
 fn date(text: &str) -> Result<String, &'static str> {
@@ -361,14 +366,20 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<Ex
             output.show(&json!({ "removed": args.member }), || format!("Removed {}", args.member))
         }
         ClusterCommand::Recover(args) => recover(&args, output).await,
-        ClusterCommand::ConfirmTime(ConfirmTimeArgs { config, date }) => {
+        ClusterCommand::ConfirmTime(ConfirmTimeArgs { config, date, after_downtime }) => {
             let data = config.load()?.node.data;
-            let response = client::send(&data, &Request::ConfirmTime { date }).await?;
+            let response =
+                client::send(&data, &Request::ConfirmTime { date, after_downtime }).await?;
             let Response::TimeConfirmed { time } = response else {
                 return Err(response.into_failure());
             };
             output.show(&json!({ "retention_time": time }), || {
-                format!("The retention time is now {time}")
+                let effect = if after_downtime {
+                    "Data that expired during the downtime will be deleted"
+                } else {
+                    "Audit records, history, trash and backups keep their age"
+                };
+                format!("The retention time is now {time}. {effect}.")
             })
         }
         ClusterCommand::StateHash(config) => {

@@ -88,10 +88,10 @@ class Node(Machine):
 
 
 class Cluster:
-    def __init__(self, name, voters):
-        self.offset, self.store = 0, WORK / f"{name}-backups"
+    def __init__(self, name, voters, offset=0):
+        self.offset, self.store = offset, WORK / f"{name}-backups"
         self.store.mkdir()
-        self.nodes = [Node(f"{name}{number}", self.store.name, 0) for number in range(1, voters + 1)]
+        self.nodes = [Node(f"{name}{number}", self.store.name, offset) for number in range(1, voters + 1)]
         first, *others = self.nodes
         subprocess.run([CONCLAVE, "backup", "key", "--out", f"{self.store}.key"], check=True, capture_output=True)
         founded, _ = first.run("cluster", "init", "--account", ACCOUNT)
@@ -135,10 +135,10 @@ class Cluster:
     def today(self, error=0):
         return datetime.fromtimestamp(self.now() + error, UTC).date().isoformat()
 
-    def confirm_time(self):
+    def confirm_time(self, after_downtime=True):
         """For a moment after a jump, the members may still agree on the earlier date."""
-        node = self.right()[0]
-        until("the confirmation", lambda: node.attempt("cluster", "confirm-time", self.today()).returncode == 0)
+        node, flags = self.right()[0], ["--after-downtime"] if after_downtime else []
+        until("the confirmation", lambda: node.attempt("cluster", "confirm-time", self.today(), *flags).returncode == 0)
 
     def wait_healthy(self):
         node = self.running()[0]

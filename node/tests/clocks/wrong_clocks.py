@@ -146,11 +146,31 @@ def slow_clocks_after_a_downtime_do_not_age_data(cluster):
         if not error:
             cluster.leave_traces()
     # The confirmation of a wrong date stands for the minutes after which the node would date its data by itself.
-    node.run("cluster", "confirm-time", cluster.today(node.error))
+    node.run("cluster", "confirm-time", cluster.today(node.error), "--after-downtime")
     cluster.set_error(node, 0)
     cluster.confirm_time()
     run_retention_jobs(node)
     cluster.assert_nothing_deleted_early()
+
+
+def data_of_a_cluster_that_was_founded_with_a_slow_clock_keeps_its_age():
+    cluster = Cluster("slow", 1, offset=-400 * DAY)
+    cluster.leave_traces()
+    before = cluster.kept()
+    cluster.advance(400 * DAY)
+    until("the warning", lambda: "retention-lagging" in cluster.nodes[0].problems())
+    cluster.confirm_time(after_downtime=False)
+    cluster.wait_healthy()
+    cluster.nodes[0].run("backup", "create", "--store")
+    run_retention_jobs(cluster.nodes[0])
+    after = cluster.kept()
+    assert all(before[kind] <= after[kind] for kind in ["audit", "history", "backups"]), (before, after)
+    cluster.leave_traces()
+    cluster.advance(400 * DAY)
+    cluster.confirm_time()
+    cluster.leave_traces()
+    cluster.wait_deleted(grace_days=400)
+    cluster.stop()
 
 
 def clock_that_is_far_behind_is_named_as_the_cause(cluster):
@@ -220,11 +240,12 @@ def main():
         (slow_clocks_after_a_downtime_do_not_age_data, ["one"]),
         (downtime_delays_deletions_until_the_operator_confirms_the_time, both),
     ]
-    run_all(
+    cases = [
         Case(case, clusters[size], name=f"{case.__name__}_{size}", needs=[f"age_by_two_days_{size}"][: position > 1])
         for position, (case, sizes) in enumerate(table)
         for size in sizes
-    )
+    ]
+    run_all([*cases, data_of_a_cluster_that_was_founded_with_a_slow_clock_keeps_its_age])
 
 
 run(main)

@@ -38,8 +38,19 @@ pub struct RetentionTimeCommand {
     pub time: Timestamp,
     /// The new mark.
     pub mark: TimeMark,
-    /// Whether the operator has confirmed the time. Only then can it move backward.
-    pub is_confirmed: bool,
+    /// Why the time changes.
+    pub cause: Cause,
+}
+
+/// Why the retention time changes. It can jump, in either direction, only if the operator has confirmed the clocks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Cause {
+    /// The leader has been running.
+    Uptime,
+    /// The operator states that the skipped time has really passed, so data ages by it.
+    Downtime,
+    /// The clocks may have been behind until now, so data keeps its age.
+    Correction,
 }
 
 /// The retention time of a cluster. The row exists from the feature level [`crate::feature_level::RETENTION_TIME`] on.
@@ -56,11 +67,16 @@ pub struct RetentionTime {
 impl RetentionTime {
     /// The row after a command.
     pub fn after(before: Option<&Self>, command: &RetentionTimeCommand) -> Self {
-        let RetentionTimeCommand { time, mark, is_confirmed } = *command;
+        let RetentionTimeCommand { time, mark, cause } = *command;
         let Some(mut row) = before.cloned() else {
-            return Self { time, unmarked: mark.position, marks: vec![mark] };
+            let unmarked =
+                if cause == Cause::Correction { Position::default() } else { mark.position };
+            return Self { time, unmarked, marks: vec![mark] };
         };
-        row.time = if is_confirmed { time } else { time.max(row.time) };
+        if cause == Cause::Correction {
+            row.postdate(time.since(row.time));
+        }
+        row.time = if cause == Cause::Uptime { time.max(row.time) } else { time };
         // The command of a deposed leader can arrive late.
         if row.marks.last().is_none_or(|last| last.position.entry < mark.position.entry) {
             // Marks from a period in which the clocks were ahead say nothing that this one does not.
@@ -69,6 +85,14 @@ impl RetentionTime {
             row.thin_out();
         }
         row
+    }
+
+    /// Timestamps cannot be changed, so they no longer date anything by themselves.
+    fn postdate(&mut self, by: Duration) {
+        self.unmarked = Position::default();
+        for mark in &mut self.marks {
+            mark.at = mark.at.after(by);
+        }
     }
 
     /// Ages are measured by the retention time, so that a jump of the clocks cannot remove marks.
@@ -158,7 +182,7 @@ mod tests {
         let row = steps.into_iter().fold(None, |row, (time, entry, at)| {
             let position = Position { entry: LogIndex(entry), record: entry };
             let mark = TimeMark { position, at: hour(at) };
-            let command = RetentionTimeCommand { time: hour(time), mark, is_confirmed: false };
+            let command = RetentionTimeCommand { time: hour(time), mark, cause: Cause::Uptime };
             Some(RetentionTime::after(row.as_ref(), &command))
         });
         row.unwrap()
@@ -186,6 +210,25 @@ mod tests {
             assert!(!cutoff.covers_entry(LogIndex(10), hour(9000)));
             assert!(!cutoff.covers_record(10, Some(hour(9000))));
         }
+    }
+
+    #[test]
+    fn jump_ages_data_only_if_the_operator_states_a_downtime() {
+        let before = row_after([(100, 10, 100), (105, 20, 105), (110, 30, 9010)]);
+        let expired = |cause, now| {
+            let position = Position { entry: LogIndex(40), record: 40 };
+            let mark = TimeMark { position, at: hour(9010) };
+            let command = RetentionTimeCommand { time: hour(9010), mark, cause };
+            let row = RetentionTime::after(Some(&before), &command);
+            let cutoff = Cutoff::new(Some(&row), hour(now), hour(now), 20 * HOUR);
+            let entries = [(10, 100), (20, 105), (30, 9010)];
+            entries.map(|(entry, at)| cutoff.covers_entry(LogIndex(entry), hour(at)))
+        };
+        assert_eq!(expired(Cause::Downtime, 9010), [true, true, false]);
+        assert_eq!(expired(Cause::Correction, 9020), [false, false, false]);
+        assert_eq!(expired(Cause::Correction, 9021), [true, false, false]);
+        assert_eq!(expired(Cause::Correction, 9026), [true, true, false]);
+        assert_eq!(expired(Cause::Correction, 9031), [true, true, true]);
     }
 
     #[test]

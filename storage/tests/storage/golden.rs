@@ -21,7 +21,9 @@ use conclave_domain::records::{
     Permission, PermissionKey, PolicyVersion, RequestId, Resource, Revision, Role, Sealed,
     SecretVersion, SigningKey, StoredReply, Version, WrappedKeyring,
 };
-use conclave_domain::retention_time::{Position, RetentionTime, RetentionTimeCommand, TimeMark};
+use conclave_domain::retention_time::{
+    Cause, Position, RetentionTime, RetentionTimeCommand, TimeMark,
+};
 use conclave_domain::site_types::{Promotion, Sites};
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_storage::snapshot::ManifestFile;
@@ -348,7 +350,7 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     rows.push((Row::Sites(Box::new(sites())), RowKey::Sites));
     let mark =
         TimeMark { position: Position { entry: LogIndex(300), record: 4 }, at: Timestamp(6) };
-    let command = RetentionTimeCommand { time: Timestamp(5), mark, is_confirmed: false };
+    let command = RetentionTimeCommand { time: Timestamp(5), mark, cause: Cause::Uptime };
     let time = Box::new(RetentionTime::after(None, &command));
     rows.push((Row::RetentionTime(time), RowKey::RetentionTime));
     rows

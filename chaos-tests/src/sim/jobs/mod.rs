@@ -13,6 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use conclave_domain::command::Command;
+use conclave_domain::retention_time::Cause;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
@@ -47,8 +48,8 @@ pub(super) async fn run(
             return;
         }
         load.abort();
-        observer.stop_checking_deletions_if_a_majority_was_wrong();
-        confirm_time(&cluster).await;
+        let cause = if observer.is_majority_wrong() { Cause::Correction } else { Cause::Downtime };
+        confirm_time(&cluster, cause).await;
         observer.eventually(PROGRESS, DELETION_TIME, Observer::unfinished_work).await;
     };
     tokio::select! {
@@ -63,11 +64,11 @@ pub(super) async fn run(
 }
 
 /// What `conclave cluster confirm-time` does. The operator repeats it until it succeeds.
-async fn confirm_time(cluster: &Cluster) {
+async fn confirm_time(cluster: &Cluster, cause: Cause) {
     for _ in 0..RECOVERY_TIME.as_secs() {
         let mut controls = cluster.processes().map(|process| process.control.clone());
         if let Some(control) = controls.find(|control| control.raft().is_leader())
-            && let Ok(command) = control.clock().retention_command(true).await
+            && let Ok(command) = control.clock().retention_command(cause).await
             && control.commit(Command::RetentionTime(command)).await.is_ok()
         {
             return;

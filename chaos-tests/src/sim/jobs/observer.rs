@@ -33,7 +33,6 @@ pub(super) struct Observer {
     samples: RefCell<Vec<Sample>>,
     /// If a majority's clocks are wrong, data must be kept for half of its period.
     is_majority_wrong: Cell<bool>,
-    checks_deletions: Cell<bool>,
     /// The last deleted position of each kind of data.
     deleted: Cell<[u64; 4]>,
 }
@@ -41,16 +40,15 @@ pub(super) struct Observer {
 impl Observer {
     pub(super) fn new(cluster: Rc<Cluster>) -> Self {
         let (samples, is_majority_wrong, deleted) = Default::default();
-        Self { cluster, samples, is_majority_wrong, checks_deletions: Cell::new(true), deleted }
+        Self { cluster, samples, is_majority_wrong, deleted }
     }
 
     pub(super) fn expect_wrong_majority(&self) {
         self.is_majority_wrong.set(true);
     }
 
-    /// Data that was written while all clocks were behind looks older than it is to an operator who confirms the time.
-    pub(super) fn stop_checking_deletions_if_a_majority_was_wrong(&self) {
-        self.checks_deletions.set(!self.is_majority_wrong.get());
+    pub(super) fn is_majority_wrong(&self) -> bool {
+        self.is_majority_wrong.get()
     }
 
     /// Returns at the first violation.
@@ -99,7 +97,7 @@ impl Observer {
         for ((last, known), (kind, period, position)) in
             self.last_deleted(state).into_iter().zip(&mut known).zip(kinds)
         {
-            if last <= *known || !self.checks_deletions.get() {
+            if last <= *known {
                 continue;
             }
             *known = last;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use conclave_common::clock::format_time;
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::retention_time::{Position, RetentionTimeCommand, TimeMark};
+use conclave_domain::retention_time::{Cause, Position, RetentionTimeCommand, TimeMark};
 use conclave_domain::time::Timestamp;
 use conclave_raft::{RaftHandle, ServiceError};
 use conclave_storage::StateStore;
@@ -146,16 +146,13 @@ impl ClusterClock {
     }
 
     /// The command that stores the current retention time or, if the operator has confirmed it, the time of the clocks.
-    pub async fn retention_command(
-        &self,
-        is_confirmed: bool,
-    ) -> Result<RetentionTimeCommand, Failure> {
+    pub async fn retention_command(&self, cause: Cause) -> Result<RetentionTimeCommand, Failure> {
         let position = self
             .state
             .read(|view| Position { entry: view.applied, record: view.state.audit_head().last });
         let (at, reached) = agreed(self.read().await?)?;
-        let time = if is_confirmed { reached } else { self.limited(reached) };
-        Ok(RetentionTimeCommand { time, mark: TimeMark { position, at }, is_confirmed })
+        let time = if cause == Cause::Uptime { self.limited(reached) } else { reached };
+        Ok(RetentionTimeCommand { time, mark: TimeMark { position, at }, cause })
     }
 
     /// Starts the retention time of this process again from the state or, if that has none, from the clocks.

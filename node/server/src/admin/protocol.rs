@@ -218,6 +218,8 @@ pub enum Request {
     ConfirmTime {
         /// Today's date, as YYYY-MM-DD.
         date: String,
+        /// Whether data ages by the time that is skipped.
+        after_downtime: bool,
     },
 }
 

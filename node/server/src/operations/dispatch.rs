@@ -232,7 +232,9 @@ async fn handle(node: &RunningNode, request: Request) -> Result<Response, Failur
         Request::RemoveCertificate { name, generation } => {
             remove_certificate(node, name, generation).await
         }
-        Request::ConfirmTime { date } => time::confirm(node, &date).await,
+        Request::ConfirmTime { date, after_downtime } => {
+            time::confirm(node, &date, after_downtime).await
+        }
         Request::StoreBackup => backup_store::back_up_now(node).await,
         Request::Backup => {
             Err(Failure::new(Exit::Usage, "a backup cannot be sent as a single response"))

@@ -107,8 +107,9 @@ fn retention_lag(node: &RunningNode, status: &AdminStatus) -> Option<Problem> {
                 hours / 24,
                 hours % 24
             ),
-            "If the clocks are wrong, correct them. If they are right, as after a downtime, run \
-             `conclave cluster confirm-time DATE` with today's date.",
+            "If the clocks are wrong, correct them. If they are right, run \
+             `conclave cluster confirm-time DATE` with today's date. If the cluster was switched \
+             off for that long, add `--after-downtime` to delete what has expired in the meantime.",
         )
     })
 }

@@ -6,6 +6,7 @@ use conclave_common::clock::format_time;
 use conclave_common::exit::{Exit, Failure};
 use conclave_domain::command::Command;
 use conclave_domain::feature_level;
+use conclave_domain::retention_time::Cause;
 
 use crate::admin::protocol::Response;
 use crate::audit::events::{self, ClusterAuditEvent};
@@ -15,29 +16,50 @@ use crate::running_node::RunningNode;
 const ZONE_OFFSET_MAX: Duration = Duration::from_hours(14);
 
 /// `date` is today's date according to the operator, as YYYY-MM-DD.
-pub(super) async fn confirm(node: &RunningNode, date: &str) -> Result<Response, Failure> {
+pub(super) async fn confirm(
+    node: &RunningNode,
+    date: &str,
+    after_downtime: bool,
+) -> Result<Response, Failure> {
     let control = &node.core.control;
-    let command = control.clock().retention_command(true).await?;
+    let (cause, name) = if after_downtime {
+        (Cause::Downtime, "downtime")
+    } else {
+        (Cause::Correction, "correction")
+    };
+    let command = control.clock().retention_command(cause).await?;
     let (now, time) = (command.time, format_time(command.time));
     let dates = [now.before(ZONE_OFFSET_MAX), now, now.after(ZONE_OFFSET_MAX)].map(format_time);
     let mut event = ClusterAuditEvent {
         operation: "confirm-time",
-        subject: vec![("time", time.clone())],
+        subject: vec![("time", time.clone()), ("cause", name.to_owned())],
         client_ip: String::new(),
         message: format!("the operator confirmed that the time is {time}"),
         error: None,
     };
-    if !dates.iter().any(|one| one.split('T').next() == Some(date)) {
-        let text = format!(
+    let level = control.state().read(|view| view.state.feature_level());
+    let is_stored = level >= feature_level::RETENTION_TIME;
+    let refusal = if !dates.iter().any(|one| one.split('T').next() == Some(date)) {
+        Some(format!(
             "nothing was changed: the voters' clocks show {time}, which is not on {date:.32}; \
              correct the clocks, or the date"
-        );
+        ))
+    } else if !is_stored && !after_downtime {
+        Some(format!(
+            "nothing was changed: at feature level {level}, data cannot keep its age; finish the \
+             upgrade and raise cluster.feature_level_max or, if the time has really passed, add \
+             --after-downtime"
+        ))
+    } else {
+        None
+    };
+    if let Some(text) = refusal {
         event.message = format!("the operator tried to confirm the date {date:.32}");
         event.error = Some(text.clone());
         events::record(control, event).await;
         return Err(Failure::new(Exit::Refused, text));
     }
-    if control.state().read(|view| view.state.feature_level()) >= feature_level::RETENTION_TIME {
+    if is_stored {
         events::commit(control, Command::RetentionTime(command), event).await?;
     } else {
         events::record(control, event).await;

@@ -23,7 +23,7 @@ use conclave_domain::records::{
     MembershipKey, NewApiKey, PermissionKey, RequestId, ResealedValue, Revision, Sealed,
     SealedLocation, SigningKey, Version, WrappedKeyring,
 };
-use conclave_domain::retention_time::{Position, RetentionTimeCommand, TimeMark};
+use conclave_domain::retention_time::{Cause, Position, RetentionTimeCommand, TimeMark};
 use conclave_domain::site_types::SiteCommand;
 use conclave_domain::time::LogIndex;
 use conclave_domain::time::Timestamp;
@@ -680,6 +680,6 @@ fn retention_time_command() -> RetentionTimeCommand {
     RetentionTimeCommand {
         time: Timestamp(5),
         mark: TimeMark { position, at: Timestamp(6) },
-        is_confirmed: true,
+        cause: Cause::Downtime,
     }
 }
