@@ -126,6 +126,12 @@ fn same_site_seed_gives_the_same_run() {
 }
 
 #[test]
+fn repeated_proposal_is_not_taken_for_an_early_deletion() {
+    let report = sim::run(Jobs, 2517, 1, None).expect("the simulation runs");
+    assert_eq!(report.verdict, Verdict::Valid, "{}", report.to_text());
+}
+
+#[test]
 fn job_seeds_delete_and_renew_on_time_with_wrong_clocks() {
     let report = sim::run(Jobs, 1, 20, None).expect("the simulation runs");
     assert_eq!(report.verdict, Verdict::Valid, "{}", report.to_text());

@@ -1,5 +1,6 @@
 //! Writes data that expires: policy changes, audit records and checkpoints. Each is dated by the clock of its node.
 
+use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use conclave_control::{Change, Control};
 use conclave_domain::audit::{AuditCheckpoint, AuditTexts};
 use conclave_domain::command::{Actor, Command, LoadMode};
 use conclave_domain::records::{Digest, NewApiKey, Sealed};
+use conclave_domain::time::LogIndex;
 use tokio::time::sleep;
 
 use super::cluster::Cluster;
@@ -36,9 +38,22 @@ async fn load_policy(cluster: &Cluster, control: &Control, number: u64) {
         return;
     };
     let change = Change::from(command).by(Actor::Role(admin.clone()), String::new());
+    let before = control.state().applied_index();
     if let Ok((index, _)) = control.commit(change.at(control.clock().local_time())).await {
-        cluster.loads.borrow_mut().push(index);
+        cluster.loads.borrow_mut().push(entry_of_load(control, before, index));
     }
+}
+
+/// A proposal that was repeated is acknowledged with the index of the repetition, which is younger and holds no data.
+fn entry_of_load(control: &Control, after: u64, acknowledged: u64) -> u64 {
+    let mut entry = acknowledged;
+    let scanned = control.state().read(|view| {
+        view.journal().summaries(LogIndex(after), LogIndex(acknowledged), |summary| {
+            entry = summary.index.0;
+            Ok(ControlFlow::Break(()))
+        })
+    });
+    scanned.map_or(acknowledged, |()| entry)
 }
 
 async fn append_record(control: &Control) {
