@@ -65,13 +65,7 @@ pub(super) async fn poll_voters(raft: &RaftHandle, host: &dyn Host, me: u64) -> 
             Response::Missing => {}
         }
     }
-    // During an upgrade, a majority that Raft accepts must be enough to renew certificates.
-    if clocks.len() <= electorate / 2 && clocks.len() + unknown > electorate / 2 {
-        clocks.extend(clocks.is_empty().then_some(own));
-        let electorate = clocks.len();
-        return Reading::of(&mut clocks, electorate);
-    }
-    Reading::of(&mut clocks, electorate)
+    Reading::of_known(clocks, unknown, electorate, own)
 }
 
 /// A delay makes the result earlier than the member's clock, but never earlier than that clock was at the call.

@@ -31,6 +31,22 @@ impl Reading {
         Some(Self { median, reached: is_agreed.then_some(reached) })
     }
 
+    /// As [`Self::of`], if `unknown` further voters have responded, but run a version that does not tell its time. During
+    /// an upgrade, a majority that Raft accepts must be enough to renew certificates.
+    pub(super) fn of_known(
+        mut clocks: Vec<Timestamp>,
+        unknown: usize,
+        voters: usize,
+        own: Timestamp,
+    ) -> Option<Self> {
+        if clocks.len() <= voters / 2 && clocks.len() + unknown > voters / 2 {
+            clocks.extend(clocks.is_empty().then_some(own));
+            let known = clocks.len();
+            return Self::of(&mut clocks, known);
+        }
+        Self::of(&mut clocks, voters)
+    }
+
     /// Whether further clocks could not change it.
     pub(super) fn is_settled(clocks: &[Timestamp], voters: usize) -> bool {
         let span = clocks.iter().max().zip(clocks.iter().min());
@@ -75,6 +91,19 @@ mod tests {
         assert_eq!(hours(&[9000, 0, 0], 3), Some((0, Some(0))));
         assert_eq!(hours(&[-9000, 0, 0], 3), Some((0, Some(0))));
         assert_eq!(hours(&[9000, 9000, 0, 0, 0], 5), Some((0, Some(0))));
+    }
+
+    #[test]
+    fn voters_of_an_older_version_complete_a_majority_but_do_not_outvote_it() {
+        let reached = |clocks: &[i64], unknown, voters| {
+            let clocks = clocks.iter().map(|hours| Timestamp(hours * HOUR)).collect();
+            Some(Reading::of_known(clocks, unknown, voters, Timestamp(7 * HOUR))?.reached?.0 / HOUR)
+        };
+        assert_eq!(reached(&[5], 1, 3), Some(5));
+        assert_eq!(reached(&[], 2, 3), Some(7));
+        assert_eq!(reached(&[5], 1, 5), None);
+        assert_eq!(reached(&[5, 9000], 1, 3), None);
+        assert_eq!(reached(&[5, 9000], 1, 5), None);
     }
 
     #[test]
