@@ -156,6 +156,8 @@ def slow_clocks_after_a_downtime_do_not_age_data(cluster):
 def data_of_a_cluster_that_was_founded_with_a_slow_clock_keeps_its_age():
     cluster = Cluster("slow", 1, offset=-400 * DAY)
     cluster.leave_traces()
+    # This stands for the minutes after which the node would date its data by itself.
+    cluster.confirm_time(after_downtime=False)
     before = cluster.kept()
     cluster.advance(400 * DAY)
     until("the warning", lambda: "retention-lagging" in cluster.nodes[0].problems())
