@@ -24,6 +24,12 @@ pub(crate) trait Driver: Send + Sync + 'static {
         user: &NewUser<'_>,
     ) -> impl Request<()>;
 
+    fn is_role_accepted(
+        &self,
+        connection: &mut Self::Connection,
+        user: &NewUser<'_>,
+    ) -> impl Request<bool>;
+
     fn lock_user(connection: &mut Self::Connection, name: &str) -> impl Request<()>;
 
     /// `password` is Conclave's own, for further connections.

@@ -25,12 +25,13 @@ pub struct DatabaseError {
     kind: ErrorKind,
     code: Option<String>,
     text: String,
+    is_lasting_access: bool,
 }
 
 impl DatabaseError {
     /// An error without a code.
     pub fn new(kind: ErrorKind, text: impl Display) -> Self {
-        Self { kind, code: None, text: text.to_string() }
+        Self { kind, code: None, text: text.to_string(), is_lasting_access: false }
     }
 
     /// What the failure means for the next attempt.
@@ -43,9 +44,14 @@ impl DatabaseError {
         self.code.as_deref()
     }
 
+    /// Whether a role was refused because its users could keep access after their leases.
+    pub fn is_lasting_access(&self) -> bool {
+        self.is_lasting_access
+    }
+
     pub(crate) fn from_server(kind: ErrorKind, code: String, meaning: &str) -> Self {
         let text = format!("error from the database: {meaning} ({code})");
-        Self { kind, code: Some(code), text }
+        Self { code: Some(code), ..Self::new(kind, text) }
     }
 
     pub(crate) fn settings(text: impl Display) -> Self {
@@ -66,11 +72,11 @@ impl DatabaseError {
 
     /// Refuses a role with which the holder of a lease could keep access.
     pub(crate) fn lasting_access(role: &str, privilege: &str) -> Self {
-        Self::refused(format!(
+        let text = format!(
             "dynamic/role {role:?} has {privilege}, directly or through another role, so a leased \
-             user could keep access after its lease; remove that privilege or use another role, \
-             and revoke the existing leases of this one"
-        ))
+             user could keep access after its lease; remove that privilege or use another role"
+        );
+        Self { is_lasting_access: true, ..Self::refused(text) }
     }
 
     /// Adds a remedy, if the error has this code.

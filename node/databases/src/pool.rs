@@ -112,6 +112,15 @@ impl<D: Driver> Database for Pool<D> {
         }))
     }
 
+    fn is_role_accepted<'a>(
+        &'a self,
+        user: &'a NewUser<'a>,
+    ) -> BoxFuture<'a, Result<bool, DatabaseError>> {
+        Box::pin(self.run(move |mut connection| async move {
+            Ok((self.driver.is_role_accepted(&mut connection, user).await?, connection))
+        }))
+    }
+
     fn lock_user<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), DatabaseError>> {
         Box::pin(self.run(move |mut connection| async move {
             Ok((D::lock_user(&mut connection, name).await?, connection))
@@ -186,6 +195,10 @@ mod tests {
         }
 
         fn create_user(&self, (): &mut (), _: &NewUser<'_>) -> impl Request<()> {
+            pending()
+        }
+
+        fn is_role_accepted(&self, (): &mut (), _: &NewUser<'_>) -> impl Request<bool> {
             pending()
         }
 

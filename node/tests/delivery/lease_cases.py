@@ -38,6 +38,33 @@ def roles_are_refused(issuer, reasons):
     until("only the accepted role has a user", lambda: issuer.users() == {login[0]})
 
 
+def leases_are_revoked_once_their_role_can_create_a_login(cluster, database):
+    is_postgresql = database.engine == "postgresql"
+    issuer, roles = Issuer(cluster, database, "promoted"), ["promoted", "evasive"]
+    for role in roles:
+        privilege = "orders" if is_postgresql else "shop.*"
+        database.sql(f"CREATE ROLE {role}", f"GRANT SELECT ON {privilege} TO {role}",
+                     f"GRANT {role} TO issuer WITH ADMIN OPTION")
+    issuer.offer(*roles)
+    kept, *doomed = (issuer.take(kind)[1] for kind in ["long", "promoted", *roles])
+    sessions = [database.connect(*login) for login in doomed]
+    # Conclave can then no longer log in as this user.
+    sessions[-1].sql(*{"mysql": ["SET PASSWORD = 'mine'"], "mariadb": ["SET PASSWORD = PASSWORD('mine')"]}.get(
+        database.kind, ["SET ROLE NONE", "ALTER ROLE SESSION_USER PASSWORD 'mine'"]))
+    issuer.sweep()
+    everyone = {login[0] for login in [kept, *doomed]}
+    assert set(issuer.leases()) == everyone and all(session.is_open() for session in sessions)
+    until("no further user", lambda: issuer.users() == everyone)
+    for role in roles:
+        database.sql(f"ALTER ROLE {role} CREATEROLE" if is_postgresql else f"GRANT CREATE USER ON *.* TO {role}")
+    issuer.sweep()
+    until("the users are gone", lambda: issuer.users() == {kept[0]})
+    assert not any(session.is_open() for session in sessions)
+    assert set(issuer.leases()) == {kept[0]} and database.accepts(*kept)
+    assert 'dynamic/role "promoted"' in issuer.status()["last_error"]
+    until("the audit records", lambda: {login[0] for login in doomed} <= set(cluster.audited_users("withdraw")))
+
+
 def expiry_closes_connections_and_drops_the_user(cluster, database):
     issuer = Issuer(cluster, database, "expiry")
 

@@ -9,6 +9,7 @@ import hvac
 from lease_cases import (
     expiry_closes_connections_and_drops_the_user,
     leader_is_killed_at_each_step,
+    leases_are_revoked_once_their_role_can_create_a_login,
     outage_delays_only_the_issuers_own_revocations,
     refusal,
     roles_are_refused,
@@ -37,16 +38,15 @@ def role_that_can_log_in_is_not_granted(cluster, database):
     database.sql("CREATE ROLE app", "CREATE ROLE team", "CREATE ROLE staff NOINHERIT IN ROLE team",
                  "GRANT app, staff TO issuer WITH ADMIN OPTION")
     issuer.offer("app", "staff")
-    lease, login = issuer.take("app")
-    session = database.connect(*login)
+    session = database.connect(*issuer.take("app")[1])
     database.sql("ALTER ROLE app LOGIN", "GRANT app TO team")
+    issuer.sweep()
+    until("the user is gone", lambda: not issuer.users())
+    assert not session.is_open()
     for role in ["app", "staff"]:
         assert refusal(issuer.take, role) is hvac.exceptions.BadGateway
         until("the reason", lambda role=role: f'dynamic/role "{role}"' in (issuer.status()["last_error"] or ""))
-    assert issuer.users() == {login[0]}
-    issuer.revoke(lease)
-    assert not session.is_open()
-    until("the user is gone", lambda: not issuer.users())
+    assert not issuer.users()
     database.sql("ALTER ROLE app NOLOGIN")
     assert database.accepts(*issuer.take("staff")[1])
 
@@ -182,6 +182,7 @@ def main():
             Case(role_inherits_the_tables_of_a_dropped_user, cluster, old, name="ownership_15"),
             Case(role_that_can_log_in_is_not_granted, cluster, old, name="login_role_15"),
             Case(role_that_can_create_a_login_is_not_granted, cluster, old, name="creator_15"),
+            Case(leases_are_revoked_once_their_role_can_create_a_login, cluster, old),
             Case(outage.result, name="outage"),
             Case(role_that_can_create_a_login_is_not_granted, cluster, new, name="creator_18", needs=["outage"]),
             Case(role_that_can_log_in_is_not_granted, cluster, new, name="login_role_18", needs=["outage"]),

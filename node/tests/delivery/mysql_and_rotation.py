@@ -127,6 +127,7 @@ def main():
             *(case(lease_cases.expiry_closes_connections_and_drops_the_user, stable, one) for one in both),
             *(case(user_has_only_the_privileges_of_its_role, stable, one) for one in both),
             *(case(role_that_can_create_a_user_is_not_granted, stable, one) for one in both),
+            *(case(lease_cases.leases_are_revoked_once_their_role_can_create_a_login, stable, one) for one in both),
             Case(grants_are_checked_on_a_server_with_other_defaults, stable),
             *(case(missing_privileges_of_the_issuer_are_reported, stable, one) for one in both),
             case(definer_of_a_view_stays_locked_and_is_named, stable, mysql),

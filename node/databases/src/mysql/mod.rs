@@ -96,6 +96,20 @@ impl Driver for MySql {
         refuse_lasting_access(&mut session, user.role).await
     }
 
+    /// A privilege that is found here may be that of this user alone.
+    async fn is_role_accepted(
+        &self,
+        _: &mut Login,
+        user: &NewUser<'_>,
+    ) -> Result<bool, DatabaseError> {
+        let Ok(mut session) = self.target.log_in(user.name, user.password).await else {
+            return Ok(false);
+        };
+        // The holder can change the default role.
+        Ok(session.query(&format!("SET ROLE {}", identifier(user.role))).await.is_ok()
+            && refuse_lasting_access(&mut session, user.role).await.is_ok())
+    }
+
     async fn lock_user(login: &mut Login, name: &str) -> Result<(), DatabaseError> {
         login.query(&format!("ALTER USER IF EXISTS {} ACCOUNT LOCK", account(name))).await?;
         // Without PROCESS, the process list silently omits other users, whereas this table reports an error.

@@ -120,6 +120,14 @@ impl Driver for PostgreSql {
         Ok(())
     }
 
+    async fn is_role_accepted(
+        &self,
+        login: &mut Login,
+        user: &NewUser<'_>,
+    ) -> Result<bool, DatabaseError> {
+        refuse_lasting_access(login, user.role).await.map(|()| true)
+    }
+
     async fn lock_user(login: &mut Login, name: &str) -> Result<(), DatabaseError> {
         let Some(user) = User::find(login, name).await? else { return Ok(()) };
         let lock = format!("ALTER ROLE {} NOLOGIN", user.name);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::timeline;
 use conclave_databases::{Database, DatabaseError, ErrorKind, NewUser, Settings};
 use conclave_domain::issuer::issuer_variable;
@@ -83,12 +84,7 @@ impl Connector {
         let Some(password) = self.cipher()?.lease_password(id, lease) else {
             return Ok(Step::Fail(Failure::KeyRotated));
         };
-        let user = NewUser {
-            name: &lease.username,
-            password: &password,
-            role: &lease.database_role,
-            valid_until: lease.max_expires_at,
-        };
+        let user = user_of(lease, &password);
         let time_left = lease
             .issued_at
             .after(CREATE_TIMEOUT)
@@ -97,6 +93,26 @@ impl Connector {
             Ok(created) => created.map(|()| Step::Activate),
             Err(_elapsed) => Ok(Step::Fail(Failure::TimedOut)),
         }
+    }
+
+    /// Fails if a new lease with the role of this one would be refused.
+    pub(super) async fn check_role(&self, id: LeaseId, lease: &Lease) -> Result<(), DatabaseError> {
+        let (database, cipher) = (self.database().await?, self.cipher()?);
+        // After a rotation of the root key, the password is unknown.
+        let password = cipher.lease_password(id, lease).unwrap_or_default();
+        if database.is_role_accepted(&user_of(lease, &password)).await? {
+            return Ok(());
+        }
+        let mut id = LeaseId([0; 16]);
+        fill_random(&mut id.0)
+            .map_err(|error| DatabaseError::new(ErrorKind::Unavailable, error))?;
+        let name = UserName { mark: &self.mark, max_expires_at: lease.max_expires_at }.to_text(id);
+        let trial = Lease { username: name, key_check: cipher.lease_key_check(), ..lease.clone() };
+        let password = cipher.lease_password(id, &trial).ok_or_else(|| invalid("no password"))?;
+        let created = database.create_user(&user_of(&trial, &password)).await;
+        // If it remains, the sweep finds it without a lease.
+        database.drop_user(&trial.username).await.ok();
+        created
     }
 
     pub(super) async fn lock_user(&self, name: &str) -> Result<(), DatabaseError> {
@@ -173,6 +189,11 @@ impl Connector {
             .cipher()
             .ok_or_else(|| DatabaseError::new(ErrorKind::Unavailable, "the leader is sealed"))
     }
+}
+
+fn user_of<'a>(lease: &'a Lease, password: &'a str) -> NewUser<'a> {
+    let (name, role) = (&lease.username, &lease.database_role);
+    NewUser { name, password, role, valid_until: lease.max_expires_at }
 }
 
 fn invalid(reason: impl std::fmt::Display) -> DatabaseError {

@@ -7,8 +7,9 @@ use conclave_api_core::audit::Record;
 use conclave_control::{Change, ChangeError, Control};
 use conclave_domain::command::Command;
 use conclave_domain::lease::{self, BATCH_MAX};
-use conclave_domain::lease_types::{LeaseCommand, LeaseId, Step};
+use conclave_domain::lease_types::{LeaseCommand, LeaseId, LeaseState, Step};
 use conclave_domain::outcome::Rejection;
+use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use metrics::counter;
 use tokio::time::sleep;
@@ -20,6 +21,9 @@ use crate::running_node::RunningNode;
 /// The steps in one log entry. Other writes wait while it is applied.
 pub(super) const STEPS_MAX: usize = BATCH_MAX / 4;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// The number of leases that a command changes, the command, and its audit records.
+type Plan = (usize, LeaseCommand, Vec<Record>);
 
 #[derive(Clone)]
 pub(super) struct LeaseLog {
@@ -37,40 +41,47 @@ impl LeaseLog {
     pub(super) async fn commit(&self, steps: &[(LeaseId, Step)]) -> usize {
         let mut count = 0;
         for batch in steps.chunks(STEPS_MAX) {
-            count += loop {
-                match self.try_commit(batch).await {
-                    Ok(committed) => break committed,
-                    // Another entry, such as a renewal, came first.
-                    Err(ChangeError::Rejected(Rejection::LeaseNotFound)) => {}
-                    Err(failure) => {
-                        tracing::warn!(?failure, "lease.commit failed; will retry");
-                        sleep(RETRY_PAUSE).await;
-                    }
-                }
-            };
+            count += self.commit_plan(|state, now| advance(state, now, batch)).await;
         }
         count
     }
 
-    async fn try_commit(&self, steps: &[(LeaseId, Step)]) -> Result<usize, ChangeError> {
-        let now = self.now();
-        let mut steps = steps.to_vec();
-        let records: Vec<_> = self.control.state().read(|view| {
-            steps.retain(|(id, step)| lease::step_applies(view.state, now, *id, step));
-            let leases = view.state.leases();
-            steps
-                .iter()
-                .filter_map(|(id, step)| records::of_step(*id, leases.get(*id)?, step, now))
-                .collect()
-        });
-        let count = steps.len();
-        if count == 0 {
-            return Ok(0);
+    /// Begins to revoke those of the leases that are still active, for a reason that the state does not show.
+    pub(super) async fn revoke(&self, ids: &[LeaseId], reason: &str) {
+        for batch in ids.chunks(STEPS_MAX) {
+            self.commit_plan(|state, now| {
+                let leases = batch.iter().filter_map(|id| Some((*id, state.leases().get(*id)?)));
+                let (ids, records): (Vec<_>, _) = leases
+                    .filter(|(_, lease)| lease.state == LeaseState::Active)
+                    .map(|(id, lease)| (id, records::of_withdrawal(id, lease, reason, now)))
+                    .unzip();
+                (ids.len(), LeaseCommand::Revoke(ids), records)
+            })
+            .await;
         }
-        let command = Command::Lease { now, command: LeaseCommand::Advance(steps) };
-        self.control.commit(Change::from(command).audited(records.clone())).await?;
-        count_operations(&records);
-        Ok(count)
+    }
+
+    async fn commit_plan(&self, plan: impl Fn(&State, Timestamp) -> Plan) -> usize {
+        loop {
+            let now = self.now();
+            let (count, command, records) = self.control.state().read(|view| plan(view.state, now));
+            if count == 0 {
+                return 0;
+            }
+            let change = Change::from(Command::Lease { now, command }).audited(records.clone());
+            match self.control.commit(change).await {
+                Ok(_) => {
+                    count_operations(&records);
+                    return count;
+                }
+                // Another entry, such as a renewal, came first.
+                Err(ChangeError::Rejected(Rejection::LeaseNotFound)) => {}
+                Err(failure) => {
+                    tracing::warn!(?failure, "lease.commit failed; will retry");
+                    sleep(RETRY_PAUSE).await;
+                }
+            }
+        }
     }
 
     /// Records what has no log entry.
@@ -78,6 +89,16 @@ impl LeaseLog {
         count_operations(records);
         self.control.audit(records).await;
     }
+}
+
+fn advance(state: &State, now: Timestamp, steps: &[(LeaseId, Step)]) -> Plan {
+    let mut steps = steps.to_vec();
+    steps.retain(|(id, step)| lease::step_applies(state, now, *id, step));
+    let records = steps
+        .iter()
+        .filter_map(|(id, step)| records::of_step(*id, state.leases().get(*id)?, step, now))
+        .collect();
+    (steps.len(), LeaseCommand::Advance(steps), records)
 }
 
 fn count_operations(records: &[Record]) {

@@ -13,6 +13,7 @@ mod gauges;
 mod log;
 mod port;
 mod records;
+mod roles;
 mod survey;
 mod sweeper;
 mod worker;

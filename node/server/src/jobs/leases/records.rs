@@ -8,8 +8,7 @@ use conclave_domain::time::Timestamp;
 
 /// `None` for the removal of a failed lease, whose failure is already recorded.
 pub(super) fn of_step(id: LeaseId, lease: &Lease, step: &Step, at: Timestamp) -> Option<Record> {
-    let user = format!("database user {} for {}", lease.username, lease.holder);
-    let revoking = |reason| format!("conclave is revoking {user}: {}", describe_reason(reason));
+    let user = describe_user(lease);
     let (operation, outcome, message) = match step {
         Step::Activate => ("create-user", Outcome::Success, format!("conclave created {user}")),
         Step::Fail(failure) => (
@@ -17,8 +16,19 @@ pub(super) fn of_step(id: LeaseId, lease: &Lease, step: &Step, at: Timestamp) ->
             Outcome::Failure,
             format!("conclave failed to create {user}: {}", describe_failure(failure)),
         ),
-        Step::Expire => ("expire", Outcome::Success, revoking(RevocationReason::Expired)),
-        Step::Withdraw => ("withdraw", Outcome::Success, revoking(RevocationReason::Unauthorized)),
+        Step::Expire => (
+            "expire",
+            Outcome::Success,
+            revoking(lease, describe_reason(RevocationReason::Expired)),
+        ),
+        Step::Withdraw => {
+            return Some(of_withdrawal(
+                id,
+                lease,
+                describe_reason(RevocationReason::Unauthorized),
+                at,
+            ));
+        }
         Step::Remove => {
             let LeaseState::Revoking { reason, .. } = lease.state else { return None };
             (
@@ -33,13 +43,21 @@ pub(super) fn of_step(id: LeaseId, lease: &Lease, step: &Step, at: Timestamp) ->
             format!("conclave removed a lease because {user} no longer exists"),
         ),
     };
+    Some(about(id, lease, record(operation, outcome, message, at)))
+}
+
+pub(super) fn of_withdrawal(id: LeaseId, lease: &Lease, reason: &str, at: Timestamp) -> Record {
+    about(id, lease, record("withdraw", Outcome::Success, revoking(lease, reason), at))
+}
+
+fn about(id: LeaseId, lease: &Lease, record: Record) -> Record {
     let subject = vec![
         ("resource".into(), lease.variable.to_string()),
         ("role".into(), lease.holder.to_string()),
         ("lease".into(), id.to_text(&lease.variable)),
         ("username".into(), lease.username.clone()),
     ];
-    Some(Record { subject, ..record(operation, outcome, message, at) })
+    Record { subject, ..record }
 }
 
 pub(super) fn of_swept_user(issuer: &IssuerKey, name: &str, at: Timestamp) -> Record {
@@ -49,10 +67,18 @@ pub(super) fn of_swept_user(issuer: &IssuerKey, name: &str, at: Timestamp) -> Re
     Record { subject, ..record("drop-user", Outcome::Success, message, at) }
 }
 
+fn revoking(lease: &Lease, reason: &str) -> String {
+    format!("conclave is revoking {}: {reason}", describe_user(lease))
+}
+
+fn describe_user(lease: &Lease) -> String {
+    format!("database user {} for {}", lease.username, lease.holder)
+}
+
 const fn describe_reason(reason: RevocationReason) -> &'static str {
     match reason {
         RevocationReason::Expired => "the lease expired",
-        RevocationReason::Requested => "a client revoked the lease",
+        RevocationReason::Requested => "the lease was revoked",
         RevocationReason::Deleted => "the holder or the variable was deleted",
         RevocationReason::Unauthorized => "the lease is no longer authorized",
     }

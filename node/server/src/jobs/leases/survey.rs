@@ -1,4 +1,4 @@
-//! The first half of a sweep: compares the users in a database with the leases.
+//! The first half of a sweep: compares the users in a database with the leases, and checks their roles.
 
 use std::collections::HashSet;
 
@@ -9,12 +9,15 @@ use tokio::task::block_in_place;
 
 use super::connector::Connector;
 use super::log::LeaseLog;
+use super::roles;
 
 pub(super) struct Survey {
     /// Listed names that have no lease and will never have one.
     pub(super) unleased: HashSet<String>,
     /// The number of leases that were removed because their user is missing.
     pub(super) lost: usize,
+    /// Why a role with leases was refused, or could not be checked.
+    pub(super) refusal: Option<DatabaseError>,
 }
 
 /// The order is what makes this safe. A lease is active only after its user exists, so lost leases are taken from
@@ -41,7 +44,8 @@ pub(super) async fn survey(
     if lost > 0 {
         tracing::warn!(account = %connector.key.account, issuer = connector.key.issuer, count = lost, "lease.lost");
     }
-    Ok(Some(Survey { unleased, lost }))
+    let refusal = roles::check(log, connector).await?;
+    Ok(Some(Survey { unleased, lost, refusal }))
 }
 
 fn compare(

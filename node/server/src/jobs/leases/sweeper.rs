@@ -198,7 +198,11 @@ mod tests {
 
     /// The users that the sweeper drops if it finds these without a lease.
     fn find(sweeper: &mut Sweeper, names: &[&str]) -> Vec<String> {
-        let survey = Survey { unleased: names.iter().map(ToString::to_string).collect(), lost: 0 };
+        let survey = Survey {
+            unleased: names.iter().map(ToString::to_string).collect(),
+            lost: 0,
+            refusal: None,
+        };
         sweeper.surveyed(&survey, |name| name == OWN, NOW);
         let mut names: Vec<_> =
             std::iter::from_fn(|| Some(sweeper.next_removal(|_| true)?.name)).collect();

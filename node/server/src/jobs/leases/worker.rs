@@ -327,6 +327,9 @@ impl Worker {
         let now = self.log.now();
         match result.inspect_err(|error| self.report("list users", error)) {
             Ok(Some(survey)) => {
+                if let Some(error) = &survey.refusal {
+                    self.report("verify a role that has leases", error);
+                }
                 self.sweeper.surveyed(&survey, |name| self.connector.is_own_user(name), now);
             }
             Ok(None) => self.sweeper.begin_again(),
