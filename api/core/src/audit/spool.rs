@@ -19,7 +19,7 @@
 //! retried until there is space. Until then, requests that need a record are refused.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -553,31 +553,40 @@ fn wait_interval(shared: &SpoolState) -> MutexGuard<'_, Unsynced> {
 fn last_number(folder: &Path) -> io::Result<u64> {
     let files = spool_files(folder)?;
     for (_, path) in files.iter().rev() {
-        if let Some(last) = last_number_in(path)? {
+        let bytes = std::fs::read(path)?;
+        // A power failure can also damage pages before the end.
+        let mut lines = bytes.split_inclusive(|byte| *byte == b'\n').rev();
+        if let Some(last) = lines.find_map(complete_record) {
             return Ok(last);
         }
     }
     Ok(files.last().map_or(0, |(first, _)| first.saturating_sub(1)))
 }
 
-fn last_number_in(path: &Path) -> io::Result<Option<u64>> {
-    let bytes = std::fs::read(path)?;
-    // A power failure can also damage pages before the end.
-    let lines = bytes.split_inclusive(|byte| *byte == b'\n').rev();
-    Ok(lines.filter(|line| line.ends_with(b"\n")).find_map(line_number))
-}
-
-/// A process that wrote no record leaves a file with the same first number as the next. Only the time in their names
-/// would order the two, and the reader would skip and delete the one that a wrong clock puts first.
+/// A file without records can sort after the current one, which the reader would then skip and delete. It has the same
+/// first number and a later time if a clock was ahead, or a higher number if a power failure lost earlier records.
 fn remove_unused_files(folder: &Path, current: &Path) -> io::Result<()> {
-    let files = spool_files(folder)?;
-    let ties = files.chunk_by(|one, next| one.0 == next.0).filter(|tie| tie.len() > 1);
-    for (_, path) in ties.flatten() {
-        if path != current && last_number_in(path)?.is_none() {
+    for (_, path) in spool_files(folder)? {
+        if path != current && !has_record(&path)? {
             std::fs::remove_file(path)?;
         }
     }
     Ok(())
+}
+
+fn has_record(path: &Path) -> io::Result<bool> {
+    let (mut reader, mut line) = (BufReader::new(File::open(path)?), Vec::new());
+    while reader.read_until(b'\n', &mut line)? > 0 {
+        if complete_record(&line).is_some() {
+            return Ok(true);
+        }
+        line.clear();
+    }
+    Ok(false)
+}
+
+fn complete_record(line: &[u8]) -> Option<u64> {
+    line_number(line.strip_suffix(b"\n")?)
 }
 
 #[cfg(test)]
@@ -651,7 +660,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn records_are_shipped_after_an_idle_process_whose_clock_was_ahead() {
+    async fn unused_file_does_not_displace_the_current_one() {
         let folder = tempfile::tempdir().unwrap();
         let open = |time| Spool::open(folder.path(), Durability::Disk, Timestamp(time)).unwrap();
         let ship = |through| {
@@ -667,6 +676,12 @@ mod tests {
         File::create(folder.path().join("spool-000000000009000-000000000001.jsonl")).unwrap();
         open(8).append(&[record("two")]).await.unwrap();
         assert_eq!(ship(2), (0, 2));
+        // A power failure has kept a new file, but not the end of the previous one.
+        File::create(folder.path().join("spool-000000000000008-000000000004.jsonl")).unwrap();
+        open(9).append(&[record("three"), record("four")]).await.unwrap();
+        let mut reader = super::super::SpoolReader::new(folder.path().to_owned());
+        reader.delete_through(3).unwrap();
+        assert_eq!(reader.read(4, 4, 9).unwrap().records.len(), 1);
     }
 
     #[tokio::test]
