@@ -22,7 +22,7 @@ mod tenure;
 pub use backoff::Backoff;
 pub use board::{Condition, JobReport};
 pub use change::{Change, ChangeError};
-pub use clock::{ClusterClock, Retention, SERVICE_TIME};
+pub use clock::{Advance, ClusterClock, Retention, SERVICE_TIME};
 pub use control::Control;
 pub use host::Host;
 pub use job::{Job, Next};

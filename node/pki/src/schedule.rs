@@ -118,7 +118,7 @@ fn is_obsolete(
             };
             cas.last_end(id)
                 .into_iter()
-                .chain([since.after(kept_for)])
+                .chain([state.end_of_period(since, kept_for)])
                 .all(|end| retention_time >= end)
         }
     }

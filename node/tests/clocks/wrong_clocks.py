@@ -156,6 +156,15 @@ def slow_clocks_after_a_downtime_do_not_age_data(cluster):
 def data_of_a_cluster_that_was_founded_with_a_slow_clock_keeps_its_age():
     cluster = Cluster("slow", 1, offset=-400 * DAY)
     cluster.leave_traces()
+    cluster.load(CA_POLICY)
+    cluster.request(f"/ca/{ACCOUNT}/internal/chain")
+    cluster.load("- !delete {record: !policy conjur/internal/ca}")
+
+    def deletion_of_keys():
+        cas = json.loads(cluster.request(f"/ca/{ACCOUNT}"))["cas"]
+        return [ca["keys_deleted_at"] for ca in cas if ca["name"] == "internal" and ca.get("keys_deleted_at")]
+
+    (planned,) = until("the CA to be missed", deletion_of_keys)
     # This stands for the minutes after which the node would date its data by itself.
     cluster.confirm_time(after_downtime=False)
     before = cluster.kept()
@@ -166,7 +175,9 @@ def data_of_a_cluster_that_was_founded_with_a_slow_clock_keeps_its_age():
     cluster.nodes[0].run("backup", "create", "--store")
     run_retention_jobs(cluster.nodes[0])
     after = cluster.kept()
-    assert all(before[kind] <= after[kind] for kind in ["audit", "history", "backups"]), (before, after)
+    assert all(before[kind] <= after[kind] for kind in before), (before, after)
+    (postponed,) = deletion_of_keys()
+    assert 399 < (time_of(postponed) - time_of(planned)) / DAY < 401
     cluster.leave_traces()
     cluster.advance(400 * DAY)
     cluster.confirm_time()

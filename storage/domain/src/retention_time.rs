@@ -50,7 +50,28 @@ pub enum Cause {
     /// The operator states that the skipped time has really passed, so data ages by it.
     Downtime,
     /// The clocks may have been behind until now, so data keeps its age.
-    Correction,
+    Correction {
+        /// The retention time before the jump.
+        from: Timestamp,
+    },
+}
+
+/// A jump of the retention time that has not aged any data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct Correction {
+    from: Timestamp,
+    to: Timestamp,
+}
+
+impl Correction {
+    fn apply(self, time: Timestamp) -> Timestamp {
+        time.after(self.to.since(self.from)).min(self.to.max(time))
+    }
+
+    /// A time is before the result if, once corrected, it is before `bound`.
+    fn revert(self, bound: Timestamp) -> Timestamp {
+        if bound <= self.to { bound.before(self.to.since(self.from)) } else { bound }
+    }
 }
 
 /// The retention time of a cluster. The row exists from the feature level [`crate::feature_level::RETENTION_TIME`] on.
@@ -62,21 +83,30 @@ pub struct RetentionTime {
     unmarked: Position,
     /// In ascending order of both position and time.
     marks: Vec<TimeMark>,
+    /// The oldest first. The marks include them, but timestamps do not.
+    corrections: Vec<Correction>,
 }
 
 impl RetentionTime {
     /// The row after a command.
     pub fn after(before: Option<&Self>, command: &RetentionTimeCommand) -> Self {
         let RetentionTimeCommand { time, mark, cause } = *command;
-        let Some(mut row) = before.cloned() else {
-            let unmarked =
-                if cause == Cause::Correction { Position::default() } else { mark.position };
-            return Self { time, unmarked, marks: vec![mark] };
+        let first = || Self {
+            time: Timestamp::default(),
+            unmarked: mark.position,
+            marks: Vec::new(),
+            corrections: Vec::new(),
         };
-        if cause == Cause::Correction {
-            row.postdate(time.since(row.time));
+        let mut row = before.cloned().unwrap_or_else(first);
+        if let Cause::Correction { from } = cause {
+            row.correct(Correction { from: from.max(row.time), to: time });
         }
         row.time = if cause == Cause::Uptime { time.max(row.time) } else { time };
+        // The operator can take back a confirmation of clocks that were ahead.
+        row.corrections.retain_mut(|correction| {
+            correction.to = correction.to.min(row.time);
+            correction.from < correction.to
+        });
         // The command of a deposed leader can arrive late.
         if row.marks.last().is_none_or(|last| last.position.entry < mark.position.entry) {
             // Marks from a period in which the clocks were ahead say nothing that this one does not.
@@ -87,12 +117,18 @@ impl RetentionTime {
         row
     }
 
-    /// Timestamps cannot be changed, so they no longer date anything by themselves.
-    fn postdate(&mut self, by: Duration) {
-        self.unmarked = Position::default();
-        for mark in &mut self.marks {
-            mark.at = mark.at.after(by);
+    fn correct(&mut self, correction: Correction) {
+        if correction.from < correction.to {
+            self.corrections.push(correction);
+            for mark in &mut self.marks {
+                mark.at = correction.apply(mark.at);
+            }
         }
+    }
+
+    /// The time from which the age of something with this timestamp is counted.
+    pub fn corrected(&self, timestamp: Timestamp) -> Timestamp {
+        self.corrections.iter().fold(timestamp, |time, correction| correction.apply(time))
     }
 
     /// Ages are measured by the retention time, so that a jump of the clocks cannot remove marks.
@@ -112,14 +148,21 @@ impl RetentionTime {
     /// The time of a log entry with this timestamp. If the timestamp is too early to be true, it is the time of the mark
     /// that precedes the entry.
     pub fn earliest_time_of(&self, entry: LogIndex, timestamp: Timestamp) -> Timestamp {
+        let timestamp = self.corrected(timestamp);
+        self.mark_before(entry).map_or(timestamp, |at| timestamp.max(at))
+    }
+
+    /// A time that had been reached before a log entry was written.
+    pub fn mark_before(&self, entry: LogIndex) -> Option<Timestamp> {
         let earlier = self.marks.partition_point(|mark| mark.position.entry < entry);
-        self.marks[..earlier].last().map_or(timestamp, |mark| timestamp.max(mark.at.min(self.time)))
+        self.marks[..earlier].last().map(|mark| mark.at.min(self.time))
     }
 }
 
 /// Decides which data was written before a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cutoff {
+    /// In the terms of timestamps.
     at: Timestamp,
     /// A later timestamp is wrong.
     clocks: Timestamp,
@@ -140,8 +183,9 @@ impl Cutoff {
         let at = now.before(period);
         let everything = Position { entry: LogIndex(u64::MAX), record: u64::MAX };
         let newest = row.and_then(|row| row.marks.iter().rfind(|mark| mark.at < at));
+        let corrections = row.into_iter().flat_map(|row| &row.corrections);
         Self {
-            at,
+            at: corrections.rfold(at, |bound, correction| correction.revert(bound)),
             clocks,
             marked: newest.map(|mark| mark.position).unwrap_or_default(),
             unmarked: row.map_or(everything, |row| row.unmarked),
@@ -224,11 +268,37 @@ mod tests {
             let entries = [(10, 100), (20, 105), (30, 9010)];
             entries.map(|(entry, at)| cutoff.covers_entry(LogIndex(entry), hour(at)))
         };
+        let correction = Cause::Correction { from: hour(110) };
         assert_eq!(expired(Cause::Downtime, 9010), [true, true, false]);
-        assert_eq!(expired(Cause::Correction, 9020), [false, false, false]);
-        assert_eq!(expired(Cause::Correction, 9021), [true, false, false]);
-        assert_eq!(expired(Cause::Correction, 9026), [true, true, false]);
-        assert_eq!(expired(Cause::Correction, 9031), [true, true, true]);
+        assert_eq!(expired(correction, 9020), [false, false, false]);
+        assert_eq!(expired(correction, 9021), [true, false, false]);
+        assert_eq!(expired(correction, 9026), [true, true, false]);
+        assert_eq!(expired(correction, 9031), [true, true, true]);
+    }
+
+    #[test]
+    fn correction_keeps_the_age_of_data_from_before_the_first_mark() {
+        let before = row_after([(100, 10, 100)]);
+        let corrected = |from, to| {
+            let mark =
+                TimeMark { position: Position { entry: LogIndex(20), record: 20 }, at: hour(to) };
+            let cause = Cause::Correction { from: hour(from) };
+            RetentionTime::after(
+                Some(&before),
+                &RetentionTimeCommand { time: hour(to), mark, cause },
+            )
+        };
+        for (row, now) in [(corrected(101, 101), 101), (corrected(101, 9001), 9001)] {
+            let cutoff = Cutoff::new(Some(&row), hour(now), hour(now), 20 * HOUR);
+            assert!(cutoff.covers_entry(LogIndex(5), hour(80)));
+            assert!(!cutoff.covers_entry(LogIndex(5), hour(81)));
+            assert_eq!(row.earliest_time_of(LogIndex(5), hour(81)), hour(now - 20));
+            assert_eq!(row.corrected(hour(now + 1)), hour(now + 1));
+        }
+        let mark = TimeMark { position: Position::default(), at: hour(102) };
+        let back = RetentionTimeCommand { time: hour(102), mark, cause: Cause::Downtime };
+        let row = RetentionTime::after(Some(&corrected(101, 9001)), &back);
+        assert_eq!([80, 103].map(|at| row.corrected(hour(at))), [hour(81), hour(103)]);
     }
 
     #[test]

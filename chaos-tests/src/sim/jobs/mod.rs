@@ -12,8 +12,8 @@ mod observer;
 use std::rc::Rc;
 use std::time::Duration;
 
+use conclave_control::Advance;
 use conclave_domain::command::Command;
-use conclave_domain::retention_time::Cause;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
@@ -48,8 +48,12 @@ pub(super) async fn run(
             return;
         }
         load.abort();
-        let cause = if observer.is_majority_wrong() { Cause::Correction } else { Cause::Downtime };
-        confirm_time(&cluster, cause).await;
+        let advance = if observer.is_majority_wrong() {
+            Advance::AfterCorrection
+        } else {
+            Advance::AfterDowntime
+        };
+        confirm_time(&cluster, advance).await;
         observer.eventually(PROGRESS, DELETION_TIME, Observer::unfinished_work).await;
     };
     tokio::select! {
@@ -64,11 +68,11 @@ pub(super) async fn run(
 }
 
 /// What `conclave cluster confirm-time` does. The operator repeats it until it succeeds.
-async fn confirm_time(cluster: &Cluster, cause: Cause) {
+async fn confirm_time(cluster: &Cluster, advance: Advance) {
     for _ in 0..RECOVERY_TIME.as_secs() {
         let mut controls = cluster.processes().map(|process| process.control.clone());
         if let Some(control) = controls.find(|control| control.raft().is_leader())
-            && let Ok(command) = control.clock().retention_command(cause).await
+            && let Ok(command) = control.clock().retention_command(advance).await
             && control.commit(Command::RetentionTime(command)).await.is_ok()
         {
             return;

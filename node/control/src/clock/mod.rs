@@ -23,7 +23,7 @@ pub use self::poll::SERVICE_TIME;
 use self::poll::{at_start, poll, poll_voters};
 use self::reading::{NOISE, Reading, distance};
 use self::retention::Basis;
-pub use self::retention::Retention;
+pub use self::retention::{Advance, Retention};
 use crate::board::lock;
 use crate::host::Host;
 
@@ -119,8 +119,10 @@ impl ClusterClock {
     /// The time by which data may be deleted. It fails unless a majority has confirmed the time.
     pub async fn retention(&self) -> Result<Retention, Failure> {
         let (_, reached) = agreed(self.read_unless_recent().await?)?;
+        // In the other order, the time after a correction could meet the marks from before it.
+        let now = self.limited(reached);
         let row = self.state.read(|view| view.state.retention_time().cloned());
-        Ok(Retention { now: self.limited(reached), clocks: reached, row })
+        Ok(Retention { now, clocks: reached, row })
     }
 
     /// The retention time by the last reading, without asking other members.
@@ -146,12 +148,20 @@ impl ClusterClock {
     }
 
     /// The command that stores the current retention time or, if the operator has confirmed it, the time of the clocks.
-    pub async fn retention_command(&self, cause: Cause) -> Result<RetentionTimeCommand, Failure> {
+    pub async fn retention_command(
+        &self,
+        advance: Advance,
+    ) -> Result<RetentionTimeCommand, Failure> {
         let position = self
             .state
             .read(|view| Position { entry: view.applied, record: view.state.audit_head().last });
         let (at, reached) = agreed(self.read().await?)?;
-        let time = if cause == Cause::Uptime { self.limited(reached) } else { reached };
+        let current = self.limited(reached);
+        let (time, cause) = match advance {
+            Advance::ByUptime => (current, Cause::Uptime),
+            Advance::AfterDowntime => (reached, Cause::Downtime),
+            Advance::AfterCorrection => (reached, Cause::Correction { from: current }),
+        };
         Ok(RetentionTimeCommand { time, mark: TimeMark { position, at }, cause })
     }
 

@@ -9,6 +9,17 @@ use conclave_domain::time::Timestamp;
 /// The retention time advances at most this many times as fast as the uptime.
 const SPEED_MAX: u32 = 2;
 
+/// How the stored retention time advances; see [`conclave_domain::retention_time::Cause`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Advance {
+    /// As far as the uptime allows.
+    ByUptime,
+    /// To the time of the clocks, and data ages by as much.
+    AfterDowntime,
+    /// To the time of the clocks, and data keeps its age.
+    AfterCorrection,
+}
+
 /// The retention time at one moment. Whatever deletes by age needs one.
 #[derive(Debug, Clone)]
 pub struct Retention {

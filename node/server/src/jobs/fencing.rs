@@ -93,7 +93,10 @@ impl Job for Fencing {
         }
         let outcome = self.next_outcome();
         let Some((former, sender)) = &mut self.former else { return Ok(Next::Done) };
-        let (before, until) = (former.members.len(), former.recovered_at.after(GIVE_UP_AFTER));
+        let before = former.members.len();
+        let until = control
+            .state()
+            .read(|view| view.state.end_of_period(former.recovered_at, GIVE_UP_AFTER));
         let is_over = control.clock().known_retention_time().is_some_and(|now| now >= until);
         former.members.retain(|member| match &outcome {
             // A copy must not try again: the original might be restarting at that moment.

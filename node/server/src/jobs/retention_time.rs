@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use conclave_common::exit::Failure;
-use conclave_control::{Control, Job, Next, Scope, Spec};
+use conclave_control::{Advance, Control, Job, Next, Scope, Spec};
 use conclave_domain::command::Command;
 use conclave_domain::feature_level;
-use conclave_domain::retention_time::Cause;
 
 /// Data is deleted up to this much late, and a restart sets the retention time back by as much.
 const STEP: Duration = Duration::from_mins(10);
@@ -30,7 +29,7 @@ impl Job for RetentionTime {
         }
         let is_due = |time| stored.is_none_or(|stored| time >= stored.after(STEP));
         if is_due(control.clock().retention().await?.now) {
-            let command = control.clock().retention_command(Cause::Uptime).await?;
+            let command = control.clock().retention_command(Advance::ByUptime).await?;
             // The clocks may have been set back since the last reading, which would make the mark too early.
             if is_due(command.time) {
                 control.commit(Command::RetentionTime(command)).await?;

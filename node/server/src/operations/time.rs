@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use conclave_common::clock::format_time;
 use conclave_common::exit::{Exit, Failure};
+use conclave_control::Advance;
 use conclave_domain::command::Command;
 use conclave_domain::feature_level;
-use conclave_domain::retention_time::Cause;
 
 use crate::admin::protocol::Response;
 use crate::audit::events::{self, ClusterAuditEvent};
@@ -22,17 +22,17 @@ pub(super) async fn confirm(
     after_downtime: bool,
 ) -> Result<Response, Failure> {
     let control = &node.core.control;
-    let (cause, name) = if after_downtime {
-        (Cause::Downtime, "downtime")
+    let (advance, cause) = if after_downtime {
+        (Advance::AfterDowntime, "downtime")
     } else {
-        (Cause::Correction, "correction")
+        (Advance::AfterCorrection, "correction")
     };
-    let command = control.clock().retention_command(cause).await?;
+    let command = control.clock().retention_command(advance).await?;
     let (now, time) = (command.time, format_time(command.time));
     let dates = [now.before(ZONE_OFFSET_MAX), now, now.after(ZONE_OFFSET_MAX)].map(format_time);
     let mut event = ClusterAuditEvent {
         operation: "confirm-time",
-        subject: vec![("time", time.clone()), ("cause", name.to_owned())],
+        subject: vec![("time", time.clone()), ("cause", cause.to_owned())],
         client_ip: String::new(),
         message: format!("the operator confirmed that the time is {time}"),
         error: None,

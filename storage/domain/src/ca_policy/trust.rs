@@ -68,5 +68,5 @@ pub fn deletion_time(state: &State, ca: &CaId) -> Option<Timestamp> {
     let last_ends = cas
         .generations(ca)
         .filter_map(|(number, _)| cas.last_end(&GenerationId { ca: ca.clone(), number }));
-    Some(last_ends.fold(failure.since.after(retention(state, ca)), Timestamp::max))
+    Some(last_ends.fold(state.end_of_period(failure.since, retention(state, ca)), Timestamp::max))
 }

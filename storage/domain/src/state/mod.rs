@@ -19,6 +19,7 @@ mod write;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::audit::AuditHead;
 use crate::cluster_ca::{CertificateKey, CertificateRecord};
@@ -562,6 +563,11 @@ impl State {
     /// The time by which data is deleted; `None` until a leader has first set it.
     pub fn retention_time(&self) -> Option<&Arc<RetentionTime>> {
         self.retention_time.as_ref()
+    }
+
+    /// The retention time at which a period ends that began at this timestamp.
+    pub fn end_of_period(&self, start: Timestamp, period: Duration) -> Timestamp {
+        self.retention_time().map_or(start, |row| row.corrected(start)).after(period)
     }
 
     /// All rows, sorted by key. Copies the whole state, so use it only to compare states.
