@@ -74,6 +74,25 @@ def all_clocks_ahead_delete_nothing_even_after_a_restart(cluster):
     cluster.wait_healthy()
 
 
+def backup_from_a_clock_that_was_set_back_displaces_no_daily_backup(cluster):
+    def backups():
+        return {one["backup"]["index"] for one in json.loads(node.lines("backup", "list")) if one["backup"]}
+
+    (node,) = cluster.nodes
+    real = node.run("backup", "create", "--store")[0]["backup"]["index"]
+    cluster.advance(DAY)
+    cluster.confirm_time()
+    cluster.leave_traces()
+    node.run("backup", "create", "--store")
+    assert real in backups()
+    cluster.set_error(node, -DAY)
+    until("a backdated backup", lambda: cluster.now() - DAY / 2 > time_of(
+        node.run("backup", "create", "--store")[0]["backup"]["made_at"]))
+    assert real in backups()
+    cluster.set_error(node, 0)
+    cluster.wait_healthy()
+
+
 def short_jump_leaves_no_invalid_certificate(cluster):
     leader = cluster.leader()
     cluster.set_error(leader, 90 * DAY)
@@ -245,6 +264,7 @@ def main():
         (fast_clock_of_the_leader_deletes_nothing, both),
         (new_leader_with_a_fast_clock_deletes_nothing, three),
         (all_clocks_ahead_delete_nothing_even_after_a_restart, both),
+        (backup_from_a_clock_that_was_set_back_displaces_no_daily_backup, ["one"]),
         (node_whose_clock_makes_logins_fail_is_not_ready, three),
         (clock_that_is_far_behind_is_named_as_the_cause, both),
         (two_voters_that_disagree_pause_and_report_it, three),

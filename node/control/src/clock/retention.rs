@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_domain::retention_time::{Cutoff, RetentionTime};
-use conclave_domain::time::Timestamp;
+use conclave_domain::time::{LogIndex, Timestamp};
 
 /// The retention time advances at most this many times as fast as the uptime.
 const SPEED_MAX: u32 = 2;
+/// Allows for delays, and for small differences between clocks.
+const BACKDATING_MAX: Duration = Duration::from_mins(1);
 
 /// How the stored retention time advances; see [`conclave_domain::retention_time::Cause`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +41,12 @@ impl Retention {
     /// Selects the data that is older than `period`.
     pub fn cutoff(&self, period: Duration) -> Cutoff {
         Cutoff::new(self.row.as_deref(), self.now, self.clocks, period)
+    }
+
+    /// Whether a timestamp is earlier than a time that had been reached before this log entry.
+    pub fn is_backdated(&self, entry: LogIndex, timestamp: Timestamp) -> bool {
+        let reached = self.row.as_ref().and_then(|row| row.mark_before(entry));
+        reached.is_some_and(|reached| reached.since(timestamp) > BACKDATING_MAX)
     }
 }
 

@@ -29,7 +29,9 @@ pub(super) fn prune(
     let cutoff = time.cutoff(time.now.since(start_of_day(first_day)));
     for (position, name) in own.iter().rev().enumerate() {
         let is_recent = config.keep_days > 0 && !cutoff.covers_entry(LogIndex(name.index), name.at);
-        let is_daily = days.insert(day_of(name.at)) && is_recent;
+        // A backup from clocks that were set back must not displace the real one of that day.
+        let is_backdated = time.is_backdated(LogIndex(name.index), name.at);
+        let is_daily = (is_backdated || days.insert(day_of(name.at))) && is_recent;
         if position >= config.keep && !is_daily && name != newest {
             results.push(
                 store
