@@ -40,11 +40,12 @@ pub trait Database: Send + Sync {
     fn create_user<'a>(&'a self, user: &'a NewUser<'a>)
     -> BoxFuture<'a, Result<(), DatabaseError>>;
 
-    /// Repeats the check that [`Self::create_user`] has made of the role of this user. It reports `false` if only a new
-    /// user can tell: on MySQL, it must log in as the user, whose holder may have changed the password.
+    /// Repeats the check that [`Self::create_user`] makes of a role. It reports `false` if only a new user can tell:
+    /// MySQL shows the grants only to an existing `user` of the role, whose holder may have changed the password.
     fn is_role_accepted<'a>(
         &'a self,
-        user: &'a NewUser<'a>,
+        role: &'a str,
+        user: Option<&'a NewUser<'a>>,
     ) -> BoxFuture<'a, Result<bool, DatabaseError>>;
 
     /// Prevents new logins, and then ends the user's connections. It succeeds if there is no such user.

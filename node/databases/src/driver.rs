@@ -27,7 +27,8 @@ pub(crate) trait Driver: Send + Sync + 'static {
     fn is_role_accepted(
         &self,
         connection: &mut Self::Connection,
-        user: &NewUser<'_>,
+        role: &str,
+        user: Option<&NewUser<'_>>,
     ) -> impl Request<bool>;
 
     fn lock_user(connection: &mut Self::Connection, name: &str) -> impl Request<()>;

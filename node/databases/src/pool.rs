@@ -114,10 +114,11 @@ impl<D: Driver> Database for Pool<D> {
 
     fn is_role_accepted<'a>(
         &'a self,
-        user: &'a NewUser<'a>,
+        role: &'a str,
+        user: Option<&'a NewUser<'a>>,
     ) -> BoxFuture<'a, Result<bool, DatabaseError>> {
         Box::pin(self.run(move |mut connection| async move {
-            Ok((self.driver.is_role_accepted(&mut connection, user).await?, connection))
+            Ok((self.driver.is_role_accepted(&mut connection, role, user).await?, connection))
         }))
     }
 
@@ -198,7 +199,12 @@ mod tests {
             pending()
         }
 
-        fn is_role_accepted(&self, (): &mut (), _: &NewUser<'_>) -> impl Request<bool> {
+        fn is_role_accepted(
+            &self,
+            (): &mut (),
+            _: &str,
+            _: Option<&NewUser<'_>>,
+        ) -> impl Request<bool> {
             pending()
         }
 

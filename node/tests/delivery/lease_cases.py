@@ -52,16 +52,23 @@ def leases_are_revoked_once_their_role_can_create_a_login(cluster, database):
     sessions[-1].sql(*{"mysql": ["SET PASSWORD = 'mine'"], "mariadb": ["SET PASSWORD = PASSWORD('mine')"]}.get(
         database.kind, ["SET ROLE NONE", "ALTER ROLE SESSION_USER PASSWORD 'mine'"]))
     issuer.sweep()
+    if database.kind == "mariadb":
+        database.sql("SET GLOBAL max_password_errors = 3")
+        for _ in range(4):
+            issuer.sweep()
+        assert database.accepts(doomed[-1][0], "mine")
+        database.sql("SET GLOBAL max_password_errors = DEFAULT")
     everyone = {login[0] for login in [kept, *doomed]}
     assert set(issuer.leases()) == everyone and all(session.is_open() for session in sessions)
     until("no further user", lambda: issuer.users() == everyone)
     for role in roles:
         database.sql(f"ALTER ROLE {role} CREATEROLE" if is_postgresql else f"GRANT CREATE USER ON *.* TO {role}")
+    database.sql("REVOKE promoted FROM issuer")
     issuer.sweep()
     until("the users are gone", lambda: issuer.users() == {kept[0]})
     assert not any(session.is_open() for session in sessions)
     assert set(issuer.leases()) == {kept[0]} and database.accepts(*kept)
-    assert 'dynamic/role "promoted"' in issuer.status()["last_error"]
+    assert 'dynamic/role "evasive"' in issuer.status()["last_error"]
     until("the audit records", lambda: {login[0] for login in doomed} <= set(cluster.audited_users("withdraw")))
 
 

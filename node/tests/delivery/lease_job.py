@@ -45,10 +45,26 @@ def role_that_can_log_in_is_not_granted(cluster, database):
     assert not session.is_open()
     for role in ["app", "staff"]:
         assert refusal(issuer.take, role) is hvac.exceptions.BadGateway
-        until("the reason", lambda role=role: f'dynamic/role "{role}"' in (issuer.status()["last_error"] or ""))
+        until("the reason", lambda role=role: f'create a user: dynamic/role "{role}"' in (issuer.status()["last_error"] or ""))
     assert not issuer.users()
     database.sql("ALTER ROLE app NOLOGIN")
     assert database.accepts(*issuer.take("staff")[1])
+
+
+def role_that_cannot_be_checked_is_reported_and_does_not_stop_the_sweep(cluster, database):
+    database.sql("CREATE ROLE former", "GRANT former TO issuer WITH ADMIN OPTION")
+    issuer = Issuer(cluster, database, "renamed")
+    issuer.offer("former")
+    (_, login), (old, (stray, _)) = issuer.take("former"), issuer.take()
+    issuer.revoke(old)
+    issuer.sweep()
+    database.create_user(stray, "password")
+    database.sql("ALTER ROLE former RENAME TO present")
+    issuer.sweep()
+    assert issuer.users() == set(issuer.leases()) == {login[0]}
+    until("the warning", lambda: issuer.status()["failing"] and "issuer-failing" in cluster.problems())
+    database.sql("ALTER ROLE present RENAME TO former")
+    until("the end of the warning", lambda: issuer.sweep() and not issuer.status()["failing"])
 
 
 def role_that_can_create_a_login_is_not_granted(cluster, database):
@@ -183,6 +199,7 @@ def main():
             Case(role_that_can_log_in_is_not_granted, cluster, old, name="login_role_15"),
             Case(role_that_can_create_a_login_is_not_granted, cluster, old, name="creator_15"),
             Case(leases_are_revoked_once_their_role_can_create_a_login, cluster, old),
+            Case(role_that_cannot_be_checked_is_reported_and_does_not_stop_the_sweep, cluster, old),
             Case(outage.result, name="outage"),
             Case(role_that_can_create_a_login_is_not_granted, cluster, new, name="creator_18", needs=["outage"]),
             Case(role_that_can_log_in_is_not_granted, cluster, new, name="login_role_18", needs=["outage"]),

@@ -96,18 +96,21 @@ impl Driver for MySql {
         refuse_lasting_access(&mut session, user.role).await
     }
 
-    /// A privilege that is found here may be that of this user alone.
     async fn is_role_accepted(
         &self,
         _: &mut Login,
-        user: &NewUser<'_>,
+        role: &str,
+        user: Option<&NewUser<'_>>,
     ) -> Result<bool, DatabaseError> {
-        let Ok(mut session) = self.target.log_in(user.name, user.password).await else {
-            return Ok(false);
+        let Some(user) = user else { return Ok(false) };
+        let check = async {
+            refuse_lasting_access(&mut self.target.log_in(user.name, user.password).await?, role)
+                .await
         };
-        // The holder can change the default role.
-        Ok(session.query(&format!("SET ROLE {}", identifier(user.role))).await.is_ok()
-            && refuse_lasting_access(&mut session, user.role).await.is_ok())
+        match check.await {
+            Err(error) if error.is_lasting_access() => Err(error),
+            checked => Ok(checked.is_ok()),
+        }
     }
 
     async fn lock_user(login: &mut Login, name: &str) -> Result<(), DatabaseError> {
@@ -161,6 +164,9 @@ impl Driver for MySql {
 
 /// Asks in the new user's own session, because the issuer's login may not be allowed to see the grants of a role.
 async fn refuse_lasting_access(session: &mut Login, role: &str) -> Result<(), DatabaseError> {
+    // The holder can change its default role, and activate MySQL's mandatory roles.
+    let active = if session.is_mariadb { identifier(role) } else { "ALL".to_owned() };
+    session.query(&format!("SET ROLE {active}")).await?;
     session.query("SET sql_mode = '', sql_quote_show_create = 1").await?;
     // On MariaDB, one line has the hash of the user's password.
     let grants = Zeroizing::new(session.query("SHOW GRANTS").await?);

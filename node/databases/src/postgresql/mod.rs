@@ -123,9 +123,18 @@ impl Driver for PostgreSql {
     async fn is_role_accepted(
         &self,
         login: &mut Login,
-        user: &NewUser<'_>,
+        role: &str,
+        _: Option<&NewUser<'_>>,
     ) -> Result<bool, DatabaseError> {
-        refuse_lasting_access(login, user.role).await.map(|()| true)
+        let query =
+            format!("SELECT 1 FROM pg_roles WHERE rolname = {}::name", escape_literal(role));
+        // The users of a role that was renamed are still its members.
+        if login.transact(&query).await?.is_empty() {
+            return Err(DatabaseError::refused(
+                "it does not exist; restore its name, or revoke its leases",
+            ));
+        }
+        refuse_lasting_access(login, role).await.map(|()| true)
     }
 
     async fn lock_user(login: &mut Login, name: &str) -> Result<(), DatabaseError> {

@@ -1,6 +1,7 @@
 //! The steps in an issuer's database, with one version of its settings.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::timeline;
@@ -27,6 +28,8 @@ pub(super) struct Connector {
     mark: String,
     version: SettingsVersion,
     database: OnceCell<Arc<dyn Database>>,
+    /// For each role, the last lease whose user could not log in. More attempts could block its account.
+    unusable: Mutex<HashMap<String, LeaseId>>,
 }
 
 #[derive(PartialEq, Eq)]
@@ -56,6 +59,7 @@ impl Connector {
             mark: UserName::mark(&timeline, key),
             version: node.core.state.read(|view| SettingsVersion::of(view.state, key)),
             database: OnceCell::new(),
+            unusable: Mutex::default(),
         })
     }
 
@@ -97,22 +101,42 @@ impl Connector {
 
     /// Fails if a new lease with the role of this one would be refused.
     pub(super) async fn check_role(&self, id: LeaseId, lease: &Lease) -> Result<(), DatabaseError> {
-        let (database, cipher) = (self.database().await?, self.cipher()?);
+        let (database, role) = (self.database().await?, &lease.database_role);
         // After a rotation of the root key, the password is unknown.
-        let password = cipher.lease_password(id, lease).unwrap_or_default();
-        if database.is_role_accepted(&user_of(lease, &password)).await? {
-            return Ok(());
+        let password = self.cipher()?.lease_password(id, lease);
+        let password = password.filter(|_| self.unusable().get(role) != Some(&id));
+        let user = password.as_ref().map(|password| user_of(lease, password));
+        match database.is_role_accepted(role, user.as_ref()).await {
+            Ok(true) => Ok(()),
+            Ok(false) => {
+                self.unusable().insert(role.clone(), id);
+                self.try_new_user(lease).await
+            }
+            // The privilege may be that of this user alone.
+            Err(found) if found.is_lasting_access() => {
+                self.try_new_user(lease).await.or(Err(found))
+            }
+            Err(error) => Err(error),
         }
-        let mut id = LeaseId([0; 16]);
+    }
+
+    /// Creates a user like that of a lease, and drops it.
+    async fn try_new_user(&self, like: &Lease) -> Result<(), DatabaseError> {
+        let (database, cipher, mut id) = (self.database().await?, self.cipher()?, LeaseId([0; 16]));
         fill_random(&mut id.0)
             .map_err(|error| DatabaseError::new(ErrorKind::Unavailable, error))?;
-        let name = UserName { mark: &self.mark, max_expires_at: lease.max_expires_at }.to_text(id);
-        let trial = Lease { username: name, key_check: cipher.lease_key_check(), ..lease.clone() };
+        let username =
+            UserName { mark: &self.mark, max_expires_at: like.max_expires_at }.to_text(id);
+        let trial = Lease { username, key_check: cipher.lease_key_check(), ..like.clone() };
         let password = cipher.lease_password(id, &trial).ok_or_else(|| invalid("no password"))?;
         let created = database.create_user(&user_of(&trial, &password)).await;
         // If it remains, the sweep finds it without a lease.
         database.drop_user(&trial.username).await.ok();
         created
+    }
+
+    fn unusable(&self) -> MutexGuard<'_, HashMap<String, LeaseId>> {
+        self.unusable.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) async fn lock_user(&self, name: &str) -> Result<(), DatabaseError> {

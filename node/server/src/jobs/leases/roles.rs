@@ -2,32 +2,27 @@
 
 use std::collections::BTreeMap;
 
-use conclave_databases::{DatabaseError, ErrorKind};
+use conclave_databases::DatabaseError;
 use conclave_domain::lease_types::{Lease, LeaseId, Phase};
 use tokio::task::block_in_place;
 
 use super::connector::Connector;
 use super::log::LeaseLog;
 
-/// Checks each role that has active leases. Returns the last refusal, which concerns only one role.
-pub(super) async fn check(
-    log: &LeaseLog,
-    connector: &Connector,
-) -> Result<Option<DatabaseError>, DatabaseError> {
-    let mut refusal = None;
-    for (role, (ids, last)) in block_in_place(|| leases_by_role(log, connector)) {
-        let Err(error) = connector.check_role(last.0, &last.1).await else { continue };
-        if error.kind() != ErrorKind::Refused {
-            return Err(error);
-        }
+/// Checks each role that has active leases. Returns the roles that are refused or cannot be checked, in that order.
+pub(super) async fn check(log: &LeaseLog, connector: &Connector) -> Vec<(String, DatabaseError)> {
+    let mut failures = Vec::new();
+    for (role, (ids, (id, lease))) in block_in_place(|| leases_by_role(log, connector)) {
+        let Err(error) = connector.check_role(id, &lease).await else { continue };
         if error.is_lasting_access() {
             log.revoke(&ids, &error.to_string()).await;
             let key = &connector.key;
             tracing::warn!(account = %key.account, issuer = key.issuer, role, count = ids.len(), "lease.role_refused");
         }
-        refusal = Some(error);
+        failures.push((role, error));
     }
-    Ok(refusal)
+    failures.sort_by_key(|(_, error)| !error.is_lasting_access());
+    failures
 }
 
 type RoleLeases = (Vec<LeaseId>, (LeaseId, Lease));

@@ -16,8 +16,8 @@ pub(super) struct Survey {
     pub(super) unleased: HashSet<String>,
     /// The number of leases that were removed because their user is missing.
     pub(super) lost: usize,
-    /// Why a role with leases was refused, or could not be checked.
-    pub(super) refusal: Option<DatabaseError>,
+    /// The roles with leases that are refused, and then those that could not be checked.
+    pub(super) failed_roles: Vec<(String, DatabaseError)>,
 }
 
 /// The order is what makes this safe. A lease is active only after its user exists, so lost leases are taken from
@@ -44,8 +44,7 @@ pub(super) async fn survey(
     if lost > 0 {
         tracing::warn!(account = %connector.key.account, issuer = connector.key.issuer, count = lost, "lease.lost");
     }
-    let refusal = roles::check(log, connector).await?;
-    Ok(Some(Survey { unleased, lost, refusal }))
+    Ok(Some(Survey { unleased, lost, failed_roles: roles::check(log, connector).await }))
 }
 
 fn compare(

@@ -201,7 +201,7 @@ mod tests {
         let survey = Survey {
             unleased: names.iter().map(ToString::to_string).collect(),
             lost: 0,
-            refusal: None,
+            failed_roles: Vec::new(),
         };
         sweeper.surveyed(&survey, |name| name == OWN, NOW);
         let mut names: Vec<_> =

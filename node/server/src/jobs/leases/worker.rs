@@ -48,6 +48,7 @@ pub(super) struct Worker {
     /// Results that wait for the next log entry, which they share.
     finished: Vec<Finished>,
     outage: Option<Outage>,
+    has_unchecked_role: bool,
 }
 
 /// Each kind has its own limit, so a flood of one kind cannot starve another.
@@ -100,6 +101,7 @@ impl Worker {
             revocations: (VecDeque::new(), Instant::now()),
             finished: Vec::new(),
             outage: None,
+            has_unchecked_role: false,
             log,
             key,
             handle,
@@ -145,7 +147,7 @@ impl Worker {
         }
         let is_failing =
             self.outage_error().is_some() || !self.delayed.is_empty() || self.sweeper.is_failing();
-        self.handle.findings().is_failing = is_failing;
+        self.handle.findings().is_failing = is_failing || self.has_unchecked_role;
         self.gauges.publish(state, &self.handle.findings(), now);
         match (is_unused, is_failing) {
             (true, _) => SWEEP_INTERVAL,
@@ -327,8 +329,10 @@ impl Worker {
         let now = self.log.now();
         match result.inspect_err(|error| self.report("list users", error)) {
             Ok(Some(survey)) => {
-                if let Some(error) = &survey.refusal {
-                    self.report("verify a role that has leases", error);
+                self.has_unchecked_role = false;
+                for (role, error) in survey.failed_roles.iter().rev() {
+                    self.has_unchecked_role |= !error.is_lasting_access();
+                    self.report(&format!("verify the role {role:?}, which has leases"), error);
                 }
                 self.sweeper.surveyed(&survey, |name| self.connector.is_own_user(name), now);
             }
