@@ -40,7 +40,9 @@ async fn load_policy(cluster: &Cluster, control: &Control, number: u64) {
     let change = Change::from(command).by(Actor::Role(admin.clone()), String::new());
     let before = control.state().applied_index();
     if let Ok((index, _)) = control.commit(change.at(control.clock().local_time())).await {
-        cluster.loads.borrow_mut().push(entry_of_load(control, before, index));
+        let entry = entry_of_load(control, before, index);
+        cluster.findings.count("repeated loads", entry != index);
+        cluster.loads.borrow_mut().push(entry);
     }
 }
 
