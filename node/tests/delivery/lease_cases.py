@@ -68,7 +68,13 @@ def leases_are_revoked_once_their_role_can_create_a_login(cluster, database):
     until("the users are gone", lambda: issuer.users() == {kept[0]})
     assert not any(session.is_open() for session in sessions)
     assert set(issuer.leases()) == {kept[0]} and database.accepts(*kept)
-    assert 'dynamic/role "evasive"' in issuer.status()["last_error"]
+    database.sql("GRANT promoted TO issuer WITH ADMIN OPTION")
+    for role in roles:
+        issuer.sweep()
+        status = until("the warning", lambda: (status := issuer.status())["failing"] and status)
+        database.sql(f"ALTER ROLE {role} NOCREATEROLE" if is_postgresql else f"REVOKE CREATE USER ON *.* FROM {role}")
+    assert 'dynamic/role "evasive"' in status["last_error"], status
+    until("the end of the warning", lambda: issuer.sweep() and not issuer.status()["failing"])
     until("the audit records", lambda: {login[0] for login in doomed} <= set(cluster.audited_users("withdraw")))
 
 

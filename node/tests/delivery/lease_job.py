@@ -49,6 +49,7 @@ def role_that_can_log_in_is_not_granted(cluster, database):
     assert not issuer.users()
     database.sql("ALTER ROLE app NOLOGIN")
     assert database.accepts(*issuer.take("staff")[1])
+    until("the end of the warning", lambda: issuer.sweep() and not issuer.status()["failing"])
 
 
 def role_that_cannot_be_checked_is_reported_and_does_not_stop_the_sweep(cluster, database):

@@ -3,41 +3,78 @@
 use std::collections::BTreeMap;
 
 use conclave_databases::DatabaseError;
+use conclave_domain::lease::DatabaseIssuer;
 use conclave_domain::lease_types::{Lease, LeaseId, Phase};
+use conclave_domain::state::State;
 use tokio::task::block_in_place;
 
 use super::connector::Connector;
 use super::log::LeaseLog;
 
-/// Checks each role that has active leases. Returns the roles that are refused or cannot be checked, in that order.
-pub(super) async fn check(log: &LeaseLog, connector: &Connector) -> Vec<(String, DatabaseError)> {
-    let mut failures = Vec::new();
-    for (role, (ids, (id, lease))) in block_in_place(|| leases_by_role(log, connector)) {
-        let Err(error) = connector.check_role(id, &lease).await else { continue };
-        if error.is_lasting_access() {
-            log.revoke(&ids, &error.to_string()).await;
-            let key = &connector.key;
-            tracing::warn!(account = %key.account, issuer = key.issuer, role, count = ids.len(), "lease.role_refused");
-        }
-        failures.push((role, error));
+/// A role that is refused, or could not be checked.
+#[derive(Clone)]
+pub(super) struct FailedRole {
+    /// One of its leases, which may have ended since.
+    sample: (LeaseId, Lease),
+    error: DatabaseError,
+}
+
+impl FailedRole {
+    pub(super) fn report(&self) -> (String, &DatabaseError) {
+        let role = &self.sample.1.database_role;
+        let action = if self.error.is_lasting_access() {
+            format!(
+                "keep the leases of the role {role:?} (look for logins that its users have created)"
+            )
+        } else {
+            format!("verify the role {role:?}, which has leases")
+        };
+        (action, &self.error)
     }
-    failures.sort_by_key(|(_, error)| !error.is_lasting_access());
+}
+
+/// Checks each role that has active leases, and each that was refused in the `last` check and is still offered. The
+/// refused roles come last in the result.
+pub(super) async fn check(
+    log: &LeaseLog,
+    connector: &Connector,
+    last: &[FailedRole],
+) -> Vec<FailedRole> {
+    let roles =
+        block_in_place(|| log.control.state().read(|view| roles(view.state, connector, last)));
+    let mut failures = Vec::new();
+    for (ids, sample) in roles {
+        let Err(error) = connector.check_role(sample.0, &sample.1).await else { continue };
+        if error.is_lasting_access() && !ids.is_empty() {
+            log.revoke(&ids, &error.to_string()).await;
+        }
+        failures.push(FailedRole { sample, error });
+    }
+    failures.sort_by_key(|failure| failure.error.is_lasting_access());
     failures
 }
 
-type RoleLeases = (Vec<LeaseId>, (LeaseId, Lease));
-
-/// The leases of each role, and the one that expires last.
-fn leases_by_role(log: &LeaseLog, connector: &Connector) -> BTreeMap<String, RoleLeases> {
-    log.control.state().read(|view| {
-        let mut roles = BTreeMap::new();
-        for (id, lease) in view.state.leases().of_issuer(&connector.key, Phase::Active) {
-            let (ids, last) =
-                roles.entry(&lease.database_role).or_insert((Vec::new(), (id, lease)));
-            ids.push(id);
-            *last = (id, lease);
-        }
-        let roles = roles.into_iter();
-        roles.map(|(role, (ids, (id, lease)))| (role.clone(), (ids, (id, lease.clone())))).collect()
-    })
+/// The active leases of each role, and the one that expires last.
+fn roles(
+    state: &State,
+    connector: &Connector,
+    last: &[FailedRole],
+) -> Vec<(Vec<LeaseId>, (LeaseId, Lease))> {
+    let issuer = DatabaseIssuer::of(state, &connector.key);
+    let is_offered = |role| issuer.as_ref().is_some_and(|issuer| issuer.roles.contains(role));
+    let mut roles: BTreeMap<_, _> = last
+        .iter()
+        .filter(|failure| {
+            failure.error.is_lasting_access() && is_offered(&failure.sample.1.database_role)
+        })
+        .map(|FailedRole { sample: (id, lease), .. }| {
+            (&lease.database_role, (Vec::new(), (*id, lease)))
+        })
+        .collect();
+    for (id, lease) in state.leases().of_issuer(&connector.key, Phase::Active) {
+        let (ids, sample) = roles.entry(&lease.database_role).or_insert((Vec::new(), (id, lease)));
+        ids.push(id);
+        *sample = (id, lease);
+    }
+    roles.into_values().map(|(ids, (id, lease))| (ids, (id, lease.clone()))).collect()
 }

@@ -9,15 +9,14 @@ use tokio::task::block_in_place;
 
 use super::connector::Connector;
 use super::log::LeaseLog;
-use super::roles;
+use super::roles::{self, FailedRole};
 
 pub(super) struct Survey {
     /// Listed names that have no lease and will never have one.
     pub(super) unleased: HashSet<String>,
     /// The number of leases that were removed because their user is missing.
     pub(super) lost: usize,
-    /// The roles with leases that are refused, and then those that could not be checked.
-    pub(super) failed_roles: Vec<(String, DatabaseError)>,
+    pub(super) failed_roles: Vec<FailedRole>,
 }
 
 /// The order is what makes this safe. A lease is active only after its user exists, so lost leases are taken from
@@ -27,6 +26,7 @@ pub(super) struct Survey {
 pub(super) async fn survey(
     log: &LeaseLog,
     connector: &Connector,
+    failed_roles: &[FailedRole],
 ) -> Result<Option<Survey>, DatabaseError> {
     let store = &log.node.core.state;
     let active: Vec<_> = block_in_place(|| {
@@ -44,7 +44,11 @@ pub(super) async fn survey(
     if lost > 0 {
         tracing::warn!(account = %connector.key.account, issuer = connector.key.issuer, count = lost, "lease.lost");
     }
-    Ok(Some(Survey { unleased, lost, failed_roles: roles::check(log, connector).await }))
+    Ok(Some(Survey {
+        unleased,
+        lost,
+        failed_roles: roles::check(log, connector, failed_roles).await,
+    }))
 }
 
 fn compare(

@@ -20,6 +20,7 @@ use super::connector::Connector;
 use super::gauges::Gauges;
 use super::log::{LeaseLog, STEPS_MAX};
 use super::records;
+use super::roles::FailedRole;
 use super::survey::{Survey, survey};
 use super::sweeper::{Removal, SWEEP_INTERVAL, SWEEP_SOON, Sweeper};
 use crate::running_node::issuers::IssuerHandle;
@@ -48,7 +49,7 @@ pub(super) struct Worker {
     /// Results that wait for the next log entry, which they share.
     finished: Vec<Finished>,
     outage: Option<Outage>,
-    has_unchecked_role: bool,
+    failed_roles: Vec<FailedRole>,
 }
 
 /// Each kind has its own limit, so a flood of one kind cannot starve another.
@@ -101,7 +102,7 @@ impl Worker {
             revocations: (VecDeque::new(), Instant::now()),
             finished: Vec::new(),
             outage: None,
-            has_unchecked_role: false,
+            failed_roles: Vec::new(),
             log,
             key,
             handle,
@@ -147,7 +148,7 @@ impl Worker {
         }
         let is_failing =
             self.outage_error().is_some() || !self.delayed.is_empty() || self.sweeper.is_failing();
-        self.handle.findings().is_failing = is_failing || self.has_unchecked_role;
+        self.handle.findings().is_failing = is_failing || !self.failed_roles.is_empty();
         self.gauges.publish(state, &self.handle.findings(), now);
         match (is_unused, is_failing) {
             (true, _) => SWEEP_INTERVAL,
@@ -263,7 +264,8 @@ impl Worker {
     fn start_sweeping(&mut self) {
         if self.sweeper.begin() {
             let (log, connector) = (self.log.clone(), self.connector.clone());
-            self.tasks.survey.spawn(async move { survey(&log, &connector).await });
+            let failed_roles = self.failed_roles.clone();
+            self.tasks.survey.spawn(async move { survey(&log, &connector, &failed_roles).await });
         }
         while self.tasks.drops.len() < DROPS_MAX
             && let Some(removal) = self.sweeper.next_removal(|name| !self.busy.contains(name))
@@ -329,11 +331,10 @@ impl Worker {
         let now = self.log.now();
         match result.inspect_err(|error| self.report("list users", error)) {
             Ok(Some(survey)) => {
-                self.has_unchecked_role = false;
-                for (role, error) in survey.failed_roles.iter().rev() {
-                    self.has_unchecked_role |= !error.is_lasting_access();
-                    self.report(&format!("verify the role {role:?}, which has leases"), error);
+                for (action, error) in survey.failed_roles.iter().map(FailedRole::report) {
+                    self.report(&action, error);
                 }
+                self.failed_roles.clone_from(&survey.failed_roles);
                 self.sweeper.surveyed(&survey, |name| self.connector.is_own_user(name), now);
             }
             Ok(None) => self.sweeper.begin_again(),
