@@ -51,7 +51,7 @@ def declaration(name, annotations=""):
 
 
 class Node(Machine):
-    def __init__(self, name, store, offset):
+    def __init__(self, name, store, offset, settings):
         super().__init__(name)
         self.clock, self.error = self.home / "clock", 0
         self.set_clock(offset)
@@ -63,7 +63,7 @@ class Node(Machine):
             # Under libfaketime, the timed waits of the allocator's threads return at once.
             "_RJEM_MALLOC_CONF": "background_thread:false",
         }
-        self.config.write_text(self.config.read_text() + SETTINGS.replace("STORE", store))
+        self.config.write_text(self.config.read_text() + SETTINGS.replace("STORE", store) + settings)
 
     def set_clock(self, offset):
         (new := self.clock.with_suffix(".new")).write_text(f"{offset + self.error:+d}\n")
@@ -88,17 +88,18 @@ class Node(Machine):
 
 
 class Cluster:
-    def __init__(self, name, voters, offset=0):
+    def __init__(self, name, voters, offset=0, level=None):
         self.offset, self.store = offset, WORK / f"{name}-backups"
         self.store.mkdir()
-        self.nodes = [Node(f"{name}{number}", self.store.name, offset) for number in range(1, voters + 1)]
+        settings = f"[cluster]\nfeature_level_max = {level}\n" if level else ""
+        self.nodes = [Node(f"{name}{number}", self.store.name, offset, settings) for number in range(1, voters + 1)]
         first, *others = self.nodes
         subprocess.run([CONCLAVE, "backup", "key", "--out", f"{self.store}.key"], check=True, capture_output=True)
         founded, _ = first.run("cluster", "init", "--account", ACCOUNT)
         self.key, self.root = founded["account"]["api_key"], WORK / f"{name}-root.pem"
         self.root.write_bytes(Path(founded["root_certificate"]).read_bytes())
         first.start()
-        until("the feature level", lambda: (status := first.status())["level"] == status["level_max"])
+        until("the feature level", lambda: (status := first.status())["level"] == (level or status["level_max"]))
         for node in others:
             node.run("cluster", "join", "--seed", first.seed(node))
             node.start()

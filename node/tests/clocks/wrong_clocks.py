@@ -205,6 +205,26 @@ def data_of_a_cluster_that_was_founded_with_a_slow_clock_keeps_its_age():
     cluster.stop()
 
 
+def restart_with_a_fast_clock_deletes_nothing_before_and_while_the_feature_level_is_raised():
+    cluster = Cluster("capped", 1, level=14)
+    (node,) = cluster.nodes
+    cluster.leave_traces()
+    until("the saved time", (node.data / "retention-time").exists)
+    for level in [14, 15]:
+        node.end()
+        node.config.write_text(node.config.read_text().replace("level_max = 14", f"level_max = {level}"))
+        cluster.set_error(node, 400 * DAY)
+        node.start()
+        until("the level", lambda level=level: node.status()["level"] == level)
+        until("the warning", lambda: "retention-lagging" in node.problems())
+        run_retention_jobs(node)
+        if level == 14:
+            node.run("cluster", "confirm-time", cluster.today(node.error), code=REFUSED)
+        cluster.set_error(node, 0)
+        cluster.assert_nothing_deleted_early()
+    cluster.stop()
+
+
 def clock_that_is_far_behind_is_named_as_the_cause(cluster):
     node = cluster.nodes[-1]
     node.end()
@@ -278,7 +298,11 @@ def main():
         for position, (case, sizes) in enumerate(table)
         for size in sizes
     ]
-    run_all([*cases, data_of_a_cluster_that_was_founded_with_a_slow_clock_keeps_its_age])
+    run_all([
+        *cases,
+        data_of_a_cluster_that_was_founded_with_a_slow_clock_keeps_its_age,
+        restart_with_a_fast_clock_deletes_nothing_before_and_while_the_feature_level_is_raised,
+    ])
 
 
 run(main)

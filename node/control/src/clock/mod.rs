@@ -171,6 +171,16 @@ impl ClusterClock {
         self.update_basis(None);
     }
 
+    /// The retention time of this process, while the state has none.
+    pub fn unstored_retention_time(&self) -> Option<Timestamp> {
+        self.update_basis(None)?.unstored()
+    }
+
+    /// Continues from the last [`Self::unstored_retention_time`] of the previous process. No job may have started.
+    pub fn resume_retention(&self, time: Timestamp) {
+        *lock(&self.basis) = Basis::update(None, None, Some(time), self.host.uptime());
+    }
+
     /// Responds to a call of the kind [`SERVICE_TIME`].
     pub async fn respond(&self, body: &[u8]) -> Result<Vec<u8>, ServiceError> {
         if body.is_empty() {

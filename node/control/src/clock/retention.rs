@@ -79,6 +79,10 @@ impl Basis {
         known.filter(|known| known.stored == stored).map(advance).or_else(new)
     }
 
+    pub(super) fn unstored(self) -> Option<Timestamp> {
+        self.stored.is_none().then_some(self.time)
+    }
+
     /// The latest retention time that the uptime allows.
     pub(super) fn limit(self, uptime: Duration) -> Timestamp {
         self.time.after(uptime.saturating_sub(self.uptime) * SPEED_MAX)

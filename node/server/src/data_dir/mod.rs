@@ -5,6 +5,7 @@
 //! node.json          who this node is, and the members it knew when it joined
 //! unfinished         only during setup: everything here may be deleted
 //! addresses          known addresses of voters, one per line, for when no current one answers
+//! retention-time     below feature level 15: the retention time, in milliseconds since 1970
 //! recovering         only while the node becomes the first of a new cluster: its cluster id
 //! former-cluster.json  after a recovery: the old members that have yet to be fenced
 //! node.key           Ed25519 key, sealed          root.key            cluster's root key, sealed
@@ -24,6 +25,7 @@ use std::path::{Path, PathBuf};
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::digest::unhex;
+use conclave_domain::time::Timestamp;
 use conclave_raft::NodeKey;
 use conclave_storage::StorageError;
 use conclave_storage::seal::{MasterKey, RootKey, Secret};
@@ -51,6 +53,7 @@ const CLUSTER_KEY_LABEL: &str = "cluster certificate and key";
 const SEAL_CONFIG_FILE: &str = "unseal.json";
 /// Addresses of voters.
 const ADDRESSES_FILE: &str = "addresses";
+const RETENTION_TIME_FILE: &str = "retention-time";
 const FORMER_CLUSTER_FILE: &str = "former-cluster.json";
 /// Where the certificates begin in the sealed file.
 const CERTIFICATE_HEADER: &str = "-----BEGIN CERTIFICATE-----";
@@ -200,6 +203,22 @@ impl NodeDir {
     /// When it cannot be written.
     pub fn write_voter_addresses(&self, addresses: &[String]) -> Result<(), Failure> {
         replace_file(&self.root.join(ADDRESSES_FILE), addresses.join("\n").as_bytes())
+    }
+
+    /// The retention time that was saved while the state had none.
+    pub(crate) fn retention_time(&self) -> Result<Option<Timestamp>, Failure> {
+        let path = self.root.join(RETENTION_TIME_FILE);
+        let text = match std::fs::read_to_string(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            text => text.context(Exit::Configuration, path.display())?,
+        };
+        let action =
+            format_args!("{} is damaged; check the clocks, and then delete it", path.display());
+        text.trim().parse().map(|ms| Some(Timestamp(ms))).context(Exit::Configuration, action)
+    }
+
+    pub(crate) fn save_retention_time(&self, time: Timestamp) -> Result<(), Failure> {
+        replace_file(&self.root.join(RETENTION_TIME_FILE), format!("{}\n", time.0).as_bytes())
     }
 
     /// Marks that this node leaves its cluster to become the first of a new one, which cannot be

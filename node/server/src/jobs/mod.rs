@@ -32,6 +32,7 @@ mod lost_changes;
 mod membership;
 pub mod monitor;
 mod reseal;
+mod retention_file;
 mod retention_time;
 pub mod rotation;
 mod scrub;
@@ -86,6 +87,7 @@ pub fn all_jobs(node: &Arc<RunningNode>, cas: &Arc<CaService>) -> Vec<Row> {
         row(node, lost_changes::LostChanges),
         row(node, monitor::Monitor::new),
         row(node, reseal::Reseal::new),
+        row(node, retention_file::RetentionFile::new),
         row(node, rotation::Rotation::new),
     ];
     table.extend(member_jobs(&(node.clone() as Arc<dyn Member>)));

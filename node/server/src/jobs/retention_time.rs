@@ -8,7 +8,7 @@ use conclave_domain::command::Command;
 use conclave_domain::feature_level;
 
 /// Data is deleted up to this much late, and a restart sets the retention time back by as much.
-const STEP: Duration = Duration::from_mins(10);
+pub(super) const STEP: Duration = Duration::from_mins(10);
 
 pub(super) struct RetentionTime;
 

@@ -137,6 +137,11 @@ impl Core {
         let reports = Arc::new(CertificateReports::default());
         let host = Arc::new(ProcessHost::new(spool.clone(), reports.clone()));
         let control = Control::new(raft.clone(), state.clone(), host);
+        if state.read(|view| view.state.retention_time().is_none())
+            && let Some(time) = folder.retention_time()?
+        {
+            control.clock().resume_retention(time);
+        }
         let peers = PeerService::new(&control, keys.clone(), spool.is_some(), reports.clone());
         raft.set_service(peers.clone());
         Ok(Self {
