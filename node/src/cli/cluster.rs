@@ -375,7 +375,7 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<Ex
             };
             output.show(&json!({ "retention_time": time }), || {
                 let effect = if after_downtime {
-                    "Data that expired during the downtime will be deleted"
+                    "Data has aged by the time that was skipped, and will be deleted if it has expired"
                 } else {
                     "Audit records, history, trash and backups keep their age"
                 };

@@ -341,8 +341,12 @@ fn condition_of(
         return ("Expired", None);
     }
     if now < certificate.not_before {
-        let reason = "it is not yet valid; if the clocks are right, it must be replaced";
-        return ("Failed", Some(reason.to_owned()));
+        let remedy = if key.name == ROOT_CA {
+            "run conclave cluster cert renew root, and give clients the new root certificate"
+        } else {
+            "it must be replaced"
+        };
+        return ("Failed", Some(format!("it is not yet valid; if the clocks are right, {remedy}")));
     }
     let prepared = plan::prepared_root(state);
     if prepared == Some(key) {

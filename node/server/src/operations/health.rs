@@ -109,7 +109,7 @@ fn retention_lag(node: &RunningNode, status: &AdminStatus) -> Option<Problem> {
             ),
             "If the clocks are wrong, correct them. If they are right, run \
              `conclave cluster confirm-time DATE` with today's date. If the cluster was switched \
-             off for that long, add `--after-downtime` to delete what has expired in the meantime.",
+             off for that long, add `--after-downtime` to permanently delete what has expired since.",
         )
     })
 }

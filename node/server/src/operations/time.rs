@@ -34,7 +34,7 @@ pub(super) async fn confirm(
         operation: "confirm-time",
         subject: vec![("time", time.clone()), ("cause", cause.to_owned())],
         client_ip: String::new(),
-        message: format!("the operator confirmed that the time is {time}"),
+        message: format!("the operator confirmed that the time is {time}, after a {cause}"),
         error: None,
     };
     let level = control.state().read(|view| view.state.feature_level());
