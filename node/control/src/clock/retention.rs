@@ -62,7 +62,7 @@ pub(super) struct Basis {
 
 impl Basis {
     /// Keeps `known` unless the state has changed. Without a stored time, it advances here instead, because unused
-    /// uptime would add up to a jump.
+    /// uptime would add up to a jump. It also follows the clocks backward, because a time that is ahead limits nothing.
     pub(super) fn update(
         known: Option<Self>,
         stored: Option<Timestamp>,
@@ -71,9 +71,7 @@ impl Basis {
     ) -> Option<Self> {
         let new = || Some(Self { stored, time: stored.or(confirmed)?, uptime });
         let advance = |known: Self| match confirmed.filter(|_| stored.is_none()) {
-            Some(time) => {
-                Self { stored, time: time.clamp(known.time, known.limit(uptime)), uptime }
-            }
+            Some(time) => Self { stored, time: time.min(known.limit(uptime)), uptime },
             None => known,
         };
         known.filter(|known| known.stored == stored).map(advance).or_else(new)
@@ -112,5 +110,8 @@ mod tests {
         assert_eq!(basis.unwrap().limit(ms(10)), Timestamp(1020));
         let basis = Basis::update(basis, None, Some(Timestamp(1510)), ms(500));
         assert_eq!(basis.unwrap().limit(ms(500)), Timestamp(1510));
+        let basis = Basis::update(basis, None, Some(Timestamp(100)), ms(510));
+        let basis = Basis::update(basis, None, Some(Timestamp(1510)), ms(520));
+        assert_eq!(basis.unwrap().limit(ms(520)), Timestamp(120));
     }
 }
