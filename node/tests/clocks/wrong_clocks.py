@@ -89,6 +89,8 @@ def backup_from_a_clock_that_was_set_back_displaces_no_daily_backup(cluster):
     until("a backdated backup", lambda: cluster.now() - DAY / 2 > time_of(
         node.run("backup", "create", "--store")[0]["backup"]["made_at"]))
     assert real in backups()
+    *older, _ = (node.run("backup", "create", "--store")[0]["backup"]["index"] for _ in range(4))
+    assert real in backups() and len(backups() & set(older)) < len(older)
     cluster.set_error(node, 0)
     cluster.wait_healthy()
 

@@ -43,10 +43,10 @@ impl Retention {
         Cutoff::new(self.row.as_deref(), self.now, self.clocks, period)
     }
 
-    /// Whether a timestamp is earlier than a time that had been reached before this log entry.
-    pub fn is_backdated(&self, entry: LogIndex, timestamp: Timestamp) -> bool {
-        let reached = self.row.as_ref().and_then(|row| row.mark_before(entry));
-        reached.is_some_and(|reached| reached.since(timestamp) > BACKDATING_MAX)
+    /// The time that had been reached before a log entry, if this timestamp of it is earlier.
+    pub fn time_of_backdated(&self, entry: LogIndex, timestamp: Timestamp) -> Option<Timestamp> {
+        let reached = self.row.as_ref()?.mark_before(entry)?;
+        (reached.since(timestamp) > BACKDATING_MAX).then_some(reached)
     }
 }
 

@@ -30,8 +30,8 @@ pub(super) fn prune(
     for (position, name) in own.iter().rev().enumerate() {
         let is_recent = config.keep_days > 0 && !cutoff.covers_entry(LogIndex(name.index), name.at);
         // A backup from clocks that were set back must not displace the real one of that day.
-        let is_backdated = time.is_backdated(LogIndex(name.index), name.at);
-        let is_daily = (is_backdated || days.insert(day_of(name.at))) && is_recent;
+        let true_day = time.time_of_backdated(LogIndex(name.index), name.at).map(day_of);
+        let is_daily = days.insert((day_of(name.at), true_day)) && is_recent;
         if position >= config.keep && !is_daily && name != newest {
             results.push(
                 store
