@@ -17,6 +17,8 @@ pub(super) struct FailedRole {
     /// One of its leases, which may have ended since.
     sample: (LeaseId, Lease),
     error: DatabaseError,
+    /// Whether it has been refused since it was last accepted.
+    was_refused: bool,
 }
 
 impl FailedRole {
@@ -48,7 +50,11 @@ pub(super) async fn check(
         if error.is_lasting_access() && !ids.is_empty() {
             log.revoke(&ids, &error.to_string()).await;
         }
-        failures.push(FailedRole { sample, error });
+        let is_same =
+            |earlier: &FailedRole| earlier.sample.1.database_role == sample.1.database_role;
+        let was_refused = error.is_lasting_access()
+            || last.iter().any(|earlier| earlier.was_refused && is_same(earlier));
+        failures.push(FailedRole { sample, error, was_refused });
     }
     failures.sort_by_key(|failure| failure.error.is_lasting_access());
     failures
@@ -64,9 +70,7 @@ fn roles(
     let is_offered = |role| issuer.as_ref().is_some_and(|issuer| issuer.roles.contains(role));
     let mut roles: BTreeMap<_, _> = last
         .iter()
-        .filter(|failure| {
-            failure.error.is_lasting_access() && is_offered(&failure.sample.1.database_role)
-        })
+        .filter(|failure| failure.was_refused && is_offered(&failure.sample.1.database_role))
         .map(|FailedRole { sample: (id, lease), .. }| {
             (&lease.database_role, (Vec::new(), (*id, lease)))
         })
