@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conclave_common::exit::Failure;
 use conclave_control::Retention;
-use conclave_domain::time::LogIndex;
+use conclave_domain::time::{LogIndex, Timestamp};
 
 use super::catalog::Catalog;
 use super::name::{BackupName, DATA, MANIFEST, day_of, prefix, start_of_day};
@@ -22,7 +22,8 @@ pub(super) fn prune(
     key_id: &str,
     time: &Retention,
 ) -> Result<(), Failure> {
-    let mut own = catalog.verified_of(&newest.cluster, &newest.timeline, newest.at)?;
+    let all = catalog.verified_of(&newest.cluster, &newest.timeline, Timestamp(i64::MAX))?;
+    let mut own: Vec<_> = all.iter().filter(|name| name.at <= newest.at).cloned().collect();
     own.retain(|name| catalog.describe(name).is_some_and(|info| info.master_key == key_id));
     let (store, mut days, mut results) = (&catalog.store, BTreeSet::new(), Vec::new());
     let first_day = day_of(time.now) + 1 - i64::from(config.keep_days);
@@ -30,7 +31,8 @@ pub(super) fn prune(
     for (position, name) in own.iter().rev().enumerate() {
         let is_recent = config.keep_days > 0 && !cutoff.covers_entry(LogIndex(name.index), name.at);
         // A backup from clocks that were set back must not displace the real one of that day.
-        let true_day = time.time_of_backdated(LogIndex(name.index), name.at).map(day_of);
+        let marked = time.time_of_backdated(LogIndex(name.index), name.at);
+        let true_day = marked.or_else(|| later_time_of_older_state(&all, name)).map(day_of);
         let is_daily = days.insert((day_of(name.at), true_day)) && is_recent;
         if position >= config.keep && !is_daily && name != newest {
             results.push(
@@ -57,9 +59,14 @@ pub(super) fn prune(
     })
 }
 
+/// Reveals a backdated backup at feature levels without marks.
+fn later_time_of_older_state(all: &[BackupName], name: &BackupName) -> Option<Timestamp> {
+    let older = all.iter().filter(|other| other.index < name.index);
+    older.map(|other| other.at).max().filter(|at| *at > name.at)
+}
+
 #[cfg(test)]
 mod tests {
-    use conclave_domain::time::Timestamp;
     use serde_json::json;
 
     use super::*;
@@ -121,6 +128,13 @@ mod tests {
         expected.extend(add(&nth(150), "key"));
         expected.retain(|object| !object.starts_with(&nth(76).to_string()));
         prune(&catalog, &config, &nth(150), "key", &time).unwrap();
+        assert_eq!(catalog.objects().unwrap(), expected);
+
+        // A newer state from a clock that was set back does not displace the backup of that day.
+        let at = nth(32).at.after(Duration::from_secs(1));
+        let backdated = BackupName { at, index: 3, ..nth(32) };
+        expected.extend(add(&backdated, "key"));
+        prune(&catalog, &BackupConfig { keep: 1, ..config }, &backdated, "key", &time).unwrap();
         assert_eq!(catalog.objects().unwrap(), expected);
     }
 }
