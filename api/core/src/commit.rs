@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use conclave_domain::command::{self, Envelope};
 use conclave_domain::feature_level;
-use conclave_domain::outcome::{self, Rejection, Reply};
+use conclave_domain::outcome::{self, Reply};
 use conclave_storage::StateStore;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -90,7 +90,7 @@ pub async fn commit(
             Ok(Ok(committed)) => {
                 let reply = outcome::codec::decode(&committed.reply)
                     .map_err(|error| CommitError::UnreadableReply(error.to_string()))?;
-                return Ok((committed.index, reply.map_err(Rejection::reworded)));
+                return Ok((committed.index, reply));
             }
             // Its text says that the command was not applied, which an earlier attempt may have been.
             Ok(Err(ProposeError::WritesSuspended)) if is_in_doubt => ProposeError::OutcomeUnknown,

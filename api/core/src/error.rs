@@ -538,7 +538,7 @@ impl From<Rejection> for ApiError {
             Rejection::IssuerInUse { .. } => Self::IssuerInUse(rejection.to_string()),
             Rejection::UndoConflict => Self::Plain(StatusCode::CONFLICT, rejection.to_string()),
             Rejection::UndoExpired => Self::Plain(StatusCode::GONE, rejection.to_string()),
-            Rejection::Invalid(text) => Self::Unprocessable(text),
+            Rejection::Invalid(reason) => Self::Unprocessable(reason.into()),
         }
     }
 }

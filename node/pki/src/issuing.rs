@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use conclave_api_core::pki::port::{CaError, IssueOrder, KeySource, Lifetime};
 use conclave_domain::outcome::Rejection;
+use conclave_domain::outcome::reason::Reason;
 use conclave_domain::pki::certificate_command::CertificateCommand;
 use conclave_domain::pki::command::{CaCommand, KeptKey};
 use conclave_domain::pki::issuance::{Issuance, KeyDigest, Protocol, SignedCertificate};
@@ -206,7 +207,7 @@ pub(super) fn issuance_of(certificate: &Certificate, protocol: Protocol) -> Issu
 }
 
 fn invalid(text: &str) -> CaError {
-    CaError::Rejected(Rejection::Invalid(text.to_owned()))
+    CaError::Rejected(Rejection::Invalid(Reason::from_text(text)))
 }
 
 /// A name that the chain does not allow is the client's mistake, and anything else is the CA's.

@@ -15,7 +15,7 @@ use crate::command::{Actor, Command, Envelope};
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 15;
+pub const NEWEST: u32 = 16;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -77,6 +77,9 @@ pub const AUDIT_SEGMENTS: u32 = 14;
 
 /// The state has the time by which data is deleted.
 pub const RETENTION_TIME: u32 = 15;
+
+/// Replies have the code of a rejection and its arguments, instead of its text.
+pub const REJECTION_CODES: u32 = 16;
 
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.

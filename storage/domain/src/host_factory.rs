@@ -7,6 +7,7 @@
 use crate::event::Event;
 use crate::id::{Id, ResourceId, ResourceKind, RoleId};
 use crate::outcome::Rejection;
+use crate::outcome::reason;
 use crate::rbac::root_policy;
 use crate::records::{Annotation, MembershipKey, NewApiKey};
 use crate::state::State;
@@ -33,7 +34,7 @@ pub fn validate_enrolment(
     factory: &RoleId,
     host: &RoleId,
 ) -> Result<EnrolmentKind, Rejection> {
-    let invalid = || Rejection::Invalid(format!("Invalid id: {}", host.identifier()));
+    let invalid = || Rejection::Invalid(reason::invalid_host_id(host.identifier()));
     let identifier = host.identifier();
     let named = identifier.strip_prefix('/').unwrap_or(identifier);
     if host.kind() != ResourceKind::Host

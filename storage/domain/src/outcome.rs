@@ -1,6 +1,7 @@
 //! The result of a command: an [`Outcome`], or a [`Rejection`], which leaves the state unchanged.
 //! Technical errors (disk, corruption) are handled in storage.
 
+use self::reason::Reason;
 use crate::id::{ResourceId, RoleId};
 use crate::records::{Digest, Revision, Version};
 
@@ -82,12 +83,12 @@ pub enum Rejection {
         /// Its name.
         id: String,
     },
-    /// The command is not valid; the text says why.
+    /// The command is not valid.
     #[error("{0}")]
-    Invalid(String),
+    Invalid(Reason),
     /// A join token is unknown, used, expired, or for another node.
     #[error("join token refused: {0}")]
-    JoinTokenRefused(String),
+    JoinTokenRefused(Reason),
     /// Later changes prevent an undo.
     #[error("the change cannot be undone because it conflicts with later changes")]
     UndoConflict,
@@ -122,5 +123,6 @@ pub enum Rejection {
 pub type Reply = Result<Outcome, Rejection>;
 
 pub mod codec;
+pub mod reason;
 mod v1;
-pub mod wording;
+mod wording;

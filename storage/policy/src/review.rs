@@ -13,6 +13,7 @@ use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::issuer::{DYNAMIC_PREFIX, ISSUERS_POLICY, issuer_key, issuer_policy};
 use conclave_domain::kv::{MountVersion, RESERVED_MOUNTS};
 use conclave_domain::lease::{DatabaseIssuer, InvalidAnnotation, check_deletions};
+use conclave_domain::outcome::reason::Reason;
 use conclave_domain::rbac::Subject;
 use conclave_domain::records::IssuerKey;
 use conclave_domain::state::{KV_ANNOTATION, State};
@@ -186,5 +187,5 @@ fn check_mount(state: &State, policy: &ResourceId) -> Result<(), InvalidAnnotati
     } else {
         return Ok(());
     };
-    Err(InvalidAnnotation { name: KV_ANNOTATION.to_owned(), problem })
+    Err(InvalidAnnotation { name: KV_ANNOTATION.to_owned(), problem: Reason::from_text(problem) })
 }

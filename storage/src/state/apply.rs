@@ -72,8 +72,8 @@ pub(super) fn reject_unreadable_command(
         return Err(StorageError::UnreadableCommand { index, detail });
     }
     tracing::error!(index, %detail, "log.entry_passed_over: skipped an entry that no member can decode; the state is unchanged");
-    let reason = format!("log entry {index} cannot be read and was passed over: {detail}");
-    Ok(outcome::codec::encode(&Err(Rejection::Invalid(reason))))
+    let rejection = Rejection::Invalid(outcome::reason::unreadable_entry(index, detail));
+    Ok(outcome::codec::encode(&Err(rejection), state.feature_level()))
 }
 
 /// Executes one command in memory and adds its writes to the batch. Returns the encoded reply.
@@ -118,7 +118,7 @@ pub(super) fn apply_command(
     if !events.is_empty() {
         batch.put(&keys::history_key(index), &encode_history(envelope, &events));
     }
-    Ok(outcome::codec::encode(&execution.reply))
+    Ok(outcome::codec::encode(&execution.reply, state.feature_level()))
 }
 
 fn empty_trash(

@@ -6,7 +6,6 @@ use std::time::Duration;
 use conclave_domain::ca_policy::profile::{COMMON_NAME_CHARS_MAX, CaSettings, OWN_NAMES, Profile};
 use conclave_domain::ca_policy::reserved::is_reserved;
 use conclave_domain::id::{ResourceKind, RoleId};
-use conclave_domain::outcome::wording::reword;
 use conclave_domain::pki::names::SubjectName;
 use conclave_domain::pki::records::{CaId, CertificateId};
 use conclave_domain::rbac::{Subject, is_allowed};
@@ -62,7 +61,10 @@ impl Grant {
 
 /// The settings of a CA that policy declares.
 pub fn ca_settings(state: &State, ca: &CaId) -> Result<CaSettings, Refusal> {
-    CaSettings::read(state, ca).ok_or(Refusal::UnknownCa)?.map_err(reword).map_err(Refusal::Policy)
+    CaSettings::read(state, ca)
+        .ok_or(Refusal::UnknownCa)?
+        .map_err(String::from)
+        .map_err(Refusal::Policy)
 }
 
 /// Whether a role has a privilege on a CA or on one of its profiles.
@@ -109,7 +111,8 @@ pub fn check_profile(
     if !is_host || !is_allowed(state, subject, privilege, &webservice) {
         return Err(Refusal::Forbidden);
     }
-    let profile = Profile::read(state, &webservice).map_err(reword).map_err(Refusal::Policy)?;
+    let profile =
+        Profile::read(state, &webservice).map_err(String::from).map_err(Refusal::Policy)?;
     Ok(Grant { profile, settings })
 }
 

@@ -4,7 +4,7 @@
 use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::digest::sha256;
 use conclave_domain::feature_level;
-use conclave_domain::outcome::{self, Rejection, Reply};
+use conclave_domain::outcome::{self, Reply};
 use conclave_domain::records::RequestId;
 use tokio::time::Instant;
 
@@ -36,7 +36,7 @@ impl RequestContext {
             Ok(view.state.stored_reply(id).map(|one| one.reply.clone()))
         })?;
         let reply = stored.map(|reply| outcome::codec::decode(&reply)).transpose();
-        reply.map(|found| Some(found?.map_err(Rejection::reworded))).map_err(|error| {
+        reply.map_err(|error| {
             ApiError::Internal(format!("cannot decode the result of the write: {error}"))
         })
     }

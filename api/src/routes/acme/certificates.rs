@@ -93,9 +93,8 @@ pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, Api
     let issuer = call.certificate_issuer().await?;
     issuer.revoke(caller, id, Some(certificate), sent.reason).await.map_err(
         |error| match error {
-            CaError::BadRequest(text) | CaError::Rejected(Rejection::Invalid(text)) => {
-                malformed(text)
-            }
+            CaError::BadRequest(text) => malformed(text),
+            CaError::Rejected(Rejection::Invalid(reason)) => malformed(reason.to_string()),
             CaError::Rejected(_) => {
                 unauthorized("the account is not authorized to revoke this certificate")
             }

@@ -129,7 +129,8 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         return Ok(order_response(&directory, &id.id, &document, StatusCode::OK));
     }
     let issued = issued.map_err(|error| match error {
-        CaError::Rejected(Rejection::Invalid(text)) | CaError::BadRequest(text) => bad_csr(text),
+        CaError::Rejected(Rejection::Invalid(reason)) => bad_csr(reason.to_string()),
+        CaError::BadRequest(text) => bad_csr(text),
         CaError::Rejected(rejection @ Rejection::Exists { .. }) => rejected(rejection),
         CaError::Rejected(_) => {
             unauthorized("the host is no longer authorized to obtain this certificate")

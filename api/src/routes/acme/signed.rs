@@ -164,7 +164,7 @@ pub(super) fn rejected(rejection: Rejection) -> ApiError {
         Rejection::Exists { what, .. } if what == ACCOUNT_KEY => {
             problem(409, "malformed", "the key belongs to another account")
         }
-        Rejection::Invalid(text) => problem(400, "malformed", text),
+        Rejection::Invalid(reason) => problem(400, "malformed", reason.to_string()),
         Rejection::Stale { .. } => {
             ApiError::unavailable("the order was modified by another request")
         }

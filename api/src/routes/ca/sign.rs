@@ -10,7 +10,6 @@ use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType, conjur_name
 use conclave_domain::ca_policy::reserved::is_reserved;
 use conclave_domain::duration;
 use conclave_domain::id::ResourceKind;
-use conclave_domain::outcome::wording::reword;
 use conclave_domain::pki::issuance::Protocol;
 use conclave_domain::pki::names::SubjectName;
 use conclave_domain::rbac::is_allowed;
@@ -70,7 +69,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let life = settings.max_ttl.map_or(life, |max| life.min(max));
     let caller = call.caller()?.clone();
     let (common_name, names) =
-        conjur_names(&ca, &caller.role).map_err(reword).map_err(ApiError::Unprocessable)?;
+        conjur_names(&ca, &caller.role).map_err(String::from).map_err(ApiError::Unprocessable)?;
     call.with_unauthenticated_view(|view| {
         let refused = names
             .iter()

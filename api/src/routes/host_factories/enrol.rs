@@ -133,8 +133,8 @@ fn request_digest(token: &Digest, params: &Query) -> [u8; 32] {
 }
 
 fn to_api_error(rejection: Rejection) -> ApiError {
-    if let Rejection::Invalid(text) = rejection {
-        ApiError::InvalidArgument(text)
+    if let Rejection::Invalid(reason) = rejection {
+        ApiError::InvalidArgument(reason.into())
     } else {
         rejection.into()
     }

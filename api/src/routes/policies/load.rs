@@ -205,8 +205,8 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
                     position: None,
                 });
             }
-            Err(Rejection::Invalid(message)) => {
-                return Err(ApiError::InvalidPolicy { message, position: None });
+            Err(Rejection::Invalid(reason)) => {
+                return Err(ApiError::InvalidPolicy { message: reason.into(), position: None });
             }
             Err(rejection) => return Err(rejection.into()),
         }

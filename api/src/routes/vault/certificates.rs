@@ -232,7 +232,7 @@ impl Request {
         };
         let issued = call.certificate_issuer().await?.issue(self.caller.clone(), order).await;
         let issued = issued.map_err(|error| match error {
-            CaError::Rejected(Rejection::Invalid(text)) => refused(text),
+            CaError::Rejected(Rejection::Invalid(reason)) => refused(reason.to_string()),
             CaError::Rejected(_) => denied("permission denied"),
             other @ (CaError::BadRequest(_)
             | CaError::Failed(_)

@@ -54,9 +54,8 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     } else {
         let issuer = call.certificate_issuer().await?;
         issuer.revoke(Some(caller), id.clone(), shown, 0).await.map_err(|error| match error {
-            CaError::BadRequest(text) | CaError::Rejected(Rejection::Invalid(text)) => {
-                refused(text)
-            }
+            CaError::BadRequest(text) => refused(text),
+            CaError::Rejected(Rejection::Invalid(reason)) => refused(reason.to_string()),
             CaError::Rejected(_) => denied("permission denied"),
             other @ (CaError::Failed(_) | CaError::RateLimited | CaError::Unavailable(_)) => {
                 other.into()

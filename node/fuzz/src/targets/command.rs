@@ -24,7 +24,8 @@ fn seeds() -> Vec<Vec<u8>> {
 
 fn check(input: &[u8]) -> bool {
     if let Ok(reply) = outcome::codec::decode(input) {
-        assert_eq!(outcome::codec::decode(&outcome::codec::encode(&reply)), Ok(reply));
+        let bytes = outcome::codec::encode(&reply, conclave_domain::feature_level::NEWEST);
+        assert_eq!(outcome::codec::decode(&bytes), Ok(reply));
     }
     let Ok(envelope) = command::codec::decode(input) else { return false };
     assert_eq!(command::codec::decode(&command::codec::encode(&envelope)), Ok(envelope));

@@ -11,7 +11,7 @@ use conclave_domain::ca_policy::profile::{
 };
 use conclave_domain::ca_policy::trust::trusted_roots;
 use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::outcome::wording::reword;
+use conclave_domain::outcome::reason::{self, Reason};
 use conclave_domain::pki::certificate_command::{
     CertificateCommand, DeclaredMaterial, DeclaredValue,
 };
@@ -72,7 +72,8 @@ impl DeclaredSpec {
     fn read(state: &State, policy: &ResourceId) -> Result<Self, String> {
         let annotations = Annotations::of(state, policy);
         let wrong = |name: &str, remedy: &str| {
-            invalid(name, annotations.text(name).unwrap_or_default(), remedy)
+            invalid(name, annotations.text(name).unwrap_or_default(), Reason::from_text(remedy))
+                .to_string()
         };
         let which = annotations.text(CERTIFICATE_ANNOTATION).unwrap_or_default();
         let (ca, profile) = which.rsplit_once('/').ok_or_else(|| {
@@ -102,7 +103,7 @@ impl DeclaredSpec {
         }
         let usage = annotations.choice(
             "certificate/usage",
-            "specify server, client or both",
+            reason::specify_usage,
             CertificateUsage::parse,
         )?;
         let usage = usage.unwrap_or(found.usage);
@@ -182,7 +183,7 @@ impl DeclaredCas {
     ) -> Result<(), CaError> {
         let now = node.now();
         let read = node.state().read(|view| {
-            let spec = DeclaredSpec::read(view.state, policy).map_err(reword)?;
+            let spec = DeclaredSpec::read(view.state, policy)?;
             let declaration = view.state.service_cas().declaration(policy);
             let current = declaration.and_then(|one| one.current.clone());
             let has_failed = declaration.is_some_and(|one| one.failure.is_some());

@@ -5,7 +5,6 @@ use std::time::Duration;
 use conclave_api_core::pki::port::CaError;
 use conclave_domain::ca_policy::profile::{CaSettings, CertificateUsage, Profile};
 use conclave_domain::id::{ResourceId, ResourceKind};
-use conclave_domain::outcome::wording::reword;
 use conclave_domain::pki::records::CaId;
 use conclave_domain::state::State;
 use serde_json::json;
@@ -51,7 +50,7 @@ impl CaSpec {
         let webservice = ca.resource().map_err(failed)?;
         let settings = CaSettings::read(state, ca)
             .ok_or_else(|| failed(format!("the CA {ca} does not exist")))?;
-        let settings = settings.map_err(reword).map_err(failed)?;
+        let settings = settings.map_err(failed)?;
         let variable = |name: &str| {
             ResourceId::new(ca.account.clone(), ResourceKind::Variable, name).map_err(failed)
         };

@@ -16,7 +16,7 @@ use conclave_control::{Change, Control};
 use conclave_domain::command::Actor;
 use conclave_domain::command::Command;
 use conclave_domain::digest::{hex, unhex};
-use conclave_domain::outcome::{Outcome, Rejection};
+use conclave_domain::outcome::{Outcome, Rejection, reason};
 use conclave_domain::records::{ClusterMember, Digest};
 use conclave_domain::time::Clock;
 use conclave_raft::transport::Tls;
@@ -331,7 +331,7 @@ impl JoinService {
             // The token may be so new that this node does not have it yet.
             self.control.raft().read_barrier().await.map_err(|error| refuse(error.to_string()))?;
             if !is_allowed() {
-                let rejection = Rejection::JoinTokenRefused("unknown or already used".to_owned());
+                let rejection = Rejection::JoinTokenRefused(reason::join_token_unknown());
                 return Err(refuse(rejection.to_string()));
             }
         }

@@ -10,6 +10,7 @@ use conclave_control::{Change, ChangeError};
 use conclave_domain::cluster_ca::CLUSTER_CERT;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::id::RoleId;
+use conclave_domain::outcome::reason::Reason;
 use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::rbac::admin_role;
 use conclave_domain::records::JoinToken;
@@ -115,7 +116,7 @@ fn ensure_not_exposed(state: &State, caller: &RoleId) -> Result<(), Rejection> {
         if state.credential(role).is_some_and(|credential| credential.rotated_at <= compromise.at) {
             let reason =
                 format!("the API key of {role} was exposed; rotate it before you request a seed");
-            return Err(Rejection::Invalid(reason));
+            return Err(Rejection::Invalid(Reason::from_text(reason)));
         }
     }
     Ok(())

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::id::ResourceId;
+use crate::outcome::reason::{self, Reason};
 use crate::state::State;
 use crate::{duration, feature_level};
 
@@ -24,8 +25,8 @@ pub(super) fn is_same_name(one: &str, other: &str) -> bool {
 }
 
 /// The error for an annotation with an invalid value.
-pub fn invalid(name: &str, value: &str, remedy: &str) -> String {
-    format!("the annotation {name} is {value:?}: {remedy}")
+pub fn invalid(name: &str, value: &str, remedy: Reason) -> Reason {
+    reason::ca_annotation(name, value).then(remedy)
 }
 
 impl<'a> Annotations<'a> {
@@ -45,7 +46,7 @@ impl<'a> Annotations<'a> {
 
     /// Parses the annotations. If only the current rules reject them, they were stored while the invalid ones
     /// were ignored, and they keep the meaning that they had.
-    pub(super) fn parse<T>(self, parse: impl Fn(&Self) -> Result<T, String>) -> Result<T, String> {
+    pub(super) fn parse<T>(self, parse: impl Fn(&Self) -> Result<T, Reason>) -> Result<T, Reason> {
         let current = parse(&self);
         current
             .or_else(|error| parse(&Self { has_current_rules: false, ..self }).map_err(|_| error))
@@ -69,26 +70,26 @@ impl<'a> Annotations<'a> {
     pub(super) fn each<T>(
         &self,
         name: &str,
-        remedy: &str,
+        remedy: fn() -> Reason,
         parse: impl Fn(&str) -> Option<T>,
-    ) -> Result<Vec<T>, String> {
+    ) -> Result<Vec<T>, Reason> {
         self.words(name)
-            .map(|word| parse(word).ok_or_else(|| invalid(name, word, remedy)))
+            .map(|word| parse(word).ok_or_else(|| invalid(name, word, remedy())))
             .collect()
     }
 
     /// Parses a value, if there is one.
     ///
     /// # Errors
-    /// A text with the name, the value and the remedy.
+    /// A reason with the name, the value and the remedy.
     pub fn choice<T>(
         &self,
         name: &str,
-        remedy: &str,
+        remedy: fn() -> Reason,
         parse: impl Fn(&str) -> Option<T>,
-    ) -> Result<Option<T>, String> {
+    ) -> Result<Option<T>, Reason> {
         self.text(name)
-            .map(|text| parse(text).ok_or_else(|| invalid(name, text, remedy)))
+            .map(|text| parse(text).ok_or_else(|| invalid(name, text, remedy())))
             .transpose()
     }
 
@@ -96,13 +97,13 @@ impl<'a> Annotations<'a> {
     ///
     /// # Errors
     /// As [`Annotations::choice`].
-    pub fn duration(&self, name: &str) -> Result<Option<Duration>, String> {
-        self.choice(name, "write a duration such as P90D or PT1H, 100 years at most", |text| {
+    pub fn duration(&self, name: &str) -> Result<Option<Duration>, Reason> {
+        self.choice(name, reason::specify_duration, |text| {
             duration::parse(text).filter(|parsed| !parsed.is_zero() && *parsed <= DURATION_MAX)
         })
     }
 
-    pub(super) fn flag(&self, name: &str) -> Result<bool, String> {
-        Ok(self.choice(name, "write true or false", |text| text.parse().ok())?.unwrap_or_default())
+    pub(super) fn flag(&self, name: &str) -> Result<bool, Reason> {
+        Ok(self.choice(name, reason::specify_flag, |text| text.parse().ok())?.unwrap_or_default())
     }
 }

@@ -8,6 +8,7 @@ use ipnet::IpNet;
 
 use super::annotations::{Annotations, invalid};
 use crate::id::{ResourceId, ResourceKind, RoleId};
+use crate::outcome::reason::{self, Reason};
 pub use crate::pki::kinds::{CertificateUsage, ChallengeType, KeyType};
 use crate::pki::names::{SubjectName, covers_dns};
 use crate::pki::records::CaId;
@@ -82,8 +83,6 @@ pub struct Profile {
     pub own_names: bool,
 }
 
-const DNS_REMEDY: &str = "write a name such as db.example.com, or .example.com for all below it";
-
 fn dns_pattern(word: &str) -> Option<String> {
     let name = word.to_ascii_lowercase();
     let bare = SubjectName::Dns(name.strip_prefix('.').unwrap_or(&name).to_owned());
@@ -94,7 +93,7 @@ impl CaSettings {
     /// Reads the annotations of a CA's webservice; `None` if no policy declares the CA.
     ///
     /// The error names the annotation, its value and the remedy.
-    pub fn read(state: &State, ca: &CaId) -> Option<Result<Self, String>> {
+    pub fn read(state: &State, ca: &CaId) -> Option<Result<Self, Reason>> {
         let webservice =
             ca.resource().ok().filter(|id| !ca.is_reserved() && state.resource(id).is_some())?;
         Some(Annotations::of(state, &webservice).parse(Self::parse))
@@ -105,15 +104,15 @@ impl CaSettings {
         self.private_key.is_none() && !self.is_signed_outside
     }
 
-    pub(super) fn parse(found: &Annotations<'_>) -> Result<Self, String> {
+    pub(super) fn parse(found: &Annotations<'_>) -> Result<Self, Reason> {
         let variable = |name: &str| found.text(name).map(str::to_owned);
-        let keys = found.each("ca/key", "write ec-p256, ec-p384 or rsa-3072", KeyType::parse)?;
+        let keys = found.each("ca/key", reason::specify_ca_key, KeyType::parse)?;
         if let Some(KeyType::Ed25519) = keys.first() {
-            return Err(invalid("ca/key", "ed25519", "write ec-p256, ec-p384 or rsa-3072"));
+            return Err(invalid("ca/key", "ed25519", reason::specify_ca_key()));
         }
         let settings = Self {
             key: keys.first().copied().unwrap_or(KeyType::EcP256),
-            names: found.each("ca/names", DNS_REMEDY, dns_pattern)?,
+            names: found.each("ca/names", reason::specify_domain, dns_pattern)?,
             max_ttl: found.duration("ca/max_ttl")?,
             private_key: variable("ca/private-key"),
             private_key_password: variable("ca/private-key-password"),
@@ -122,17 +121,17 @@ impl CaSettings {
                 None => false,
                 Some("outside") => true,
                 Some(text) => {
-                    return Err(invalid("ca/signed-by", text, "write outside, or omit it"));
+                    return Err(invalid("ca/signed-by", text, reason::specify_signer()));
                 }
             },
             has_own_root: match found.text("ca/root").filter(|_| found.has_current_rules()) {
                 None | Some("shared") => false,
                 Some("own") => true,
-                Some(text) => return Err(invalid("ca/root", text, "write own or shared")),
+                Some(text) => return Err(invalid("ca/root", text, reason::specify_root())),
             },
             public_url: match found.text("ca/public-url") {
                 Some(text) if !text.starts_with("http://") => {
-                    return Err(invalid("ca/public-url", text, "write a URL with http://"));
+                    return Err(invalid("ca/public-url", text, reason::specify_url()));
                 }
                 url => url.map(|url| url.trim_end_matches('/').to_owned()),
             },
@@ -140,7 +139,7 @@ impl CaSettings {
             refresh_hint: found.duration("ca/refresh-hint")?.unwrap_or(REFRESH_HINT),
         };
         if settings.has_own_root && !settings.is_signed_by_cluster() {
-            let remedy = "remove it, because this CA is signed by a CA outside the cluster";
+            let remedy = reason::remove_own_root();
             return Err(invalid("ca/root", "own", remedy));
         }
         let missing = match (&settings.private_key, &settings.certificate_chain) {
@@ -148,10 +147,7 @@ impl CaSettings {
             (None, Some(_)) => "ca/private-key",
             _ => return Ok(settings),
         };
-        Err(format!(
-            "the annotation {missing} is missing: name the variables with the key and with the \
-             chain, or neither"
-        ))
+        Err(reason::ca_variable_missing(missing))
     }
 
     /// Whether the CA may sign for a name.
@@ -172,14 +168,13 @@ impl Profile {
     /// Reads the annotations of a profile's webservice.
     ///
     /// # Errors
-    /// A text that names the annotation, its value and the remedy.
-    pub fn read(state: &State, webservice: &ResourceId) -> Result<Self, String> {
+    /// A reason that names the annotation, its value and the remedy.
+    pub fn read(state: &State, webservice: &ResourceId) -> Result<Self, Reason> {
         Annotations::of(state, webservice).parse(Self::parse)
     }
 
-    pub(super) fn parse(found: &Annotations<'_>) -> Result<Self, String> {
-        let usage =
-            found.choice("ca/usage", "write server, client or both", CertificateUsage::parse)?;
+    pub(super) fn parse(found: &Annotations<'_>) -> Result<Self, Reason> {
+        let usage = found.choice("ca/usage", reason::specify_usage, CertificateUsage::parse)?;
         let network = |word: &str| {
             word.parse::<IpNet>().ok().or_else(|| word.parse::<IpAddr>().ok().map(IpNet::from))
         };
@@ -190,18 +185,12 @@ impl Profile {
                 .map(Some)
                 .or((word == "none").then_some(None))
         };
-        let challenges = found.each(
-            "ca/challenge",
-            "write none, or some of http-01, dns-01 and tls-alpn-01",
-            challenge,
-        )?;
-        let dns = found.each("ca/dns", DNS_REMEDY, dns_pattern)?;
-        let ip = found.each("ca/ip", "write addresses or networks such as 10.0.0.0/8", network)?;
-        let uri = found.each(
-            "ca/uri",
-            "write a SPIFFE id such as spiffe://example.com/app; it may end in /*, or have {host}",
-            |word| is_uri_pattern(word).then(|| word.to_owned()),
-        )?;
+        let challenges = found.each("ca/challenge", reason::specify_challenges, challenge)?;
+        let dns = found.each("ca/dns", reason::specify_domain, dns_pattern)?;
+        let ip = found.each("ca/ip", reason::specify_networks, network)?;
+        let uri = found.each("ca/uri", reason::specify_spiffe_id, |word| {
+            is_uri_pattern(word).then(|| word.to_owned())
+        })?;
         let is_for_workloads = dns.is_empty() && ip.is_empty() && !uri.is_empty();
         let max_ttl = found.duration("ca/max_ttl")?.unwrap_or(TTL_MAX);
         let usual = if is_for_workloads { WORKLOAD_TTL } else { TTL };
@@ -219,11 +208,7 @@ impl Profile {
             wildcards: found.flag("ca/wildcards")?,
             ttl: found.duration("ca/ttl")?.unwrap_or(usual).min(max_ttl),
             max_ttl,
-            keys: found.each(
-                "ca/keys",
-                "write some of ec-p256, ec-p384, rsa-2048, rsa-3072, rsa-4096 and ed25519",
-                KeyType::parse,
-            )?,
+            keys: found.each("ca/keys", reason::specify_keys, KeyType::parse)?,
             challenges: challenges.into_iter().flatten().collect(),
             own_names: found.flag("ca/own-names")?,
         })
@@ -328,9 +313,9 @@ fn is_uri_pattern(word: &str) -> bool {
 pub fn conjur_names(
     ca: &CaId,
     host: &RoleId,
-) -> Result<(Option<String>, Vec<SubjectName>), String> {
+) -> Result<(Option<String>, Vec<SubjectName>), Reason> {
     if host.kind() != ResourceKind::Host {
-        return Err("only hosts get certificates".to_owned());
+        return Err(reason::hosts_only());
     }
     let (account, issuer, id) = (&ca.account, &ca.name, host.identifier());
     let common_name = format!("{account}:{issuer}:host:{id}");
@@ -344,7 +329,7 @@ pub fn conjur_names(
     let names: Vec<SubjectName> =
         names.into_iter().filter(|name| name.is_valid() && !is_wildcard(name)).collect();
     if names.is_empty() {
-        return Err(format!("the id of {host} gives neither a DNS name nor a SPIFFE id"));
+        return Err(reason::host_without_name(host));
     }
     let fits = common_name.chars().count() <= COMMON_NAME_CHARS_MAX;
     Ok((fits.then_some(common_name), names))
@@ -357,7 +342,7 @@ pub const COMMON_NAME_CHARS_MAX: usize = 64;
 mod tests {
     use super::*;
 
-    fn profile(annotations: &[(&'static str, &'static str)]) -> Result<Profile, String> {
+    fn profile(annotations: &[(&'static str, &'static str)]) -> Result<Profile, Reason> {
         Profile::parse(&Annotations::new(annotations.to_vec(), true))
     }
 
@@ -379,14 +364,14 @@ mod tests {
             ("ca/usage", "web", "server, client or both"),
             ("ca/ttl", "90d", "such as P90D"),
             ("ca/ttl", "PT0S", "such as P90D"),
-            ("ca/dns", "*.corp.example", ".example.com for all below"),
+            ("ca/dns", "*.corp.example", ".example.com for all its"),
             ("ca/ip", "10.0.0", "10.0.0.0/8"),
-            ("ca/uri", "https://x", "SPIFFE id"),
+            ("ca/uri", "https://x", "SPIFFE ID"),
             ("ca/wildcards", "yes", "true or false"),
             ("ca/keys", "ec-p512", "ec-p384"),
             ("ca/challenge", "email", "tls-alpn-01"),
         ] {
-            let error = profile(&[(name, value)]).unwrap_err();
+            let error = profile(&[(name, value)]).unwrap_err().to_string();
             assert!(
                 error.contains(name) && error.contains(value) && error.contains(text),
                 "{error}"
@@ -394,7 +379,7 @@ mod tests {
         }
         let half = CaSettings::parse(&Annotations::new(vec![("ca/private-key", "ca/key")], true))
             .unwrap_err();
-        assert!(half.contains("ca/certificate-chain is missing"), "{half}");
+        assert_eq!(half, reason::ca_variable_missing("ca/certificate-chain"));
     }
 
     #[test]

@@ -5,7 +5,6 @@ use super::annotations::{Annotations, is_same_name};
 use super::profile::{CaSettings, OWN_NAMES, Profile};
 use super::trust::{declared_cas, root_of};
 use crate::id::{AccountName, ResourceId, ResourceKind};
-use crate::outcome::wording::reword;
 use crate::pki::records::CaId;
 use crate::state::State;
 use crate::{duration, feature_level, spelling};
@@ -113,15 +112,15 @@ pub fn mistakes(state: &State, id: &ResourceId) -> Vec<String> {
         .filter_map(|name| check_name(place, name, &names, has_current_rules))
         .collect();
     let annotations = Annotations::of(state, id);
-    found.extend(match place {
+    let invalid = match place {
         Place::Ca => CaSettings::parse(&annotations).err(),
         Place::Profile => Profile::parse(&annotations).err(),
         Place::Policy | Place::PolicyOfCa => annotations.duration("certificate/ttl").err(),
         Place::Host => None,
-    });
+    };
+    found.extend(invalid.map(String::from));
     found
         .into_iter()
-        .map(reword)
         .map(|mistake| format!("{} '{}': {mistake}", id.kind().as_str(), id.identifier()))
         .collect()
 }

@@ -7,6 +7,7 @@ use crate::cluster_ca::{
     CLUSTER_CA, CSR_PREFIX, Certificate, CertificateOrigin, EDGE_PREFIX, ROOT_CA,
 };
 use crate::outcome::Rejection;
+use crate::outcome::reason::{self, Reason};
 use crate::state::State;
 
 /// Most certificates in one install command.
@@ -20,9 +21,9 @@ pub(crate) fn validate_install(
     state: &State,
     certificates: &[(CertificateKey, Certificate)],
 ) -> Result<(), Rejection> {
-    let invalid = |reason: String| Err(Rejection::Invalid(reason));
+    let invalid = |reason: Reason| Err(Rejection::Invalid(reason));
     if certificates.is_empty() || certificates.len() > INSTALL_CERTIFICATES_MAX {
-        return invalid(format!("{} certificates at once", certificates.len()));
+        return invalid(reason::certificate_count(certificates.len()));
     }
     let mut new_keys = BTreeSet::new();
     for (key, certificate) in certificates {
@@ -31,21 +32,21 @@ pub(crate) fn validate_install(
             return Err(Rejection::Exists { what: "certificate".to_owned(), id: key.to_string() });
         }
         if key.generation != newest + 1 || !new_keys.insert(key) {
-            return invalid(format!("{key} does not follow generation {newest}"));
+            return invalid(reason::generation_gap(key, newest));
         }
         match &certificate.issuer {
             None if key.name == ROOT_CA => {}
             None if certificate.origin == CertificateOrigin::Imported
                 && (key.name.starts_with(EDGE_PREFIX) || key.name.starts_with(CSR_PREFIX)) => {}
-            None => return invalid(format!("{key} has no issuer")),
+            None => return invalid(reason::no_issuer(key)),
             Some(issuer) => {
                 if !new_keys.contains(issuer) && state.certificate_by_key(issuer).is_none() {
-                    return invalid(format!("{key} is signed by {issuer}, which is not in force"));
+                    return invalid(reason::issuer_inactive(key, issuer));
                 }
             }
         }
         if certificate.not_after <= certificate.not_before {
-            return invalid(format!("{key} has no life"));
+            return invalid(reason::empty_validity(key));
         }
     }
     Ok(())
@@ -57,9 +58,9 @@ pub(crate) fn validate_install(
 /// # Errors
 /// [`Rejection::Invalid`] with the reason.
 pub(crate) fn validate_retire(state: &State, key: &CertificateKey) -> Result<(), Rejection> {
-    let invalid = |reason: String| Err(Rejection::Invalid(reason));
+    let invalid = |reason: Reason| Err(Rejection::Invalid(reason));
     if state.certificate_by_key(key).is_none() {
-        return invalid(format!("there is no certificate {key}"));
+        return invalid(reason::unknown_certificate(key));
     }
     if key.name.starts_with(EDGE_PREFIX) || key.name.starts_with(CSR_PREFIX) {
         return Ok(());
@@ -67,14 +68,14 @@ pub(crate) fn validate_retire(state: &State, key: &CertificateKey) -> Result<(),
     let newest = state.newest_certificate(&key.name).map_or(0, |(newest, _)| newest.generation);
     let is_extra_intermediate = key.name != CLUSTER_CA && is_intermediate(state, key);
     if !is_extra_intermediate && (key.name != ROOT_CA || key.generation >= newest) {
-        return invalid(format!("{key} is in use"));
+        return invalid(reason::certificate_in_use(key));
     }
     let mut issued_by_key = state
         .certificates()
         .filter(|(_, record)| record.certificate.issuer.as_ref() == Some(key))
         .map(|(issued, _)| issued);
     match issued_by_key.next() {
-        Some(issued) => invalid(format!("{issued} is still signed by {key}")),
+        Some(issued) => invalid(reason::still_signed_by(issued, key)),
         None => Ok(()),
     }
 }

@@ -6,6 +6,7 @@ use crate::event::Event;
 use crate::id::{AccountName, RoleId};
 use crate::keys::{KeyCommand, KeyEvent, RootRotation};
 use crate::outcome::Rejection;
+use crate::outcome::reason;
 use crate::rbac::admin_role;
 use crate::records::{Digest, NewApiKey, Sealed, SigningKey};
 use crate::state::State;
@@ -91,7 +92,5 @@ fn ensure_unchanged(what: &str, is_unchanged: bool) -> Result<(), Rejection> {
     if is_unchanged {
         return Ok(());
     }
-    Err(Rejection::Invalid(format!(
-        "the cluster's {what} were changed concurrently; run the command again"
-    )))
+    Err(Rejection::Invalid(reason::changed_concurrently(what)))
 }

@@ -5,8 +5,8 @@
 //! A node that acts for itself or its operator has every privilege, and only a node may change
 //! cluster members, join tokens and the keyring.
 //!
-//! Rejections are stored in the replicated state, so all members must produce the same text.
-//! Changing the wording of one needs a new feature level ([`crate::feature_level`]).
+//! Rejections are stored in the replicated state, so all members must produce the same one. Their codes and wording
+//! are in [`crate::outcome::reason`].
 
 mod cluster_ca;
 mod keys;
@@ -31,6 +31,7 @@ use crate::feature_level;
 use crate::host_factory::{self, EnrolmentKind};
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::keys::KeyCommand;
+use crate::outcome::reason::{self, Reason};
 use crate::outcome::{Outcome, Rejection};
 use crate::rbac::{
     Denial, Subject, accounts_resource, admin_role, authorize, governing_policy, is_allowed,
@@ -152,7 +153,7 @@ impl DecisionContext<'_> {
             Command::RefoundCluster { node, member } => self.refound_cluster(*node, member),
             Command::RaiseLevel { level } => self.raise_level(*level),
             Command::ForgetHistory { before } => self.forget_history(*before),
-            Command::Journal(_) => Err(Rejection::Invalid("the cluster has no journal yet".into())),
+            Command::Journal(_) => Err(Rejection::Invalid(reason::no_journal())),
             Command::Keys(command) => self.change_keys(command),
             Command::RotateSecrets(values) => self.rotate_secrets(values),
             Command::Kv(command) => kv::decide(
@@ -176,7 +177,7 @@ impl DecisionContext<'_> {
                 Ok((decision.decide(command)?, Outcome::Done))
             }
             Command::AsMember { .. } | Command::WithAudit { .. } => {
-                Err(Rejection::Invalid("commands are nested twice".into()))
+                Err(Rejection::Invalid(reason::nested_twice()))
             }
         }
     }
@@ -229,9 +230,9 @@ impl DecisionContext<'_> {
     fn reseal(&self, values: &[ResealedValue]) -> Decision {
         self.require_node("seal values anew")?;
         if values.len() > RESEAL_VALUES_MAX {
-            return Err(Rejection::Invalid(format!(
-                "{} values to seal anew: at most {RESEAL_VALUES_MAX} go at once",
-                values.len()
+            return Err(Rejection::Invalid(reason::too_many_resealed(
+                values.len(),
+                RESEAL_VALUES_MAX,
             )));
         }
         let current = values.iter().filter(|value| self.is_unchanged(&value.location));
@@ -325,7 +326,7 @@ impl DecisionContext<'_> {
         based_on: Revision,
     ) -> Result<Vec<Event>, Rejection> {
         if policy.kind() != ResourceKind::Policy {
-            return Err(Rejection::Invalid(format!("{policy} is not a policy")));
+            return Err(Rejection::Invalid(reason::not_a_policy(policy)));
         }
         let privilege = match mode {
             LoadMode::Append => "create",
@@ -356,7 +357,7 @@ impl DecisionContext<'_> {
         let checked = changes.iter().filter_map(|change| {
             match check_policy_change(policy, change, &mut secrets, &roles_with_new_credentials) {
                 Ok(()) => self.with_next_version(change, &added_resources).map(Ok),
-                Err(reason) => Some(Err(Rejection::Invalid(format!("malformed plan: {reason}")))),
+                Err(reason) => Some(Err(Rejection::Invalid(reason::malformed_plan().then(reason)))),
             }
         });
         checked.collect()
@@ -441,15 +442,12 @@ impl DecisionContext<'_> {
     ) -> Decision {
         self.authorize("update", resource)?;
         if !matches!(resource.kind(), ResourceKind::Variable | ResourceKind::PublicKey) {
-            return Err(Rejection::Invalid(format!("{resource} cannot hold a secret")));
+            return Err(Rejection::Invalid(reason::cannot_hold_secret(resource)));
         }
         let (next, same) = self.state.next_secret_version(resource, fingerprint);
         let version = requested.unwrap_or(next);
         if version < next {
-            return Err(Rejection::Invalid(format!(
-                "version {} is not greater than the current version of {resource}",
-                version.0
-            )));
+            return Err(Rejection::Invalid(reason::version_not_greater(version.0, resource)));
         }
         if same && version == next {
             return Ok((Vec::new(), Outcome::SecretSet { version, added: false }));
@@ -475,16 +473,16 @@ impl DecisionContext<'_> {
         self.require_node("rotate a secret")?;
         keys::ensure_current_key(self.state, value)?;
         if resource.kind() != ResourceKind::Variable {
-            return Err(Rejection::Invalid(format!("{resource} is not a variable")));
+            return Err(Rejection::Invalid(reason::not_a_variable(resource)));
         }
         let secret = self.state.secret(resource).ok_or_else(|| not_found(resource))?;
         let current = secret.versions.last_key_value().map(|(version, _)| *version);
         if current != Some(after) {
-            return Err(Rejection::Invalid(format!("{resource} has been set since")));
+            return Err(Rejection::Invalid(reason::set_during_rotation(resource)));
         }
         let (version, _) = self.state.next_secret_version(resource, fingerprint);
         if version == after {
-            return Err(Rejection::Invalid(format!("{resource} has that value already")));
+            return Err(Rejection::Invalid(reason::value_unchanged(resource)));
         }
         let (resource, value) = (resource.clone(), Some(value.clone()));
         let event = match expires_at {
@@ -514,7 +512,7 @@ impl DecisionContext<'_> {
     fn expire_secret(&self, resource: &ResourceId) -> Decision {
         self.authorize("update", resource)?;
         if resource.kind() != ResourceKind::Variable {
-            return Err(Rejection::Invalid(format!("{resource} is not a variable")));
+            return Err(Rejection::Invalid(reason::not_a_variable(resource)));
         }
         single_event(Event::SecretExpired { resource: resource.clone() })
     }
@@ -565,7 +563,7 @@ impl DecisionContext<'_> {
             (Proof::Token, Actor::Role(_)) => return Err(Rejection::Unauthenticated),
         }
         if role.kind() != ResourceKind::User {
-            return Err(Rejection::Invalid(format!("{role} is not a user")));
+            return Err(Rejection::Invalid(reason::not_a_user(role)));
         }
         let password_hash = password_hash.to_owned();
         single_event(Event::PasswordChanged { role: role.clone(), password_hash })
@@ -636,13 +634,13 @@ impl DecisionContext<'_> {
     ) -> Decision {
         self.authorize("execute", factory)?;
         if factory.kind() != ResourceKind::HostFactory {
-            return Err(Rejection::Invalid(format!("Invalid resource kind: {}", factory.kind())));
+            return Err(Rejection::Invalid(reason::invalid_kind(factory.kind())));
         }
         if expires_at <= self.at {
-            return Err(Rejection::Invalid("the tokens would be expired at once".to_owned()));
+            return Err(Rejection::Invalid(reason::tokens_expired()));
         }
         if uses == Some(0) {
-            return Err(Rejection::Invalid("the tokens would be used up at once".to_owned()));
+            return Err(Rejection::Invalid(reason::tokens_without_uses()));
         }
         let known = |token: &NewApiKey| self.state.host_factory_token(&token.digest).is_some();
         if tokens.iter().any(known) {
@@ -662,7 +660,7 @@ impl DecisionContext<'_> {
     fn revoke_host_factory_token(&self, digest: Digest) -> Decision {
         let token = self.state.host_factory_token(&digest);
         let token = token.filter(|token| token.expires_at > self.at);
-        let token = token.ok_or_else(|| Rejection::Invalid("no such token".to_owned()))?;
+        let token = token.ok_or_else(|| Rejection::Invalid(reason::token_not_found()))?;
         // The client already has the token, so "forbidden" does not reveal that it exists.
         match self.actor {
             Actor::Role(role)
@@ -719,7 +717,7 @@ impl DecisionContext<'_> {
     fn toggle_authenticator(&self, webservice: &ResourceId, enabled: bool) -> Decision {
         self.authorize("update", webservice)?;
         if webservice.kind() != ResourceKind::Webservice {
-            return Err(Rejection::Invalid(format!("{webservice} is not a webservice")));
+            return Err(Rejection::Invalid(reason::not_a_webservice(webservice)));
         }
         let before = self.state.authenticator_config(webservice);
         if before.is_some_and(|before| before.enabled == enabled) {
@@ -738,7 +736,7 @@ impl DecisionContext<'_> {
         based_on: Revision,
     ) -> Result<Vec<Event>, Rejection> {
         if required_privileges.is_empty() && matches!(self.actor, Actor::Role(_)) {
-            return Err(Rejection::Invalid("a plan that needs no privilege".to_owned()));
+            return Err(Rejection::Invalid(reason::plan_without_privilege()));
         }
         for need in required_privileges {
             self.authorize(&need.privilege, &need.resource)?;
@@ -753,7 +751,7 @@ impl DecisionContext<'_> {
         let brought = resources_added_by(changes);
         let checked = changes.iter().filter_map(|change| match check_api_change(account, change) {
             Ok(()) => self.with_next_version(change, &brought).map(Ok),
-            Err(reason) => Some(Err(Rejection::Invalid(format!("malformed plan: {reason}")))),
+            Err(reason) => Some(Err(Rejection::Invalid(reason::malformed_plan().then(reason)))),
         });
         checked.collect()
     }
@@ -765,8 +763,7 @@ impl DecisionContext<'_> {
         self.require_node("raise the feature level")?;
         let present = self.state.feature_level();
         if level <= present {
-            let reason =
-                format!("the feature level is {present} already: it never falls to {level}");
+            let reason = reason::level_not_higher(present, level);
             return Err(Rejection::Invalid(reason));
         }
         single_event(Event::LevelRaised { level })
@@ -776,7 +773,7 @@ impl DecisionContext<'_> {
     fn forget_history(&self, before: u64) -> Decision {
         self.require_node("forget history")?;
         if before > self.index.0 {
-            let reason = format!("entry {before} is yet to come, at {}", self.index.0);
+            let reason = reason::entry_in_future(before, self.index.0);
             return Err(Rejection::Invalid(reason));
         }
         Ok((Vec::new(), Outcome::Done))
@@ -791,9 +788,7 @@ impl DecisionContext<'_> {
             {
                 self.authorize("execute", &seed_service_resource(role.account()))?;
                 if token.role != MemberRole::Follower {
-                    return Err(Rejection::Invalid(
-                        "the seed service issues seeds for followers only".to_owned(),
-                    ));
+                    return Err(Rejection::Invalid(reason::followers_only()));
                 }
             }
             Actor::Role(_) | Actor::Node => self.require_node("issue a join token")?,
@@ -802,12 +797,11 @@ impl DecisionContext<'_> {
             return Err(already_exists("join token", "with the same digest"));
         }
         if token.expires_at <= self.at {
-            return Err(Rejection::Invalid("the join token would be expired at once".to_owned()));
+            return Err(Rejection::Invalid(reason::join_token_expired_at_once()));
         }
         if token.cidr.len() > JOIN_TOKEN_CIDRS_MAX {
             let found = token.cidr.len();
-            let reason =
-                format!("the seed has {found} address ranges: {JOIN_TOKEN_CIDRS_MAX} are allowed");
+            let reason = reason::too_many_ranges(found, JOIN_TOKEN_CIDRS_MAX);
             return Err(Rejection::Invalid(reason));
         }
         self.require_unused_member_name(&token.name)?;
@@ -834,7 +828,7 @@ impl DecisionContext<'_> {
             Some(digest) => self.check_join_token(digest, client_ip, member)?,
             None if self.state.cluster_members().is_empty() => {}
             None => {
-                return Err(join_token_refused("only the first member of a cluster needs none"));
+                return Err(join_token_refused(reason::join_token_required()));
             }
         }
         self.require_unused_member_name(&member.name)?;
@@ -859,18 +853,18 @@ impl DecisionContext<'_> {
         member: &ClusterMember,
     ) -> Result<(), Rejection> {
         let Some(token) = self.state.join_token(&digest) else {
-            return Err(join_token_refused("unknown or already used"));
+            return Err(join_token_refused(reason::join_token_unknown()));
         };
         if token.expires_at <= self.at {
-            return Err(join_token_refused("expired"));
+            return Err(join_token_refused(reason::join_token_expired()));
         }
         if token.name != member.name {
-            return Err(join_token_refused(format!("issued for the node \"{}\"", token.name)));
+            return Err(join_token_refused(reason::join_token_for_node(&token.name)));
         }
         if token.role != member.role {
             return Err(join_token_refused(match token.role {
-                MemberRole::Voter => "issued for a voter",
-                MemberRole::Follower => "issued for a follower",
+                MemberRole::Voter => reason::join_token_for_voter(),
+                MemberRole::Follower => reason::join_token_for_follower(),
             }));
         }
         let client = client_ip.parse::<IpAddr>();
@@ -879,17 +873,14 @@ impl DecisionContext<'_> {
         if !token.cidr.is_empty() && !from_there() {
             let ranges: Vec<String> = token.cidr.iter().map(ToString::to_string).collect();
             let from = if client_ip.is_empty() { "an unknown address" } else { client_ip };
-            return Err(join_token_refused(format!(
-                "issued for {}, and this is {from}",
-                ranges.join(", ")
-            )));
+            return Err(join_token_refused(reason::join_token_for_ranges(ranges.join(", "), from)));
         }
         Ok(())
     }
 
     fn require_unused_member_name(&self, name: &str) -> Result<(), Rejection> {
         if name.is_empty() {
-            return Err(Rejection::Invalid("a member needs a name".to_owned()));
+            return Err(Rejection::Invalid(reason::member_without_name()));
         }
         let mut present = self.state.cluster_members().values();
         let is_taken = present.any(|present| present.name == name);
@@ -900,11 +891,11 @@ impl DecisionContext<'_> {
         self.require_node("remove a member")?;
         let members = self.state.cluster_members();
         let Some(member) = members.get(&node) else {
-            return Err(Rejection::Invalid(format!("no member has node id {node}")));
+            return Err(Rejection::Invalid(reason::unknown_node(node)));
         };
         let voters = members.values().filter(|member| member.role == MemberRole::Voter).count();
         if member.role == MemberRole::Voter && voters == 1 {
-            let reason = format!("node {node} is the last voter and cannot be removed");
+            let reason = reason::last_voter(node);
             return Err(Rejection::Invalid(reason));
         }
         let mut events = vec![Event::MemberRemoved { node }];
@@ -915,10 +906,10 @@ impl DecisionContext<'_> {
     fn refound_cluster(&self, node: u64, member: &ClusterMember) -> Decision {
         self.require_node("found the cluster anew")?;
         if member.name.is_empty() {
-            return Err(Rejection::Invalid("a member needs a name".to_owned()));
+            return Err(Rejection::Invalid(reason::member_without_name()));
         }
         if member.role != MemberRole::Voter {
-            let reason = format!("{} would be alone, and a follower cannot be", member.name);
+            let reason = reason::follower_alone(&member.name);
             return Err(Rejection::Invalid(reason));
         }
         single_event(Event::ClusterRefounded { node, member: member.clone() })
@@ -928,9 +919,11 @@ impl DecisionContext<'_> {
 fn check_batch(texts: &AuditTexts) -> Result<(), Rejection> {
     let (records, bytes) = (texts.len(), texts.uncompressed_len());
     if records > BATCH_RECORDS_MAX || bytes > BATCH_BYTES_MAX {
-        return Err(Rejection::Invalid(format!(
-            "an audit batch of {records} records and {bytes} bytes: at most \
-             {BATCH_RECORDS_MAX} records and {BATCH_BYTES_MAX} bytes go at once"
+        return Err(Rejection::Invalid(reason::audit_batch_too_large(
+            records,
+            bytes,
+            BATCH_RECORDS_MAX,
+            BATCH_BYTES_MAX,
         )));
     }
     Ok(())
@@ -942,15 +935,15 @@ impl DecisionContext<'_> {
     fn append_audit(&self, node: u64, first: u64, lost: u64, texts: &AuditTexts) -> Decision {
         self.require_node("append to the audit chain")?;
         if !self.state.cluster_members().contains_key(&node) {
-            return Err(Rejection::Invalid(format!("node {node} is no member")));
+            return Err(Rejection::Invalid(reason::batch_of_stranger(node)));
         }
         check_batch(texts)?;
         let count = texts.len() as u64;
         let (Some(start), Some(end)) = (first.checked_sub(lost), first.checked_add(count)) else {
-            return Err(Rejection::Invalid("an audit batch with impossible numbers".to_owned()));
+            return Err(Rejection::Invalid(reason::audit_numbers_overflow()));
         };
         if start == 0 {
-            return Err(Rejection::Invalid("audit records are numbered from 1".to_owned()));
+            return Err(Rejection::Invalid(reason::audit_number_zero()));
         }
         let known = self.state.last_audit_sequence(node);
         let next = known.saturating_add(1);
@@ -965,7 +958,7 @@ impl DecisionContext<'_> {
     /// The events that append the audit records of a job.
     fn job_records(&self, node: u64, records: &[AuditTexts]) -> Result<Vec<Event>, Rejection> {
         if !self.state.cluster_members().contains_key(&node) {
-            return Err(Rejection::Invalid(format!("node {node} is not a member")));
+            return Err(Rejection::Invalid(reason::records_of_stranger(node)));
         }
         let source = audit::job_source(node);
         let mut first = self.state.last_audit_sequence(source) + 1;
@@ -999,16 +992,17 @@ impl DecisionContext<'_> {
     fn checkpoint_audit(&self, checkpoint: &AuditCheckpoint) -> Decision {
         self.require_node("vouch for the audit chain")?;
         if self.state.retired_root_keys().iter().any(|root| root.audit_key == checkpoint.key) {
-            return Err(Rejection::Invalid("the audit key has been replaced".to_owned()));
+            return Err(Rejection::Invalid(reason::audit_key_replaced()));
         }
         let head = self.state.audit_head();
         let number = checkpoint.number;
         let reach = u64::try_from(CHECKPOINT_LAG_MAX).unwrap_or(u64::MAX);
         let is_recent = number <= head.last && head.last - number < reach;
         if !is_recent || number <= head.last_checkpointed || number < head.first {
-            return Err(Rejection::Invalid(format!(
-                "a checkpoint at record {number} of a chain that ends at {} and has one at {}",
-                head.last, head.last_checkpointed
+            return Err(Rejection::Invalid(reason::checkpoint_out_of_range(
+                number,
+                head.last,
+                head.last_checkpointed,
             )));
         }
         single_event(Event::AuditCheckpointed { checkpoint: checkpoint.clone() })
@@ -1021,9 +1015,11 @@ impl DecisionContext<'_> {
         // signature.
         let is_kept = first <= head.last_checkpointed;
         if first <= head.first || first - head.first > TRIM_RECORDS_MAX || !is_kept {
-            return Err(Rejection::Invalid(format!(
-                "an audit chain of the records {} to {}, checkpoint at {}, cannot begin at {first}",
-                head.first, head.last, head.last_checkpointed
+            return Err(Rejection::Invalid(reason::trim_out_of_range(
+                head.first,
+                head.last,
+                head.last_checkpointed,
+                first,
             )));
         }
         single_event(Event::AuditTrimmed { first, base })
@@ -1042,7 +1038,7 @@ impl DecisionContext<'_> {
         self.require_node("mark a certificate")?;
         let newest = self.state.newest_certificate(&key.name).map(|(newest, _)| newest);
         if newest != Some(key) {
-            return Err(Rejection::Invalid(format!("{key} is not in force")));
+            return Err(Rejection::Invalid(reason::certificate_inactive(key)));
         }
         single_event(Event::CertificateMarked { key: key.clone(), status: condition.clone() })
     }
@@ -1073,9 +1069,7 @@ impl DecisionContext<'_> {
     fn require_node(&self, what: &str) -> Result<(), Rejection> {
         match self.actor {
             Actor::Node => Ok(()),
-            Actor::Role(role) => {
-                Err(Rejection::Invalid(format!("{role} may not {what}: only the operator may")))
-            }
+            Actor::Role(role) => Err(Rejection::Invalid(reason::operator_only(role, what))),
         }
     }
 }
@@ -1089,7 +1083,7 @@ fn check_policy_change(
     change: &Event,
     secrets: &mut BTreeSet<ResourceId>,
     keyed: &BTreeSet<&RoleId>,
-) -> Result<(), String> {
+) -> Result<(), Reason> {
     let (about, declared_by) = match change {
         Event::RoleAdded { role, policy } => (role, Some(policy.as_ref())),
         Event::ResourceAdded { resource, policy, .. } => (resource, Some(policy.as_ref())),
@@ -1106,22 +1100,22 @@ fn check_policy_change(
         Event::PermissionRemoved { key } => (&key.resource, None),
         Event::CredentialCreated { role, .. } | Event::RestrictionChanged { role, .. } => {
             if !role.kind().has_credentials() {
-                return Err(format!("{role} cannot hold credentials"));
+                return Err(reason::cannot_hold_credentials(role));
             }
             (role, None)
         }
         Event::PasswordChanged { role, .. } => {
             if role.kind() != ResourceKind::User || !keyed.contains(role) {
-                return Err(format!("no load changes the password of {role}"));
+                return Err(reason::load_changes_password(role));
             }
             (role, None)
         }
         Event::SecretVersionAdded { resource, value, .. } => {
             if resource.kind() != ResourceKind::PublicKey || value.is_none() {
-                return Err(format!("no load sets the value of {resource}"));
+                return Err(reason::load_sets_value(resource));
             }
             if !secrets.insert(resource.clone()) {
-                return Err(format!("{resource} is set twice"));
+                return Err(reason::set_twice(resource));
             }
             (resource, None)
         }
@@ -1157,21 +1151,21 @@ fn check_policy_change(
         | Event::Lease(_)
         | Event::Sites(_)
         | Event::ServiceCa(_) => {
-            return Err("not a change that a load makes".to_owned());
+            return Err(reason::not_a_policy_change());
         }
     };
     if about.account() != policy.account() {
-        return Err(format!("{about} is of another account than {policy}"));
+        return Err(reason::other_account(about, policy));
     }
     if declared_by.is_some_and(|declared_by| declared_by != Some(policy)) {
-        return Err(format!("a row of {about} is not marked as declared by {policy}"));
+        return Err(reason::not_declared_by(about, policy));
     }
     check_role_kind_and_root(change, about)
 }
 
 /// Checks one change in a plan that the HTTP API made outside a policy load: it must be a kind of
 /// change that the API makes, and concern `account`.
-fn check_api_change(account: &AccountName, change: &Event) -> Result<(), String> {
+fn check_api_change(account: &AccountName, change: &Event) -> Result<(), Reason> {
     let about = match change {
         Event::RoleAdded { role, .. } | Event::RoleRemoved { role } => role,
         Event::ResourceAdded { resource, .. }
@@ -1193,7 +1187,11 @@ fn check_api_change(account: &AccountName, change: &Event) -> Result<(), String>
         }
         Event::IssuerSet { key, .. } | Event::IssuerRemoved { key } => {
             let its_own = key.account == *account;
-            return if its_own { Ok(()) } else { Err(format!("{key:?} is of another account")) };
+            return if its_own {
+                Ok(())
+            } else {
+                Err(reason::issuer_of_other_account(format_args!("{key:?}")))
+            };
         }
         Event::KeyringInstalled { .. }
         | Event::AccountCreated { .. }
@@ -1229,11 +1227,11 @@ fn check_api_change(account: &AccountName, change: &Event) -> Result<(), String>
         | Event::Lease(_)
         | Event::Sites(_)
         | Event::ServiceCa(_) => {
-            return Err("not a change that the API makes".to_owned());
+            return Err(reason::not_an_api_change());
         }
     };
     if about.account() != account {
-        return Err(format!("{about} is of another account than {account}"));
+        return Err(reason::other_account(about, account));
     }
     check_role_kind_and_root(change, about)
 }
@@ -1250,11 +1248,11 @@ fn resources_added_by(changes: &[Event]) -> BTreeSet<&ResourceId> {
 }
 
 /// Rejects roles of kinds that cannot be roles, and changes to the root policy and `admin`.
-fn check_role_kind_and_root(change: &Event, about: &ResourceId) -> Result<(), String> {
+fn check_role_kind_and_root(change: &Event, about: &ResourceId) -> Result<(), Reason> {
     let adds_or_removes_role =
         matches!(change, Event::RoleAdded { .. } | Event::RoleRemoved { .. });
     if adds_or_removes_role && !about.kind().is_role() {
-        return Err(format!("{about} cannot be a role"));
+        return Err(reason::cannot_be_role(about));
     }
     let is_root = matches!(
         (about.kind(), about.identifier()),
@@ -1269,7 +1267,7 @@ fn check_role_kind_and_root(change: &Event, about: &ResourceId) -> Result<(), St
             | Event::OwnerChanged { .. }
     );
     if is_root && changes_root {
-        return Err(format!("{about} stays as it is while its account does"));
+        return Err(reason::part_of_account(about));
     }
     Ok(())
 }
@@ -1295,6 +1293,6 @@ fn already_exists(what: &str, id: impl fmt::Display) -> Rejection {
     Rejection::Exists { what: what.to_owned(), id: id.to_string() }
 }
 
-fn join_token_refused(why: impl Into<String>) -> Rejection {
-    Rejection::JoinTokenRefused(why.into())
+fn join_token_refused(why: Reason) -> Rejection {
+    Rejection::JoinTokenRefused(why)
 }

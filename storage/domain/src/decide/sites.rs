@@ -2,6 +2,7 @@
 
 use crate::event::Event;
 use crate::outcome::Rejection;
+use crate::outcome::reason::{self, Reason};
 use crate::records::{Digest, JoinToken, MemberRole};
 use crate::site_types::{Promotion, SITE_LEASE_S, SITE_NAME_MAX, SiteCommand, SiteEvent, Sites};
 use crate::state::State;
@@ -44,13 +45,10 @@ pub(super) fn add_seed(
     let site = match (token.role, site, state.sites()) {
         (MemberRole::Voter, Some(site), _) => site,
         (MemberRole::Voter, None, Some(sites)) => {
-            return invalid(format!(
-                "the cluster has sites ({}); specify the voter's site with --site",
-                list(sites)
-            ));
+            return invalid(reason::site_required(list(sites)));
         }
         (MemberRole::Follower, Some(_), _) => {
-            return invalid("a follower does not belong to a site; omit --site");
+            return invalid(reason::follower_with_site());
         }
         (_, None, _) => return Ok(None),
     };
@@ -73,7 +71,7 @@ pub(super) fn add_member(
 ) -> Result<Option<Event>, Rejection> {
     let (Ok(mut sites), MemberRole::Voter) = (current(state), role) else { return Ok(None) };
     let Some(site) = token.and_then(|digest| sites.seeds.remove(&digest.0)) else {
-        return invalid("the seed has no site; create a new seed with --site");
+        return invalid(reason::seed_without_site());
     };
     check_room(&sites, &site)?;
     sites.voters.insert(node, site);
@@ -84,9 +82,7 @@ pub(super) fn remove_member(state: &State, node: u64) -> Result<Option<Event>, R
     let Ok(mut sites) = current(state) else { return Ok(None) };
     let Some(site) = sites.voters.remove(&node) else { return Ok(None) };
     if sites.voters_of(&sites.active).is_empty() {
-        return invalid(format!(
-            "node {node} is the last voter of the active site {site}; run `conclave site switch` first"
-        ));
+        return invalid(reason::last_voter_of_site(node, site));
     }
     sites.is_lease_suspended |= sites.names().len() < SITES_MAX;
     Ok(Some(changed(sites)))
@@ -96,10 +92,7 @@ fn name_site(state: &State, name: &str) -> Result<Sites, Rejection> {
     check_name(name)?;
     let before = state.sites();
     if let Some(sites) = before.filter(|sites| sites.names().len() > 1) {
-        return invalid(format!(
-            "the cluster already has two sites ({}); they cannot be renamed",
-            list(sites)
-        ));
+        return invalid(reason::sites_cannot_be_renamed(list(sites)));
     }
     let voters =
         state.cluster_members().iter().filter(|(_, member)| member.role == MemberRole::Voter);
@@ -122,10 +115,7 @@ fn name_site(state: &State, name: &str) -> Result<Sites, Rejection> {
 fn activate(sites: Sites, site: &str) -> Result<Sites, Rejection> {
     check_name(site)?;
     if !sites.names().contains(site) {
-        return invalid(format!(
-            "the site {site} does not exist; specify one of: {}",
-            list(&sites)
-        ));
+        return invalid(reason::unknown_site(site, list(&sites)));
     }
     Ok(Sites { active: site.to_owned(), ..sites })
 }
@@ -133,14 +123,10 @@ fn activate(sites: Sites, site: &str) -> Result<Sites, Rejection> {
 fn set_lease(sites: Sites, lease_s: u32) -> Result<Sites, Rejection> {
     if lease_s > 0 && !SITE_LEASE_S.contains(&lease_s) {
         let (min, max) = SITE_LEASE_S.into_inner();
-        return invalid(format!(
-            "a site lease of {lease_s} s is out of range; specify {min} to {max} seconds, or 0 to disable it"
-        ));
+        return invalid(reason::site_lease_out_of_range(lease_s, min, max));
     }
     if lease_s > 0 && sites.names().len() < SITES_MAX {
-        return invalid(
-            "the cluster has no passive site; add one before you enable the site lease",
-        );
+        return invalid(reason::no_passive_site());
     }
     Ok(Sites { lease_s, is_lease_suspended: false, ..sites })
 }
@@ -153,10 +139,7 @@ fn check_name(name: &str) -> Result<(), Rejection> {
     {
         return Ok(());
     }
-    invalid(format!(
-        "invalid site name \"{name:.64}\"; use 1 to {SITE_NAME_MAX} lowercase letters, digits and hyphens, \
-         starting with a letter or digit"
-    ))
+    invalid(reason::invalid_site_name(format_args!("{name:.64}"), SITE_NAME_MAX))
 }
 
 fn check_room(sites: &Sites, site: &str) -> Result<(), Rejection> {
@@ -164,15 +147,13 @@ fn check_room(sites: &Sites, site: &str) -> Result<(), Rejection> {
     if names.contains(site) || names.len() < SITES_MAX {
         return Ok(());
     }
-    invalid(format!("{site} would be a third site; specify one of: {}", list(sites)))
+    invalid(reason::third_site(site, list(sites)))
 }
 
 fn current(state: &State) -> Result<Sites, Rejection> {
     match state.sites() {
         Some(sites) => Ok(Sites::clone(sites)),
-        None => {
-            invalid("the cluster has no sites; name the first one with `conclave site name NAME`")
-        }
+        None => invalid(reason::no_sites()),
     }
 }
 
@@ -184,6 +165,6 @@ fn changed(sites: Sites) -> Event {
     Event::Sites(Box::new(SiteEvent { cause: None, sites }))
 }
 
-fn invalid<T>(reason: impl Into<String>) -> Result<T, Rejection> {
-    Err(Rejection::Invalid(reason.into()))
+fn invalid<T>(reason: Reason) -> Result<T, Rejection> {
+    Err(Rejection::Invalid(reason))
 }

@@ -30,6 +30,7 @@ use crate::evolve::removal::CascadingRemoval;
 use crate::feature_level;
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::journal_types::JournalEvent;
+use crate::outcome::reason;
 use crate::outcome::{self, Outcome, Rejection, Reply};
 use crate::rbac::{accounts_resource, admin_role, root_policy};
 use crate::records::{
@@ -67,9 +68,8 @@ pub struct Execution {
 /// numbers and so frequent that they would evict the replies to clients.
 pub fn execute(state: &mut State, index: LogIndex, envelope: &Envelope) -> Execution {
     if let Some(stored) = state.stored_reply(&envelope.request_id) {
-        let reply = outcome::codec::decode(&stored.reply).unwrap_or_else(|error| {
-            Err(Rejection::Invalid(format!("cannot decode the stored reply: {error}")))
-        });
+        let reply = outcome::codec::decode(&stored.reply)
+            .unwrap_or_else(|error| Err(Rejection::Invalid(reason::unreadable_reply(error))));
         return Execution { reply, events: Vec::new(), effects: Vec::new(), replayed: true };
     }
     let (events, reply) = match decide(state, index, envelope) {
@@ -88,7 +88,7 @@ pub fn execute(state: &mut State, index: LogIndex, envelope: &Envelope) -> Execu
     let is_batch =
         matches!(envelope.body, Command::AppendAudit { .. } | Command::ChainAudit { .. });
     if !is_batch && !matches!(reply, Err(Rejection::Stale { .. })) {
-        let bytes = outcome::codec::encode(&reply);
+        let bytes = outcome::codec::encode(&reply, state.feature_level());
         apply(state, store_reply(state, index, envelope.request_id, bytes), &mut effects);
     }
     Execution { reply, events, effects, replayed: false }
@@ -106,7 +106,8 @@ pub(crate) fn execute_planned(
     let mut writer = EffectWriter { state, index, at: envelope.at, effects };
     writer.update_revisions();
     let mut effects = writer.effects;
-    effects.extend(store_reply(state, index, envelope.request_id, outcome::codec::encode(&reply)));
+    let bytes = outcome::codec::encode(&reply, state.feature_level());
+    effects.extend(store_reply(state, index, envelope.request_id, bytes));
     for effect in &effects {
         state.apply(effect);
     }

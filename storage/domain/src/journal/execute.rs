@@ -17,6 +17,7 @@ use crate::journal_types::{
 use crate::keys::KeyCommand;
 use crate::lease;
 use crate::outcome::Rejection;
+use crate::outcome::reason;
 use crate::pki::command::CaCommand;
 use crate::rbac::Subject;
 use crate::records::Fingerprint;
@@ -132,9 +133,7 @@ fn decide<A: Archive>(
         JournalCommand::DestroyDeleted(id, entries) => {
             destroy::trashed_values(state, archive, actor, id, entries)?
         }
-        _ if actor.is_some() => {
-            Err(Rejection::Invalid("only a node can maintain the trash".into()))
-        }
+        _ if actor.is_some() => Err(Rejection::Invalid(reason::trash_is_internal())),
         JournalCommand::Expire { deltas_through, trash_through, undo_days } => {
             let retention = Retention {
                 undo_days: *undo_days,

@@ -11,6 +11,7 @@ use crate::command::{Actor, Envelope};
 use crate::effect::{Effect, Row, RowKey};
 use crate::id::RoleId;
 use crate::outcome::Rejection;
+use crate::outcome::reason;
 use crate::state::State;
 use crate::time::LogIndex;
 
@@ -50,11 +51,7 @@ impl Applied<'_> {
                 attached_row(self.before, key)
             };
             if bytes > TRASH_BYTES_MAX {
-                return Ok(Err(Rejection::Invalid(format!(
-                    "the change deletes more than {} MiB of secret values; delete them in several steps, \
-                     or destroy them first",
-                    TRASH_BYTES_MAX >> 20
-                ))));
+                return Ok(Err(Rejection::Invalid(reason::trash_too_large(TRASH_BYTES_MAX >> 20))));
             }
             writes.extend(row.map(|row| Write::Trash(self.index, Effect::put(row))));
         }

@@ -14,6 +14,7 @@ use crate::evolve::removal_effects;
 use crate::id::{Id, ResourceId};
 use crate::journal_types::{Attachment, JournalEvent};
 use crate::outcome::Rejection;
+use crate::outcome::reason;
 use crate::rbac::{Subject, is_allowed};
 use crate::records::Credential;
 use crate::state::State;
@@ -95,9 +96,7 @@ fn check_entry(
     let summary = summary
         .filter(|summary| actor.is_none_or(|actor| *actor.role.account() == summary.account))
         .filter(|summary| !retention.predates(entry, &summary.account))
-        .ok_or_else(|| {
-            Rejection::Invalid(format!("entry {} is not a policy change in this account", entry.0))
-        })?;
+        .ok_or_else(|| Rejection::Invalid(reason::not_a_change(entry.0)))?;
     if summary.is_final(state, now) { Err(Rejection::UndoExpired) } else { Ok(summary) }
 }
 

@@ -12,6 +12,7 @@ use crate::id::ResourceId;
 use crate::issuer::DYNAMIC_PREFIX;
 use crate::journal_types::JournalEvent;
 use crate::kv_types::{KvCommand, KvEvent, KvPath};
+use crate::outcome::reason;
 use crate::outcome::{Outcome, Rejection};
 use crate::rbac::{Subject, is_allowed, is_visible};
 use crate::records::{Fingerprint, NewValue, PermissionKey, Version};
@@ -78,9 +79,7 @@ impl Writer<'_> {
         for (key, value) in values.iter().filter(|(_, value)| value.is_some()) {
             added += usize::from(!present.contains_key(key.as_str()));
             if added > 0 && present.len() + added - removed > KEYS_MAX {
-                return Err(Rejection::Invalid(format!(
-                    "a path can have at most {KEYS_MAX} keys; use several paths"
-                )));
+                return Err(Rejection::Invalid(reason::too_many_keys(KEYS_MAX)));
             }
             let id = self.variable(key)?;
             if state.resource(&id).is_some() {
@@ -103,9 +102,7 @@ impl Writer<'_> {
         }
         let number = as_version.unwrap_or(current.saturating_add(1));
         if number <= current {
-            return Err(Rejection::Invalid(format!(
-                "as_version must be greater than the current version, {current}; got {number}"
-            )));
+            return Err(Rejection::Invalid(reason::kv_version_not_greater(current, number)));
         }
         events.push(Event::Kv(KvEvent::Written(path.clone(), number)));
         Ok((events, Outcome::SecretSet { version: Version(number), added: true }))
@@ -118,9 +115,7 @@ impl Writer<'_> {
         }
         let bytes: usize = metadata.iter().map(|(name, value)| name.len() + value.len()).sum();
         if bytes > METADATA_BYTES_MAX {
-            return Err(Rejection::Invalid(format!(
-                "custom_metadata has {bytes} bytes; the maximum is {METADATA_BYTES_MAX}"
-            )));
+            return Err(Rejection::Invalid(reason::metadata_too_large(bytes, METADATA_BYTES_MAX)));
         }
         Ok((
             vec![Event::Kv(KvEvent::MetadataSet(self.path.clone(), metadata.clone()))],
@@ -161,9 +156,7 @@ impl Writer<'_> {
             !matches!(key, "" | "." | "..") && !key.contains('/') && key.len() <= KEY_BYTES_MAX;
         self.path.variable(key).ok().filter(|_| is_valid).ok_or_else(|| {
             let shown: String = key.chars().take(64).flat_map(char::escape_default).collect();
-            Rejection::Invalid(format!(
-                "the key \"{shown}\" is not valid; use a name of 1 to {KEY_BYTES_MAX} bytes without \"/\""
-            ))
+            Rejection::Invalid(reason::invalid_key(shown, KEY_BYTES_MAX))
         })
     }
 
@@ -213,22 +206,20 @@ impl Writer<'_> {
     /// In some paths the server gives keys a meaning: a new `ca-cert`, for example, would redirect a rotation.
     fn require_unmanaged(&self) -> Result<(), Rejection> {
         let (state, path) = (self.state, self.path.as_str());
-        let contents = if self.is_dynamic() {
-            "dynamic secrets"
+        let reason = if self.is_dynamic() {
+            reason::path_is_dynamic()
         } else if self.policy.identifier() == path
             && state.annotation(&self.policy, CERTIFICATE_ANNOTATION).is_some()
         {
-            "a declared certificate"
+            reason::path_is_certificate()
         } else if variables(state, self.path)
             .any(|(_, id)| state.annotation(id, ROTATOR_ANNOTATION).is_some())
         {
-            "a rotated password"
+            reason::path_is_rotated()
         } else {
             return Ok(());
         };
-        Err(Rejection::Invalid(format!(
-            "keys cannot be added or removed in a path that is used for {contents}; change the policy instead"
-        )))
+        Err(Rejection::Invalid(reason))
     }
 
     fn may_update(&self, id: &ResourceId) -> bool {

@@ -11,6 +11,7 @@ use crate::lease_types::{
     Lease, LeaseCommand, LeaseEvent, LeaseId, LeaseState, Phase, RevocationReason, Step, TokenId,
 };
 use crate::outcome::Rejection;
+use crate::outcome::reason;
 use crate::rbac::{Subject, is_allowed, is_visible};
 use crate::records::{Credential, IssuerKey};
 use crate::state::State;
@@ -118,8 +119,9 @@ fn admit(
     {
         return Err(forbidden(holder, "execute", variable));
     }
-    let terms = Terms::of(state, variable)
-        .map_err(|error| Rejection::Invalid(format!("{variable}: {error}")))?;
+    let terms = Terms::of(state, variable).map_err(|error| {
+        Rejection::Invalid(reason::about_variable(variable).then(error.into_reason()))
+    })?;
     if state.leases().get(id).is_some() {
         return Err(Rejection::Exists { what: "lease".to_owned(), id: id.to_text(variable) });
     }
@@ -238,9 +240,7 @@ fn changed(id: LeaseId, lease: Lease) -> LeaseEvent {
 
 fn check_size(count: usize) -> Result<(), Rejection> {
     if count > BATCH_MAX {
-        return Err(Rejection::Invalid(format!(
-            "the command has {count} leases; the maximum is {BATCH_MAX}"
-        )));
+        return Err(Rejection::Invalid(reason::too_many_leases(count, BATCH_MAX)));
     }
     Ok(())
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::id::{AccountName, ResourceId, ResourceKind};
 use crate::issuer::{DYNAMIC_PREFIX, ISSUER_ANNOTATION, ISSUERS_POLICY, issuer_key, issuer_policy};
+use crate::outcome::reason::{self, Reason};
 use crate::records::IssuerKey;
 use crate::state::State;
 
@@ -30,22 +31,28 @@ pub fn is_dynamic(state: &State, variable: &ResourceId) -> bool {
         && state.secret(variable).is_none()
 }
 
-/// An annotation that is missing or wrong. The text becomes part of stored rejections.
+/// An annotation that is missing or wrong.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the annotation '{name}' {problem}")]
+#[error("{}", self.clone().into_reason())]
 pub struct InvalidAnnotation {
     /// Its name.
     pub name: String,
     /// What is wrong, and the remedy.
-    pub problem: String,
+    pub problem: Reason,
 }
 
-fn invalid(name: &str, value: Option<&str>, expected: &str) -> InvalidAnnotation {
+impl InvalidAnnotation {
+    pub(super) fn into_reason(self) -> Reason {
+        reason::lease_annotation(self.name).then(self.problem)
+    }
+}
+
+fn invalid(name: &str, value: Option<&str>, expected: Reason) -> InvalidAnnotation {
     let problem = match value {
-        Some(value) => format!("is '{value:.100}'; specify {expected}"),
-        None => format!("is missing; specify {expected}"),
+        Some(value) => reason::has_value(format_args!("{value:.100}")),
+        None => reason::is_missing(),
     };
-    InvalidAnnotation { name: name.to_owned(), problem }
+    InvalidAnnotation { name: name.to_owned(), problem: problem.then(expected) }
 }
 
 fn annotations<'a>(state: &'a State, id: &'a ResourceId) -> Vec<(&'a str, &'a str)> {
@@ -65,7 +72,7 @@ fn refuse_unknown(
         None => Ok(()),
         Some((name, _)) => Err(InvalidAnnotation {
             name: format!("{name:.100}"),
-            problem: format!("is not supported for databases; use one of {}", known.join(", ")),
+            problem: reason::is_unsupported(known.join(", ")),
         }),
     }
 }
@@ -108,11 +115,9 @@ impl DatabaseIssuer {
         refuse_unknown(annotations, "issuer/", &[TYPE_ANNOTATION, ROLES_ANNOTATION])?;
         let kind = find(annotations, TYPE_ANNOTATION);
         kind.and_then(Engine::parse)
-            .ok_or_else(|| invalid(TYPE_ANNOTATION, kind, "'postgresql' or 'mysql'"))?;
+            .ok_or_else(|| invalid(TYPE_ANNOTATION, kind, reason::an_engine()))?;
         let roles = find(annotations, ROLES_ANNOTATION);
-        roles.map(drop).ok_or_else(|| {
-            invalid(ROLES_ANNOTATION, None, "the database roles that the issuer may grant")
-        })
+        roles.map(drop).ok_or_else(|| invalid(ROLES_ANNOTATION, None, reason::database_roles()))
     }
 
     /// The issuer with this name, if it is one for a database.
@@ -173,20 +178,14 @@ impl Terms {
         let key =
             IssuerKey { account: account.clone(), issuer: name.unwrap_or_default().to_owned() };
         let issuer = DatabaseIssuer::of(state, &key)
-            .ok_or_else(|| invalid(ISSUER_ANNOTATION, name, "an existing database issuer"))?;
+            .ok_or_else(|| invalid(ISSUER_ANNOTATION, name, reason::an_issuer()))?;
         let requested = find(annotations, ROLE);
         let role = (issuer.roles.into_iter().find(|role| Some(role.as_str()) == requested))
-            .ok_or_else(|| {
-                invalid(ROLE, requested, "a role that is listed in the issuer's 'issuer/roles'")
-            })?;
+            .ok_or_else(|| invalid(ROLE, requested, reason::a_listed_role()))?;
         let number = |name: &str, unit: &str, range: RangeInclusive<u32>| {
             let Some(text) = find(annotations, name) else { return Ok(None) };
             text.parse().ok().filter(|number| range.contains(number)).map(Some).ok_or_else(|| {
-                invalid(
-                    name,
-                    Some(text),
-                    &format!("a number of {unit} from {} to {}", range.start(), range.end()),
-                )
+                invalid(name, Some(text), reason::a_number(unit, range.start(), range.end()))
             })
         };
         let ttl = number(TTL, "seconds", 5..=TTL_MAX)?;

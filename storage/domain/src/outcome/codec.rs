@@ -6,16 +6,16 @@
 
 use super::Reply;
 use super::v1::ReplyV1;
-use crate::codec;
 pub use crate::codec::DecodeError;
+use crate::{codec, feature_level};
 
 /// The version that [`encode`] writes.
 pub const VERSION: u8 = 1;
 const TYPE_NAME: &str = "a reply";
 
-/// Encodes a reply.
-pub fn encode(reply: &Reply) -> Vec<u8> {
-    codec::encode(VERSION, &ReplyV1::from(reply), 16)
+/// Encodes a reply as the members of a cluster at this feature level do.
+pub fn encode(reply: &Reply, level: u32) -> Vec<u8> {
+    codec::encode(VERSION, &ReplyV1::new(reply, level >= feature_level::REJECTION_CODES), 16)
 }
 
 /// Decodes a reply.

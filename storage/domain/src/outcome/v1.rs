@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::reason::Reason;
 use super::{Outcome, Rejection, Reply};
 use crate::id::{ResourceId, RoleId};
 use crate::records::{Digest, Revision, Version};
@@ -28,10 +29,13 @@ pub(super) enum ReplyV1 {
     LeaseNotFound,
     LeaseLimit { limit: u32 },
     IssuerInUse { issuer: String },
+    CodedInvalid(Reason),
+    CodedJoinTokenRefused(Reason),
 }
 
-impl From<&Reply> for ReplyV1 {
-    fn from(reply: &Reply) -> Self {
+impl ReplyV1 {
+    pub(super) fn new(reply: &Reply, with_codes: bool) -> Self {
+        let is_coded = |why: &Reason| with_codes && why.has_code();
         match reply {
             Ok(Outcome::Done) => Self::Done,
             Ok(Outcome::SecretSet { version, added }) => {
@@ -63,8 +67,12 @@ impl From<&Reply> for ReplyV1 {
             Err(Rejection::LeaseNotFound) => Self::LeaseNotFound,
             Err(Rejection::LeaseLimit { limit }) => Self::LeaseLimit { limit: *limit },
             Err(Rejection::IssuerInUse { issuer }) => Self::IssuerInUse { issuer: issuer.clone() },
-            Err(Rejection::Invalid(why)) => Self::Invalid(why.clone()),
-            Err(Rejection::JoinTokenRefused(why)) => Self::JoinTokenRefused(why.clone()),
+            Err(Rejection::Invalid(why)) if is_coded(why) => Self::CodedInvalid(why.clone()),
+            Err(Rejection::Invalid(why)) => Self::Invalid(why.stored_text()),
+            Err(Rejection::JoinTokenRefused(why)) if is_coded(why) => {
+                Self::CodedJoinTokenRefused(why.clone())
+            }
+            Err(Rejection::JoinTokenRefused(why)) => Self::JoinTokenRefused(why.stored_text()),
         }
     }
 }
@@ -99,8 +107,12 @@ impl From<ReplyV1> for Reply {
             ReplyV1::LeaseNotFound => Err(Rejection::LeaseNotFound),
             ReplyV1::LeaseLimit { limit } => Err(Rejection::LeaseLimit { limit }),
             ReplyV1::IssuerInUse { issuer } => Err(Rejection::IssuerInUse { issuer }),
-            ReplyV1::Invalid(why) => Err(Rejection::Invalid(why)),
-            ReplyV1::JoinTokenRefused(why) => Err(Rejection::JoinTokenRefused(why)),
+            ReplyV1::Invalid(text) => Err(Rejection::Invalid(Reason::from_text(text))),
+            ReplyV1::JoinTokenRefused(text) => {
+                Err(Rejection::JoinTokenRefused(Reason::from_text(text)))
+            }
+            ReplyV1::CodedInvalid(why) => Err(Rejection::Invalid(why)),
+            ReplyV1::CodedJoinTokenRefused(why) => Err(Rejection::JoinTokenRefused(why)),
         }
     }
 }

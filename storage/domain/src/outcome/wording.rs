@@ -1,9 +1,6 @@
-//! The wording in which stored rejections are shown to users.
+//! The wording of the rejections that entries below the feature level of codes have stored as text.
 //!
-//! Replies are replicated state, so members of different versions must produce the same bytes. The
-//! texts of `decide` therefore never change, and are reworded after they leave the log.
-
-use super::Rejection;
+//! This table is frozen. New wording belongs in [`super::reason`].
 
 /// Each stored phrase with its replacement. Phrases contain spaces, so that they do not match names.
 const PHRASES: &[(&str, &str)] = &[
@@ -76,44 +73,13 @@ const PHRASES: &[(&str, &str)] = &[
     ("was passed over", "was skipped"),
 ];
 
-/// Rewords a text that may also be stored in a rejection, such as the error for a CA's annotation.
-pub fn reword(stored: impl Into<String>) -> String {
-    PHRASES.iter().fold(stored.into(), |text, (phrase, shown)| text.replace(phrase, shown))
-}
-
-impl Rejection {
-    /// This rejection as it is shown to users. The result must not be stored.
-    #[must_use]
-    pub fn reworded(self) -> Self {
-        match self {
-            Self::Invalid(text) => Self::Invalid(reword(text)),
-            Self::JoinTokenRefused(text) => Self::JoinTokenRefused(reword(text)),
-            Self::NotFound { .. }
-            | Self::Forbidden { .. }
-            | Self::UndoConflict
-            | Self::UndoExpired
-            | Self::VersionMismatch
-            | Self::LeaseNotFound
-            | Self::LeaseLimit { .. }
-            | Self::IssuerInUse { .. }
-            | Self::Unauthenticated
-            | Self::NoCredentials { .. }
-            | Self::Stale { .. }
-            | Self::Exists { .. } => self,
-        }
-    }
+pub(super) fn reword(stored: &str) -> String {
+    PHRASES.iter().fold(stored.to_owned(), |text, (phrase, shown)| text.replace(phrase, shown))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_rejection_keeps_its_kind_and_its_values() {
-        let invalid = |text: &str| Rejection::Invalid(text.to_owned());
-        assert_eq!(invalid("a..b is no name").reworded(), invalid("a..b is not a valid name"));
-        assert_eq!(invalid("Invalid id: x").reworded(), invalid("Invalid id: x"));
-    }
 
     #[test]
     fn no_phrase_interferes_with_another() {

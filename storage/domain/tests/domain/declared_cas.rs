@@ -212,7 +212,7 @@ fn host_gets_what_its_profile_allows_and_nothing_else() {
     ] {
         let error = cluster.issue("app/web", 2, |request| request.certificate = refused(name));
         let Err(Rejection::Invalid(reason)) = error else { panic!("{name}: {error:?}") };
-        assert!(reason.contains(text), "{name}: {reason}");
+        assert!(reason.to_string().contains(text), "{name}: {reason}");
     }
     let too_long = cluster.issue("app/web", 2, |request| {
         request.certificate.not_after = Timestamp(NOW.0 + 3 * HOUR);
@@ -228,7 +228,7 @@ fn names_of_the_cluster_itself_are_never_signed() {
     let certificate = certificate("DNS:n1.conclave.internal");
     let error = cluster.issue("app/web", 1, |request| request.certificate = certificate);
     let Err(Rejection::Invalid(reason)) = error else { panic!("{error:?}") };
-    assert!(reason.contains("belongs to the cluster itself"), "{reason}");
+    assert!(reason.is("name_reserved"), "{reason}");
 }
 
 #[test]
@@ -259,7 +259,7 @@ fn names_that_must_be_proven_need_an_order_with_proofs() {
     cluster.annotate(PROFILE, "ca/challenge", "http-01");
     let error = cluster.issue("app/web", 1, |_| {});
     let Err(Rejection::Invalid(reason)) = error else { panic!("{error:?}") };
-    assert!(reason.contains("proven by ACME"), "{reason}");
+    assert!(reason.is("needs_acme"), "{reason}");
 }
 
 #[test]
@@ -268,7 +268,7 @@ fn lives_that_are_far_too_long_are_refused() {
     cluster.annotate(PROFILE, "ca/max_ttl", "PT18446744073709551615S");
     let error = cluster.issue("app/web", 1, |_| {});
     let Err(Rejection::Invalid(reason)) = error else { panic!("{error:?}") };
-    assert!(reason.contains("100 years at most"), "{reason}");
+    assert!(reason.is("specify_duration"), "{reason}");
 }
 
 #[test]
@@ -296,7 +296,7 @@ fn key_revoked_as_stolen_gets_no_other_certificate() {
     cluster.submit(&Actor::Role(id("host:app/web")), revoke(1)).unwrap();
     let error = cluster.issue("app/web", 2, |request| request.key = KeyDigest([1; 16]));
     let Err(Rejection::Invalid(reason)) = error else { panic!("{error:?}") };
-    assert!(reason.contains("stolen"), "{reason}");
+    assert!(reason.is("key_compromised"), "{reason}");
     cluster.issue("app/web", 2, |_| {}).unwrap();
 }
 

@@ -16,7 +16,8 @@ use std::path::{Path, PathBuf};
 use conclave_domain::codec::DecodeError;
 use conclave_domain::command::{self, Command};
 use conclave_domain::event::{self, Event};
-use conclave_domain::outcome;
+use conclave_domain::feature_level;
+use conclave_domain::outcome::{self, Rejection, reason};
 use conclave_domain::pki::command::{CaCommand, CaEvent};
 use conclave_domain::records::{ResealedValue, SealedLocation};
 
@@ -202,12 +203,17 @@ fn event_format() -> GoldenFormat<event::Event> {
 }
 
 fn reply_format() -> GoldenFormat<outcome::Reply> {
+    let nested = reason::malformed_plan().then(reason::other_account("a", "b"));
+    let coded = [
+        ("CodedInvalid", Err(Rejection::Invalid(nested))),
+        ("CodedJoinTokenRefused", Err(Rejection::JoinTokenRefused(reason::join_token_expired()))),
+    ];
     GoldenFormat {
         what: "reply",
         version: outcome::codec::VERSION,
         names: [OUTCOMES, REJECTIONS].concat(),
-        samples: replies().into_iter().map(|one| (reply_name(&one), one)).collect(),
-        encode: outcome::codec::encode,
+        samples: replies().into_iter().map(|one| (reply_name(&one), one)).chain(coded).collect(),
+        encode: |reply| outcome::codec::encode(reply, feature_level::NEWEST),
         decode: outcome::codec::decode,
     }
 }
@@ -230,6 +236,32 @@ fn event_history_encoding_matches_golden_bytes() {
 #[test]
 fn reply_encoding_matches_golden_bytes() {
     check(&reply_format());
+}
+
+/// A line has the text that members below the level of codes store or, for a later code, its number of arguments.
+#[test]
+fn reasons_keep_their_codes_and_the_texts_that_older_members_store() {
+    let (golden, samples) = (read(&path("reason", 1)), BTreeMap::from_iter(reason::samples()));
+    assert!(golden.keys().eq(samples.keys()), "the golden file must have one line for each code");
+    for (line, sample) in golden.values().zip(samples.into_values()) {
+        if let Ok(arguments) = line.parse::<usize>() {
+            assert_eq!(format!("{sample:?}").matches("\"<").count(), arguments, "{sample:?}");
+            continue;
+        }
+        let text = reason::Reason::from_text(line.trim_matches('|'));
+        let reply = Err(Rejection::Invalid(sample));
+        let stored = outcome::codec::encode(&reply, feature_level::REJECTION_CODES - 1);
+        assert_eq!(outcome::codec::decode(&stored), Ok(Err(Rejection::Invalid(text))));
+    }
+}
+
+#[test]
+fn old_entries_are_worded_by_the_phrase_table_and_arguments_are_not() {
+    assert_eq!(
+        reason::Reason::from_text("a..b is no name").to_string(),
+        reason::invalid_name("a..b").to_string()
+    );
+    assert!(reason::invalid_name("x is no member").to_string().starts_with("x is no member"));
 }
 
 #[test]

@@ -516,9 +516,10 @@ proptest! {
 
         let mut reply = which.get(&replies()).clone();
         if let Err(Rejection::Invalid(why)) = &mut reply {
-            *why = text;
+            *why = outcome::reason::invalid_name(text);
         }
-        prop_assert_eq!(outcome::codec::decode(&outcome::codec::encode(&reply)), Ok(reply));
+        let bytes = outcome::codec::encode(&reply, conclave_domain::feature_level::NEWEST);
+        prop_assert_eq!(outcome::codec::decode(&bytes), Ok(reply));
     }
 }
 
@@ -746,7 +747,7 @@ fn join_token_admits_only_the_named_node_and_only_once() {
     let refused = |history: &mut CommandLog, token, member| {
         let reply = history.execute(Actor::Node, admit(token, member)).reply;
         match reply {
-            Err(Rejection::JoinTokenRefused(why)) => why,
+            Err(Rejection::JoinTokenRefused(why)) => why.stored_text(),
             other => panic!("{other:?}"),
         }
     };
@@ -791,7 +792,9 @@ fn join_token_with_cidrs_rejects_other_addresses_without_being_consumed() {
     let crowded = JoinToken { cidr: crowd, ..token.clone() };
     let issue = |token| Command::IssueJoinToken { digest, token };
     let refused = history.execute(Actor::Node, issue(crowded)).reply;
-    assert!(matches!(&refused, Err(Rejection::Invalid(why)) if why.contains("33 address ranges")));
+    assert!(
+        matches!(&refused, Err(Rejection::Invalid(why)) if *why == outcome::reason::too_many_ranges(33, 32))
+    );
     history.execute(Actor::Node, issue(token)).reply.unwrap();
 
     let mut from = |number: u8, client_ip: &str| {
@@ -808,7 +811,10 @@ fn join_token_with_cidrs_rejects_other_addresses_without_being_consumed() {
         let refused = from(u8::try_from(number).unwrap(), address);
         let Err(Rejection::JoinTokenRefused(why)) = &refused else { panic!("{refused:?}") };
         let shown = if address.is_empty() { "an unknown address" } else { address };
-        assert_eq!(*why, format!("issued for 10.0.0.0/24, 2001:db8::/32, and this is {shown}"));
+        assert_eq!(
+            why.stored_text(),
+            format!("issued for 10.0.0.0/24, 2001:db8::/32, and this is {shown}")
+        );
     }
     let admitted = from(9, "2001:db8::7");
     assert_eq!(admitted, Ok(Outcome::MemberAdmitted { node: 109 }));
@@ -880,10 +886,7 @@ fn role_can_issue_follower_join_tokens_from_feature_level_1_and_levels_only_rise
     };
     // Below the feature level, roles cannot issue join tokens.
     let early = issue(&mut history, 1, MemberRole::Follower);
-    assert!(
-        matches!(&early, Err(Rejection::Invalid(why)) if why.contains("operator")),
-        "{early:?}"
-    );
+    assert!(matches!(&early, Err(Rejection::Invalid(why)) if why.is("operator_only")), "{early:?}");
     let mut raise =
         |to| history.execute(Actor::Node, Command::RaiseLevel { level: to }).reply.is_ok();
     assert_eq!([1, 1, 0, 2].map(&mut raise), [true, false, false, true]);
@@ -891,7 +894,7 @@ fn role_can_issue_follower_join_tokens_from_feature_level_1_and_levels_only_rise
     assert_eq!(issue(&mut history, 2, MemberRole::Follower), Ok(Outcome::Done));
     let voter = issue(&mut history, 3, MemberRole::Voter);
     assert!(
-        matches!(&voter, Err(Rejection::Invalid(why)) if why.contains("followers")),
+        matches!(&voter, Err(Rejection::Invalid(why)) if why.is("followers_only")),
         "{voter:?}"
     );
     let stranger = Command::IssueJoinToken {
@@ -938,7 +941,7 @@ fn node_only_commands_from_a_role_are_rejected() {
         );
         let request = Envelope { actor: Actor::Role(id("user:admin")), ..envelope };
         let decision = decide(&history.state, LogIndex(9), &request);
-        let refused = matches!(&decision, Err(Rejection::Invalid(why)) if why.contains("operator"));
+        let refused = matches!(&decision, Err(Rejection::Invalid(why)) if why.is("operator_only"));
         assert_eq!(refused, operator_only, "{decision:?}");
         let about_accounts =
             matches!(request.body, Command::CreateAccount { .. } | Command::DeleteAccount { .. });

@@ -65,7 +65,7 @@ impl Log {
     fn reject(&mut self, body: Command, reason: &str) {
         let rejection = self.run(body).unwrap_err();
         assert!(
-            matches!(&rejection, Rejection::Invalid(text) if text.contains(reason)),
+            matches!(&rejection, Rejection::Invalid(text) if text.to_string().contains(reason)),
             "{rejection:?}"
         );
     }

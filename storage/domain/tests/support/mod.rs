@@ -12,6 +12,7 @@ use conclave_domain::journal_types::{JournalCommand, JournalEvent};
 use conclave_domain::keys::{KeyCommand, KeyEvent};
 use conclave_domain::kv_types::{KvCommand, KvEvent};
 use conclave_domain::lease_types::{LeaseCommand, LeaseEvent};
+use conclave_domain::outcome::reason::Reason;
 use conclave_domain::outcome::{Outcome, Rejection, Reply};
 use conclave_domain::pki::acme::command::{AcmeCommand, AcmeEvent};
 use conclave_domain::pki::certificate_command::{CertificateCommand, CertificateEvent};
@@ -664,8 +665,8 @@ pub(crate) fn replies() -> Vec<Reply> {
         Err(Rejection::NoCredentials { role: id("group:ops") }),
         Err(Rejection::Stale { planned: Revision(299), current: Revision(300) }),
         Err(Rejection::Exists { what: "account".to_owned(), id: "demo".to_owned() }),
-        Err(Rejection::Invalid("why".to_owned())),
-        Err(Rejection::JoinTokenRefused("expired".to_owned())),
+        Err(Rejection::Invalid(Reason::from_text("why"))),
+        Err(Rejection::JoinTokenRefused(Reason::from_text("expired"))),
         Err(Rejection::UndoConflict),
         Err(Rejection::UndoExpired),
         Err(Rejection::VersionMismatch),

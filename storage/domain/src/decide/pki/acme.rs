@@ -7,6 +7,7 @@ use crate::event::Event;
 use crate::feature_level;
 use crate::id::{AccountName, RoleId};
 use crate::outcome::Rejection;
+use crate::outcome::reason;
 use crate::pki::acme::command::{ACCOUNT_KEY, AcmeCommand, AcmeEvent, NONCE, Nonce, REPLACEMENT};
 use crate::pki::acme::records::{
     AcmeAccount, AcmeBinding, AcmeId, AcmeOrder, AuthorizationStatus, OrderStatus, SpentId,
@@ -126,10 +127,7 @@ impl CaDecision<'_> {
         if self.cas().acme().count_of_host(host) < OF_HOST_MAX {
             return Ok(());
         }
-        Err(Rejection::Invalid(format!(
-            "{host} has {OF_HOST_MAX} ACME bindings and accounts: declare the host anew, and let \
-             its clients keep their accounts"
-        )))
+        Err(Rejection::Invalid(reason::too_many_acme_accounts(host, OF_HOST_MAX)))
     }
 
     fn add_binding(&self, id: &AcmeId, binding: &AcmeBinding) -> Events {
@@ -155,8 +153,8 @@ impl CaDecision<'_> {
             return Err(exists(ACCOUNT_KEY, id.id.clone()));
         }
         if self.cas().certificates_with_key(account, key).next().is_some() {
-            let text = "the key is that of a certificate: make one for the account alone";
-            return Err(Rejection::Invalid(text.to_owned()));
+            let text = reason::account_key_in_use();
+            return Err(Rejection::Invalid(text));
         }
         Ok(())
     }
@@ -195,7 +193,7 @@ impl CaDecision<'_> {
         }
         let count = order.identifiers.len();
         if count == 0 || count > IDENTIFIERS_MAX || count != order.authorizations.len() {
-            return invalid(format!("an order has 1 to {IDENTIFIERS_MAX} names"));
+            return invalid(reason::order_size(IDENTIFIERS_MAX));
         }
         if self.cas().acme().order(id).is_some() {
             return Err(exists("order", id.id.clone()));

@@ -13,6 +13,7 @@ use crate::command::Actor;
 use crate::event::Event;
 use crate::id::{ResourceId, ResourceKind, RoleId};
 use crate::outcome::Rejection;
+use crate::outcome::reason;
 use crate::pki::acme::command::{AcmeEvent, COMPLETED, Nonce};
 use crate::pki::acme::records::{AcmeId, AcmeOrder, OrderStatus};
 use crate::pki::certificate_command::{
@@ -123,7 +124,7 @@ impl CaDecision<'_> {
                 }
                 let is_known = self.cas().generation(&generation).is_some();
                 if !is_known || certificate.der.len() > CERTIFICATE_BYTES_MAX {
-                    return invalid("the certificate is of another CA");
+                    return invalid(reason::other_ca());
                 }
                 self.issued(id, certificate, issuance, None)
             }
@@ -163,7 +164,7 @@ impl CaDecision<'_> {
                     None => self.cas().has_valid_certificate(ca, self.at),
                 };
                 if is_declared || is_used || ca.is_mesh() {
-                    return invalid(format!("the CA {ca} is still used"));
+                    return invalid(reason::ca_in_use(ca));
                 }
                 single(CaEvent::Certificate(CertificateEvent::CaRemoved { ca: ca.clone() }))
             }
@@ -173,9 +174,7 @@ impl CaDecision<'_> {
     fn requesting_host(&self) -> Result<&RoleId, Rejection> {
         match self.actor {
             Actor::Role(role) if role.kind() == ResourceKind::Host => Ok(role),
-            Actor::Role(_) | Actor::Node => {
-                Err(Rejection::Invalid("only hosts get certificates".to_owned()))
-            }
+            Actor::Role(_) | Actor::Node => Err(Rejection::Invalid(reason::hosts_only())),
         }
     }
 
@@ -196,7 +195,7 @@ impl CaDecision<'_> {
             self.authorize("sign", &id.ca)?;
             let (_, expected) = conjur_names(&id.ca, host).map_err(Rejection::Invalid)?;
             if names != expected {
-                return Err(Rejection::Invalid("these are not the names of the host".to_owned()));
+                return Err(Rejection::Invalid(reason::names_differ_from_host()));
             }
             settings.max_ttl
         } else {
@@ -239,7 +238,7 @@ impl CaDecision<'_> {
             return Ok(());
         }
         let profile = &certificate.profile;
-        Err(Rejection::Invalid(format!("names of the profile {profile} must be proven by ACME")))
+        Err(Rejection::Invalid(reason::needs_acme(profile)))
     }
 
     /// Checks that a key belongs to nobody else.
@@ -255,34 +254,30 @@ impl CaDecision<'_> {
             found.revocation.is_some_and(|revocation| revocation.reason == KEY_COMPROMISE)
         };
         if known().any(is_stolen) {
-            let text = "a certificate of this key was revoked as stolen: make a new key";
-            return Err(Rejection::Invalid(text.to_owned()));
+            let text = reason::key_compromised();
+            return Err(Rejection::Invalid(text));
         }
         let is_used = known().any(|found| found.requested_by.as_ref() != Some(host));
         if is_used || self.cas().acme().has_key(account, issuance.key) {
-            let text = "the key is used by somebody else: make a new one";
-            return Err(Rejection::Invalid(text.to_owned()));
+            let text = reason::key_in_use();
+            return Err(Rejection::Invalid(text));
         }
         Ok(())
     }
 
     fn check_names(&self, settings: &CaSettings, names: &[SubjectName]) -> Result<(), Rejection> {
         if names.is_empty() {
-            return Err(Rejection::Invalid("a certificate needs a name".to_owned()));
+            return Err(Rejection::Invalid(reason::no_names()));
         }
         let refused = names.iter().find(|name| {
             !name.is_valid() || !settings.allows(name) || is_reserved(self.state, name)
         });
         match refused {
             None => Ok(()),
-            Some(name) if is_reserved(self.state, name) => Err(Rejection::Invalid(format!(
-                "subject alternate name {} belongs to the cluster itself",
-                name.value()
-            ))),
-            Some(name) => Err(Rejection::Invalid(format!(
-                "subject alternate name {} is not one that this CA signs",
-                name.value()
-            ))),
+            Some(name) if is_reserved(self.state, name) => {
+                Err(Rejection::Invalid(reason::name_reserved(name.value())))
+            }
+            Some(name) => Err(Rejection::Invalid(reason::name_not_allowed_by_ca(name.value()))),
         }
     }
 
@@ -357,7 +352,7 @@ impl CaDecision<'_> {
         ordered.sort_unstable();
         names.sort_unstable();
         if ordered != names {
-            return invalid("the names are not those of the order");
+            return invalid(reason::names_differ_from_order());
         }
         let spent = self.spend(&id.account, nonce)?;
         let order = AcmeOrder { certificate: Some(certificate_id.serial), ..order.clone() };
@@ -388,10 +383,7 @@ impl CaDecision<'_> {
             return Err(not_allowed(refused, &certificate.profile));
         }
         if profile.usage != CertificateUsage::Both && profile.usage != usage {
-            return Err(Rejection::Invalid(format!(
-                "the profile {} does not allow this usage",
-                certificate.profile
-            )));
+            return Err(Rejection::Invalid(reason::usage_not_allowed(&certificate.profile)));
         }
         let settings = self.ca_settings(&id.ca)?;
         self.check_names(&settings, &names)?;
@@ -425,10 +417,9 @@ impl CaDecision<'_> {
         for value in values {
             let first = newest_of(value) + 1;
             if version - first > VERSIONS_APART_MAX {
-                return Err(Rejection::Invalid(format!(
-                    "{} is more than {VERSIONS_APART_MAX} versions behind the variables beside it: \
-                     remove all variables of this certificate from policy, then declare them again",
-                    value.variable
+                return Err(Rejection::Invalid(reason::versions_too_far_apart(
+                    &value.variable,
+                    VERSIONS_APART_MAX,
                 )));
             }
             events.extend((first..=version).map(|version| Event::SecretVersionAdded {
@@ -490,14 +481,14 @@ impl CaDecision<'_> {
 
 fn parse_names(names: &[String]) -> Result<Vec<SubjectName>, Rejection> {
     let parsed = names.iter().map(|text| {
-        SubjectName::parse(text).ok_or_else(|| Rejection::Invalid(format!("{text} is no name")))
+        SubjectName::parse(text).ok_or_else(|| Rejection::Invalid(reason::invalid_name(text)))
     });
     parsed.collect()
 }
 
 fn not_allowed(name: &SubjectName, profile: &str) -> Rejection {
     let name = name.value();
-    Rejection::Invalid(format!("subject alternate name {name} not allowed by this role: {profile}"))
+    Rejection::Invalid(reason::name_not_allowed_by_profile(name, profile))
 }
 
 fn check_life(certificate: &SignedCertificate, max: Option<Duration>) -> Result<(), Rejection> {

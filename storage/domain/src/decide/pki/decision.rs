@@ -2,8 +2,9 @@
 
 use crate::command::Actor;
 use crate::event::Event;
-use crate::id::{IdError, ResourceId};
+use crate::id::{IDENTIFIER_BYTES_MAX, IdError, ResourceId};
 use crate::outcome::Rejection;
+use crate::outcome::reason::{self, Reason};
 use crate::pki::command::CaEvent;
 use crate::pki::issuance::SignedCertificate;
 use crate::pki::records::{CaId, CertificateId, GenerationId, GenerationStatus};
@@ -34,9 +35,7 @@ impl CaDecision<'_> {
     pub(super) fn require_node(&self) -> Result<(), Rejection> {
         match self.actor {
             Actor::Node => Ok(()),
-            Actor::Role(role) => {
-                Err(Rejection::Invalid(format!("{role} may not do this: only the cluster may")))
-            }
+            Actor::Role(role) => Err(Rejection::Invalid(reason::cluster_only(role))),
         }
     }
 
@@ -86,8 +85,8 @@ impl CaDecision<'_> {
             || der.len() > CERTIFICATE_BYTES_MAX
             || names.len() > crate::pki::names::NAMES_MAX
         {
-            let text = "the certificate is valid for longer than its root, or too large";
-            return Err(Rejection::Invalid(text.to_owned()));
+            let text = reason::certificate_out_of_bounds();
+            return Err(Rejection::Invalid(text));
         }
         Ok(())
     }
@@ -98,8 +97,8 @@ pub(super) fn single(event: CaEvent) -> Events {
     Ok(vec![Event::ServiceCa(Box::new(event))])
 }
 
-pub(super) fn invalid(reason: impl Into<String>) -> Events {
-    Err(Rejection::Invalid(reason.into()))
+pub(super) fn invalid(reason: Reason) -> Events {
+    Err(Rejection::Invalid(reason))
 }
 
 /// The CA has changed since the command was prepared. Prepare it again.
@@ -108,5 +107,12 @@ pub(super) fn outdated(planned: u64) -> Rejection {
 }
 
 pub(super) fn resource(id: Result<ResourceId, IdError>) -> Result<ResourceId, Rejection> {
-    id.map_err(|error| Rejection::Invalid(error.to_string()))
+    id.map_err(|error| {
+        Rejection::Invalid(match error {
+            IdError::Identifier => reason::invalid_identifier(IDENTIFIER_BYTES_MAX),
+            IdError::TooFewTokens(_) | IdError::Account(_) | IdError::Kind(_) => {
+                Reason::from_text(error.to_string())
+            }
+        })
+    })
 }

@@ -11,6 +11,7 @@ use crate::decide::pki::decision::{
 };
 use crate::event::Event;
 use crate::outcome::Rejection;
+use crate::outcome::reason;
 use crate::pki::KEPT_AFTER_END_MS;
 use crate::pki::command::{CaCommand, CaEvent, KeptKey};
 use crate::pki::issuance::SignedCertificate;
@@ -79,7 +80,7 @@ impl CaDecision<'_> {
                     .iter()
                     .any(|name| name.is_empty() || name.len() > 255 || name.contains('\0'))
                 {
-                    return invalid("an intention needs the names of two services");
+                    return invalid(reason::incomplete_intention());
                 }
                 if change.is_none() && self.cas().intention(id).is_none() {
                     return Ok(Vec::new());
@@ -99,14 +100,10 @@ impl CaDecision<'_> {
             return Err(outdated(u64::from(id.number)));
         }
         if numbers.len() >= GENERATIONS_MAX {
-            return invalid(format!(
-                "the CA {} has {GENERATIONS_MAX} roots, which is the limit: wait until certificates \
-                 of the old ones have ended",
-                id.ca
-            ));
+            return invalid(reason::too_many_roots(&id.ca, GENERATIONS_MAX));
         }
         if material.root_pem.len() > CERTIFICATE_BYTES_MAX || material.not_after <= self.at {
-            return invalid("the root is too large, or has expired");
+            return invalid(reason::invalid_root());
         }
         single(CaEvent::GenerationPublished { id: id.clone(), material: material.clone() })
     }
@@ -132,7 +129,7 @@ impl CaDecision<'_> {
                 return Err(Rejection::NotFound { resource: webservice });
             }
             if self.state.account(&ca.account).is_none() {
-                return invalid(format!("there is no account {}", ca.account));
+                return invalid(reason::unknown_account(&ca.account));
             }
             let owner = admin_role(&ca.account);
             events.push(Event::ResourceAdded { resource: webservice, owner, policy: None });
@@ -150,7 +147,7 @@ impl CaDecision<'_> {
             }
             events.push(Event::ServiceCa(Box::new(CaEvent::GenerationActivated { id })));
         } else if self.cas().active_generation(ca).is_none() {
-            return invalid(format!("the CA {ca} has no root"));
+            return invalid(reason::no_root(ca));
         }
         Ok(events)
     }
@@ -159,11 +156,11 @@ impl CaDecision<'_> {
         self.authorize("update", &id.ca)?;
         let Some(generation) = self.cas().generation(id) else { return Ok(Vec::new()) };
         if generation.status == GenerationStatus::Active {
-            return invalid("the active root cannot be removed");
+            return invalid(reason::root_is_active());
         }
         let last = self.cas().last_end(id).filter(|end| *end > self.at);
         if last.is_some() && !force {
-            return invalid("certificates of this root are still valid");
+            return invalid(reason::root_has_certificates());
         }
         single(CaEvent::GenerationRemoved { id: id.clone() })
     }
@@ -236,14 +233,14 @@ impl CaDecision<'_> {
             let certificate_id = CertificateId { ca: id.ca.clone(), serial: *serial };
             let found = self.cas().certificate(&certificate_id);
             let Some(found) = found.filter(|found| found.generation == id.number) else {
-                return invalid(format!("there is no certificate {serial}"));
+                return invalid(reason::unknown_certificate(serial));
             };
             if found.revocation.is_some() {
-                return invalid(format!("the certificate {serial} is already revoked"));
+                return invalid(reason::already_revoked(serial));
             }
             // Key compromise, CA compromise, affiliation changed, superseded, cessation.
             if !matches!(reason, 0 | 1 | 3 | 4 | 5 | 9) {
-                return invalid(format!("{reason} is no reason to revoke a certificate"));
+                return invalid(reason::invalid_revocation_reason(reason));
             }
             let is_own = match (self.actor, &found.requested_by) {
                 (Actor::Role(role), Some(owner)) => role == owner,
