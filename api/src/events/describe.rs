@@ -2,6 +2,7 @@
 //! secret, and no policy text: `conclave policy show` shows that to those who may see it.
 
 use conclave_api_core::wire::time::whole_seconds;
+use conclave_domain::cluster_types::ClusterEvent;
 use conclave_domain::event::Event;
 use conclave_domain::journal_types::JournalEvent;
 use conclave_domain::keys::KeyEvent;
@@ -237,6 +238,7 @@ pub fn describe_event(event: &Event) -> HistoryEvent {
         Event::Resealed { .. } => event_fields!("resealed"),
         Event::Kv(_) => event_fields!("kv-path-changed"),
         Event::Sites(event) => site_event(event),
+        Event::Cluster(event) => cluster_event(event),
         Event::Lease(_) => event_fields!("lease-changed"),
     };
     // Leave out empty values.
@@ -298,6 +300,28 @@ fn site_event(event: &SiteEvent) -> (&'static str, Vec<(&'static str, serde_json
             event_fields!("site-lease-resumed", seconds = event.sites.lease_s)
         }
         None => event_fields!("sites-changed", sites = Vec::from_iter(event.sites.names())),
+    }
+}
+
+/// Name and fields of a change of a setting or an address.
+fn cluster_event(event: &ClusterEvent) -> (&'static str, Vec<(&'static str, serde_json::Value)>) {
+    match event {
+        ClusterEvent::SettingChanged { key, from, to, by } => event_fields!(
+            if to.is_some() { "setting-stored" } else { "setting-removed" },
+            setting = key.clone(),
+            previous = from.clone(),
+            value = to.clone(),
+            by = by.as_ref().map(ToString::to_string),
+        ),
+        ClusterEvent::MemberMoved { node, name, peer_address, api_url } => event_fields!(
+            "member-moved",
+            node = *node,
+            name = name.clone(),
+            peer_address = peer_address.clone(),
+            api_url = api_url.clone(),
+        ),
+        // This one is not kept in the history.
+        ClusterEvent::FileRecorded { .. } => event_fields!("file-recorded"),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Decides to which account and resource an event of the history belongs. No other account may see it.
 
+use conclave_domain::cluster_types::ClusterEvent;
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, ResourceId, RoleId};
 use conclave_domain::journal_types::JournalEvent;
@@ -21,6 +22,10 @@ pub fn account_of<'a>(event: &'a Event, actor: Option<&'a RoleId>) -> Option<&'a
         }
         Event::Journal(event) => Some(event.account()),
         Event::ServiceCa(event) => account_of_ca(event),
+        Event::Cluster(event) => match &**event {
+            ClusterEvent::SettingChanged { by, .. } => by.as_ref().map(RoleId::account),
+            ClusterEvent::FileRecorded { .. } | ClusterEvent::MemberMoved { .. } => None,
+        },
         _ => resource_of(event).map(ResourceId::account),
     }
 }

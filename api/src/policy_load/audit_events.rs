@@ -191,6 +191,7 @@ fn event_for_change(user: &str, change: &Event) -> Option<AuditEvent> {
         | Event::Kv(_)
         | Event::Lease(_)
         | Event::Sites(_)
+        | Event::Cluster(_)
         | Event::ServiceCa(_) => return None,
     })
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::audit::{AuditBlock, AuditHead};
 use crate::cluster_ca::{CertificateKey, CertificateRecord};
+use crate::cluster_types::ClusterSettings;
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::journal_types::Retention;
 use crate::keys::RootKeys;
@@ -61,6 +62,7 @@ pub enum Row {
     TokenExtension(TokenId, Timestamp),
     Sites(Box<Sites>),
     RetentionTime(Box<RetentionTime>),
+    ClusterSettings(Box<ClusterSettings>),
 }
 
 /// Key of a row.
@@ -98,6 +100,7 @@ pub enum RowKey {
     TokenExtension(TokenId),
     Sites,
     RetentionTime,
+    ClusterSettings,
 }
 
 impl Row {
@@ -136,6 +139,7 @@ impl Row {
             Self::RootKeys(_) => RowKey::RootKeys,
             Self::Sites(_) => RowKey::Sites,
             Self::RetentionTime(_) => RowKey::RetentionTime,
+            Self::ClusterSettings(_) => RowKey::ClusterSettings,
             Self::Retention(_) => RowKey::Retention,
             Self::KvHistory(path, _) => RowKey::KvHistory(path.clone()),
             Self::Lease(id, _) => RowKey::Lease(*id),

@@ -81,6 +81,9 @@ pub const RETENTION_TIME: u32 = 15;
 /// Replies have the code of a rejection and its arguments, instead of its text.
 pub const REJECTION_CODES: u32 = 16;
 
+/// The state has the cluster's settings, and members can change their addresses.
+pub const CLUSTER_SETTINGS: u32 = 16;
+
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
 pub fn required_level(envelope: &Envelope) -> u32 {
@@ -109,6 +112,7 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         (Command::Kv(_) | Command::Lease { .. } | Command::RotateSecrets(_), _) => SECRET_DELIVERY,
         (Command::Sites(_) | Command::IssueSiteJoinToken { .. }, _) => SITES,
         (Command::RetentionTime(_), _) => RETENTION_TIME,
+        (Command::Cluster(_), _) => CLUSTER_SETTINGS,
         _ => 0,
     })
 }

@@ -17,6 +17,7 @@ pub mod audit;
 pub mod budget;
 pub mod ca_policy;
 pub mod cluster_ca;
+pub mod cluster_types;
 pub mod codec;
 pub mod command;
 pub mod decide;

@@ -490,6 +490,7 @@ fn row_text(row: &Row) -> Option<String> {
         | Row::Retention(_)
         | Row::Sites(_)
         | Row::RetentionTime(_)
+        | Row::ClusterSettings(_)
         | Row::KvHistory(..)
         | Row::Lease(..)
         | Row::TokenExtension(..)

@@ -70,6 +70,7 @@ use conclave_domain::time::LogIndex;
 /// | 45 | token extension | token id (16) | `Timestamp` |
 /// | 46 | sites | | `Sites` |
 /// | 47 | retention time | | `RetentionTime` |
+/// | 48 | cluster settings | | `ClusterSettings` |
 ///
 /// Integers are big-endian, so that rows sort by them.
 ///
@@ -133,11 +134,12 @@ pub enum Table {
     TokenExtension = 0x45,
     Sites = 0x46,
     RetentionTime = 0x47,
+    ClusterSettings = 0x48,
 }
 
 impl Table {
     /// Tables that hold rows of the domain, in order.
-    pub const ROWS: [Self; 44] = [
+    pub const ROWS: [Self; 45] = [
         Self::Account,
         Self::Role,
         Self::Resource,
@@ -182,6 +184,7 @@ impl Table {
         Self::TokenExtension,
         Self::Sites,
         Self::RetentionTime,
+        Self::ClusterSettings,
     ];
 
     /// Tables that store the audit records. Members with the same records can have different rows in them.
@@ -230,6 +233,7 @@ pub fn put_key(out: &mut Vec<u8>, key: &RowKey) {
         RowKey::Certificate(key) => certificate_key(out, key),
         RowKey::RootKeys => out.push(Table::RootKeys as u8),
         RowKey::RetentionTime => out.push(Table::RetentionTime as u8),
+        RowKey::ClusterSettings => out.push(Table::ClusterSettings as u8),
         RowKey::Sites => out.push(Table::Sites as u8),
         RowKey::Retention => out.push(Table::Retention as u8),
         RowKey::KvHistory(path) => id_key(out, Table::KvHistory, &path.0),

@@ -341,6 +341,7 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
         Row::TokenExtension(_, until) => put(out, until),
         Row::RootKeys(keys) => put(out, keys),
         Row::RetentionTime(row) => put(out, row),
+        Row::ClusterSettings(row) => put(out, row),
         Row::Sites(sites) => put(out, sites),
         Row::Level(level) => put(out, &LevelV1 { level: *level }),
         Row::Certificate(_, record) => {
@@ -638,6 +639,7 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
         }
         Table::RootKeys => Row::RootKeys(parser.body(body)?),
         Table::RetentionTime => Row::RetentionTime(parser.body(body)?),
+        Table::ClusterSettings => Row::ClusterSettings(parser.body(body)?),
         Table::Sites => Row::Sites(parser.body(body)?),
         Table::Level => {
             let LevelV1 { level } = parser.body(body)?;

@@ -9,6 +9,7 @@ use conclave_domain::audit::{AuditBlock, AuditHead, AuditTexts};
 use conclave_domain::cluster_ca::{
     Certificate, CertificateKey, CertificateOrigin, CertificateRecord, RenewalStatus,
 };
+use conclave_domain::cluster_types::ClusterSettings;
 use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::id::ResourceKind;
 use conclave_domain::journal_types::Retention;
@@ -353,6 +354,9 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     let command = RetentionTimeCommand { time: Timestamp(5), mark, cause: Cause::Uptime };
     let time = Box::new(RetentionTime::after(None, &command));
     rows.push((Row::RetentionTime(time), RowKey::RetentionTime));
+    let values = || [("audit.archive".to_owned(), "true".to_owned())].into();
+    let settings = ClusterSettings { stored: values(), files: [(300, values())].into() };
+    rows.push((Row::ClusterSettings(Box::new(settings)), RowKey::ClusterSettings));
     rows
 }
 

@@ -181,6 +181,7 @@ fn add_affected(before: &State, change: &Event, touched: &mut BTreeSet<ResourceI
         | Event::Kv(_)
         | Event::Lease(_)
         | Event::Sites(_)
+        | Event::Cluster(_)
         | Event::ServiceCa(_) => {}
     }
 }

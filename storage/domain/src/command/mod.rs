@@ -13,6 +13,7 @@ use ipnet::IpNet;
 
 use crate::audit::{AuditCheckpoint, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateKey, RenewalStatus};
+use crate::cluster_types::ClusterCommand;
 use crate::event::Event;
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::journal_types::JournalCommand;
@@ -386,6 +387,8 @@ pub enum Command {
     },
     /// Moves the retention time.
     RetentionTime(RetentionTimeCommand),
+    /// Changes the cluster's settings, or a member's addresses.
+    Cluster(ClusterCommand),
 }
 
 impl Envelope {
@@ -398,6 +401,7 @@ impl Envelope {
                 | Command::ChainAudit { .. }
                 | Command::CheckpointAudit { .. }
                 | Command::Sites(_)
+                | Command::Cluster(_)
                 | Command::RefoundCluster { .. }
                 | Command::IssueJoinToken { .. }
                 | Command::IssueSiteJoinToken { .. }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Actor, Command, Envelope, LoadMode, Proof, RequiredPrivilege};
 use crate::audit::AuditTexts;
+use crate::cluster_types::ClusterCommand;
 use crate::codec::{self, Bytes, DecodeError};
 use crate::event::v1::{
     AuditCheckpointV1, CertificateKeyV1, CertificateV1, CiphertextMode, EventV1, JoinTokenV1,
@@ -225,6 +226,7 @@ enum CommandV1 {
         site: String,
     },
     RetentionTime(RetentionTimeCommand),
+    Cluster(ClusterCommand),
 }
 
 impl From<&Envelope> for EnvelopeV1 {
@@ -402,6 +404,7 @@ impl From<&Command> for CommandV1 {
             },
             Command::Journal(command) => Self::Journal(command.clone()),
             Command::RetentionTime(command) => Self::RetentionTime(*command),
+            Command::Cluster(command) => Self::Cluster(command.clone()),
             Command::Sites(command) => Self::Sites(command.clone()),
             Command::IssueSiteJoinToken { digest, token, site } => Self::IssueSiteJoinToken {
                 digest: digest.0,
@@ -560,6 +563,7 @@ impl TryFrom<CommandV1> for Command {
             },
             CommandV1::Journal(command) => Self::Journal(command),
             CommandV1::RetentionTime(command) => Self::RetentionTime(command),
+            CommandV1::Cluster(command) => Self::Cluster(command),
             CommandV1::Sites(command) => Self::Sites(command),
             CommandV1::IssueSiteJoinToken { digest, token, cidr, site } => {
                 Self::IssueSiteJoinToken {

@@ -8,6 +8,7 @@
 //! Rejections are stored in the replicated state, so all members must produce the same one. Their codes and wording
 //! are in [`crate::outcome::reason`].
 
+mod cluster;
 mod cluster_ca;
 mod keys;
 mod pki;
@@ -100,6 +101,11 @@ impl DecisionContext<'_> {
             Command::Sites(command) => {
                 self.require_node("change the sites")?;
                 single_event(sites::decide(self.state, self.index, self.at, command)?)
+            }
+            Command::Cluster(command) => {
+                self.require_node("change the cluster")?;
+                let events = cluster::decide(self.state, command)?.into_iter();
+                Ok((events.map(|event| Event::Cluster(Box::new(event))).collect(), Outcome::Done))
             }
             // It has no event, because it would fill the history of an idle cluster.
             Command::RetentionTime(_) => {
@@ -1150,6 +1156,7 @@ fn check_policy_change(
         | Event::Kv(_)
         | Event::Lease(_)
         | Event::Sites(_)
+        | Event::Cluster(_)
         | Event::ServiceCa(_) => {
             return Err(reason::not_a_policy_change());
         }
@@ -1226,6 +1233,7 @@ fn check_api_change(account: &AccountName, change: &Event) -> Result<(), Reason>
         | Event::Kv(_)
         | Event::Lease(_)
         | Event::Sites(_)
+        | Event::Cluster(_)
         | Event::ServiceCa(_) => {
             return Err(reason::not_an_api_change());
         }

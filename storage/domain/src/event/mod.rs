@@ -10,6 +10,7 @@ use ipnet::IpNet;
 
 use crate::audit::{AuditCheckpoint, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateKey, RenewalStatus};
+use crate::cluster_types::ClusterEvent;
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::journal_types::JournalEvent;
 use crate::keys::KeyEvent;
@@ -152,6 +153,8 @@ pub enum Event {
     Lease(LeaseEvent),
     /// The sites changed.
     Sites(Box<SiteEvent>),
+    /// The cluster's settings, or a member's addresses, changed.
+    Cluster(Box<ClusterEvent>),
 }
 
 impl Event {
@@ -172,6 +175,6 @@ impl Event {
                 | Self::Resealed { .. }
                 | Self::Kv(_)
                 | Self::Lease(_)
-        )
+        ) || matches!(self, Self::Cluster(event) if matches!(**event, ClusterEvent::FileRecorded { .. }))
     }
 }

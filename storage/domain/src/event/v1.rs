@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::Event;
 use crate::audit::{AuditCheckpoint, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateKey, CertificateOrigin, RenewalStatus};
+use crate::cluster_types::ClusterEvent;
 use crate::codec::{Bytes, DecodeError};
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::journal_types::JournalEvent;
@@ -233,6 +234,7 @@ pub(crate) enum EventV1 {
     Kv(KvEvent),
     Lease(LeaseEvent),
     Sites(Box<SiteEvent>),
+    Cluster(Box<ClusterEvent>),
 }
 
 impl EventV1 {
@@ -409,6 +411,7 @@ impl EventV1 {
             Event::Kv(event) => Self::Kv(event.clone()),
             Event::Lease(event) => Self::Lease(event.clone()),
             Event::Sites(event) => Self::Sites(event.clone()),
+            Event::Cluster(event) => Self::Cluster(event.clone()),
             Event::Keys(event) => Self::Keys(match ciphertext {
                 CiphertextMode::Include => event.clone(),
                 CiphertextMode::Omit => event.without_ciphertext(),
@@ -566,6 +569,7 @@ impl TryFrom<EventV1> for Event {
             EventV1::Kv(event) => Self::Kv(event),
             EventV1::Lease(event) => Self::Lease(event),
             EventV1::Sites(event) => Self::Sites(event),
+            EventV1::Cluster(event) => Self::Cluster(event),
             EventV1::Keys(event) => Self::Keys(event),
             EventV1::ServiceCa(event) => Self::ServiceCa(event),
         })

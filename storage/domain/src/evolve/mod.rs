@@ -13,6 +13,7 @@
 //! Any effect on an account's roles, resources, memberships, permissions or annotations updates the
 //! account's revision.
 
+mod cluster;
 mod keys;
 mod pki;
 mod removal;
@@ -299,7 +300,11 @@ impl EffectWriter<'_> {
                 }
                 self.put(Row::Member(*node, member.clone()));
             }
-            Event::MemberRemoved { node } => self.delete(RowKey::Member(*node)),
+            Event::MemberRemoved { node } => {
+                self.delete(RowKey::Member(*node));
+                self.effects
+                    .extend(cluster::without_files(self.state, |id| id == *node).map(Effect::put));
+            }
             Event::ClusterRefounded { node, member } => self.cluster_refounded(*node, member),
             Event::AccountDeleted { account } => self.account_deleted(account),
             Event::HostFactoryTokensIssued { factory, tokens, cidr, expires_at, uses } => {
@@ -394,6 +399,9 @@ impl EffectWriter<'_> {
             }
             Event::Journal(_) | Event::Kv(_) => {}
             Event::Sites(event) => self.put(Row::Sites(Box::new(event.sites.clone()))),
+            Event::Cluster(event) => {
+                self.effects.extend(cluster::row_after(self.state, event).map(Effect::put));
+            }
             Event::Lease(event) => self.effects.push(lease::effect_of(event.clone())),
             Event::Keys(event) => {
                 self.effects.extend(keys::evolve(self.state, self.index, self.at, event));
@@ -472,6 +480,7 @@ impl EffectWriter<'_> {
         let removed = others.map(|other| RowKey::Member(*other)).chain(tokens).chain(of_followers);
         self.effects
             .extend(removed.chain(state.sites().map(|_| RowKey::Sites)).map(Effect::Delete));
+        self.effects.extend(cluster::without_files(state, |_| true).map(Effect::put));
         self.put(Row::Member(node, member.clone()));
     }
 
@@ -713,6 +722,7 @@ fn accounts_of_row(row: &Row) -> [Option<&AccountName>; 2] {
         | Row::Retention(_)
         | Row::Sites(_)
         | Row::RetentionTime(_)
+        | Row::ClusterSettings(_)
         | Row::KvHistory(..)
         | Row::Lease(..)
         | Row::TokenExtension(..)
@@ -749,6 +759,7 @@ fn accounts_of_key(key: &RowKey) -> [Option<&AccountName>; 2] {
         | RowKey::Retention
         | RowKey::Sites
         | RowKey::RetentionTime
+        | RowKey::ClusterSettings
         | RowKey::KvHistory(_)
         | RowKey::Lease(_)
         | RowKey::TokenExtension(_)

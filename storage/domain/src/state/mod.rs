@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use crate::audit::AuditHead;
 use crate::cluster_ca::{CertificateKey, CertificateRecord};
+use crate::cluster_types::ClusterSettings;
 use crate::effect::Row;
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::journal_types::Retention;
@@ -98,6 +99,7 @@ pub struct State {
     leases: Leases,
     sites: Option<Arc<Sites>>,
     retention_time: Option<Arc<RetentionTime>>,
+    cluster_settings: Option<Arc<ClusterSettings>>,
 }
 
 /// The rows that one policy declared, each list sorted.
@@ -565,6 +567,11 @@ impl State {
         self.retention_time.as_ref()
     }
 
+    /// The settings that must agree between members; `None` until one is stored or a member's file is recorded.
+    pub fn cluster_settings(&self) -> Option<&Arc<ClusterSettings>> {
+        self.cluster_settings.as_ref()
+    }
+
     /// The retention time at which a period ends that began at this timestamp.
     pub fn end_of_period(&self, start: Timestamp, period: Duration) -> Timestamp {
         self.retention_time().map_or(start, |row| row.corrected(start)).after(period)
@@ -604,6 +611,9 @@ impl State {
         rows.extend(self.leases.rows());
         rows.extend(self.sites.as_deref().cloned().map(Box::new).map(Row::Sites));
         rows.extend(self.retention_time.as_deref().cloned().map(Box::new).map(Row::RetentionTime));
+        rows.extend(
+            self.cluster_settings.as_deref().cloned().map(Box::new).map(Row::ClusterSettings),
+        );
         rows.sort_by_cached_key(Row::key);
         rows
     }

@@ -76,6 +76,7 @@ impl State {
             }
             Row::RootKeys(keys) => self.root_keys = Some(Arc::new(keys.clone())),
             Row::RetentionTime(row) => self.retention_time = Some(row.clone().into()),
+            Row::ClusterSettings(row) => self.cluster_settings = Some(row.clone().into()),
             Row::Sites(sites) => self.sites = Some(sites.clone().into()),
             Row::Retention(retention) => self.retention = Some(retention.clone().into()),
             Row::Level(level) => self.feature_level = Some(*level),
@@ -124,6 +125,7 @@ impl State {
             }
             RowKey::RootKeys => self.root_keys = None,
             RowKey::RetentionTime => self.retention_time = None,
+            RowKey::ClusterSettings => self.cluster_settings = None,
             RowKey::Sites => self.sites = None,
             RowKey::Retention => self.retention = None,
             RowKey::Level => self.feature_level = None,

@@ -23,13 +23,13 @@ use conclave_domain::records::{ResealedValue, SealedLocation};
 
 use crate::support::{
     ACME_COMMANDS, ACME_EVENTS, CA_COMMANDS, CA_EVENTS, CERTIFICATE_COMMANDS, CERTIFICATE_EVENTS,
-    COMMANDS, EVENTS, JOURNAL_COMMANDS, JOURNAL_EVENTS, KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS,
-    KV_EVENTS, LEASE_COMMANDS, LEASE_EVENTS, OUTCOMES, REJECTIONS, SITE_COMMANDS,
-    acme_command_name, acme_event_name, ca_command_name, ca_event_name, certificate_command_name,
-    certificate_event_name, command_name, envelopes, event_name, events, journal_command_name,
-    journal_event_name, key_command_name, key_event_name, kv_command_name, kv_event_name,
-    lease_command_name, lease_event_name, policy_load_with, replies, reply_name, site_command_name,
-    without_ciphertext,
+    CLUSTER_COMMANDS, CLUSTER_EVENTS, COMMANDS, EVENTS, JOURNAL_COMMANDS, JOURNAL_EVENTS,
+    KEY_COMMANDS, KEY_EVENTS, KV_COMMANDS, KV_EVENTS, LEASE_COMMANDS, LEASE_EVENTS, OUTCOMES,
+    REJECTIONS, SITE_COMMANDS, acme_command_name, acme_event_name, ca_command_name, ca_event_name,
+    certificate_command_name, certificate_event_name, cluster_command_name, cluster_event_name,
+    command_name, envelopes, event_name, events, journal_command_name, journal_event_name,
+    key_command_name, key_event_name, kv_command_name, kv_event_name, lease_command_name,
+    lease_event_name, policy_load_with, replies, reply_name, site_command_name, without_ciphertext,
 };
 
 /// Variants that exist only in the binary format, not in `Command` or `Event`.
@@ -50,7 +50,15 @@ fn names(
     let has_own = |name: &&&str| {
         !matches!(
             **name,
-            "ServiceCa" | "Certificate" | "Acme" | "Keys" | "Journal" | "Kv" | "Lease" | "Sites"
+            "ServiceCa"
+                | "Certificate"
+                | "Acme"
+                | "Keys"
+                | "Journal"
+                | "Kv"
+                | "Lease"
+                | "Sites"
+                | "Cluster"
         )
     };
     outer.iter().chain(inner).filter(has_own).chain(more).copied().collect()
@@ -66,6 +74,7 @@ fn nested_commands() -> Vec<&'static str> {
         KV_COMMANDS,
         LEASE_COMMANDS,
         SITE_COMMANDS,
+        CLUSTER_COMMANDS,
     ]
     .concat()
 }
@@ -80,6 +89,7 @@ fn nested_events() -> Vec<&'static str> {
         KV_EVENTS,
         LEASE_EVENTS,
         &[SITES_EVENT],
+        CLUSTER_EVENTS,
     ]
     .concat()
 }
@@ -106,6 +116,8 @@ fn golden_command_name(body: &Command) -> &'static str {
         lease_command_name(command)
     } else if let Command::Sites(command) = body {
         site_command_name(command)
+    } else if let Command::Cluster(command) = body {
+        cluster_command_name(command)
     } else if let Command::Keys(command) = body {
         key_command_name(command)
     } else if let Command::ServiceCa(command) = body {
@@ -131,6 +143,8 @@ fn golden_event_name(event: &Event) -> &'static str {
         lease_event_name(event)
     } else if matches!(event, Event::Sites(_)) {
         SITES_EVENT
+    } else if let Event::Cluster(event) = event {
+        cluster_event_name(event)
     } else if let Event::Keys(event) = event {
         key_event_name(event)
     } else if let Event::ServiceCa(event) = event {

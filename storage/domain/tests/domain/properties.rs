@@ -281,6 +281,7 @@ fn assert_no_dangling_references(state: &State) {
             | Row::Retention(_)
             | Row::Sites(_)
             | Row::RetentionTime(_)
+            | Row::ClusterSettings(_)
             | Row::KvHistory(..)
             | Row::Lease(..)
             | Row::TokenExtension(..)
@@ -925,6 +926,7 @@ fn node_only_commands_from_a_role_are_rejected() {
                 | Command::RotateSecrets(_)
                 | Command::Sites(_)
                 | Command::RetentionTime(_)
+                | Command::Cluster(_)
                 | Command::IssueSiteJoinToken { .. }
                 | Command::AppendAudit { .. }
                 | Command::ChainAudit { .. }

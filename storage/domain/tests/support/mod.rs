@@ -5,6 +5,7 @@ use conclave_domain::audit::{AuditCheckpoint, AuditTexts};
 use conclave_domain::cluster_ca::{
     CLUSTER_CA, CLUSTER_CERT, Certificate, CertificateKey, CertificateOrigin, RenewalStatus,
 };
+use conclave_domain::cluster_types::{ClusterCommand, ClusterEvent};
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode, Proof, RequiredPrivilege};
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, Id, ResourceKind};
@@ -31,6 +32,7 @@ use conclave_domain::time::Timestamp;
 
 pub(crate) mod acme;
 pub(crate) mod certificates;
+mod cluster;
 mod delivery;
 mod journal;
 mod keys;
@@ -63,7 +65,7 @@ variants!(COMMANDS, command_name, Command:
     ToggleAuthenticator, ChangeAccount, RotateSecret, ImportSecret, AppendAudit, CheckpointAudit, TrimAudit,
     InstallCertificates, MarkCertificate, RetireCertificate,
     Reseal, ChainAudit, RefoundCluster, RaiseLevel, ForgetHistory, AsMember, WithAudit, ServiceCa,
-    Keys, Journal, Kv, Lease, RotateSecrets, Sites, IssueSiteJoinToken, RetentionTime,
+    Keys, Journal, Kv, Lease, RotateSecrets, Sites, IssueSiteJoinToken, RetentionTime, Cluster,
 );
 variants!(EVENTS, event_name, Event:
     KeyringInstalled, AccountCreated, RoleAdded, RoleRemoved, ResourceAdded, OwnerChanged,
@@ -75,7 +77,13 @@ variants!(EVENTS, event_name, Event:
     HostFactoryTokensExpired, AuthenticatorToggled, IssuerSet, IssuerRemoved,
     SecretRotated, AuditAppended, AuditCheckpointed, AuditTrimmed,
     CertificatesInstalled, CertificateMarked, CertificateRetired,
-    Resealed, ClusterRefounded, LevelRaised, ServiceCa, Keys, Journal, Kv, Lease, Sites,
+    Resealed, ClusterRefounded, LevelRaised, ServiceCa, Keys, Journal, Kv, Lease, Sites, Cluster,
+);
+variants!(CLUSTER_COMMANDS, cluster_command_name, ClusterCommand, "Cluster":
+    ChangeSettings, RecordFiles, MoveMember,
+);
+variants!(CLUSTER_EVENTS, cluster_event_name, ClusterEvent, "Cluster":
+    SettingChanged, FileRecorded, MemberMoved,
 );
 variants!(SITE_COMMANDS, site_command_name, SiteCommand, "Sites":
     Name, Switch, SetLease, ResumeLease, Promote,
@@ -412,6 +420,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .chain(delivery::commands())
         .chain(sites::commands())
         .chain([Command::RetentionTime(retention_time_command())])
+        .chain(cluster::commands().map(Command::Cluster))
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {
@@ -539,6 +548,7 @@ pub(crate) fn events() -> Vec<Event> {
     events.extend(journal::events().map(Event::Journal));
     events.extend(delivery::events());
     events.push(sites::event());
+    events.extend(cluster::events().map(|event| Event::Cluster(Box::new(event))));
     events
 }
 
@@ -640,6 +650,7 @@ pub(crate) fn without_ciphertext(event: &Event) -> Event {
         | Event::Kv(_)
         | Event::Lease(_)
         | Event::Sites(_)
+        | Event::Cluster(_)
         | Event::LevelRaised { .. } => {}
     }
     event
