@@ -20,8 +20,10 @@ use conclave_api_core::wire::path;
 use conclave_api_core::wire::query::Query;
 
 /// Every route, in the order in which they are tried.
-pub static ROUTES: LazyLock<Vec<&'static Route>> =
-    LazyLock::new(|| protocols::ALL.iter().flat_map(|(_, routes)| *routes).collect());
+pub static ROUTES: LazyLock<Vec<&'static Route>> = LazyLock::new(|| {
+    let of_protocols = protocols::ALL.iter().flat_map(|(_, routes)| *routes);
+    of_protocols.chain(protocols::operations::ROUTES.iter().map(|(route, _)| route)).collect()
+});
 
 /// The parsed pattern of each route.
 static PATTERNS: LazyLock<Vec<Vec<Segment>>> =

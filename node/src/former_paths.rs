@@ -25,7 +25,6 @@ pub mod admin {
 
 /// The master key.
 pub mod unseal {
-    pub use conclave_server::operations::rewrap::rewrap;
     pub use conclave_server::startup::master_key::*;
     pub use conclave_server::unseal::*;
 }

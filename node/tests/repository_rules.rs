@@ -48,7 +48,7 @@ fn directory_of(source: &str) -> &str {
 
 /// The crates of the product by their names after `conclave-`, each with those that it may use directly. It may also use
 /// what those may use. ARCHITECTURE.md has the same diagram.
-const LAYERS: [(&str, &[&str]); 16] = [
+const LAYERS: [(&str, &[&str]); 17] = [
     ("domain", &[]),
     ("api-types", &[]),
     ("policy", &["domain"]),
@@ -60,7 +60,8 @@ const LAYERS: [(&str, &[&str]); 16] = [
     ("client", &["common", "policy", "x509", "api-types"]),
     ("api-core", &["raft", "outbound", "policy", "api-types"]),
     ("authn", &["api-core"]),
-    ("api", &["authn"]),
+    ("operations", &["api-core"]),
+    ("api", &["authn", "operations"]),
     ("control", &["api-core", "common"]),
     ("pki", &["control"]),
     ("databases", &["outbound", "common"]),

@@ -1,9 +1,10 @@
 //! Free disk space, and whether the cluster accepts writes, as reported by the node.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Free space in the file system of the data directory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct DiskSpace {
     /// Bytes that the node can still write, including its reserve.
     pub free_bytes: u64,

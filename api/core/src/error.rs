@@ -14,7 +14,7 @@ use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
 
-use crate::ports::{ProposeError, ReadError};
+use crate::ports::{ProposeError, ReadError, Refusal};
 use crate::wire::json;
 
 /// JSON bodies.
@@ -124,6 +124,8 @@ pub enum ApiError {
         /// An object with further fields of the response, such as `reason` and `oldest`.
         fields: Value,
     },
+    /// An operator's operation has failed.
+    Operation(Refusal),
     /// Later changes prevent an undo.
     UndoConflict {
         /// Which change cannot be undone.
@@ -265,6 +267,7 @@ impl ApiError {
             | Self::AuthenticatorStatus { status, .. } => *status,
             Self::Credential { response, .. } => response.status(),
             Self::Gone { .. } => StatusCode::GONE,
+            Self::Operation(refusal) => describe_exit(refusal.exit).0,
             Self::ReauthenticationRequired => StatusCode::FORBIDDEN,
             Self::BadRequest(_) => StatusCode::BAD_REQUEST,
             Self::RecordMissing { .. }
@@ -333,6 +336,7 @@ impl ApiError {
             Self::InvalidPolicy { message, .. }
             | Self::DryRunFailed { message, .. }
             | Self::Gone { message, .. }
+            | Self::Operation(Refusal { message, .. })
             | Self::UndoConflict { message, .. }
             | Self::Directory { message, .. }
             | Self::ConfirmationRequired(message) => message.into(),
@@ -427,6 +431,9 @@ impl ApiError {
                 document["error"] = json!({"code": "gone", "message": message});
                 document
             }
+            Self::Operation(Refusal { exit, message }) => {
+                json!({"error": {"code": describe_exit(*exit).1, "message": message, "exit": exit}})
+            }
             Self::UndoConflict { message, conflicts } => {
                 json!({"error": {"code": "conflict", "message": message}, "conflicts": conflicts})
             }
@@ -513,6 +520,19 @@ pub fn record_missing(kind: &str, account: &str, identifier: &str) -> String {
     let first = letters.next().map(|letter| letter.to_ascii_uppercase());
     let kind: String = first.into_iter().chain(letters).collect();
     format!("{kind} '{identifier}' not found in account '{account}'")
+}
+
+/// The status and the error code for an exit code of the command line.
+const fn describe_exit(exit: u8) -> (StatusCode, &'static str) {
+    match exit {
+        2 => (StatusCode::BAD_REQUEST, "bad_request"),
+        3 => (StatusCode::UNPROCESSABLE_ENTITY, "configuration"),
+        5 => (StatusCode::FORBIDDEN, "forbidden"),
+        6 => (StatusCode::NOT_FOUND, "not_found"),
+        7 => (StatusCode::CONFLICT, "refused"),
+        8 => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+        _ => (StatusCode::INTERNAL_SERVER_ERROR, "failed"),
+    }
 }
 
 fn secret_missing(id: &str) -> String {

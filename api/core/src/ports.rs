@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 pub use conclave_api_types::destroy::ScrubStatus;
-use conclave_domain::id::{AccountName, RoleId};
+use conclave_domain::id::RoleId;
 use conclave_domain::outcome::Rejection;
 pub use conclave_domain::time::Clock;
 pub use conclave_raft::{Leadership, NodeState as RaftRole};
@@ -18,6 +18,7 @@ pub use conclave_storage::seal::{Cipher, Secret};
 pub use conclave_storage::{StateStore, StateVersion, View};
 use futures::future::BoxFuture;
 use ipnet::IpNet;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zeroize::Zeroizing;
@@ -234,23 +235,14 @@ pub trait SeedIssuer: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<Zeroizing<Vec<u8>>, SeedError>>;
 }
 
-/// Tells about the whole cluster, as JSON documents; implemented by the node. It answers without a leader,
+/// Carries out operations, and tells about the whole cluster; implemented by the node. It responds without a leader,
 /// too, with what it last heard.
-pub trait ClusterReporter: Send + Sync + 'static {
+pub trait ClusterPort: Send + Sync + 'static {
+    /// Carries out an operation for a caller that is authorized, and returns the JSON of its response.
+    fn operate(&self, call: OperationCall) -> BoxFuture<'_, Result<Zeroizing<Vec<u8>>, Refusal>>;
+
     /// The leader and the members.
     fn members(&self) -> BoxFuture<'_, Result<Value, ReportError>>;
-
-    /// The status of this node, without the variables of other accounts.
-    fn status(&self, account: AccountName) -> BoxFuture<'_, Result<Value, ReportError>>;
-
-    /// A page of an account's change history. Blocks while the disk is read.
-    fn changes(&self, account: &AccountName, filter: &HistoryFilter) -> Result<Value, ReportError>;
-
-    /// Samples and elections of the last day.
-    fn history(&self) -> Result<Value, ReportError>;
-
-    /// The cluster's own certificates.
-    fn certificates(&self) -> BoxFuture<'_, Result<Value, ReportError>>;
 
     /// Asks all members to remove the values that were destroyed up to an entry from their files.
     fn scrub(&self, index: u64) -> BoxFuture<'_, Result<ScrubStatus, ReportError>>;
@@ -259,8 +251,42 @@ pub trait ClusterReporter: Send + Sync + 'static {
     fn revision(&self) -> u64;
 }
 
+/// An operation that has arrived over HTTPS.
+pub struct OperationCall {
+    /// Its name in the table of operations.
+    pub name: &'static str,
+    /// Its request, as JSON.
+    pub body: Zeroizing<Vec<u8>>,
+    /// The name or ID of the member that must carry it out; this node by default.
+    pub node: Option<String>,
+    /// Who has sent it.
+    pub caller: RemoteCaller,
+}
+
+/// The sender of an operation over HTTPS. It travels between nodes as JSON, so only add fields.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct RemoteCaller {
+    /// Its role.
+    pub role: RoleId,
+    /// Its address.
+    pub client_ip: String,
+    /// The ID of its request.
+    pub request_id: String,
+    /// Whether it may read the audit records and the history of its account.
+    pub may_audit: bool,
+}
+
+/// Why an operation has failed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    /// The exit code for the command line.
+    pub exit: u8,
+    /// What is wrong, and what to do.
+    pub message: String,
+}
+
 /// Selects entries of the history. Absent fields match everything.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HistoryFilter {
     /// From this index on.
     #[serde(default)]

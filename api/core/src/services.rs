@@ -27,7 +27,7 @@ use crate::pki::fetches::FetchLog;
 use crate::pki::inventory::count_behind;
 use crate::pki::port::CertificateIssuer;
 use crate::ports::{
-    Cipher, CipherSource, Clock, ClusterReporter, Proposer, RaftRole, SeedIssuer, StateStore,
+    Cipher, CipherSource, Clock, ClusterPort, Proposer, RaftRole, SeedIssuer, StateStore,
 };
 use crate::settings::{Settings, SettingsError};
 
@@ -104,7 +104,7 @@ pub struct Services {
     storage_status: ArcSwap<StorageStatus>,
     seed_issuer: OnceLock<Arc<dyn SeedIssuer>>,
     certificate_issuer: OnceLock<Arc<dyn CertificateIssuer>>,
-    cluster_reporter: OnceLock<Arc<dyn ClusterReporter>>,
+    cluster_port: OnceLock<Arc<dyn ClusterPort>>,
     lease_port: OnceLock<Arc<dyn LeasePort>>,
     /// What directories last said about people in the web console.
     pub directory_checks: DirectoryChecks,
@@ -151,7 +151,7 @@ impl Services {
             storage_status: ArcSwap::default(),
             seed_issuer: OnceLock::new(),
             certificate_issuer: OnceLock::new(),
-            cluster_reporter: OnceLock::new(),
+            cluster_port: OnceLock::new(),
             lease_port: OnceLock::new(),
             directory_checks: DirectoryChecks::default(),
             fetches: FetchLog::default(),
@@ -257,16 +257,16 @@ impl Services {
     }
 
     /// Sets who tells about the cluster. Only the first call has an effect.
-    pub fn set_cluster_reporter(&self, reporter: Arc<dyn ClusterReporter>) {
-        if self.cluster_reporter.set(reporter).is_err() {
-            tracing::error!("a cluster reporter is already set; ignoring the new one");
+    pub fn set_cluster_port(&self, port: Arc<dyn ClusterPort>) {
+        if self.cluster_port.set(port).is_err() {
+            tracing::error!("a cluster port is already set; ignoring the new one");
         }
     }
 
-    /// The reporter, or an error while the node is starting.
-    pub fn cluster_reporter(&self) -> Result<Arc<dyn ClusterReporter>, ApiError> {
-        let reporter = self.cluster_reporter.get().cloned();
-        reporter.ok_or(ApiError::unavailable("this node is still starting"))
+    /// The port, or an error while the node is starting.
+    pub fn cluster_port(&self) -> Result<Arc<dyn ClusterPort>, ApiError> {
+        let port = self.cluster_port.get().cloned();
+        port.ok_or(ApiError::unavailable("this node is still starting"))
     }
 
     /// Connects the routes with the lease job. Only the first call has an effect.

@@ -102,6 +102,8 @@ pub struct Settings {
     /// Accounts whose policies may allow roles to see members and certificates of the cluster. If empty: the
     /// only account, as long as there is one.
     pub cluster_accounts: Vec<AccountName>,
+    /// Accounts whose policy can permit roles to change the cluster.
+    pub operator_accounts: Vec<AccountName>,
     /// Whether `/metrics` is enabled.
     pub metrics: bool,
     /// Roles on which `/health` can be 200; on others it is 502, so that load balancers find the
@@ -366,6 +368,7 @@ impl Default for Settings {
             dynamic_secrets_enabled: true,
             seed_accounts: Vec::new(),
             cluster_accounts: Vec::new(),
+            operator_accounts: Vec::new(),
             metrics: true,
             health_ok_for: HealthyRoles::ALL,
             forward_writes: false,

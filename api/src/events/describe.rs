@@ -12,18 +12,7 @@ use conclave_domain::pki::command::CaEvent;
 use conclave_domain::pki::records::GenerationId;
 use conclave_domain::records::MembershipKey;
 use conclave_domain::site_types::{SiteCommand, SiteEvent};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
-/// An event in the change history.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct HistoryEvent {
-    /// The type of the event.
-    pub event: String,
-    /// The fields, which depend on the type.
-    #[serde(flatten)]
-    pub fields: serde_json::Map<String, serde_json::Value>,
-}
+use conclave_operations::results::HistoryEvent;
 
 /// An event type with its fields.
 macro_rules! event_fields {

@@ -1,9 +1,8 @@
 //! The messages that a watcher receives.
 
+use conclave_operations::results::HistoryEvent;
 use schemars::JsonSchema;
 use serde::Serialize;
-
-use super::describe::HistoryEvent;
 
 /// The data of a message in the event stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]

@@ -17,7 +17,9 @@ mod topic;
 pub(crate) mod wire;
 
 pub use self::batch::{Recent, ScanError};
-pub use self::describe::{HistoryEvent, describe_event};
+pub use conclave_operations::results::HistoryEvent;
+
+pub use self::describe::describe_event;
 pub use self::filter::Filter;
 pub use self::message::{Change, EndReason, Message};
 pub use self::scan::{Page, Watcher, scan};

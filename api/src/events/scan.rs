@@ -10,10 +10,11 @@ use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
+use conclave_operations::results::HistoryEvent;
 use conclave_storage::{FailPoints, HistoryEntry, SeededBug, View};
 
 use super::batch::{Batch, Recent, ScanError, check_position};
-use super::describe::{HistoryEvent, describe_event};
+use super::describe::describe_event;
 use super::entry::Entry;
 use super::filter::Filter;
 use super::message::{Change, Message};

@@ -8,6 +8,7 @@ use conclave_api_types::console::{
     ConsoleSession,
 };
 use conclave_api_types::journal::Diff;
+use conclave_operations::results::HistoryPage;
 
 use super::operation::{BodyType, Operation, ParameterType, json, operation};
 use crate::events::wire::EventMessage;
@@ -59,11 +60,6 @@ pub(super) fn operations() -> Vec<Operation> {
             .responds(403, Empty, "The request did not originate from the web console")
             .responds(503, Json("Error"), "The service is temporarily unavailable")
     };
-    let cluster = |name, about, schema| {
-        operation(name, about)
-            .responds(200, Json(schema), "The latest information known to this node")
-            .errors([403, 404])
-    };
     vec![
         search("audit.records", "List the account's audit records in their stored format")
             .query("from", Number, "The number of the first record to examine")
@@ -84,8 +80,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .query("role", Words, "The role that made the change")
             .query("about", Words, "The resource or role that was changed")
             .query("event", Words, "The event type, such as secret-version-added")
-            .responds(200, Json("HistoryPage"), "One page of changes, oldest first"),
-        cluster("cluster.status", "Get the status of this node and its cluster", "ClusterStatus"),
+            .responds(200, json::<HistoryPage>(), "One page of changes, oldest first"),
         operation("ca.list", "List the CAs visible to the caller").responds(
             200,
             json::<Authorities>(),
@@ -126,13 +121,9 @@ pub(super) fn operations() -> Vec<Operation> {
             .responds(200, json::<Changes>(), "The topics that have changed, and the next cursor")
             .responds(429, Text, "Too many requests are waiting for changes")
             .errors([422]),
-        cluster("cluster.members", "Get the cluster leader and members", "ClusterMembers"),
-        cluster(
-            "cluster.history",
-            "Get the election history and one day of per-minute samples",
-            "ClusterHistory",
-        ),
-        cluster("cluster.certificates", "List the cluster certificates", "ClusterCertificates"),
+        operation("cluster.members", "Get the cluster leader and members")
+            .responds(200, Json("ClusterMembers"), "The latest information known to this node")
+            .errors([403, 404]),
         session(
             "console.session",
             "Get the current console session or the available login methods",

@@ -7,6 +7,7 @@
 //! compares `node/docs/openapi.json` with the generated document.
 
 mod certificates;
+mod cluster;
 mod conjur;
 mod connect;
 mod console;
@@ -39,6 +40,7 @@ fn operations() -> Vec<Operation> {
         leases::operations(),
         undo::operations(),
         console::operations(),
+        cluster::operations(),
     ]
     .concat()
 }

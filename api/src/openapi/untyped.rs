@@ -21,11 +21,7 @@ pub(super) fn schemas() -> Value {
         "Authenticators2":
             with_fields(&json!({"authenticators": list_of("Authenticator"), "count": number})),
         "Branches": with_fields(&json!({"branches": list_of("Branch"), "count": number})),
-        "ClusterCertificates": requiring(&["certificates"]),
-        "ClusterHistory": requiring(&["node", "samples", "elections"]),
         "ClusterMembers": requiring(&["node", "leader", "term", "members"]),
-        "ClusterStatus": requiring(&["name", "leader", "term", "members"]),
-        "HistoryPage": requiring(&["entries", "next", "next_event"]),
         "DryRun": {
             "type": "object",
             "required": ["status"],

@@ -265,12 +265,6 @@ pub(super) static ROUTES: &[Route] = &[
     route!(GET "/events", Token Watch, "audit" "watch", "events.watch" => routes::events::watch),
     route!(GET "/changes", Token Watch Local, "audit" "watch", "changes.show" => routes::changes::show),
     route!(GET "/cluster", Token Read Local, "cluster" "show", "cluster.members" => routes::cluster::members),
-    route!(GET "/cluster/status", Token Read Local, "cluster" "show", "cluster.status"
-        => routes::cluster::status),
-    route!(GET "/cluster/history", Token Read Local, "cluster" "show", "cluster.history"
-        => routes::cluster::history),
-    route!(GET "/cluster/certificates", Token Read Local, "cluster" "show", "cluster.certificates"
-        => routes::cluster::certificates),
     route!(GET "/resources", Token Scan, "list" "list", "resources.list" => routes::resources::list::show),
     route!(GET "/resources/:account", Token Scan, "list" "list", "resources.list_account"
         => routes::resources::list::show),

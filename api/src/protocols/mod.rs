@@ -5,6 +5,7 @@ mod conjur;
 mod conjur_v2;
 mod console;
 mod consul;
+pub(crate) mod operations;
 pub(crate) mod protocol;
 mod vault;
 

@@ -49,7 +49,7 @@ impl Cursor {
     }
 
     fn now(call: &mut RequestContext) -> Result<Self, ApiError> {
-        let cluster = call.services.cluster_reporter().map_or(0, |reporter| reporter.revision());
+        let cluster = call.services.cluster_port().map_or(0, |port| port.revision());
         let settings = call.services.settings();
         call.with_view(|view, caller| {
             let (state, subject, account) = (view.state, caller.as_subject(), &caller.account);

@@ -1,35 +1,22 @@
-//! `GET /cluster`, `/cluster/history` and `/cluster/certificates`: the members, their last day, and the
-//! cluster's own certificates. Rights are checked on the local view, since these routes are needed most when
-//! there is no leader.
-
-use std::sync::Arc;
+//! `GET /cluster`: the leader and the members. Privileges are checked on the local view, since this route is needed
+//! most when there is no leader.
 
 use conclave_api_core::error::ApiError;
-use conclave_api_core::ports::{ClusterReporter, ReportError};
 use conclave_api_core::request::authorize::require_cluster_read;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use serde_json::Value;
 
 pub(crate) async fn members(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    respond(authorize(call, "members")?.members().await)
+    add_view_event(call, "members");
+    let accounts = call.services.settings().cluster_accounts.clone();
+    let _permit = call.with_view(|view, caller| {
+        require_cluster_read(view.state, caller.as_subject(), &accounts)
+    })?;
+    let members = call.services.cluster_port()?.members().await;
+    Ok(ApiResponse::json(&members.map_err(|error| ApiError::unavailable(error.0))?))
 }
 
-pub(crate) async fn status(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let reporter = authorize(call, "status")?;
-    let account = call.caller()?.account.clone();
-    respond(reporter.status(account).await)
-}
-
-pub(crate) async fn history(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    respond(authorize(call, "history")?.history())
-}
-
-pub(crate) async fn certificates(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    respond(authorize(call, "certificates")?.certificates().await)
-}
-
-fn authorize(call: &mut RequestContext, what: &str) -> Result<Arc<dyn ClusterReporter>, ApiError> {
+pub(super) fn add_view_event(call: &mut RequestContext, what: &str) {
     let user = call.user();
     call.add_audit_event(
         "cluster",
@@ -38,14 +25,4 @@ fn authorize(call: &mut RequestContext, what: &str) -> Result<Arc<dyn ClusterRep
         format!("{user} viewed the cluster {what}"),
         format!("{user} failed to view the cluster {what}"),
     );
-    let accounts = call.services.settings().cluster_accounts.clone();
-    let _permit = call.with_view(|view, caller| {
-        require_cluster_read(view.state, caller.as_subject(), &accounts)
-    })?;
-    call.services.cluster_reporter()
-}
-
-fn respond(report: Result<Value, ReportError>) -> Result<ApiResponse, ApiError> {
-    let document = report.map_err(|error| ApiError::unavailable(error.0))?;
-    Ok(ApiResponse::json(&document))
 }

@@ -19,6 +19,7 @@ pub(crate) mod issuers;
 pub(crate) mod journal;
 pub(crate) mod ldap_sync;
 pub(crate) mod leases;
+pub(crate) mod operations;
 mod past;
 pub(crate) mod policies;
 pub(crate) mod public_keys;

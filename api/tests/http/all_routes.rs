@@ -4,10 +4,9 @@
 use std::sync::Arc;
 
 use conclave_api::router::{Access, Auth, ROUTES, Route};
-use conclave_api_core::audit::filter::HistoryFilter;
 use conclave_api_core::audit::syslog_line;
 use conclave_api_core::credentials::api_keys::seal_api_key;
-use conclave_api_core::ports::{ClusterReporter, ReportError, ScrubStatus};
+use conclave_api_core::ports::{ClusterPort, OperationCall, Refusal, ReportError, ScrubStatus};
 use conclave_domain::audit::{AuditRecord, RECORD_BYTES_MAX};
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level;
@@ -17,6 +16,7 @@ use conclave_domain::time::Timestamp;
 use futures::future::BoxFuture;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
+use zeroize::Zeroizing;
 
 use crate::harness::TestServer;
 use crate::requests::request_of;
@@ -107,27 +107,15 @@ fn takes_any_text(route: &Route) -> bool {
 }
 
 /// These servers are no members of a cluster; node/tests/console.rs has real ones.
-struct EmptyCluster;
+pub(crate) struct EmptyCluster;
 
-impl ClusterReporter for EmptyCluster {
+impl ClusterPort for EmptyCluster {
     fn members(&self) -> BoxFuture<'_, Result<Value, ReportError>> {
         Box::pin(async { Ok(json!({"node": "n1", "leader": null, "term": 1, "members": []})) })
     }
 
-    fn status(&self, _: AccountName) -> BoxFuture<'_, Result<Value, ReportError>> {
-        Box::pin(async { Ok(json!({"name": "n1", "leader": null, "term": 1, "members": []})) })
-    }
-
-    fn changes(&self, _: &AccountName, _: &HistoryFilter) -> Result<Value, ReportError> {
-        Ok(json!({"entries": [], "next": null, "next_event": 0}))
-    }
-
-    fn history(&self) -> Result<Value, ReportError> {
-        Ok(json!({"node": "n1", "samples": [], "elections": []}))
-    }
-
-    fn certificates(&self) -> BoxFuture<'_, Result<Value, ReportError>> {
-        Box::pin(async { Ok(json!({"certificates": []})) })
+    fn operate(&self, _: OperationCall) -> BoxFuture<'_, Result<Zeroizing<Vec<u8>>, Refusal>> {
+        Box::pin(async { Ok(b"{}".to_vec().into()) })
     }
 
     fn scrub(&self, _index: u64) -> BoxFuture<'_, Result<ScrubStatus, ReportError>> {
@@ -144,9 +132,10 @@ async fn start_server() -> TestServer {
         settings.dynamic_secrets_enabled = true;
         settings.seed_accounts = vec![AccountName::new("demo").unwrap()];
         settings.cluster_accounts = settings.seed_accounts.clone();
+        settings.operator_accounts = settings.seed_accounts.clone();
     });
     server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
-    server.app.set_cluster_reporter(Arc::new(EmptyCluster));
+    server.app.set_cluster_port(Arc::new(EmptyCluster));
     server.load_policy("demo", POLICY).await;
     server.send_as("demo/admin", &Method::POST, "/secrets/demo/variable/x", "canary-4711").await;
     let factory: Id = "demo:host_factory:hf".parse().unwrap();

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use conclave::dev::DevCluster;
+use conclave_operations::TakeSnapshot;
 use conclave_server::admin::client as admin;
-use conclave_server::admin::protocol::Request as AdminRequest;
 use futures::future::try_join_all;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -164,9 +164,7 @@ impl Node {
     async fn take_snapshots(&self) -> BenchError {
         loop {
             sleep(SNAPSHOT_PAUSE).await;
-            if let Err(error) =
-                admin::send(&self.cluster.data_dir(0), &AdminRequest::Snapshot).await
-            {
+            if let Err(error) = admin::send(&self.cluster.data_dir(0), &TakeSnapshot {}).await {
                 return scale_error(error);
             }
         }

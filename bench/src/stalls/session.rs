@@ -4,8 +4,8 @@ use std::fs;
 use std::time::Duration;
 
 use conclave::dev::DevCluster;
+use conclave_operations::Reload;
 use conclave_server::admin::client as admin;
-use conclave_server::admin::protocol::Request as AdminRequest;
 use futures::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
@@ -61,7 +61,7 @@ impl<'a> Session<'a> {
             let text = text.replace("[api]\n", &format!("[api]\ngroup_depth_max = {depth}\n"));
             fs::write(&path, text).map_err(BenchError::path("write", &path))?;
             // An earlier server has no such setting, and no limit either.
-            if let Err(error) = admin::send(&data, &AdminRequest::Reload).await {
+            if let Err(error) = admin::send(&data, &Reload {}).await {
                 (self.say)(format!("api.group_depth_max was not raised: {error}"));
             }
         }

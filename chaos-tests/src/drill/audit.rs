@@ -10,8 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use conclave_operations::ReadAudit;
 use conclave_server::admin::client::send;
-use conclave_server::admin::protocol::{AuditPage, Request, Response};
+use conclave_server::audit::page::AuditPage;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -256,10 +257,7 @@ async fn count_records(
     let mut counts = HashMap::new();
     let (mut from, mut records) = (1, 0);
     loop {
-        let Response::Audit(answer) = send(data, &Request::Audit { from }).await? else {
-            return Err(HarnessError::new("the node did not return its audit chain"));
-        };
-        let page = AuditPage::try_from(*answer)?;
+        let page = AuditPage::try_from(send(data, &ReadAudit { from }).await?)?;
         let Some((last, _)) = page.records.last() else { return Ok((counts, records)) };
         from = last + 1;
         for (_, record) in &page.records {

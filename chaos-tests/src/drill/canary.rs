@@ -12,8 +12,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bytes::Bytes;
 use conclave_domain::digest::hex;
+use conclave_operations::TakeSnapshot;
 use conclave_server::admin::client as admin;
-use conclave_server::admin::protocol::Request;
 use futures::{StreamExt as _, stream};
 use http::{Method, StatusCode};
 
@@ -69,7 +69,7 @@ pub(super) async fn run(
             }
         }
         let data = cluster.nodes[position].spec.data();
-        admin::send(&data, &Request::Snapshot).await?;
+        admin::send(&data, &TakeSnapshot {}).await?;
         // Beside the data, where it is searched, too.
         let backup = cluster.nodes[position].spec.folder.join("canary.backup");
         conclave_server::backup::create(&data, &backup, |_, _| {}).await?;

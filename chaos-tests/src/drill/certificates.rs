@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use conclave_operations::{ExportRoots, ListCertificates, RenewCertificate};
 use conclave_server::admin::client::send;
-use conclave_server::admin::protocol::{Request, Response};
 use conclave_server::cluster_ca::inventory::CertificateInfo;
 use futures::future::join_all;
 use tokio::task::JoinHandle;
@@ -80,10 +80,7 @@ async fn run_trial(
     cluster.wait_healthy().await?;
     let name = ROTATED[number as usize % ROTATED.len()];
     let before = wait_rotated(cluster, name, 0).await?;
-    let bundle = send(&cluster.nodes[0].spec.data(), &Request::TrustBundle).await?;
-    let Response::TrustBundle { pem: roots } = bundle else {
-        return Err(HarnessError::new("the node did not return its trust bundle"));
-    };
+    let roots = send(&cluster.nodes[0].spec.data(), &ExportRoots {}).await?.pem;
     let mut callers = Vec::new();
     for position in 0..cluster.nodes.len() {
         // On a busy machine a slow connection is not a refused one.
@@ -95,7 +92,7 @@ async fn run_trial(
     let start = Instant::now();
     // Send the request to a standby, since the leader will be killed.
     let data = cluster.nodes[(leader + 1) % cluster.voters().len()].spec.data();
-    let request = Request::RenewCertificate { name: name.to_owned() };
+    let request = RenewCertificate { name: name.to_owned() };
     let renewal = tokio::spawn(async move { send(&data, &request).await });
     sleep(Duration::from_millis(rng.between(0, MAX_KILL_DELAY_MS))).await;
     callers[leader].set_node_down(true);
@@ -111,7 +108,7 @@ async fn run_trial(
         let newest = newest_generation(&certificate_rows(cluster).await?, name);
         if newest <= before {
             let data = cluster.nodes[leader].spec.data();
-            let request = Request::RenewCertificate { name: name.to_owned() };
+            let request = RenewCertificate { name: name.to_owned() };
             send(&data, &request)
                 .await
                 .map_err(|again| HarnessError(format!("{name}: {failure}, then {again}")))?;
@@ -137,11 +134,11 @@ pub(super) async fn certificate_rows(
 ) -> Result<Vec<CertificateInfo>, HarnessError> {
     let requests = cluster.nodes.iter().map(|node| {
         let data = node.spec.data();
-        async move { send(&data, &Request::Certificates).await }
+        async move { send(&data, &ListCertificates {}).await }
     });
     for answer in join_all(requests).await {
-        if let Ok(Response::Certificates { rows, .. }) = answer {
-            return Ok(rows);
+        if let Ok(inventory) = answer {
+            return Ok(inventory.certificates);
         }
     }
     Err(HarnessError::new("no node returned its certificates"))

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_common::exit::Exit;
+use conclave_operations::{RemoveMember, TransferLeader};
 use conclave_server::admin::client::send;
-use conclave_server::admin::protocol::Request;
 use conclave_server::membership::seed::SeedRole;
 use rustix::io::Errno;
 use rustix::process::{Pid, setpriority_process};
@@ -579,7 +579,7 @@ impl FaultRun<'_> {
                 } else {
                     if *changing == name {
                         // A leader must transfer leadership before it is removed.
-                        send(&data, &Request::TransferLeader { to: None }).await.ok();
+                        send(&data, &TransferLeader { to: None }).await.ok();
                         continue;
                     }
                     start_removal(changing, data.clone())
@@ -598,7 +598,7 @@ impl FaultRun<'_> {
 fn start_removal(name: &str, voter_data: PathBuf) -> ChangeTask {
     let member = name.to_owned();
     tokio::spawn(async move {
-        let request = Request::Remove { member };
+        let request = RemoveMember { member };
         let removed = timeout(CHANGE_TIMEOUT, send(&voter_data, &request))
             .await
             .map_err(|_| HarnessError::new("the removal timed out"))?;

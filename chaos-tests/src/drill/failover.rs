@@ -10,8 +10,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_operations::TransferLeader;
 use conclave_server::admin::client::send;
-use conclave_server::admin::protocol::{AdminStatus, Request};
+use conclave_server::admin::protocol::AdminStatus;
 use http::StatusCode;
 use rustix::process::Signal;
 use tokio::time::{Instant, sleep};
@@ -313,7 +314,7 @@ impl FailoverSetup {
             }
             LeaderFault::TransferLeader => {
                 let data = self.cluster.nodes[leader].spec.data();
-                send(&data, &Request::TransferLeader { to: None }).await?;
+                send(&data, &TransferLeader { to: None }).await?;
                 Ok(())
             }
         }

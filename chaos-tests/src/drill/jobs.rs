@@ -8,8 +8,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use conclave_operations::{
+    Drain, GetKeys, ImportCertificate, Reload, RemoveCertificate, RemoveMember, RenewCertificate,
+    RotateDataKey, TransferLeader,
+};
 use conclave_server::admin::client::send;
-use conclave_server::admin::protocol::{AdminStatus, PrivateText, Request, Response};
+use conclave_server::admin::protocol::{AdminStatus, PrivateText};
 use conclave_server::cluster_ca::inventory::CertificateInfo;
 use conclave_server::membership::seed::SeedRole;
 use tokio::time::sleep;
@@ -324,7 +328,7 @@ impl Operator<'_> {
     }
 
     async fn remove(&mut self, name: &str) -> Result<(), HarnessError> {
-        let request = Request::Remove { member: name.to_owned() };
+        let request = RemoveMember { member: name.to_owned() };
         send(&self.leader_data().await?, &request).await?;
         self.cluster.remove_node(self.position(name)?);
         let is_gone =
@@ -334,7 +338,7 @@ impl Operator<'_> {
 
     async fn transfer_leader(&mut self) -> Result<(), HarnessError> {
         let old = self.leader().await?;
-        send(&self.data(old), &Request::TransferLeader { to: None }).await?;
+        send(&self.data(old), &TransferLeader { to: None }).await?;
         self.cluster.wait_leader(Some(old)).await.map(drop)
     }
 
@@ -372,7 +376,7 @@ impl Operator<'_> {
         let order: Vec<usize> =
             self.cluster.followers().into_iter().chain(standbys).chain([leader]).collect();
         for at in order {
-            send(&self.data(at), &Request::Drain { undo: false }).await?;
+            send(&self.data(at), &Drain { undo: false }).await?;
             if self.cluster.voters().contains(&at) {
                 // HAProxy names its servers by their numbers.
                 let server = format!("n{}", self.cluster.nodes[at].spec.number());
@@ -388,7 +392,7 @@ impl Operator<'_> {
 
     async fn renew_certificate(&mut self, name: &str) -> Result<(), HarnessError> {
         let before = newest_generation(&certificate_rows(self.cluster).await?, name);
-        let request = Request::RenewCertificate { name: name.to_owned() };
+        let request = RenewCertificate { name: name.to_owned() };
         send(&self.leader_data().await?, &request).await?;
         wait_rotated(self.cluster, name, before).await.map(drop)
     }
@@ -417,7 +421,7 @@ impl Operator<'_> {
         let external_ca = CertificateAuthority::create("A company's root")?;
         let extensions = ["subjectAltName=DNS:edge.test", "extendedKeyUsage=serverAuth"];
         let leaf = external_ca.issue("edge.test", &extensions)?;
-        let request = Request::ImportCertificate {
+        let request = ImportCertificate {
             name: "edge".to_owned(),
             chain_pem: std::fs::read_to_string(&leaf.certificate)?,
             key_pem: PrivateText::new(std::fs::read_to_string(&leaf.key)?),
@@ -435,7 +439,7 @@ impl Operator<'_> {
     }
 
     async fn remove_certificate(&mut self) -> Result<(), HarnessError> {
-        let request = Request::RemoveCertificate { name: "edge/edge".to_owned(), generation: None };
+        let request = RemoveCertificate { name: "edge/edge".to_owned(), generation: None };
         send(&self.leader_data().await?, &request).await?;
         self.wait_rows("the imported certificate stays", |rows| {
             rows.iter().all(|row| row.name != "edge/edge")
@@ -453,9 +457,7 @@ impl Operator<'_> {
             let spec = &self.cluster.nodes[at].spec;
             let text = std::fs::read_to_string(spec.config())?;
             std::fs::write(spec.config(), edit(&text))?;
-            let Response::Reloaded(reloaded) = send(&spec.data(), &Request::Reload).await? else {
-                return Err(HarnessError::new("unexpected response to a reload"));
-            };
+            let reloaded = send(&spec.data(), &Reload {}).await?;
             if reloaded.applied.is_empty() {
                 return Err(HarnessError(format!("{} applied no change on reload", spec.name)));
             }
@@ -489,12 +491,9 @@ impl Operator<'_> {
     }
 
     async fn rotate_keys(&mut self) -> Result<(), HarnessError> {
-        send(&self.leader_data().await?, &Request::RotateKeys).await?;
+        send(&self.leader_data().await?, &RotateDataKey {}).await?;
         poll_until(JOB_TIMEOUT, async || {
-            let Response::Keys(keys) = send(&self.leader_data().await?, &Request::Keys).await?
-            else {
-                return Err(HarnessError::new("unexpected response to a key status request"));
-            };
+            let keys = send(&self.leader_data().await?, &GetKeys {}).await?;
             let is_done = keys.resealing.as_ref().is_some_and(|resealing| resealing.complete);
             if keys.generation > 1 && is_done {
                 Ok(())

@@ -13,8 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_domain::feature_level;
+use conclave_operations::{Drain, TransferLeader};
 use conclave_server::admin::client::send;
-use conclave_server::admin::protocol::{AdminStatus, Request};
+use conclave_server::admin::protocol::AdminStatus;
 use tokio::time::{Instant, sleep};
 
 use super::probe::{FollowerProbe, TermMonitor};
@@ -190,7 +191,7 @@ async fn upgrade_node(
     let began = clock.now();
     let (data, name) =
         (cluster.nodes[position].spec.data(), cluster.nodes[position].spec.name.clone());
-    match (send(&data, &Request::Drain { undo: false }).await, balancer) {
+    match (send(&data, &Drain { undo: false }).await, balancer) {
         (Ok(_), Some(balancer)) => {
             balancer.wait_down(&name, HEALTH_TIMEOUT).await?;
             // A drained leader transfers leadership.
@@ -258,7 +259,7 @@ async fn transfer_leadership(cluster: &Cluster, to: usize) -> Result<u64, Harnes
     poll_until(HEALTH_TIMEOUT, async || {
         let leader = cluster.wait_leader(None).await?;
         if leader != to {
-            let request = Request::TransferLeader { to: Some(name.clone()) };
+            let request = TransferLeader { to: Some(name.clone()) };
             send(&cluster.nodes[leader].spec.data(), &request).await?;
         }
         cluster.wait_healthy_under_load().await?;

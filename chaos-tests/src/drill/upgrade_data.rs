@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use conclave_domain::audit::AuditRecord;
+use conclave_operations::ReadAudit;
 use conclave_server::admin::client::send;
-use conclave_server::admin::protocol::{AuditPage, Request, Response};
+use conclave_server::audit::page::AuditPage;
 use futures::future::{join_all, try_join_all};
 use http::{Method, StatusCode};
 
@@ -158,10 +159,7 @@ pub(super) async fn read_audit_chain(
     let mut records: Vec<(u64, AuditRecord)> = Vec::new();
     loop {
         let from = records.last().map_or(1, |(number, _)| number + 1);
-        let Response::Audit(response) = send(&node.data(), &Request::Audit { from }).await? else {
-            return Err(HarnessError(format!("{} did not return its audit chain", node.name)));
-        };
-        let page = AuditPage::try_from(*response)?;
+        let page = AuditPage::try_from(send(&node.data(), &ReadAudit { from }).await?)?;
         if page.records.is_empty() {
             return Ok(records);
         }

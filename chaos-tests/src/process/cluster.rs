@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_operations::HashState;
 use conclave_server::admin::client as admin;
 use conclave_server::admin::protocol::{AdminStatus, MemberStatus};
 use conclave_server::data_dir::NodeDir;
@@ -581,7 +582,7 @@ impl Cluster {
     async fn current_node_states(&self) -> Result<Vec<NodeState>, HarnessError> {
         let mut states = Vec::with_capacity(self.nodes.len());
         for node in &self.nodes {
-            let hash = admin::state_hash(&node.spec.data()).await?;
+            let hash = admin::send(&node.spec.data(), &HashState {}).await?;
             let state_hash = conclave_domain::digest::unhex(&hash.state_hash)
                 .ok_or_else(|| HarnessError(format!("invalid state hash: {}", hash.state_hash)))?;
             states.push(NodeState { node: hash.node_id, applied: hash.applied, state_hash });

@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
 
+use conclave_operations::IssueSeed;
 use conclave_server::admin::client as admin;
-use conclave_server::admin::protocol::Request;
 use conclave_server::membership::seed::SeedRole;
 
 use super::command::HarnessError;
@@ -105,7 +105,7 @@ pub async fn join_cluster(
             SeedRole::Voter => Vec::new(),
             SeedRole::Follower => vec![TLS_NAME.to_owned()],
         };
-        let request = Request::Seed {
+        let request = IssueSeed {
             name: spec.name.clone(),
             role: spec.role,
             life_s: 600,
@@ -114,7 +114,7 @@ pub async fn join_cluster(
             cidr: Vec::new(),
             site: spec.site.map(str::to_owned),
         };
-        admin::issue_seed(member, &request).await?.write(&file)?;
+        conclave_server::membership::seed::write(&admin::send(member, &request).await?, &file)?;
     }
     let (config, seed) = (spec.config(), file.to_string_lossy().into_owned());
     let config = config.to_string_lossy();

@@ -49,6 +49,15 @@ Exit codes:
   70   The node stopped because of a fatal error
   141  Standard output was closed (broken pipe)";
 
+impl Exit {
+    /// The meaning of a code that a node has sent.
+    pub fn from_code(code: u8) -> Self {
+        use Exit::{Configuration, Fault, Forbidden, NotFound, Refused, Unavailable, Usage};
+        let known = [Usage, Configuration, Forbidden, NotFound, Refused, Unavailable, Fault];
+        known.into_iter().find(|exit| *exit as u8 == code).unwrap_or(Self::Failed)
+    }
+}
+
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
         Self::from(exit as u8)

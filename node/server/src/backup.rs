@@ -10,9 +10,12 @@ use std::fs::File;
 use std::io::{self, BufReader, Cursor, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use zeroize::Zeroizing;
 
 use conclave_domain::digest::{hex, unhex};
 use conclave_domain::time::Timestamp;
+use conclave_operations::socket::{encode_refusal, encode_response};
+use conclave_operations::{Operation, StreamBackup};
 use conclave_storage::StorageError;
 use conclave_storage::backup::{
     BackupError, BackupHeader, BackupOrigin, BackupReader, BackupWriter,
@@ -25,10 +28,10 @@ use tokio::sync::mpsc;
 
 use crate::admin::client;
 pub use crate::admin::protocol::BackupInfo;
+use crate::admin::refusal::from_failure;
 use conclave_common::clock::format_time;
 use conclave_common::exit::{Context, Exit, Failure};
 
-use crate::admin::protocol::{Request, Response};
 use crate::audit::events::ClusterAuditEvent;
 use crate::running_node::RunningNode;
 use crate::unseal::SealConfig;
@@ -41,17 +44,16 @@ const BLOCKS_BUFFERED: usize = 8;
 const BLOCK_BYTES_MAX: u32 = 1 << 20;
 /// How long to wait for the next block.
 const BLOCK_DEADLINE: Duration = Duration::from_mins(1);
+/// The last line of a complete backup.
+const END: &[u8] = br#"{"answer":"done"}"#;
 
-/// Creates a backup and sends it over the admin socket.
-///
-/// # Errors
-/// When the client has disconnected.
-pub async fn send(node: &RunningNode, write: &mut OwnedWriteHalf) -> io::Result<()> {
-    let (_, description, mut writer) = match begin(node, None).await {
-        Ok(begun) => begun,
-        Err(failure) => return write_line(write, &Response::refused(&failure)).await,
-    };
-    write_line(write, &Response::Backup(Box::new(description))).await?;
+/// Sends a backup over the admin socket: its description, which is JSON, then its blocks, and then the outcome.
+pub(crate) async fn send(
+    info: &[u8],
+    mut writer: BackupWriter,
+    write: &mut OwnedWriteHalf,
+) -> io::Result<()> {
+    write_line(write, &encode_response(&StreamBackup::SPEC, info)?).await?;
     let (ready, mut blocks) = mpsc::channel(BLOCKS_BUFFERED);
     let making = tokio::task::spawn_blocking(move || {
         while let Some(block) = writer.next_block()? {
@@ -69,34 +71,30 @@ pub async fn send(node: &RunningNode, write: &mut OwnedWriteHalf) -> io::Result<
     write.write_all(&0_u32.to_be_bytes()).await?;
     let joined = making.await.context(Exit::Failed, "backup");
     let ended = match joined.and_then(|result| result.context(Exit::Fault, "backup")) {
-        Ok(()) => Response::Done,
+        Ok(()) => Zeroizing::new(END.to_vec()),
         Err(failure) => {
             tracing::error!(%failure, "backup.failed");
-            Response::refused(&failure)
+            encode_refusal(&from_failure(failure))?
         }
     };
     write_line(write, &ended).await
 }
 
-/// Takes a snapshot. A backup for the store is encrypted with `store_key`, any other with the master key.
+/// Takes a snapshot for the backup store, which is encrypted with `store_key`.
 pub(crate) async fn begin(
     node: &RunningNode,
-    store_key: Option<&MasterKey>,
+    store_key: &MasterKey,
 ) -> Result<(Timestamp, BackupInfo, BackupWriter), Failure> {
-    // So that it has everything that was committed before the request. A node without contact to
-    // the others still returns what it has, and says so.
-    let level = node.core.raft.read_barrier().await.is_ok();
-    if !level && store_key.is_some() {
+    // So that it has everything that was committed before the request.
+    if node.core.raft.read_barrier().await.is_err() {
         let text = "this node cannot reach a leader, so its data may be outdated; to back it up \
                     anyway, run `conclave backup create --out FILE`";
         return Err(Failure::new(Exit::Unavailable, text));
     }
-    let (made_at, description, writer) = prepare(node, store_key, level).await?;
+    let (made_at, description, writer) = prepare(node, Some(store_key), true).await?;
     let index = description.index;
     // A backup contains every secret, so nothing is sent before the audit record is written.
-    let action =
-        if store_key.is_some() { "the node started to store" } else { "the operator created" };
-    let message = format!("{action} a backup of the cluster as of index {index}");
+    let message = format!("the node started to store a backup of the cluster as of index {index}");
     let event = ClusterAuditEvent {
         operation: "backup",
         subject: vec![("index", index.to_string())],
@@ -110,7 +108,7 @@ pub(crate) async fn begin(
     Ok((made_at, description, writer))
 }
 
-/// As [`begin`], without waiting for other members and without an audit record.
+/// Takes a snapshot, without waiting for other members. Without `store_key`, it is encrypted with the master key.
 pub(crate) async fn prepare(
     node: &RunningNode,
     store_key: Option<&MasterKey>,
@@ -191,10 +189,8 @@ impl Read for Blocks {
     }
 }
 
-async fn write_line(write: &mut OwnedWriteHalf, response: &Response) -> io::Result<()> {
-    let mut line = serde_json::to_vec(response)?;
-    line.push(b'\n');
-    write.write_all(&line).await
+async fn write_line(write: &mut OwnedWriteHalf, response: &[u8]) -> io::Result<()> {
+    write.write_all(&[response, b"\n"].concat()).await
 }
 
 /// Asks the node with the data directory `data` for a backup and writes it to a new file, readable
@@ -232,10 +228,10 @@ pub async fn receive(
     mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
     mut on_progress: impl FnMut(&BackupInfo, usize),
 ) -> Result<BackupInfo, Failure> {
-    let mut stream = client::connect(data, &Request::Backup).await?;
+    let mut stream = Stream::new(client::connect(data, &StreamBackup {}).await?);
     let begun = tokio::time::timeout(SNAPSHOT_DEADLINE, read_response(&mut stream)).await;
     let begun = begun.map_err(|_late| timed_out(SNAPSHOT_DEADLINE))??;
-    let Response::Backup(description) = begun else { return Err(begun.into_failure()) };
+    let description = client::decode::<StreamBackup>(&begun)?;
     on_progress(&description, 0);
     let mut block = Vec::new();
     let mut bytes = 0;
@@ -249,34 +245,23 @@ pub async fn receive(
         bytes += block.len() as u64;
         on_progress(&description, block.len());
     }
-    let ended = read_response(&mut stream).await?;
-    if !matches!(ended, Response::Done) {
-        return Err(ended.into_failure());
-    }
+    client::check(&read_response(&mut stream).await?)?;
     if bytes != description.bytes {
         let text = format!("received {bytes} of {} bytes", description.bytes);
         return Err(Failure::new(Exit::Failed, text));
     }
-    Ok(*description)
-}
-
-/// Asks the node for a backup in its store, and waits as long as the upload takes.
-///
-/// # Errors
-/// When no node responds.
-pub async fn request_stored(data: &Path) -> Result<Response, Failure> {
-    read_response(&mut client::connect(data, &Request::StoreBackup).await?).await
+    Ok(description)
 }
 
 type Stream = tokio::io::BufReader<tokio::net::UnixStream>;
 
-async fn read_response(stream: &mut Stream) -> Result<Response, Failure> {
+async fn read_response(stream: &mut Stream) -> Result<Vec<u8>, Failure> {
     let mut line = Vec::new();
     stream
         .read_until(b'\n', &mut line)
         .await
         .context(Exit::Unavailable, "response from the node")?;
-    serde_json::from_slice(&line).context(Exit::Unavailable, "incomplete response from the node")
+    Ok(line)
 }
 
 async fn read_block(stream: &mut Stream, block: &mut Vec<u8>) -> io::Result<()> {

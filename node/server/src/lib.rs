@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! runtime        start, serve, drain, stop; the watchdog
-//! operations     what the admin socket does: status, seeds, certificates, keys, reload
+//! operations     what operators ask for: status, seeds, certificates, keys, settings
 //! setup          create, restore and recover a cluster
 //! startup        wait for the master key, and build the node
 //! jobs           the node's own work
@@ -20,7 +20,7 @@
 //! cluster_ca     the certificates of the nodes
 //! unseal         where the master key comes from
 //! audit          records of cluster changes, and the export format
-//! admin          the messages of the admin socket, and its two ends
+//! admin          the two ends of the admin socket
 //! membership     seeds and the records of members
 //! process        signals, systemd, logs and metrics
 //! config         the configuration file and the environment

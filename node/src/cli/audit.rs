@@ -1,9 +1,9 @@
-//! `conclave audit …`: verifies and exports the audit chain of the node on this machine.
+//! `conclave audit …`: verifies and exports the audit chain of a node.
 //! `verify --file` checks exports and archives without a node.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use conclave_client::output::{OutputFormat, check_write, print_note};
@@ -11,16 +11,21 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::audit::{AuditChainError, AuditCheckpoint, ChainVerifier};
 use conclave_domain::digest::unhex;
-use conclave_server::admin::client;
+use conclave_operations::ReadAudit;
 use conclave_server::audit::export::{self, VerifiedChain};
 use conclave_server::audit::export_files::verify_files;
+use conclave_server::audit::page::AuditPage;
 use serde_json::json;
 
 pub use super::audit_search::{QueryArgs, TailArgs};
 use super::audit_search::{query, tail};
-use super::config_arg::ConfigArg;
-use super::connection::AUDIT_HELP;
+use super::connection::{AUDIT_HELP, Connection, NodeArg};
 use super::stdout::is_stdout;
+
+const CHAIN_HELP: &str = "\
+With --config or CONCLAVE_CONFIG, this command uses the node's admin socket. Otherwise, it uses HTTPS with
+your saved login. Because the trail has the records of all accounts, it then requires the read privilege on
+webservice:conjur/audit and webservice:conjur/cluster, and an account in api.operator_accounts.";
 
 /// What can be done with the audit chain.
 #[derive(Debug, Subcommand)]
@@ -33,12 +38,14 @@ pub enum AuditCommand {
     Tail(TailArgs),
     /// Verify that no audit record has been modified, removed, inserted or reordered.
     ///
-    /// If verification fails, the command reports the first invalid record and exits with code 1. Run it on a
-    /// node, or use --file to verify exports and archives on any machine.
+    /// If verification fails, the command reports the first invalid record and exits with code 1. Use
+    /// --file to verify exports and archives without a cluster.
+    #[command(after_help = CHAIN_HELP)]
     Verify(VerifyArgs),
     /// Export the audit trail as a signed JSON Lines file.
     ///
-    /// Run this command on a node. To check the export later, use `conclave audit verify --file`.
+    /// To check the export later, use `conclave audit verify --file`.
+    #[command(after_help = CHAIN_HELP)]
     Export(ExportArgs),
 }
 
@@ -46,7 +53,7 @@ pub enum AuditCommand {
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
     #[command(flatten)]
-    config: ConfigArg,
+    target: NodeArg,
     /// Exports or archives to verify instead of the node's audit trail, or - for standard input.
     ///
     /// Multiple files must form one chain without missing records. --key applies to the newest file.
@@ -71,7 +78,7 @@ fn parse_key(text: &str) -> Result<AuditKeyArg, String> {
 #[derive(Debug, Args)]
 pub struct ExportArgs {
     #[command(flatten)]
-    config: ConfigArg,
+    target: NodeArg,
     /// File to create, or - for standard output (the default).
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -86,7 +93,7 @@ pub async fn audit(command: AuditCommand, output: OutputFormat) -> Result<(), Fa
         AuditCommand::Verify(args) => {
             let trusted = args.key.map(|key| key.0);
             let found = match args.file.as_slice() {
-                [] => verify_node(&args.config.load()?.node.data, trusted.as_ref()).await?,
+                [] => verify_node(&mut args.target.connect().await?, trusted.as_ref()).await?,
                 files => verify_files(files, trusted.as_ref())?,
             };
             show_finding(found, output)
@@ -129,11 +136,15 @@ fn show_finding(
     }
 }
 
+async fn read_page(connection: &mut Connection, from: u64) -> Result<AuditPage, Failure> {
+    connection.send(&ReadAudit { from }).await?.try_into()
+}
+
 async fn verify_node(
-    data: &Path,
+    connection: &mut Connection,
     trusted: Option<&[u8; 32]>,
 ) -> Result<Result<VerifiedChain, AuditChainError>, Failure> {
-    let mut page = client::audit_page(data, 0).await?;
+    let mut page = read_page(connection, 0).await?;
     let (head, keys) = (page.head, page.keys.clone());
     if let Err(reason) = keys.ensure_current(trusted) {
         return Ok(Err(AuditChainError { number: head.first, reason }));
@@ -151,14 +162,15 @@ async fn verify_node(
         if verifier.next_number() == before {
             break;
         }
-        page = client::audit_page(data, verifier.next_number()).await?;
+        page = read_page(connection, verifier.next_number()).await?;
     }
     let finished = verifier.finish(head.last, &head.hash);
     Ok(finished.map(|()| VerifiedChain::from_verifier(&verifier, head.first, &keys)))
 }
 
 async fn export(args: ExportArgs) -> Result<(), Failure> {
-    let data = args.config.load()?.node.data;
+    let connection = &mut args.target.connect().await?;
+    let mut page = read_page(connection, 0).await?;
     let path = args.out.filter(|path| !is_stdout(path));
     let mut out: Box<dyn Write> = match &path {
         None => Box::new(std::io::stdout().lock()),
@@ -171,7 +183,6 @@ async fn export(args: ExportArgs) -> Result<(), Failure> {
         let written = out.write_all(text.as_bytes()).and_then(|()| out.write_all(b"\n"));
         check_write(written, "cannot write the export")
     };
-    let mut page = client::audit_page(&data, 0).await?;
     // The signature covers the head at the first page, so leave out records that arrive later.
     let (head, end) = (page.head, page.end.clone());
     write(&export::header_line(&page.cluster_id, &page.keys, head.first, &head.base))?;
@@ -185,7 +196,7 @@ async fn export(args: ExportArgs) -> Result<(), Failure> {
         if next == before {
             break;
         }
-        page = client::audit_page(&data, next).await?;
+        page = read_page(connection, next).await?;
     }
     write(&end)?;
     check_write(out.flush(), "cannot write the export")?;

@@ -1,6 +1,6 @@
 //! `conclave audit query` and `conclave audit tail`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, stdout};
 
 use clap::Args;
@@ -9,6 +9,7 @@ use conclave_api_core::audit::filter::{AuditFilter, ChainRecord, RESULTS};
 use conclave_client::output::{OutputFormat, print, print_note};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
+use conclave_operations::TABLE;
 use conclave_server::audit::export::chain_record_line;
 use serde_json::Value;
 
@@ -16,20 +17,16 @@ use super::config_arg::ConfigArg;
 use super::connection::Connection;
 use super::search::{Newest, TimeRange, parse_id};
 
-/// The operations that this version records.
+/// The operations that this version records, besides those in the table of the operator's operations.
 const OPERATIONS: &str = "\
-    access, add, append, append-audit, archive-audit, ask, authenticate, authorize, backup, bind, change, \
-    change-intention, change-key, check, configure, confirm-time, connect, create, create-host, create-tokens, \
-    create-user, deactivate, delete, destroy, diff, dismiss-exposed, drain, drop-user, enable, expire, fence, fetch, \
-    fetch minimum, forget, generate, get, graph, \
-    import, issue, issue-seed, join, k8s-inject-client-cert, leaf, list, list-cas, lock-user, login, \
-    logout, lost, name-site, order, promote-site, propose, prove, raise-level, read, read-configuration, read-crl, \
-    read-intentions, read-roots, read-status, recover, register, reload-configuration, remove, \
-    remove-dead, remove-member, renew, replace, request, reset-admin, restore, resume-site-lease, revoke, \
-    revoke-exposed, revoke-token, rewrap-master-key, rotate, rotate-all-keys, rotate-data-key, \
-    rotate-root-key, rotate-token-keys, run, save-lost-changes, scrub, set-site-lease, show, show-session, sign, \
-    snapshot, sweep, switch-site, take-over, \
-    test, token, transfer-leader, unbind, undo, undrain, update, update-authenticator-configuration, \
+    access, add, append, append-audit, archive-audit, ask, authenticate, authorize, bind, change, \
+    change-intention, change-key, check, configure, connect, create, create-host, create-tokens, create-user, \
+    deactivate, delete, destroy, diff, drop-user, enable, expire, fence, fetch, fetch minimum, forget, generate, \
+    get, graph, import, issue, join, k8s-inject-client-cert, leaf, list, list-cas, lock-user, login, logout, \
+    lost, move-member, order, propose, prove, raise-level, read, read-configuration, read-crl, read-intentions, \
+    read-roots, read-status, recover, register, remove, remove-dead, renew, replace, request, restore, \
+    resume-site-lease, revoke, revoke-token, rotate, run, save-lost-changes, scrub, show, show-session, sign, \
+    snapshot, sweep, take-over, test, token, unbind, undo, undrain, update, update-authenticator-configuration, \
     validate, validate-status, validate-token, vote, watch, withdraw";
 
 /// Arguments of `audit tail`.
@@ -136,7 +133,7 @@ pub(super) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
         // Checked last, so that the operations of other versions can be found too.
         filter.operation.as_deref().map_or(Ok(()), check_operation)?;
         print_note("No matching audit records.");
-        if matches!(connection, Connection::Https(_)) {
+        if matches!(connection, Connection::Https(..)) {
             print_note(
                 "Only your account was searched. To include cluster operations, use --config on a node.",
             );
@@ -146,14 +143,17 @@ pub(super) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
 }
 
 fn check_operation(operation: &str) -> Result<(), Failure> {
-    if OPERATIONS.split(", ").any(|known| known == operation) {
+    let of_operator = TABLE.iter().filter_map(|entry| entry.audit_operation);
+    let known: BTreeSet<_> = OPERATIONS.split(", ").chain(of_operator).collect();
+    if known.contains(operation) {
         return Ok(());
     }
     let text = Text::line(format_args!(
         "unknown operation {operation:?}; specify an operation such as fetch (read a secret), \
          update or authenticate"
     ));
-    Err(Failure::with_text(Exit::Usage, &text.then(format_args!("Valid operations: {OPERATIONS}"))))
+    let known = Vec::from_iter(known).join(", ");
+    Err(Failure::with_text(Exit::Usage, &text.then(format_args!("Valid operations: {known}"))))
 }
 
 /// A number is not looked up, because the records of a removed node remain.

@@ -21,6 +21,7 @@ use serde_json::json;
 
 use super::backup_store::{self, KeyArgs, ListArgs, SelectionArgs};
 use super::config_arg::ConfigArg;
+use super::connection::NodeArg;
 use super::stdout::{is_stdout, label};
 use super::unseal::PassphraseArg;
 
@@ -51,7 +52,9 @@ Examples:
     Verify(VerifyArgs),
     /// Generate the key that encrypts scheduled backups.
     Key(KeyArgs),
-    /// List the verified backups in the backup store. No running node is required.
+    /// List the verified backups in the backup store.
+    ///
+    /// With --config or --from, no running node is required. Otherwise, the command asks a member over HTTPS.
     List(ListArgs),
 }
 
@@ -59,11 +62,12 @@ Examples:
 #[derive(Debug, Args)]
 pub struct CreateArgs {
     #[command(flatten)]
-    config: ConfigArg,
+    target: NodeArg,
     /// Backup file to create, or - for standard output. The file must not already exist.
-    #[arg(long, value_name = "FILE", required_unless_present = "store")]
+    #[arg(long, value_name = "FILE", required_unless_present = "store", conflicts_with = "node")]
     out: Option<PathBuf>,
-    /// Create and verify a backup in the configured backup store, and apply its retention settings.
+    /// Create and verify a backup in the configured backup store, and apply its retention settings. Only this
+    /// form is available over HTTPS.
     #[arg(long, conflicts_with = "out")]
     store: bool,
 }
@@ -190,8 +194,8 @@ fn prompt_passphrase() -> Result<Secret, Failure> {
 }
 
 async fn create(args: &CreateArgs, output: OutputFormat) -> Result<(), Failure> {
-    let data = args.config.load()?.node.data;
-    let Some(out) = &args.out else { return backup_store::create(&data, output).await };
+    let Some(out) = &args.out else { return backup_store::create(&args.target, output).await };
+    let data = args.target.config.load()?.node.data;
     let mut bytes = Progress::in_mebibytes("MiB written");
     let advance = |begun: &BackupInfo, more| bytes.advance_bytes(begun.bytes, more);
     let created = if is_stdout(out) {
@@ -272,7 +276,7 @@ pub async fn backup(command: BackupCommand, output: OutputFormat) -> Result<(), 
     match command {
         BackupCommand::Create(args) => create(&args, output).await,
         BackupCommand::Key(args) => backup_store::create_key(&args, output),
-        BackupCommand::List(args) => backup_store::list(&args, output),
+        BackupCommand::List(args) => backup_store::list(&args, output).await,
         BackupCommand::Verify(args) => {
             let verified = verify(&args);
             match verified {

@@ -8,8 +8,9 @@ use conclave_client::time_arg::past_time;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::time::Timestamp;
-use conclave_server::admin::protocol::Response;
-use conclave_server::backup::{self, OpenBackup};
+use conclave_operations::results::{BackupList, NewBackup};
+use conclave_operations::{ListBackups, StoreBackup};
+use conclave_server::backup::OpenBackup;
 use conclave_server::backup_store::{Catalog, StoredBackup, load_key};
 use conclave_server::config::{Config, StoreConfig};
 use conclave_server::data_dir::owner::become_directory_owner;
@@ -17,7 +18,7 @@ use conclave_storage::seal::MasterKey;
 use serde_json::json;
 use tokio::task::block_in_place;
 
-use super::config_arg::ConfigArg;
+use super::connection::NodeArg;
 use super::stdout::is_stdout;
 
 /// Arguments of `backup key`.
@@ -32,9 +33,9 @@ pub struct KeyArgs {
 #[derive(Debug, Args)]
 pub struct ListArgs {
     #[command(flatten)]
-    config: ConfigArg,
+    target: NodeArg,
     /// Directory or `s3://BUCKET/PREFIX` to list. Defaults to `backup.to`.
-    #[arg(long, value_name = "STORE")]
+    #[arg(long, value_name = "STORE", conflicts_with = "node")]
     from: Option<String>,
 }
 
@@ -96,11 +97,8 @@ pub(super) fn create_key(KeyArgs { out }: &KeyArgs, output: OutputFormat) -> Res
     })
 }
 
-pub(super) async fn create(data: &Path, output: OutputFormat) -> Result<(), Failure> {
-    let response = backup::request_stored(data).await?;
-    let Response::StoredBackup { name, backup, warning } = response else {
-        return Err(response.into_failure());
-    };
+pub(super) async fn create(target: &NodeArg, output: OutputFormat) -> Result<(), Failure> {
+    let NewBackup { name, backup, warning } = target.connect().await?.send(&StoreBackup {}).await?;
     if let Some(warning) = warning {
         print_note(format_args!("conclave: {warning}"));
     }
@@ -108,12 +106,17 @@ pub(super) async fn create(data: &Path, output: OutputFormat) -> Result<(), Fail
         .show(&json!({ "name": name, "backup": backup }), || format!("Stored and verified {name}"))
 }
 
-pub(super) fn list(args: &ListArgs, output: OutputFormat) -> Result<(), Failure> {
-    let store = match args.from.as_deref().map(|from| StoreConfig::from_argument(from, None)) {
-        Some(Ok(directory)) => directory,
-        _ => find_store(&args.config.load()?, args.from.as_deref())?,
+pub(super) async fn list(args: &ListArgs, output: OutputFormat) -> Result<(), Failure> {
+    let BackupList { store, backups } = if args.from.is_none() && args.target.is_remote() {
+        args.target.connect().await?.send(&ListBackups {}).await?
+    } else {
+        let store = match args.from.as_deref().map(|from| StoreConfig::from_argument(from, None)) {
+            Some(Ok(directory)) => directory,
+            _ => find_store(&args.target.config.load()?, args.from.as_deref())?,
+        };
+        let backups = block_in_place(|| Catalog::open(&store)?.list())?;
+        BackupList { store: store.to_string(), backups }
     };
-    let backups = block_in_place(|| Catalog::open(&store)?.list())?;
     if backups.is_empty() {
         print_note(format_args!("There are no verified backups in {store}."));
     }

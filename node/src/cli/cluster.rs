@@ -1,36 +1,35 @@
-//! `conclave cluster …` and `conclave account …`: administration on the machine of a node.
+//! `conclave cluster …` and `conclave account …`: the members and the accounts of a cluster.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use conclave_client::output::{OutputFormat, print_note, print_verbatim_line, refuse_journal};
-use conclave_common::exit::{Context, Exit, Failure};
+use conclave_client::output::{OutputFormat, print_note, refuse_journal};
+use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_policy::parse_range;
-use conclave_server::admin::client;
-use conclave_server::admin::protocol::{Request, Response};
+use conclave_operations::results::Leader;
+use conclave_operations::{
+    ConfirmTime, CreateAccount, DeleteAccount, Drain, GetStatus, HashState, ListAccounts,
+    RemoveMember, ResetAdmin, TakeSnapshot, TransferLeader,
+};
 use conclave_server::cluster::join;
-use conclave_server::config::validate_node_name;
 use conclave_server::data_dir::owner::become_node_user;
-use conclave_server::membership::seed::{Seed, SeedRole};
+use conclave_server::membership::seed;
 use conclave_server::process::systemd::start_command;
 use conclave_server::setup::{bootstrap, recover};
 use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-use zeroize::Zeroizing;
 
 use super::cluster_cert::{self, ClusterCertCommand};
 use super::cluster_haproxy::{self, HaproxyArgs};
 use super::cluster_history::{self, ClusterHistoryArgs};
+use super::cluster_seed::{self, SeedArgs};
 use super::cluster_status::{self, ClusterStatusArgs, members_text};
 use super::config_arg::ConfigArg;
 use super::confirm::confirm_cluster_id;
-use super::connection::{CLUSTER_HELP, Connection};
-use super::stdout::{is_stdout, label};
+use super::connection::{CLUSTER_HELP, NodeArg, OPERATE_HELP, send};
 use super::unseal::PassphraseArg;
 
 /// What the operator does with a cluster.
@@ -39,6 +38,9 @@ pub enum ClusterCommand {
     /// Create a new cluster with this machine as its first voter.
     Init(InitArgs),
     /// Create a single-use seed file that allows a node to join the cluster.
+    ///
+    /// Over HTTPS, only seeds for followers are available. They require the execute privilege on
+    /// webservice:conjur/seed-generation, and are allowed only for the accounts in api.seed_accounts.
     Seed(SeedArgs),
     /// Join this node to a cluster using a seed file.
     Join(JoinArgs),
@@ -60,17 +62,20 @@ pub enum ClusterCommand {
     #[command(subcommand)]
     Cert(ClusterCertCommand),
     /// Transfer leadership to another voter without interrupting requests.
+    #[command(after_help = OPERATE_HELP)]
     TransferLeader(TransferArgs),
-    /// Take this node out of service in preparation for a restart or upgrade.
+    /// Take a node out of service in preparation for a restart or upgrade.
     ///
     /// A drained node fails its health check and transfers leadership, but continues to serve the requests that
     /// it receives. Wait until the load balancer stops sending requests before you stop the node. To return the
     /// node to service, restart it or use --undo.
+    #[command(after_help = OPERATE_HELP)]
     Drain(DrainArgs),
     /// Remove a member from the cluster immediately.
     ///
     /// To remove the leader, run `cluster transfer-leader` first. To add a removed node again, empty its data
     /// directory and join with a new seed.
+    #[command(after_help = OPERATE_HELP)]
     Remove(RemoveArgs),
     /// Create a new cluster from this node's data after a permanent loss of quorum.
     #[command(after_help = "\
@@ -102,9 +107,11 @@ other members of the old cluster, and join them again with new seeds.")]
     /// you add --after-downtime.
     ConfirmTime(ConfirmTimeArgs),
     /// Show a hash of the node's state. Members at the same log index have the same hash.
-    StateHash(ConfigArg),
+    #[command(after_help = CLUSTER_HELP)]
+    StateHash(NodeArg),
     /// Take a Raft snapshot now, so that the log can be purged.
-    Snapshot(ConfigArg),
+    #[command(after_help = OPERATE_HELP)]
+    Snapshot(NodeArg),
 }
 
 /// Arguments of `cluster init`.
@@ -117,59 +124,6 @@ pub struct InitArgs {
     account: Option<String>,
     #[command(flatten)]
     passphrase: PassphraseArg,
-}
-
-/// The values of `--role`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum RoleArg {
-    /// Votes in elections and can become the leader.
-    Voter,
-    /// Replicates data and serves reads, but does not vote.
-    Follower,
-}
-
-impl From<RoleArg> for SeedRole {
-    fn from(role: RoleArg) -> Self {
-        match role {
-            RoleArg::Voter => Self::Voter,
-            RoleArg::Follower => Self::Follower,
-        }
-    }
-}
-
-/// Arguments of `cluster seed`.
-#[derive(Debug, Args)]
-pub struct SeedArgs {
-    #[command(flatten)]
-    config: ConfigArg,
-    /// Name of the joining node, as set by node.name in its configuration.
-    #[arg(long)]
-    name: String,
-    /// Role of the joining node.
-    #[arg(long, value_enum)]
-    role: RoleArg,
-    /// Site of the joining node (voters only). Required if the cluster has sites.
-    #[arg(long, value_name = "NAME")]
-    site: Option<String>,
-    /// Seed file to create, or - for standard output. The file must not already exist.
-    #[arg(long, value_name = "FILE")]
-    out: PathBuf,
-    /// Host name of the load balancer for the follower's group (followers only).
-    #[arg(long, value_name = "NAME")]
-    group: Option<String>,
-    /// Additional host names that clients use to reach the follower or its group (followers only).
-    #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    names: Vec<String>,
-    /// IP address or network from which the node must join. Can be repeated. By default, any address is
-    /// allowed. If the node is behind NAT, specify the translated address.
-    #[arg(long, value_name = "ADDRESS/LENGTH")]
-    cidr: Vec<String>,
-    /// Name or ID of a member to remove first. The new node can reuse its name.
-    #[arg(long, value_name = "MEMBER")]
-    replace: Option<String>,
-    /// Minutes until the seed expires.
-    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=10_080))]
-    minutes: u32,
 }
 
 /// Arguments of `cluster join`.
@@ -201,7 +155,7 @@ pub struct TransferArgs {
 #[derive(Debug, Args)]
 pub struct DrainArgs {
     #[command(flatten)]
-    config: ConfigArg,
+    target: NodeArg,
     /// Return the node to service.
     #[arg(long)]
     undo: bool,
@@ -267,6 +221,7 @@ pub enum AccountCommand {
     /// `restricted_to` addresses. It also invalidates all access tokens of the account, so clients must log in again.
     ResetAdmin(AccountArgs),
     /// List the names of all accounts.
+    #[command(after_help = CLUSTER_HELP)]
     List(ConfigArg),
     /// Permanently delete an account, including all of its roles, policies and secrets.
     Delete(DeleteArgs),
@@ -309,7 +264,7 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<Ex
         }
         ClusterCommand::Join(args) => {
             let config = args.config.load()?;
-            let seed = Seed::read(&args.seed)?;
+            let seed = seed::read(&args.seed)?;
             let secret = become_node_user(&config, args.passphrase.new_secret(&config)?)?;
             let joined = join::join(&config, &seed, secret).await?;
             if let Some(warning) = joined.settings_warning() {
@@ -325,20 +280,17 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<Ex
                 .then(format_args!("Delete {}.", args.seed.display()))
             })
         }
-        ClusterCommand::Seed(args) => seed(args, output).await,
+        ClusterCommand::Seed(args) => cluster_seed::create(args, output).await,
         ClusterCommand::Status(args) => return cluster_status::show(&args, output).await,
         ClusterCommand::Members(config) => {
-            let status = Connection::open(&config).await?.status().await?;
+            let status = send(&config, &GetStatus {}).await?;
             output.show(&status.members, || members_text(&status))
         }
         ClusterCommand::Haproxy(args) => cluster_haproxy::show(&args, output).await,
         ClusterCommand::History(args) => cluster_history::show(&args, output).await,
         ClusterCommand::TransferLeader(args) => {
-            let data = args.config.load()?.node.data;
-            let response =
-                client::send(&data, &Request::TransferLeader { to: args.voter.or(args.to) })
-                    .await?;
-            let Response::Leader { leader } = response else { return Err(response.into_failure()) };
+            let Leader { leader } =
+                send(&args.config, &TransferLeader { to: args.voter.or(args.to) }).await?;
             output.show(&json!({ "leader": leader }), || {
                 leader.map_or_else(
                     || "Leadership was transferred; the new leader is not known yet".to_owned(),
@@ -346,33 +298,26 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<Ex
                 )
             })
         }
-        ClusterCommand::Drain(DrainArgs { config, undo, wait }) => {
-            expect_done(client::send(&config.load()?.node.data, &Request::Drain { undo }).await?)?;
+        ClusterCommand::Drain(DrainArgs { target, undo, wait }) => {
+            target.connect().await?.send(&Drain { undo }).await?;
             tokio::time::sleep(Duration::from_secs(wait.into())).await;
             output.show(&json!({ "draining": !undo }), || {
                 let text = if undo {
                     "Back in service: /health reports healthy again"
                 } else {
-                    "Out of service: /health reports unhealthy, and this node is not the leader. \
+                    "Out of service: /health reports unhealthy, and the node is not the leader. \
                      You can stop it when the load balancer no longer sends it requests."
                 };
                 text.to_owned()
             })
         }
         ClusterCommand::Remove(args) => {
-            let data = args.config.load()?.node.data;
-            let request = Request::Remove { member: args.member.clone() };
-            expect_done(client::send(&data, &request).await?)?;
+            send(&args.config, &RemoveMember { member: args.member.clone() }).await?;
             output.show(&json!({ "removed": args.member }), || format!("Removed {}", args.member))
         }
         ClusterCommand::Recover(args) => recover(&args, output).await,
         ClusterCommand::ConfirmTime(ConfirmTimeArgs { config, date, after_downtime }) => {
-            let data = config.load()?.node.data;
-            let response =
-                client::send(&data, &Request::ConfirmTime { date, after_downtime }).await?;
-            let Response::TimeConfirmed { time } = response else {
-                return Err(response.into_failure());
-            };
+            let time = send(&config, &ConfirmTime { date, after_downtime }).await?.time;
             output.show(&json!({ "retention_time": time }), || {
                 let effect = if after_downtime {
                     "Data has aged by the time that was skipped, and will be deleted if it has expired"
@@ -382,97 +327,16 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<Ex
                 format!("The retention time is now {time}. {effect}.")
             })
         }
-        ClusterCommand::StateHash(config) => {
-            let hash = client::state_hash(&config.load()?.node.data).await?;
+        ClusterCommand::StateHash(target) => {
+            let hash = target.connect().await?.send(&HashState {}).await?;
             output.show(&hash, || format!("{} at index {}", hash.state_hash, hash.applied))
         }
-        ClusterCommand::Snapshot(config) => {
-            expect_done(client::send(&config.load()?.node.data, &Request::Snapshot).await?)?;
+        ClusterCommand::Snapshot(target) => {
+            target.connect().await?.send(&TakeSnapshot {}).await?;
             output.show(&json!({ "snapshot": true }), || "Snapshot taken".to_owned())
         }
     };
     done.map(|()| ExitCode::SUCCESS)
-}
-
-async fn seed(args: SeedArgs, output: OutputFormat) -> Result<(), Failure> {
-    if is_stdout(&args.out) {
-        refuse_journal("the seed")?;
-    }
-    let data = args.config.load()?.node.data;
-    check_seed_site(&data, &args).await?;
-    if let Some(member) = &args.replace {
-        // It cannot be added again, so first check what could make the seed fail.
-        check_seed_args(&args)?;
-        let member = member.clone();
-        expect_done(client::send(&data, &Request::Remove { member }).await?)?;
-    }
-    let from = args.cidr.join(", ");
-    let request = Request::Seed {
-        name: args.name.clone(),
-        role: args.role.into(),
-        life_s: args.minutes * 60,
-        group: args.group,
-        names: args.names,
-        cidr: args.cidr,
-        site: args.site.clone(),
-    };
-    let seed = client::issue_seed(&data, &request).await?;
-    if is_stdout(&args.out) {
-        let json =
-            serde_json::to_vec_pretty(&seed).context(Exit::Failed, "cannot encode the seed")?;
-        return print_verbatim_line(&Zeroizing::new(json));
-    }
-    seed.write(&args.out)?;
-    output.show(&json!({ "seed": args.out, "minutes": args.minutes }), || {
-        let from = if from.is_empty() { from } else { format!(" at {from}") };
-        let (seed, role) = (args.out.display(), SeedRole::from(args.role).as_str());
-        let site = args.site.map(|site| format!(" in site {site}")).unwrap_or_default();
-        let validity = label("a single-use seed, valid", "valid once,");
-        Text::line(format_args!(
-            "Wrote {seed}: {validity} for {} minutes, for the {role} {}{site}{from}.",
-            args.minutes, args.name
-        ))
-        .then(format_args!(
-            "Copy it securely to that node, and then run: conclave cluster join --seed {seed}"
-        ))
-    })
-}
-
-/// Checks `--site` where the cluster's own check would follow a new certificate or a removal.
-async fn check_seed_site(data: &Path, args: &SeedArgs) -> Result<(), Failure> {
-    if args.role == RoleArg::Follower && args.site.is_some() {
-        return Err(Failure::new(Exit::Usage, "--site is for voters only"));
-    }
-    if args.role == RoleArg::Follower || args.replace.is_none() {
-        return Ok(());
-    }
-    let names: Vec<String> = match client::sites_if_any(data).await? {
-        Some(survey) => survey.sites.into_iter().map(|site| site.name).collect(),
-        None => Vec::new(),
-    };
-    let message = match &args.site {
-        None if names.is_empty() => return Ok(()),
-        Some(site) if names.contains(site) => return Ok(()),
-        Some(_) if names.is_empty() => "the cluster has no sites; omit --site".to_owned(),
-        None | Some(_) => format!("--replace requires --site with one of: {}", names.join(", ")),
-    };
-    Err(Failure::new(Exit::Usage, message))
-}
-
-/// Checks the arguments of `cluster seed`, and that its file can be created.
-fn check_seed_args(args: &SeedArgs) -> Result<(), Failure> {
-    validate_node_name(args.name.clone()).context(Exit::Usage, "--name")?;
-    if args.role == RoleArg::Voter && (args.group.is_some() || !args.names.is_empty()) {
-        return Err(Failure::new(Exit::Usage, "--group and --names are for followers only"));
-    }
-    for range in &args.cidr {
-        parse_range(range).context(Exit::Usage, "invalid --cidr")?;
-    }
-    if is_stdout(&args.out) {
-        return Ok(());
-    }
-    let created = File::create_new(&args.out).and_then(|_| fs::remove_file(&args.out));
-    created.context(Exit::Configuration, format_args!("seed file {}", args.out.display()))
 }
 
 /// Runs `conclave account …`.
@@ -480,11 +344,17 @@ fn check_seed_args(args: &SeedArgs) -> Result<(), Failure> {
 /// # Errors
 /// As the command says.
 pub async fn account(command: AccountCommand, output: OutputFormat) -> Result<(), Failure> {
-    let (config, request) = match command {
-        AccountCommand::Create(args) => (args.config, Request::CreateAccount { name: args.name }),
-        AccountCommand::ResetAdmin(args) => (args.config, Request::ResetAdmin { name: args.name }),
+    let account = match command {
+        AccountCommand::Create(AccountArgs { config, name }) => {
+            refuse_journal("the admin's API key")?;
+            send(&config, &CreateAccount { name }).await?
+        }
+        AccountCommand::ResetAdmin(AccountArgs { config, name }) => {
+            refuse_journal("the admin's API key")?;
+            send(&config, &ResetAdmin { name }).await?
+        }
         AccountCommand::List(config) => {
-            let names = client::accounts(&config.load()?.node.data).await?;
+            let names = send(&config, &ListAccounts {}).await?.names;
             return output.show(&names, || Text::lines(&names));
         }
         AccountCommand::Delete(DeleteArgs { account, confirm }) => {
@@ -493,17 +363,12 @@ pub async fn account(command: AccountCommand, output: OutputFormat) -> Result<()
                     format!("--confirm {confirm} does not match the account {}", account.name);
                 return Err(Failure::new(Exit::Usage, message));
             }
-            let data = account.config.load()?.node.data;
-            let request = Request::DeleteAccount { name: account.name.clone() };
-            expect_done(client::send(&data, &request).await?)?;
+            send(&account.config, &DeleteAccount { name: account.name.clone() }).await?;
             return output.show(&json!({ "deleted": account.name }), || {
                 format!("Deleted account {} and all of its data", account.name)
             });
         }
     };
-    refuse_journal("the admin's API key")?;
-    let response = client::send(&config.load()?.node.data, &request).await?;
-    let Response::Account(account) = response else { return Err(response.into_failure()) };
     output.show(&account, || {
         Text::line(format_args!(
             "Account {}: log in as {} with this API key, which cannot be shown again:",
@@ -531,8 +396,4 @@ async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure
             )
             .then(format_args!("Clients can continue to trust {root}."))
     })
-}
-
-pub(super) fn expect_done(response: Response) -> Result<(), Failure> {
-    if matches!(response, Response::Done) { Ok(()) } else { Err(response.into_failure()) }
 }

@@ -9,13 +9,16 @@ use conclave_client::x509_files::X509File;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::cluster_ca::{CLUSTER_CA, CLUSTER_CERT, ROOT_CA};
-use conclave_server::admin::client;
-use conclave_server::admin::protocol::{PrivateText, Request, Response};
+use conclave_operations::results::{ClusterCertificates, Imported, Renewal};
+use conclave_operations::{
+    ActivateRoot, ExportRoots, ImportAuthority, ImportCertificate, ListCertificates, PrivateText,
+    RemoveCertificate, RemoveCertificateName, RenewCertificate, RequestAuthority,
+};
 use conclave_server::cluster_ca::inventory::{CertificateInfo, ClockOffset};
 use serde_json::json;
 
 use super::config_arg::ConfigArg;
-use super::connection::{CLUSTER_HELP, Connection};
+use super::connection::{CLUSTER_HELP, OPERATE_HELP, send};
 use super::stdout::{is_stdout, label};
 
 /// The exit code of `cluster cert list` when a certificate expires soon, or cannot be renewed.
@@ -36,6 +39,7 @@ pub enum ClusterCertCommand {
     #[command(after_help = CLUSTER_HELP)]
     Show(NameArgs),
     /// Renew a certificate. Nodes load the new certificate without a restart.
+    #[command(after_help = OPERATE_HELP)]
     Renew(RenewArgs),
     /// Rotate the cluster's root CA without a restart.
     #[command(after_help = "\
@@ -47,8 +51,7 @@ this command again with --activate.")]
     RotateCa(RotateArgs),
     /// Remove a host name or IP address from the certificate of the voters or of a follower group.
     #[command(after_help = "\
-First remove the name from tls.names and run `conclave config reload` on every voter. Otherwise, the leader
-adds the name again.")]
+First remove the name from tls.names. Otherwise, the leader adds the name again.")]
     RemoveName(RemoveNameArgs),
     /// Create a certificate signing request (CSR) so that an external CA can sign the cluster's CA.
     #[command(after_help = "\
@@ -68,10 +71,12 @@ nodes continue to use the cluster's own certificates. To replace an imported cer
 one under the same name.")]
     Import(ImportArgs),
     /// Remove an imported certificate.
+    #[command(after_help = OPERATE_HELP)]
     Remove(NameArgs),
     /// Show the trusted root CAs, or stop trusting a root that has been replaced.
     Trust(TrustArgs),
     /// Export the root CA certificates that clients must trust, in PEM format.
+    #[command(after_help = CLUSTER_HELP)]
     ExportCa(PemOutputArgs),
 }
 
@@ -172,7 +177,8 @@ pub struct PemOutputArgs {
 pub async fn run(command: ClusterCertCommand, output: OutputFormat) -> Result<ExitCode, Failure> {
     match command {
         ClusterCertCommand::List(args) => {
-            let (rows, clocks) = Connection::open(&args.config).await?.certificates().await?;
+            let ClusterCertificates { certificates: rows, clocks } =
+                send(&args.config, &ListCertificates {}).await?;
             output.show(&rows, || rows_text(&rows, &clocks))?;
             let soon = rows.iter().any(|row| row.seconds_left <= i64::from(args.within) * DAY_S);
             if soon || rows.iter().any(|row| row.state == "Failed") {
@@ -190,17 +196,19 @@ pub async fn run(command: ClusterCertCommand, output: OutputFormat) -> Result<Ex
             output.show(&row, || row_text(&row))?;
         }
         ClusterCertCommand::Renew(RenewArgs { config, name }) => {
-            renew(&config, &name, Request::RenewCertificate { name: name.clone() }, output).await?;
+            let renewal = send(&config, &RenewCertificate { name: name.clone() }).await?;
+            show_renewal("Issued", &name, &renewal, output)?;
         }
-        ClusterCertCommand::RotateCa(RotateArgs { config, activate }) => {
-            let name = ROOT_CA.to_owned();
-            let request =
-                if activate { Request::ActivateRoot } else { Request::RenewCertificate { name } };
-            renew(&config, ROOT_CA, request, output).await?;
+        ClusterCertCommand::RotateCa(RotateArgs { config, activate: true }) => {
+            show_renewal("Activated", ROOT_CA, &send(&config, &ActivateRoot {}).await?, output)?;
+        }
+        ClusterCertCommand::RotateCa(RotateArgs { config, activate: false }) => {
+            let renewal = send(&config, &RenewCertificate { name: ROOT_CA.to_owned() }).await?;
+            show_renewal("Issued", ROOT_CA, &renewal, output)?;
         }
         ClusterCertCommand::RemoveName(RemoveNameArgs { config, name, certificate }) => {
-            let request = Request::RemoveCertificateName { certificate: certificate.clone(), name };
-            renew(&config, &certificate, request, output).await?;
+            let request = RemoveCertificateName { certificate, name };
+            show_renewal("Issued", &request.certificate, &send(&config, &request).await?, output)?;
         }
         ClusterCertCommand::Import(args) => import(&args, output).await?,
         ClusterCertCommand::Remove(args) => remove(&args.config, &args.name, None, output).await?,
@@ -214,19 +222,11 @@ pub async fn run(command: ClusterCertCommand, output: OutputFormat) -> Result<Ex
                 .show(&rows, || rows.iter().map(|row| row_text(row).then("")).collect::<Text>())?;
         }
         ClusterCertCommand::ExportCa(args) => {
-            let data = args.config.load()?.node.data;
-            let response = client::send(&data, &Request::TrustBundle).await?;
-            let Response::TrustBundle { pem } = response else {
-                return Err(response.into_failure());
-            };
+            let pem = send(&args.config, &ExportRoots {}).await?.pem;
             write_pem(args.out, &pem, output)?;
         }
         ClusterCertCommand::Request(args) => {
-            let data = args.config.load()?.node.data;
-            let response = client::send(&data, &Request::RequestAuthority).await?;
-            let Response::Requested { pem } = response else {
-                return Err(response.into_failure());
-            };
+            let pem = send(&args.config, &RequestAuthority {}).await?.pem;
             write_pem(args.out, &pem, output)?;
         }
     }
@@ -242,18 +242,17 @@ fn write_pem(out: Option<PathBuf>, pem: &str, output: OutputFormat) -> Result<()
 }
 
 async fn fetch_rows(config: &ConfigArg) -> Result<Vec<CertificateInfo>, Failure> {
-    let (rows, _) = Connection::open(config).await?.certificates().await?;
-    Ok(rows)
+    Ok(send(config, &ListCertificates {}).await?.certificates)
 }
 
-async fn renew(
-    config: &ConfigArg,
+fn show_renewal(
+    verb: &str,
     name: &str,
-    request: Request,
+    renewal: &Renewal,
     output: OutputFormat,
 ) -> Result<(), Failure> {
-    let response = client::send(&config.load()?.node.data, &request).await?;
-    if let Response::RootPrepared { revision } = response {
+    let revision = renewal.revision;
+    if renewal.prepared {
         return output.show(&json!({ "name": name, "revision": revision, "prepared": true }), || {
             Text::document(&format!(
                 "Prepared root, generation {revision}. It is not active yet because the external CA cannot \
@@ -264,9 +263,7 @@ async fn renew(
             ))
         });
     }
-    let Response::Renewed { revision } = response else { return Err(response.into_failure()) };
     output.show(&json!({ "name": name, "revision": revision }), || {
-        let verb = if matches!(request, Request::ActivateRoot) { "Activated" } else { "Issued" };
         format!(
             "{verb} {name}, generation {revision}. Run `conclave cluster cert list` to see which \
              nodes have loaded it."
@@ -290,16 +287,12 @@ async fn import(args: &ImportArgs, output: OutputFormat) -> Result<(), Failure> 
     let chain_pem = chain.into_certificates()?;
     let roots_pem = args.root.as_deref().map(|root| X509File::read(root)?.into_certificates());
     let roots_pem = roots_pem.transpose()?.unwrap_or_default();
-    let request = match key {
+    let Imported { name, revision, names, root } = match key {
         Some(mut key) => {
             let (name, key_pem) = (args.name.clone(), PrivateText::new(std::mem::take(&mut *key)));
-            Request::ImportCertificate { name, chain_pem, key_pem, roots_pem }
+            send(&args.config, &ImportCertificate { name, chain_pem, key_pem, roots_pem }).await?
         }
-        None => Request::ImportAuthority { chain_pem, roots_pem },
-    };
-    let response = client::send(&args.config.load()?.node.data, &request).await?;
-    let Response::Imported { name, revision, names, root } = response else {
-        return Err(response.into_failure());
+        None => send(&args.config, &ImportAuthority { chain_pem, roots_pem }).await?,
     };
     let shown = json!({ "name": name, "revision": revision, "names": names, "root": root });
     output.show(&shown, || {
@@ -319,9 +312,7 @@ async fn remove(
     generation: Option<u32>,
     output: OutputFormat,
 ) -> Result<(), Failure> {
-    let request = Request::RemoveCertificate { name: name.to_owned(), generation };
-    let response = client::send(&config.load()?.node.data, &request).await?;
-    let Response::Done = response else { return Err(response.into_failure()) };
+    send(config, &RemoveCertificate { name: name.to_owned(), generation }).await?;
     output.show(&json!({ "removed": name, "generation": generation }), || format!("Removed {name}"))
 }
 

@@ -7,6 +7,7 @@ use conclave_client::output::{OutputFormat, print_note};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::cluster_ca::FOLLOWER_PREFIX;
+use conclave_operations::ListCertificates;
 use conclave_server::admin::protocol::{CertificateInfo, MemberStatus};
 use conclave_server::haproxy::Balancer;
 use conclave_server::membership::seed::SeedRole;
@@ -57,7 +58,7 @@ pub(super) async fn show(args: &HaproxyArgs, output: OutputFormat) -> Result<(),
     if status.leader.is_none() {
         print_note("Warning: this node cannot reach a leader, so its member list may be outdated.");
     }
-    let (certificates, _) = connection.certificates().await?;
+    let certificates = connection.send(&ListCertificates {}).await?.certificates;
     let members = if args.followers {
         followers(status.members, args.group.as_deref(), &certificates)
     } else {

@@ -6,10 +6,10 @@ use conclave_api_core::wire::time::{milliseconds, parse_iso8601};
 use conclave_client::output::OutputFormat;
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
+use conclave_operations::GetClusterHistory;
 use conclave_server::admin::cluster_history::ClusterHistory;
 
-use super::config_arg::ConfigArg;
-use super::connection::Connection;
+use super::connection::NodeArg;
 use super::search::TimeRange;
 use super::stdout::label;
 
@@ -17,7 +17,7 @@ use super::stdout::label;
 #[derive(Debug, Args)]
 pub struct ClusterHistoryArgs {
     #[command(flatten)]
-    config: ConfigArg,
+    target: NodeArg,
     #[command(flatten)]
     times: TimeRange,
 }
@@ -28,7 +28,7 @@ pub(super) async fn show(args: &ClusterHistoryArgs, output: OutputFormat) -> Res
         parse_iso8601(at)
             .is_none_or(|at| is_within(&milliseconds(at), since.as_deref(), until.as_deref()))
     };
-    let mut history = Connection::open(&args.config).await?.cluster_history().await?;
+    let mut history = args.target.connect().await?.send(&GetClusterHistory {}).await?;
     history.samples.retain(|sample| is_selected(&sample.at));
     history.elections.retain(|election| is_selected(&election.at));
     output.show(&history, || text(&history))

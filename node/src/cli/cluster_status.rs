@@ -11,8 +11,7 @@ use conclave_common::text::Text;
 use conclave_server::admin::health::{Health, Severity};
 use conclave_server::admin::protocol::{AdminStatus, MemberStatus};
 
-use super::config_arg::ConfigArg;
-use super::connection::Connection;
+use super::connection::NodeArg;
 use super::stdout::label;
 
 /// The exit codes of `--check` differ from every [`Exit`], so that a failed check is not taken for a verdict.
@@ -23,7 +22,7 @@ const EXIT_CRITICAL: u8 = 10;
 #[derive(Debug, Args)]
 pub struct ClusterStatusArgs {
     #[command(flatten)]
-    config: ConfigArg,
+    target: NodeArg,
     /// Report the cluster's health in the exit code: 0 for healthy, 9 for warning or 10 for critical.
     #[arg(long)]
     check: bool,
@@ -36,7 +35,7 @@ pub(super) async fn show(
     args: &ClusterStatusArgs,
     output: OutputFormat,
 ) -> Result<ExitCode, Failure> {
-    let status = Connection::open(&args.config).await?.status().await?;
+    let status = args.target.connect().await?.status().await?;
     // Scripts expect the output to end with the members.
     let health = status.health.as_ref().filter(|_| args.check || stdout().is_terminal());
     output.show(&status, || {

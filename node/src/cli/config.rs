@@ -9,13 +9,14 @@ use conclave_client::output::{OutputFormat, print_note};
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
 use conclave_domain::feature_level;
+use conclave_operations::Reload;
 use conclave_server::admin::client;
-use conclave_server::admin::protocol::{Request, Response};
 use conclave_server::config::{ConfigChange, ReloadResult, upgrade_notes};
 use conclave_server::data_dir::NodeDir;
 use serde_json::json;
 
 use super::config_arg::ConfigArg;
+use super::connection::{NodeArg, OPERATE_HELP};
 use super::stdout::label;
 
 /// How long `config check` waits for a running node.
@@ -36,7 +37,8 @@ pub enum ConfigCommand {
     ///
     /// Reloadable settings take effect immediately. Settings that require a restart are listed with their old
     /// and new values. If the file is invalid, nothing is changed and the command exits with code 3.
-    Reload(ConfigArg),
+    #[command(after_help = OPERATE_HELP)]
+    Reload(NodeArg),
 }
 
 /// Arguments of `config check`.
@@ -84,12 +86,9 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
             }
             Ok(())
         }
-        ConfigCommand::Reload(config) => {
-            let response = client::send(&config.load()?.node.data, &Request::Reload).await?;
-            if let Response::Reloaded(reloaded) = response {
-                return output.show(&reloaded, || text(&reloaded));
-            }
-            Err(response.into_failure())
+        ConfigCommand::Reload(target) => {
+            let reloaded = target.connect().await?.send(&Reload {}).await?;
+            output.show(&reloaded, || text(&reloaded))
         }
     }
 }

@@ -7,6 +7,8 @@ use conclave_common::exit::{Exit, Failure};
 use conclave_server::config::{Config, LoadPurpose, environment};
 use conclave_server::operations::reload;
 
+pub(super) const LOCAL_ONLY: &str = "this command is not available over HTTPS and must be run on a node; pass --config FILE or set CONCLAVE_CONFIG";
+
 /// The option `--config`.
 #[derive(Debug, Args)]
 pub struct ConfigArg {
@@ -49,15 +51,12 @@ impl ConfigArg {
     }
 
     fn load_for(&self, purpose: LoadPurpose) -> Result<Config, Failure> {
-        let reason = if matches!(purpose, LoadPurpose::Command) {
-            "this command is not available over HTTPS and must be run on a node"
+        let message = if matches!(purpose, LoadPurpose::Command) {
+            LOCAL_ONLY
         } else {
-            "no configuration file was specified"
+            "no configuration file was specified; pass --config FILE or set CONCLAVE_CONFIG"
         };
-        let path = self.path().ok_or_else(|| {
-            let message = format!("{reason}; pass --config FILE or set CONCLAVE_CONFIG");
-            Failure::new(Exit::Configuration, message)
-        })?;
+        let path = self.path().ok_or_else(|| Failure::new(Exit::Configuration, message))?;
         Config::load_for(&path, purpose).map_err(Failure::from)
     }
 }

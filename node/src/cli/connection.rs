@@ -1,24 +1,30 @@
-//! How the commands that only read reach a node: by its admin socket if there is a configuration, otherwise by
-//! HTTPS. Both return the same types, so a command does not know which one it uses.
+//! How the operator's commands reach a node: by its admin socket if there is a configuration, otherwise by HTTPS. Both
+//! take the same operations, so a command does not know which one it uses.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::Args;
 use conclave_api_core::audit::filter::{AuditFilter, ChainPage, HistoryFilter};
-use conclave_client::reports::{AUDIT, CLUSTER, Reports};
-use conclave_common::exit::Failure;
+use conclave_client::api::parse_response;
+use conclave_client::operator::{AUDIT, OperationRequest, Operator};
+use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
+use conclave_operations::results::{AdminStatus, HistoryPage};
+use conclave_operations::socket::to_bytes;
+use conclave_operations::{GetStatus, Operation, Privilege, SearchAudit, SearchHistory, find};
 use conclave_server::admin::client;
-use conclave_server::admin::cluster_history::ClusterHistory;
-use conclave_server::admin::protocol::{
-    AdminStatus, CertificateInfo, ClockOffset, ClusterCertificates, HistoryPage, Request, Response,
-};
 
-use super::config_arg::ConfigArg;
+use super::config_arg::{ConfigArg, LOCAL_ONLY};
 
 pub(super) const CLUSTER_HELP: &str = "\
 With --config or CONCLAVE_CONFIG, this command uses the node's admin socket. Otherwise, it uses HTTPS with
 your saved login and requires the read privilege on webservice:conjur/cluster.";
+
+pub(super) const OPERATE_HELP: &str = "\
+With --config or CONCLAVE_CONFIG, this command uses the node's admin socket. Otherwise, it uses HTTPS with
+your saved login, requires the update privilege on webservice:conjur/cluster, and is allowed only for the
+accounts in api.operator_accounts.";
 
 pub(super) const AUDIT_HELP: &str = "\
 With --config or CONCLAVE_CONFIG, this command uses the node's admin socket and shows all records.
@@ -28,10 +34,45 @@ and shows only the records of your account.";
 /// The shortest time between two checks for new audit records.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The options of a command whose result depends on the node.
+#[derive(Debug, Args)]
+pub struct NodeArg {
+    #[command(flatten)]
+    pub(super) config: ConfigArg,
+    /// Name or ID of the member on which to run the command, over HTTPS.
+    #[arg(long, value_name = "MEMBER", conflicts_with = "config")]
+    node: Option<String>,
+}
+
+impl NodeArg {
+    pub(super) fn is_remote(&self) -> bool {
+        self.node.is_some() || self.config.path().is_none()
+    }
+
+    pub(super) async fn connect(&self) -> Result<Connection, Failure> {
+        match &self.node {
+            Some(node) => Connection::https(Some(node.clone())).await,
+            None => Connection::open(&self.config).await,
+        }
+    }
+}
+
+/// Sends one operation.
+pub(super) async fn send<O: Operation>(
+    config: &ConfigArg,
+    request: &O,
+) -> Result<O::Response, Failure> {
+    if O::SPEC.route.is_none() {
+        return client::send(&config.load()?.node.data, request).await;
+    }
+    Connection::open(config).await?.send(request).await
+}
+
 pub(super) enum Connection {
     /// The data directory of the node.
     Socket(PathBuf),
-    Https(Box<Reports>),
+    /// The login, and the member that must carry out the operations.
+    Https(Box<Operator>, Option<String>),
 }
 
 impl Connection {
@@ -39,71 +80,64 @@ impl Connection {
         if config.path().is_some() {
             return Ok(Self::Socket(config.load()?.node.data));
         }
-        let reports = Reports::open().await.map_err(|failure| {
+        Self::https(None).await
+    }
+
+    async fn https(node: Option<String>) -> Result<Self, Failure> {
+        let operator = Operator::open().await.map_err(|failure| {
             let hint = "To use a node's admin socket instead of HTTPS, pass --config FILE or set \
                         CONCLAVE_CONFIG.";
             Failure::with_text(failure.exit, &Text::document(&failure.message).then(hint))
         })?;
-        Ok(Self::Https(Box::new(reports)))
+        Ok(Self::Https(Box::new(operator), node))
+    }
+
+    /// Sends all further operations over HTTPS to this member.
+    pub(super) fn stay_on(&mut self, member: &str) {
+        if let Self::Https(_, node) = self {
+            *node = Some(member.to_owned());
+        }
+    }
+
+    pub(super) async fn send<O: Operation>(&mut self, request: &O) -> Result<O::Response, Failure> {
+        let (operator, node) = match self {
+            Self::Socket(data) => return client::send(data, request).await,
+            Self::Https(operator, node) => (operator, node.as_deref()),
+        };
+        let (entry, route) = find(O::SPEC.name)
+            .zip(O::SPEC.route)
+            .ok_or_else(|| Failure::new(Exit::Configuration, LOCAL_ONLY))?;
+        if O::SPEC.needs_node && node.is_none() {
+            let text = "this command applies to one node; specify it with --node MEMBER, or run the command on that node with --config FILE";
+            return Err(Failure::new(Exit::Usage, text));
+        }
+        let body = to_bytes(request).context(Exit::Failed, "cannot encode the request")?;
+        let request = OperationRequest {
+            path: route.path,
+            node,
+            body: (!entry.is_get()).then_some(body),
+            deadline: O::SPEC.deadline,
+            is_read: route.privilege == Privilege::Read,
+            is_repeatable: O::SPEC.is_repeatable || route.privilege != Privilege::Operate,
+        };
+        parse_response(&operator.operate(request).await?)
     }
 
     pub(super) async fn status(&mut self) -> Result<AdminStatus, Failure> {
-        match self {
-            Self::Socket(data) => client::status(data).await,
-            Self::Https(reports) => reports.get(CLUSTER, "/cluster/status", &()).await,
-        }
-    }
-
-    pub(super) async fn cluster_history(&mut self) -> Result<ClusterHistory, Failure> {
-        match self {
-            Self::Socket(data) => {
-                let response = client::send(data, &Request::ClusterHistory).await?;
-                let Response::ClusterHistory(history) = response else {
-                    return Err(response.into_failure());
-                };
-                Ok(history)
-            }
-            Self::Https(reports) => reports.get(CLUSTER, "/cluster/history", &()).await,
-        }
-    }
-
-    pub(super) async fn certificates(
-        &mut self,
-    ) -> Result<(Vec<CertificateInfo>, Vec<ClockOffset>), Failure> {
-        match self {
-            Self::Socket(data) => {
-                let response = client::send(data, &Request::Certificates).await?;
-                let Response::Certificates { rows, clocks } = response else {
-                    return Err(response.into_failure());
-                };
-                Ok((rows, clocks))
-            }
-            Self::Https(reports) => {
-                let ClusterCertificates { certificates, clocks } =
-                    reports.get(CLUSTER, "/cluster/certificates", &()).await?;
-                Ok((certificates, clocks))
-            }
-        }
+        self.send(&GetStatus {}).await
     }
 
     pub(super) async fn history(&mut self, filter: &HistoryFilter) -> Result<HistoryPage, Failure> {
         match self {
-            Self::Socket(data) => client::history(data, filter).await,
-            Self::Https(reports) => reports.get(AUDIT, "/history", filter).await,
+            Self::Socket(_) => self.send(&SearchHistory { filter: filter.clone() }).await,
+            Self::Https(operator, _) => operator.get(AUDIT, "/history", filter).await,
         }
     }
 
     pub(super) async fn audit(&mut self, filter: &AuditFilter) -> Result<ChainPage, Failure> {
         match self {
-            Self::Socket(data) => {
-                let response =
-                    client::send(data, &Request::SearchAudit(Box::new(filter.clone()))).await?;
-                let Response::AuditRecords(page) = response else {
-                    return Err(response.into_failure());
-                };
-                Ok(page)
-            }
-            Self::Https(reports) => reports.get(AUDIT, "/audit/records", filter).await,
+            Self::Socket(_) => self.send(&SearchAudit { filter: filter.clone() }).await,
+            Self::Https(operator, _) => operator.get(AUDIT, "/audit/records", filter).await,
         }
     }
 
@@ -111,8 +145,8 @@ impl Connection {
     pub(super) async fn wait_for_audit_records(&mut self) -> Result<(), Failure> {
         loop {
             tokio::time::sleep(FOLLOW_INTERVAL).await;
-            let Self::Https(reports) = self else { return Ok(()) };
-            if reports.wait_for_audit_records().await? {
+            let Self::Https(operator, _) = self else { return Ok(()) };
+            if operator.wait_for_audit_records().await? {
                 return Ok(());
             }
         }

@@ -5,13 +5,12 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use conclave_client::output::OutputFormat;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_server::admin::client;
+use conclave_operations::{DismissExposed, ListExposed, RevokeExposed};
 use conclave_server::admin::exposure::{Filter, Group, Kind, Report, Selection};
-use conclave_server::admin::protocol::{Request, Response};
-use conclave_server::config::Config;
 use serde_json::json;
 
 use super::config_arg::ConfigArg;
+use super::connection::{Connection, send};
 
 const DEFAULT_LIMIT: usize = 100;
 
@@ -77,7 +76,7 @@ fn kind_parser() -> impl TypedValueParser<Value = Kind> {
 pub(super) async fn exposed(args: ExposedArgs, output: OutputFormat) -> Result<(), Failure> {
     let limit = args.limit.unwrap_or(if args.kind.is_some() { DEFAULT_LIMIT } else { 0 });
     let filter = Filter { kind: args.kind, account: args.account };
-    let report = request_report(&args.config.load()?, filter, limit).await?;
+    let report = send(&args.config, &ListExposed { filter, limit }).await?;
     output.show(&report, || text(&report))?;
     if args.check && report.total > 0 {
         return Err(Failure::new(Exit::Failed, "some exposed secrets have not been rotated"));
@@ -86,39 +85,25 @@ pub(super) async fn exposed(args: ExposedArgs, output: OutputFormat) -> Result<(
 }
 
 /// The counts, as `keys rotate-all` prints them. The rotation has succeeded even if they are unavailable.
-pub(super) async fn summary(config: &Config) -> Text {
-    match request_report(config, Filter::default(), 0).await {
+pub(super) async fn summary(connection: &mut Connection) -> Text {
+    match connection.send(&ListExposed { filter: Filter::default(), limit: 0 }).await {
         Ok(report) => text(&report),
         Err(failure) => Text::line(format_args!("Cannot list the exposed secrets: {failure}")),
     }
 }
 
 pub(super) async fn dismiss(args: DismissArgs, output: OutputFormat) -> Result<(), Failure> {
-    let count = resolve(args.scope, Some(args.ids), Request::DismissExposed).await?;
+    let ScopeArgs { config, kind, account } = args.scope;
+    let selection = Selection { kind, account, ids: Some(args.ids) };
+    let count = send(&config, &DismissExposed { selection }).await?.count;
     output.show(&json!({ "dismissed": count }), || format!("Secrets dismissed: {count}"))
 }
 
 pub(super) async fn revoke(args: RevokeArgs, output: OutputFormat) -> Result<(), Failure> {
-    let count =
-        resolve(args.scope, (!args.all).then_some(args.ids), Request::RevokeExposed).await?;
+    let ScopeArgs { config, kind, account } = args.scope;
+    let selection = Selection { kind, account, ids: (!args.all).then_some(args.ids) };
+    let count = send(&config, &RevokeExposed { selection }).await?.count;
     output.show(&json!({ "revoked": count }), || format!("Secrets revoked: {count}"))
-}
-
-async fn resolve(
-    scope: ScopeArgs,
-    ids: Option<Vec<String>>,
-    request: fn(Selection) -> Request,
-) -> Result<usize, Failure> {
-    let request = request(Selection { kind: scope.kind, account: scope.account, ids });
-    let response = client::send(&scope.config.load()?.node.data, &request).await?;
-    let Response::Resolved { count } = response else { return Err(response.into_failure()) };
-    Ok(count)
-}
-
-async fn request_report(config: &Config, filter: Filter, limit: usize) -> Result<Report, Failure> {
-    let response = client::send(&config.node.data, &Request::Exposed { filter, limit }).await?;
-    let Response::Exposed(report) = response else { return Err(response.into_failure()) };
-    Ok(report)
 }
 
 fn text(report: &Report) -> Text {

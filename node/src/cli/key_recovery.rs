@@ -8,12 +8,14 @@ use conclave_client::input;
 use conclave_client::output::{OutputFormat, print_note};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
+use conclave_operations::{GetKeys, RemoveMember, RotateAllKeys};
 use conclave_server::admin::client;
-use conclave_server::admin::protocol::{KeysStatus, MemberStatus, Request, Response};
+use conclave_server::admin::protocol::{KeysStatus, MemberStatus};
 use conclave_server::config::Config;
 use tokio::time::sleep;
 
 use super::config_arg::ConfigArg;
+use super::connection::Connection;
 use super::exposure;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,22 +42,20 @@ pub(super) async fn rotate_all(args: RotateAllArgs, output: OutputFormat) -> Res
     let config = args.config.load()?;
     let (removed, kept) = split_members(&config, &args.remove).await?;
     confirm(&removed, &kept, args.yes)?;
+    let mut connection = Connection::Socket(config.node.data.clone());
     for member in removed {
-        let response =
-            client::send(&config.node.data, &Request::Remove { member: member.name.clone() })
-                .await?;
-        let Response::Done = response else { return Err(response.into_failure()) };
+        connection.send(&RemoveMember { member: member.name.clone() }).await?;
         print_note(format_args!("Removed {}.", member.name));
     }
     let members = kept.iter().map(|member| member.id).collect();
-    let mut status = request_keys(&config, &Request::RotateAllKeys { members }).await?;
+    let mut status = connection.send(&RotateAllKeys { members }).await?;
     print_note("Replaced the root, data, token-signing, session and audit keys.");
     if args.no_wait {
         print_note(RESUME);
     } else {
-        status = wait(&config).await.inspect_err(|_| print_note(RESUME))?;
+        status = wait(&mut connection).await.inspect_err(|_| print_note(RESUME))?;
     }
-    let exposed = exposure::summary(&config).await;
+    let exposed = exposure::summary(&mut connection).await;
     output.show(&status, || next_steps(&status).then("").then(exposed))
 }
 
@@ -64,8 +64,7 @@ async fn split_members(
     config: &Config,
     remove: &[String],
 ) -> Result<(Vec<MemberStatus>, Vec<MemberStatus>), Failure> {
-    let response = client::send(&config.node.data, &Request::Status).await?;
-    let Response::Status(status) = response else { return Err(response.into_failure()) };
+    let status = client::status(&config.node.data).await?;
     let is_named = |member: &MemberStatus, name: &String| {
         member.name == *name || member.id.to_string() == *name
     };
@@ -111,10 +110,10 @@ fn confirm(removed: &[MemberStatus], kept: &[MemberStatus], yes: bool) -> Result
 }
 
 /// Prints the progress until the recovery is complete.
-pub(super) async fn wait(config: &Config) -> Result<KeysStatus, Failure> {
+pub(super) async fn wait(connection: &mut Connection) -> Result<KeysStatus, Failure> {
     let mut shown = String::new();
     loop {
-        let status = request_keys(config, &Request::Keys).await?;
+        let status = connection.send(&GetKeys {}).await?;
         if let Some(progress) = progress(&status).filter(|progress| *progress != shown) {
             print_note(format_args!("Key rotation: {progress}"));
             shown = progress;
@@ -157,14 +156,4 @@ fn next_steps(status: &KeysStatus) -> Text {
         .then(format_args!("2. {ca}"))
         .then(format_args!("3. Give your auditors the new audit key: {}", status.audit_key))
         .then("4. Create a new backup. Restoring an older one also restores the old keys.")
-}
-
-/// Sends a request that returns the status of the keys.
-pub(super) async fn request_keys(
-    config: &Config,
-    request: &Request,
-) -> Result<KeysStatus, Failure> {
-    let response = client::send(&config.node.data, request).await?;
-    let Response::Keys(status) = response else { return Err(response.into_failure()) };
-    Ok(*status)
 }

@@ -4,11 +4,14 @@ use clap::{Args, Subcommand};
 use conclave_client::output::OutputFormat;
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
-use conclave_server::admin::protocol::{KeysStatus, Request};
+use conclave_operations::results::KeysStatus;
+use conclave_operations::{GetKeys, Rewrap, RotateDataKey, RotateRootKey, RotateTokenKeys};
+use conclave_server::admin::client;
 
 use super::config_arg::ConfigArg;
+use super::connection::{CLUSTER_HELP, NodeArg, OPERATE_HELP, send};
 use super::exposure::{self, DismissArgs, ExposedArgs, RevokeArgs};
-use super::key_recovery::{self, RotateAllArgs, request_keys};
+use super::key_recovery::{self, RotateAllArgs};
 use super::stdout::label;
 use super::unseal::PassphraseArg;
 
@@ -19,15 +22,18 @@ pub enum KeysCommand {
     ///
     /// Run this command on any voter. The cluster continues to serve requests during the rotation. Previous keys
     /// remain in the keyring, so older backups and snapshots can still be read.
+    #[command(after_help = OPERATE_HELP)]
     Rotate(ConfigArg),
     /// Replace the token-signing keys, which invalidates all access tokens.
     ///
     /// Run this command on any voter. Clients must log in again. API keys and passwords are not changed.
+    #[command(after_help = OPERATE_HELP)]
     RotateTokens(RotateTokensArgs),
     /// Replace the root key, the data key, the audit key, and the keys for sessions and nonces.
     ///
     /// Run this command on any voter. Only current members receive the new keys, including members that are
     /// down. Users of the web console must log in again. Older backups can still be restored.
+    #[command(after_help = OPERATE_HELP)]
     RotateRoot(ConfigArg),
     /// Recover from a stolen node by replacing all keys that the members share.
     ///
@@ -43,6 +49,7 @@ Examples:
     /// List the secrets that you must still rotate after `keys rotate-all`.
     ///
     /// Run this command on any member. It shows how many secrets of each kind remain, and how to replace them.
+    #[command(after_help = CLUSTER_HELP)]
     Exposed(ExposedArgs),
     /// Permanently invalidate exposed tokens, passwords or keys.
     ///
@@ -55,6 +62,7 @@ Examples:
     /// rotate-all`.
     Dismiss(DismissArgs),
     /// Show the node's unseal method, the encryption keys, and the progress of re-encryption.
+    #[command(after_help = CLUSTER_HELP)]
     Status(StatusArgs),
     /// Switch this node to the master key specified in its configuration file.
     ///
@@ -86,7 +94,7 @@ pub struct RotateTokensArgs {
 #[derive(Debug, Args)]
 pub struct StatusArgs {
     #[command(flatten)]
-    config: ConfigArg,
+    target: NodeArg,
     /// Wait until a running `keys rotate-all` is complete.
     #[arg(long)]
     wait: bool,
@@ -106,12 +114,11 @@ pub struct RewrapArgs {
 /// # Errors
 /// As the command says.
 pub async fn keys(command: KeysCommand, output: OutputFormat) -> Result<(), Failure> {
-    let (config, request) = match command {
-        KeysCommand::Rotate(config) => (config.load()?, Request::RotateKeys),
-        KeysCommand::RotateRoot(config) => (config.load()?, Request::RotateRootKey),
+    let status = match command {
+        KeysCommand::Rotate(config) => send(&config, &RotateDataKey {}).await?,
+        KeysCommand::RotateRoot(config) => send(&config, &RotateRootKey {}).await?,
         KeysCommand::RotateTokens(RotateTokensArgs { config, account }) => {
-            let status =
-                request_keys(&config.load()?, &Request::RotateTokenKeys { account }).await?;
+            let status = send(&config, &RotateTokenKeys { account }).await?;
             return output.show(&status, || {
                 Text::line("Replaced the token-signing keys. Clients must log in again.")
             });
@@ -121,19 +128,19 @@ pub async fn keys(command: KeysCommand, output: OutputFormat) -> Result<(), Fail
         KeysCommand::Revoke(args) => return exposure::revoke(args, output).await,
         KeysCommand::Dismiss(args) => return exposure::dismiss(args, output).await,
         KeysCommand::Status(args) => {
-            let config = args.config.load()?;
+            let mut connection = args.target.connect().await?;
             if args.wait {
-                key_recovery::wait(&config).await?;
+                key_recovery::wait(&mut connection).await?
+            } else {
+                connection.send(&GetKeys {}).await?
             }
-            (config, Request::Keys)
         }
         KeysCommand::Rewrap(args) => {
             let config = args.config.load()?;
             let secret = args.passphrase.rewrap_secret(&config)?;
-            (config, Request::Rewrap { secret })
+            client::send(&config.node.data, &Rewrap { secret }).await?
         }
     };
-    let status = request_keys(&config, &request).await?;
     output.show(&status, || text(&status))
 }
 

@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod cluster_cert;
 mod cluster_haproxy;
 mod cluster_history;
+mod cluster_seed;
 mod cluster_status;
 mod completions;
 pub mod config;

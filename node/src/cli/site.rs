@@ -5,14 +5,15 @@ use conclave_client::output::{OutputFormat, print_note};
 use conclave_client::time_arg;
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
-use conclave_server::admin::client;
-use conclave_server::admin::protocol::{Request, Response};
+use conclave_operations::{
+    AwaitPromotion, NameSite, PlanPromotion, PromoteSite, SetSiteLease, SwitchSite,
+};
 use conclave_server::admin::sites::SitePromotion;
 use serde_json::json;
 
-use super::cluster::expect_done;
 use super::config_arg::ConfigArg;
 use super::confirm::confirm_cluster_id;
+use super::connection::{CLUSTER_HELP, NodeArg, OPERATE_HELP, send};
 use super::{site_lost, site_status};
 
 #[derive(Debug, Subcommand)]
@@ -20,6 +21,7 @@ pub(super) enum SiteCommand {
     /// Assign the existing voters to a site, so that a second site can be added.
     ///
     /// Afterward, `cluster seed` requires --site for every voter. A site can be renamed until a second site exists.
+    #[command(after_help = OPERATE_HELP)]
     Name {
         #[command(flatten)]
         config: ConfigArg,
@@ -29,11 +31,13 @@ pub(super) enum SiteCommand {
     /// Show the active site and the replication status of each site.
     ///
     /// This command works on any member, even if the cluster has no leader.
-    Status(ConfigArg),
+    #[command(after_help = CLUSTER_HELP)]
+    Status(NodeArg),
     /// Activate the passive site without losing data.
     ///
     /// Run this command on any voter. The cluster must have a leader, and all voters of the target site must be
     /// healthy. The command waits until the switch is complete, and can be repeated safely.
+    #[command(after_help = OPERATE_HELP)]
     Switch {
         #[command(flatten)]
         config: ConfigArg,
@@ -47,17 +51,20 @@ pub(super) enum SiteCommand {
     #[command(after_help = "\
 Examples:
   conclave site promote --config b1.toml                  # prompt for confirmation
-  conclave site promote --config b1.toml --confirm 4f1c…  # confirm with the cluster ID")]
+  conclave site promote --config b1.toml --confirm 4f1c…  # confirm with the cluster ID
+  conclave site promote --node b1                         # over HTTPS, with your saved login")]
     Promote(PromoteArgs),
     /// List the changes that were lost in a promotion, starting with revocations.
     ///
     /// Run this command on any member after the other site has rejoined. It collects the changes from all members,
     /// and exits with code 8 if any member is unreachable or has not rejoined.
+    #[command(after_help = CLUSTER_HELP)]
     Lost(ConfigArg),
     /// Set how long the active site accepts writes without the passive site.
     ///
     /// The site lease prevents both sites from accepting writes after a promotion. In exchange, an outage of the
     /// passive site suspends writes until that site returns or you disable the lease.
+    #[command(after_help = OPERATE_HELP)]
     Lease {
         #[command(flatten)]
         config: ConfigArg,
@@ -70,7 +77,7 @@ Examples:
 #[derive(Debug, Args)]
 pub(super) struct PromoteArgs {
     #[command(flatten)]
-    config: ConfigArg,
+    target: NodeArg,
     /// ID of the cluster. Skips the confirmation prompt.
     #[arg(long, value_name = "CLUSTER_ID")]
     confirm: Option<String>,
@@ -79,21 +86,21 @@ pub(super) struct PromoteArgs {
 pub(super) async fn run(command: SiteCommand, output: OutputFormat) -> Result<(), Failure> {
     match command {
         SiteCommand::Name { config, name } => {
-            expect_done(send(&config, Request::NameSite { name: name.clone() }).await?)?;
+            send(&config, &NameSite { name: name.clone() }).await?;
             output.show(&json!({ "active": name }), || {
                 Text::line(format_args!("All voters now belong to site {name}."))
                     .then("To add a passive site, create its seeds with `conclave cluster seed --site NAME`.")
             })
         }
-        SiteCommand::Status(config) => site_status::show(&config, output).await,
+        SiteCommand::Status(target) => site_status::show(&target, output).await,
         SiteCommand::Switch { config, site } => {
-            expect_done(send(&config, Request::SwitchSite { site: site.clone() }).await?)?;
+            send(&config, &SwitchSite { site: site.clone() }).await?;
             output.show(&json!({ "active": site }), || format!("Site {site} is active."))
         }
         SiteCommand::Lost(config) => site_lost::lost(&config, output).await,
         SiteCommand::Promote(args) => promote(&args, output).await,
         SiteCommand::Lease { config, seconds } => {
-            expect_done(send(&config, Request::SetSiteLease { seconds }).await?)?;
+            send(&config, &SetSiteLease { seconds }).await?;
             output.show(&json!({ "lease_s": seconds }), || lease_text(seconds))
         }
     }
@@ -110,30 +117,24 @@ fn lease_seconds(text: &str) -> Result<u32, &'static str> {
         .ok_or("expected a whole number of seconds, such as 30, 30s or 2m")
 }
 
-async fn send(config: &ConfigArg, request: Request) -> Result<Response, Failure> {
-    client::send(&config.load()?.node.data, &request).await
-}
-
 async fn promote(args: &PromoteArgs, output: OutputFormat) -> Result<(), Failure> {
-    let plan = expect_promotion(send(&args.config, Request::PlanPromotion).await?)?;
+    let mut connection = args.target.connect().await?;
+    let plan = connection.send(&PlanPromotion {}).await?;
+    // A load balancer may send the next request to the other site.
+    connection.stay_on(&plan.source);
     print_note(plan_text(&plan));
     confirm_cluster_id(args.confirm.as_deref(), &plan.cluster_id, "the cluster")?;
-    let promotion = expect_promotion(send(&args.config, Request::PromoteSite(plan)).await?)?;
+    let promotion = connection.send(&PromoteSite { plan }).await?;
     let SitePromotion { site, kept_index, lease_wait_s, .. } = &promotion;
     if *lease_wait_s > 0 {
         print_note(format!("Waiting about {lease_wait_s} s for the site lease to expire."));
     }
-    expect_done(send(&args.config, Request::AwaitPromotion).await?)?;
+    connection.send(&AwaitPromotion {}).await?;
     output.show(&promotion, || {
         Text::line(format_args!("Site {site} is active and accepts writes."))
             .then(format_args!("All writes up to index {kept_index} were kept."))
             .then("When the other site returns, run `conclave site lost`.")
     })
-}
-
-fn expect_promotion(response: Response) -> Result<SitePromotion, Failure> {
-    let Response::Promotion(promotion) = response else { return Err(response.into_failure()) };
-    Ok(promotion)
 }
 
 fn plan_text(plan: &SitePromotion) -> Text {

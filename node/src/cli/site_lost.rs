@@ -3,19 +3,25 @@
 use conclave_client::output::{OutputFormat, print_note};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_server::admin::client;
+use conclave_operations::ListLostChanges;
 use conclave_server::admin::lost::{LostChange, LostReport};
-use conclave_server::admin::protocol::{Request, Response};
 
 use super::config_arg::ConfigArg;
+use super::connection::send;
 use super::history::entry_text;
 
 pub(super) async fn lost(config: &ConfigArg, output: OutputFormat) -> Result<(), Failure> {
-    let response = client::send(&config.load()?.node.data, &Request::SiteLost).await?;
-    let Response::SiteLost(report) = response else { return Err(response.into_failure()) };
+    let report = send(config, &ListLostChanges {}).await?;
     output.show(&report, || report_text(&report))?;
     for warning in &report.warnings {
         print_note(format_args!("warning: {warning}"));
+    }
+    if report.withheld > 0 {
+        print_note(format_args!(
+            "warning: {} changes are not shown in full; to see those of all accounts, run this command \
+             on a node, or as a role that can read conjur/audit in an account of api.operator_accounts",
+            report.withheld
+        ));
     }
     if report.missing.is_empty() {
         return Ok(());
@@ -32,6 +38,7 @@ pub(super) async fn lost(config: &ConfigArg, output: OutputFormat) -> Result<(),
 fn report_text(report: &LostReport) -> Text {
     let summary = match (&report.promoted_at, report.changes.len()) {
         (None, 0) => Text::line("This node has no record of a promotion."),
+        (_, 0) if report.withheld > 0 => Text::line("None of the lost changes is visible to you."),
         (_, 0) => Text::line("The members that responded have no record of lost changes."),
         (_, count) => Text::line(format_args!("Lost changes: {count}")).then("The list includes earlier promotions. The version numbers of lost values may have been reused.")
 .then(format_args!("Backups of the replaced data are in the `lost` subdirectory of the data directory on: {}", report.saved_by.join(", "))),

@@ -1,15 +1,14 @@
 //! `conclave site status`.
 
+use super::connection::NodeArg;
 use conclave_client::output::OutputFormat;
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
-use conclave_server::admin::client;
+use conclave_operations::GetSites;
 use conclave_server::admin::sites::{Position, SiteSurvey};
 
-use super::config_arg::ConfigArg;
-
-pub(super) async fn show(config: &ConfigArg, output: OutputFormat) -> Result<(), Failure> {
-    let survey = client::sites(&config.load()?.node.data).await?;
+pub(super) async fn show(target: &NodeArg, output: OutputFormat) -> Result<(), Failure> {
+    let survey = target.connect().await?.send(&GetSites {}).await?;
     output.show(&survey, || summary(&survey).then("").then(tables(&survey)))
 }
 

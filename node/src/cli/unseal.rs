@@ -6,8 +6,8 @@ use clap::Args;
 use conclave_client::input;
 use conclave_client::output::OutputFormat;
 use conclave_common::exit::Failure;
+use conclave_operations::{PrivateText, Unseal};
 use conclave_server::admin::client;
-use conclave_server::admin::protocol::{PrivateText, Request, Response};
 use conclave_server::config::{Config, SecretSource};
 use conclave_storage::seal::Secret;
 use serde_json::json;
@@ -45,10 +45,7 @@ pub async fn unseal(args: UnsealArgs, output: OutputFormat) -> Result<(), Failur
         return output.show(&json!({ "unsealed": config.node.name }), || text);
     }
     let passphrase = PrivateText::new(args.passphrase.read_passphrase(&config)?.to_string());
-    let response = client::send(&config.node.data, &Request::Unseal { passphrase }).await?;
-    if !matches!(response, Response::Done) {
-        return Err(response.into_failure());
-    }
+    client::send(&config.node.data, &Unseal { passphrase }).await?;
     output.show(&json!({ "unsealed": config.node.name }), || {
         format!("{} is unsealed and is starting", config.node.name)
     })

@@ -12,8 +12,9 @@ use conclave_client::settings::replace_private_file;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_domain::feature_level;
+use conclave_operations::{HashState, IssueSeed, NameSite};
 use conclave_server::admin::client as admin;
-use conclave_server::admin::protocol::{AdminStatus, Request, StateHash};
+use conclave_server::admin::protocol::{AdminStatus, StateHash};
 use conclave_server::membership::seed::SeedRole;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
@@ -280,7 +281,7 @@ impl DevCluster {
         while self.status(0).await?.level < feature_level::SITES && Instant::now() < deadline {
             sleep(POLL).await;
         }
-        admin::send(&self.data_dir(0), &Request::NameSite { name: site.to_owned() }).await.map(drop)
+        admin::send(&self.data_dir(0), &NameSite { name: site.to_owned() }).await.map(drop)
     }
 
     /// Lets node `index` join and starts it.
@@ -293,7 +294,7 @@ impl DevCluster {
             SeedRole::Follower => ["localhost", "127.0.0.1"].map(str::to_owned).to_vec(),
         };
         let founder = self.nodes[0].layout.data();
-        let request = Request::Seed {
+        let request = IssueSeed {
             name: node.name.clone(),
             role: node.role,
             life_s: SEED_LIFE_S,
@@ -302,8 +303,8 @@ impl DevCluster {
             cidr: Vec::new(),
             site: node.site.clone(),
         };
-        let issued = admin::issue_seed(&founder, &request).await?;
-        issued.write(&seed)?;
+        let issued = admin::send(&founder, &request).await?;
+        conclave_server::membership::seed::write(&issued, &seed)?;
         let args = ["cluster", "join", "--output", "json"];
         let config = OsString::from("--config");
         let rest = [config.into(), node.config(), "--seed".into(), seed.clone()];
@@ -465,7 +466,7 @@ impl DevCluster {
     /// # Errors
     /// When it does not answer.
     pub async fn state_hash(&self, index: usize) -> Result<StateHash, Failure> {
-        admin::state_hash(&self.nodes[index].layout.data()).await
+        admin::send(&self.nodes[index].layout.data(), &HashState {}).await
     }
 
     /// The current leader. All nodes are asked; the answer with the highest term wins.

@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use conclave_common::exit::{Exit, Failure};
+use conclave_operations::{IssueSeed, RemoveMember};
 use conclave_server::admin::client;
-use conclave_server::admin::protocol::{AdminStatus, Request};
+use conclave_server::admin::protocol::AdminStatus;
 use conclave_server::membership::seed::{Seed, SeedRole};
 use tokio::time::sleep;
 
@@ -90,10 +91,10 @@ impl Issuer<'_> {
                 );
                 return Err(Failure::new(Exit::Refused, text));
             }
-            client::send(self.data, &Request::Remove { member: member.id.to_string() }).await?;
+            client::send(self.data, &RemoveMember { member: member.id.to_string() }).await?;
             tracing::info!(name, node_id = member.id, "kubernetes.member_replaced");
         }
-        let request = Request::Seed {
+        let request = IssueSeed {
             name: name.to_owned(),
             role: self.role,
             life_s: SEED_LIFE_S,
@@ -102,6 +103,6 @@ impl Issuer<'_> {
             cidr: Vec::new(),
             site,
         };
-        client::issue_seed(self.data, &request).await
+        client::send(self.data, &request).await
     }
 }

@@ -9,7 +9,7 @@ use conclave_raft::transport::retire_call;
 use conclave_raft::{Identity, NodeKey, Peer, Tls};
 use conclave_server::cluster_ca::CertificateWithKey;
 use conclave_server::cluster_ca::tls::peer_material;
-use conclave_server::membership::seed::Seed;
+use conclave_server::membership::seed;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -101,7 +101,7 @@ async fn assert_fenced(admin: &Client) {
 async fn notice_from_seed_holder(voter: &Machine, member: &Machine) -> Value {
     let file = path(voter, "unused.seed");
     run(voter, &["cluster", "seed", "--name=unused", "--role=voter", "--out", &file]).await;
-    let seed = Seed::read(file.as_ref()).unwrap();
+    let seed = seed::read(file.as_ref()).unwrap();
     let issued = CertificateWithKey {
         certificate_pem: seed.certificate_pem.clone(),
         key_pem: seed.key_pem.clone().into(),

@@ -10,6 +10,7 @@ use conclave_domain::digest::hex;
 use conclave_domain::id::AccountName;
 use conclave_storage::StorageError;
 use conclave_storage::audit::{AuditChain, AuditQuery, IdField, Order};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::stored_record::StoredRecord;
@@ -26,7 +27,7 @@ const VIEW_OPERATIONS: [&str; 10] =
     ["access", "check", "generate", "get", "graph", "list", "list-cas", "read", "show", "watch"];
 
 /// Selects audit records. Absent fields match everything.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditFilter {
     /// From this record number on.
     pub from: u64,

@@ -5,8 +5,11 @@ use conclave_api_core::audit::filter::HistoryFilter;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_operations::socket::to_bytes;
+use conclave_operations::{Operation, SearchHistory};
 
 use super::request::{add_audit_event, authorize, number, one_of, text, time};
+use crate::routes::operations::operate;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     add_audit_event(call, "the change history");
@@ -22,6 +25,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         since: access.since(time(query, "since")?),
         until: time(query, "until")?,
     };
-    let page = call.services.cluster_reporter()?.changes(&call.caller()?.account, &filter);
-    Ok(ApiResponse::json(&page.map_err(|error| ApiError::unavailable(error.0))?))
+    let body = to_bytes(&SearchHistory { filter })
+        .map_err(|error| ApiError::Internal(error.to_string()))?;
+    operate(call, SearchHistory::SPEC.name, body, None).await
 }

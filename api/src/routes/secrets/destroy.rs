@@ -108,7 +108,7 @@ pub(crate) async fn scrub(call: &mut RequestContext) -> Result<ApiResponse, ApiE
         authorize(view.state, caller.as_subject(), &id, true).map(|()| last)
     })?;
     call.release_view();
-    let status = call.services.cluster_reporter()?.scrub(requested.min(last.0)).await;
+    let status = call.services.cluster_port()?.scrub(requested.min(last.0)).await;
     Ok(ApiResponse::json(&status.map_err(|error| ApiError::unavailable(error.0))?))
 }
 

@@ -14,6 +14,7 @@ use http::Method;
 use serde_json::json;
 
 use super::credentials::{Kind, Presented};
+use crate::all_routes::EmptyCluster;
 use crate::harness::pki::{TestCa, create_ca};
 use crate::harness::{NOW, Reply, TestServer};
 use crate::mocks::issuer::{MockIssuer, MockResponse, keys};
@@ -58,6 +59,7 @@ const RESOURCES: &str = "
   - !user bob
   - !group g
   - !webservice conjur/audit
+  - !webservice conjur/cluster
   - !webservice conjur/connect/ca
   - !webservice conjur/internal/ca
   - !webservice conjur/internal/ca/web
@@ -147,6 +149,8 @@ impl<'a> Fixture<'a> {
             settings.clouds.google_uri.clone_from(&issuer.url);
             settings.clouds.authorities = Some(issuer.ca_pem.clone());
             settings.seed_accounts = vec![demo.clone()];
+            settings.cluster_accounts = vec![demo.clone()];
+            settings.operator_accounts = vec![demo.clone()];
             settings.vault_account = Some(demo.clone());
             settings.console.account = AccountName::new(console_account).ok();
             settings.console.log_in = vec!["password".to_owned()];
@@ -155,6 +159,7 @@ impl<'a> Fixture<'a> {
                 Some(ConnectSettings { account, datacenter, allows_by_default: false });
         });
         server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+        server.app.set_cluster_port(Arc::new(EmptyCluster));
         server.load_policy("demo", &[CALLERS, RESOURCES].concat()).await;
         server.set_variable("x", CANARY).await;
         server.set_variable("secret/app/a", CANARY).await;

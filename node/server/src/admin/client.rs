@@ -1,58 +1,60 @@
 //! Client side of a node's admin socket.
 
 use std::path::Path;
-use std::time::Duration;
 
-use conclave_common::exit::{Exit, Failure};
-use conclave_domain::site_types::SITE_LEASE_S;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_operations::results::AdminStatus;
+use conclave_operations::sites::SiteSurvey;
+use conclave_operations::{GetSites, GetStatus, Operation, socket};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
+use zeroize::Zeroizing;
 
-use super::protocol::{
-    AdminStatus, AuditPage, HistoryFilter, HistoryPage, Request, Response, StateHash,
-};
-use super::sites::{COMPLETION_DEADLINE, SiteSurvey};
+use super::refusal::into_failure;
 use super::socket_path;
-use crate::membership::seed::Seed;
 
-/// Time limit for one request and its response.
-const DEADLINE: Duration = Duration::from_mins(1);
-
-/// Sends a request to the node whose data directory is `data`.
+/// Sends an operation to the node whose data directory is `data`.
 ///
 /// # Errors
 /// When no node answers, or it refuses the request.
-pub async fn send(data: &Path, request: &Request) -> Result<Response, Failure> {
-    let deadline = deadline(request);
-    match tokio::time::timeout(deadline, exchange(data, request)).await {
-        Ok(Ok(Response::Refused { exit, message })) => {
-            Err(Response::Refused { exit, message }.into_failure())
+pub async fn send<O: Operation>(data: &Path, request: &O) -> Result<O::Response, Failure> {
+    let exchange = async {
+        let mut response = Zeroizing::new(Vec::new());
+        let read = connect(data, request).await?.read_to_end(&mut response).await;
+        match read.map_err(|error| no_answer(data, &error))? {
+            0 => Err(no_answer(data, &std::io::ErrorKind::UnexpectedEof.into())),
+            _ => decode::<O>(&response),
         }
-        Ok(Ok(response)) => Ok(response),
-        Ok(Err(error)) => Err(no_answer(data, &error)),
-        Err(_) => Err(Failure::new(
-            Exit::Unavailable,
-            format!("the node in {} did not respond within {deadline:?}", data.display()),
-        )),
-    }
+    };
+    let deadline = O::SPEC.deadline;
+    tokio::time::timeout(deadline, exchange).await.unwrap_or_else(|_| {
+        let text = format!("the node in {} did not respond within {deadline:?}", data.display());
+        Err(Failure::new(Exit::Unavailable, text))
+    })
 }
 
-fn deadline(request: &Request) -> Duration {
-    if matches!(request, Request::AwaitPromotion) {
-        DEADLINE + COMPLETION_DEADLINE + Duration::from_secs(u64::from(*SITE_LEASE_S.end()))
-    } else if matches!(request, Request::SwitchSite { .. }) {
-        DEADLINE + COMPLETION_DEADLINE
-    } else {
-        DEADLINE
-    }
+/// Sends a request, and returns the stream of its response.
+pub(crate) async fn connect(data: &Path, request: &impl Operation) -> Result<UnixStream, Failure> {
+    let write = async {
+        let (folder, path) = socket_path(data)?;
+        let mut stream = UnixStream::connect(path).await?;
+        drop(folder);
+        stream.write_all(&socket::encode_request(request)?).await?;
+        Ok(stream)
+    };
+    write.await.map_err(|error| no_answer(data, &error))
 }
 
-/// Sends a request whose response is longer than one line, and returns the open stream.
-///
-/// # Errors
-/// When no node answers.
-pub async fn connect(data: &Path, request: &Request) -> Result<BufReader<UnixStream>, Failure> {
-    write_request(data, request).await.map(BufReader::new).map_err(|error| no_answer(data, &error))
+pub(crate) fn decode<O: Operation>(response: &[u8]) -> Result<O::Response, Failure> {
+    check(response)?;
+    socket::decode_response::<O>(response).context(Exit::Failed, "invalid response from the node")
+}
+
+/// Fails if a response is a refusal.
+pub(crate) fn check(response: &[u8]) -> Result<(), Failure> {
+    let refusal = socket::refusal_in(response)
+        .context(Exit::Unavailable, "incomplete response from the node")?;
+    refusal.map_or(Ok(()), |refusal| Err(into_failure(&refusal)))
 }
 
 fn no_answer(data: &Path, error: &std::io::Error) -> Failure {
@@ -66,115 +68,22 @@ fn no_answer(data: &Path, error: &std::io::Error) -> Failure {
     Failure::new(Exit::Unavailable, text)
 }
 
-async fn write_request(data: &Path, request: &Request) -> std::io::Result<UnixStream> {
-    let (folder, path) = socket_path(data)?;
-    let mut stream = UnixStream::connect(path).await?;
-    drop(folder);
-    let mut line = zeroize::Zeroizing::new(serde_json::to_vec(request)?);
-    line.push(b'\n');
-    stream.write_all(&line).await?;
-    Ok(stream)
-}
-
-async fn exchange(data: &Path, request: &Request) -> std::io::Result<Response> {
-    let mut stream = write_request(data, request).await?;
-    let mut answer = zeroize::Zeroizing::new(Vec::new());
-    stream.read_to_end(&mut answer).await?;
-    Ok(serde_json::from_slice(&answer)?)
-}
-
 /// The status of the node and its cluster.
 ///
 /// # Errors
 /// As [`send`].
 pub async fn status(data: &Path) -> Result<AdminStatus, Failure> {
-    let response = send(data, &Request::Status).await?;
-    if let Response::Status(status) = response {
-        return Ok(*status);
-    }
-    Err(response.into_failure())
+    send(data, &GetStatus {}).await
 }
 
-/// The position of each site.
-///
-/// # Errors
-/// As [`send`]; [`Exit::NotFound`] if the cluster has no sites.
-pub async fn sites(data: &Path) -> Result<SiteSurvey, Failure> {
-    let response = send(data, &Request::Sites).await?;
-    if let Response::Sites(survey) = response {
-        return Ok(survey);
-    }
-    Err(response.into_failure())
-}
-
-/// As [`sites`], but returns `None` if the cluster has no sites.
+/// The position of each site; `None` if the cluster has no sites.
 ///
 /// # Errors
 /// As [`send`].
 pub async fn sites_if_any(data: &Path) -> Result<Option<SiteSurvey>, Failure> {
-    match sites(data).await {
+    match send(data, &GetSites {}).await {
         // A node of an earlier version does not know the request.
         Err(Failure { exit: Exit::NotFound | Exit::Usage, .. }) => Ok(None),
         result => result.map(Some),
     }
-}
-
-/// Hash of the state that the node has applied.
-///
-/// # Errors
-/// As [`send`].
-pub async fn state_hash(data: &Path) -> Result<StateHash, Failure> {
-    let response = send(data, &Request::StateHash).await?;
-    if let Response::StateHash(hash) = response {
-        return Ok(hash);
-    }
-    Err(response.into_failure())
-}
-
-/// Issues a seed; `request` is [`Request::Seed`].
-///
-/// # Errors
-/// As [`send`].
-pub async fn issue_seed(data: &Path, request: &Request) -> Result<Seed, Failure> {
-    let response = send(data, request).await?;
-    if let Response::Seed(seed) = response {
-        return Ok(*seed);
-    }
-    Err(response.into_failure())
-}
-
-/// The names of all accounts.
-///
-/// # Errors
-/// As [`send`].
-pub async fn accounts(data: &Path) -> Result<Vec<String>, Failure> {
-    let response = send(data, &Request::Accounts).await?;
-    if let Response::Accounts { names } = response {
-        return Ok(names);
-    }
-    Err(response.into_failure())
-}
-
-/// One page of the change history.
-///
-/// # Errors
-/// As [`send`].
-pub async fn history(data: &Path, filter: &HistoryFilter) -> Result<HistoryPage, Failure> {
-    let response = send(data, &Request::History(filter.clone())).await?;
-    if let Response::History(page) = response {
-        return Ok(page);
-    }
-    Err(response.into_failure())
-}
-
-/// One page of audit records, starting with number `from`.
-///
-/// # Errors
-/// As [`send`].
-pub async fn audit_page(data: &Path, from: u64) -> Result<AuditPage, Failure> {
-    let response = send(data, &Request::Audit { from }).await?;
-    if let Response::Audit(answer) = response {
-        return AuditPage::try_from(*answer);
-    }
-    Err(response.into_failure())
 }

@@ -1,16 +1,13 @@
 //! The admin interface of a running node: a Unix socket in its data directory, accessible only to its owner.
-//! A request and its response are one JSON line each ([`protocol`]). [`client`] sends requests, `socket` receives
-//! them, and [`crate::operations`] carries them out.
+//! [`client`] sends the operations of [`conclave_operations`], `socket` receives them, and [`crate::operations`]
+//! carries them out.
 
 pub mod client;
-pub mod cluster_history;
-pub mod exposure;
-pub mod health;
-pub mod lost;
 pub mod protocol;
-mod results;
-pub mod sites;
+pub mod refusal;
 pub(crate) mod socket;
+
+pub use conclave_operations::{cluster_history, exposure, health, lost, sites};
 
 use std::fs::File;
 use std::os::fd::AsRawFd;

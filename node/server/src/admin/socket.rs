@@ -5,6 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_operations::socket::{Bytes, encode_refusal, encode_response, name_in};
+use conclave_operations::{Spec, find};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{UnixListener, UnixStream};
@@ -12,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use zeroize::Zeroizing;
 
-use super::protocol::{Request, Response};
+use super::refusal::from_failure;
 use super::socket_path;
 use crate::process::shutdown::wait_for_stop;
 
@@ -22,6 +24,30 @@ const REQUEST_BYTES_MAX: usize = 64 * 1024;
 const REQUEST_DEADLINE: Duration = Duration::from_secs(5);
 /// Pause after a failed `accept`.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(10);
+
+/// A request of a known operation.
+pub(crate) struct Incoming {
+    pub(crate) spec: &'static Spec,
+    pub(crate) line: Bytes,
+    pub(crate) user: LocalUser,
+}
+
+/// The user of the process at the other end of the socket.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LocalUser {
+    pub(crate) uid: u32,
+    /// The user who has logged in, before any `sudo`, if the system knows that.
+    pub(crate) login_uid: Option<u32>,
+}
+
+impl LocalUser {
+    fn of(stream: &UnixStream) -> std::io::Result<Self> {
+        let peer = stream.peer_cred()?;
+        let read = |pid| std::fs::read_to_string(format!("/proc/{pid}/loginuid")).ok();
+        let login_uid = peer.pid().and_then(read).and_then(|text| text.trim().parse().ok());
+        Ok(Self { uid: peer.uid(), login_uid: login_uid.filter(|uid| *uid != u32::MAX) })
+    }
+}
 
 /// Passes requests to `answer` until the node stops.
 ///
@@ -33,7 +59,7 @@ pub(crate) async fn listen<A, F>(
     answer: A,
 ) -> Result<(), Failure>
 where
-    A: Fn(Request, OwnedWriteHalf) -> F + Clone + Send + 'static,
+    A: Fn(Incoming, OwnedWriteHalf) -> F + Clone + Send + 'static,
     F: Future<Output = std::io::Result<()>> + Send,
 {
     let listener = bind(data).context(Exit::Fault, "admin socket")?;
@@ -73,9 +99,10 @@ fn bind(data: &Path) -> std::io::Result<UnixListener> {
 
 async fn handle_connection<A, F>(stream: UnixStream, answer: A) -> std::io::Result<()>
 where
-    A: Fn(Request, OwnedWriteHalf) -> F,
+    A: Fn(Incoming, OwnedWriteHalf) -> F,
     F: Future<Output = std::io::Result<()>>,
 {
+    let user = LocalUser::of(&stream)?;
     let (read, mut write) = stream.into_split();
     // Full capacity from the start: growing would leave copies of a private key in memory.
     let mut line = Zeroizing::new(Vec::with_capacity(REQUEST_BYTES_MAX));
@@ -83,22 +110,32 @@ where
     let refusal = match read {
         Err(_) => Failure::new(Exit::Usage, "timed out waiting for the request"),
         Ok(Err(error)) => return Err(error),
-        Ok(Ok(())) => match serde_json::from_slice::<Request>(&line) {
-            Ok(request) => return answer(request, write).await,
+        Ok(Ok(())) => match name_in(&line).map(|name| (find(&name), name)) {
+            Ok((Some(entry), _)) => {
+                return answer(Incoming { spec: &entry.spec, line, user }, write).await;
+            }
+            Ok((None, name)) => Failure::new(
+                Exit::Usage,
+                format!("invalid request: this node does not support {name:?}"),
+            ),
             Err(error) => Failure::new(Exit::Usage, format!("invalid request: {error}")),
         },
     };
-    reply(&mut write, Err(refusal)).await
+    write.write_all(&encode_refusal(&from_failure(refusal))?).await?;
+    write.shutdown().await
 }
 
-/// Writes the response and closes the connection.
+/// Writes the response, given as plain JSON, and closes the connection.
 pub(crate) async fn reply(
     write: &mut OwnedWriteHalf,
-    answer: Result<Response, Failure>,
+    spec: &Spec,
+    response: Result<Bytes, Failure>,
 ) -> std::io::Result<()> {
-    let response = answer.unwrap_or_else(|failure| Response::refused(&failure));
-    let bytes = Zeroizing::new(serde_json::to_vec(&response)?);
-    write.write_all(&bytes).await?;
+    let bytes = match response {
+        Ok(body) => encode_response(spec, &body),
+        Err(failure) => encode_refusal(&from_failure(failure)),
+    };
+    write.write_all(&bytes?).await?;
     write.shutdown().await
 }
 

@@ -80,6 +80,6 @@ pub(crate) fn record_of(control: &Control, event: ClusterAuditEvent) -> Record {
     Record { request_id: control.process_id().to_string(), ..event.into_record(control.now()) }
 }
 
-fn log(record: &Record) {
+pub(crate) fn log(record: &Record) {
     tracing::info!(operation = &*record.operation, message = record.message, "cluster.deed");
 }

@@ -5,8 +5,8 @@
 
 use conclave_domain::audit::AuditCheckpoint;
 use conclave_domain::digest::hex;
+pub use conclave_operations::audit::PreviousAuditKey;
 use conclave_storage::seal::is_checkpoint_signed;
-use serde::{Deserialize, Serialize};
 
 /// The current audit key and its predecessors.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,22 +15,6 @@ pub struct AuditKeys {
     pub current: [u8; 32],
     /// The keys that it has replaced, oldest first.
     pub previous: Vec<PreviousAuditKey>,
-}
-
-/// An audit key that has been replaced.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PreviousAuditKey {
-    /// The public key in hexadecimal.
-    pub key: String,
-    /// The last record that it may sign.
-    pub last: u64,
-}
-
-impl PreviousAuditKey {
-    /// A key that was replaced after record `last`.
-    pub fn new(key: &[u8; 32], last: u64) -> Self {
-        Self { key: hex(key), last }
-    }
 }
 
 impl AuditKeys {

@@ -6,4 +6,5 @@ pub(crate) mod expiry;
 pub mod export;
 pub mod export_files;
 pub mod keys;
+pub mod page;
 pub mod refusals;

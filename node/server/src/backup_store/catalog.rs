@@ -6,8 +6,8 @@ use std::io::{self, Read};
 use conclave_common::clock::format_time;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::time::Timestamp;
+use conclave_operations::results::StoredBackup;
 use conclave_storage::seal::MasterKey;
-use serde::Serialize;
 
 use super::directory::DirectoryStore;
 use super::name::{BackupName, DATA, MANIFEST, latest};
@@ -17,15 +17,6 @@ use crate::backup::{BackupInfo, OpenBackup};
 use crate::config::StoreConfig;
 
 const MANIFEST_BYTES_MAX: u64 = 64 << 10;
-
-/// A verified backup.
-#[derive(Debug, Serialize)]
-pub struct StoredBackup {
-    /// Its name in the store.
-    pub name: String,
-    /// What it contains; `None` if its description cannot be read.
-    pub backup: Option<BackupInfo>,
-}
 
 /// The backups in a store. All methods block.
 pub struct Catalog {

@@ -16,9 +16,9 @@ mod upload;
 mod verify;
 
 pub(crate) use audit_archive::{archive_name, store_archive};
-pub use catalog::{Catalog, StoredBackup};
+pub use catalog::Catalog;
+pub use conclave_operations::results::StoredBackup;
 pub(crate) use directory::ensure_space;
 pub use key::load_key;
-pub use upload::back_up_now;
 pub(crate) use upload::{BACKUP_JOB, back_up, inspect_newest, record_failure};
 pub use verify::verify_deeply;

@@ -7,6 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::Retention;
 use conclave_domain::time::Timestamp;
+use conclave_operations::results::NewBackup;
 use conclave_storage::backup::BackupWriter;
 use conclave_storage::seal::MasterKey;
 
@@ -16,7 +17,6 @@ use super::key::load_key;
 use super::name::{BackupName, DATA, day_of, timeline_of};
 use super::retention::prune;
 use super::verify::verify_deeply;
-use crate::admin::protocol::Response;
 use crate::audit::events::{self, ClusterAuditEvent};
 use crate::backup::{self, BackupInfo, Blocks};
 use crate::config::{BackupConfig, NodeConfig};
@@ -42,6 +42,12 @@ impl Uploaded {
     }
 }
 
+impl From<Uploaded> for NewBackup {
+    fn from(Uploaded { name, info, warning }: Uploaded) -> Self {
+        Self { name: name.object(DATA), backup: info, warning }
+    }
+}
+
 /// The time of the newest backup in the store, and a warning if it needs another key than the configured one.
 pub(crate) async fn inspect_newest(
     node: &RunningNode,
@@ -60,25 +66,6 @@ pub(crate) async fn inspect_newest(
         Ok((newest.map(|name| name.at), warning))
     };
     node.core.control.blocking(inspect).await
-}
-
-/// Carries out `backup create --store`.
-///
-/// # Errors
-/// When no store is configured, or the backup fails.
-pub async fn back_up_now(node: &RunningNode) -> Result<Response, Failure> {
-    let config = node.config().backup.clone().ok_or_else(|| {
-        let text = "this node has no backup store; add a [backup] section, and run `conclave config reload`";
-        Failure::new(Exit::Configuration, text)
-    })?;
-    let result = back_up(node, &config).await;
-    // So that the status does not lag behind the store.
-    node.core.control.wake(|name| name == BACKUP_JOB);
-    if let Err(failure) = &result {
-        record_failure(node, &config, failure).await;
-    }
-    let Uploaded { name, info, warning } = result?;
-    Ok(Response::StoredBackup { name: name.object(DATA), backup: Box::new(info), warning })
 }
 
 pub(crate) async fn record_failure(node: &RunningNode, config: &BackupConfig, failure: &Failure) {
@@ -100,7 +87,7 @@ pub(crate) async fn back_up(
     let (control, key_file) = (&node.core.control, config.key_file.clone());
     let key = control.blocking(move || load_key(&key_file)).await?;
     let timeline = timeline_of(node);
-    let (at, info, writer) = backup::begin(node, Some(&key)).await?;
+    let (at, info, writer) = backup::begin(node, &key).await?;
     if timeline_of(node) != timeline {
         return Err(Failure::new(
             Exit::Unavailable,

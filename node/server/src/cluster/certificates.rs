@@ -32,10 +32,14 @@ pub(crate) async fn install(
     cipher: &Cipher,
     issued: &[NewCertificate],
 ) -> Result<(), Failure> {
+    control.commit(installation(cipher, issued)?).await?;
+    Ok(())
+}
+
+pub(crate) fn installation(cipher: &Cipher, issued: &[NewCertificate]) -> Result<Command, Failure> {
     let sealed = issued.iter().map(|certificate| certificate.seal(cipher));
     let certificates = sealed.collect::<Result<_, _>>().context(Exit::Failed, "issue")?;
-    control.commit(Command::InstallCertificates { certificates }).await?;
-    Ok(())
+    Ok(Command::InstallCertificates { certificates })
 }
 
 /// Reports to the leader what this node has loaded; returns the reports of all members.

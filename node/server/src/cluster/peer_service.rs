@@ -2,6 +2,7 @@
 //! reports and member status. Raft carries the calls and authenticates the callers;
 //! [`crate::running_node::peer_client`] makes them.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
@@ -66,6 +67,9 @@ pub(crate) const SERVICE_LEASES: u8 = 9;
 /// Asks a member for its lists of lost changes, as [`crate::lost`] defines it.
 pub(crate) const SERVICE_LOST: u8 = 12;
 
+/// Asks a member to carry out an operation that has arrived over HTTPS, as `operations::remote` defines it.
+pub(crate) const SERVICE_OPERATE: u8 = 15;
+
 /// Tells what this node knows about the members, if it leads.
 type Observe = Box<dyn Fn() -> Option<Observations> + Send + Sync>;
 
@@ -107,8 +111,8 @@ pub struct PeerService {
     /// weak because the API holds Raft, which holds this service.
     app: OnceLock<(Weak<App>, u32)>,
     observe: OnceLock<Observe>,
-    leases: OnceLock<Arc<dyn Service>>,
-    lost: OnceLock<Arc<dyn Service>>,
+    /// The services that need a whole node, by their kinds.
+    of_node: Mutex<BTreeMap<u8, Arc<dyn Service>>>,
     certificate_reports: Arc<CertificateReports>,
     /// The disk space of all members as the leader last sent it, and when.
     disk_space: Mutex<Option<(ClusterDiskSpace, Instant)>>,
@@ -141,8 +145,7 @@ impl PeerService {
             refusals,
             app: OnceLock::new(),
             observe: OnceLock::new(),
-            leases: OnceLock::new(),
-            lost: OnceLock::new(),
+            of_node: Mutex::default(),
             certificate_reports: reports,
             disk_space: disks,
             backups: BackupSchedule::default(),
@@ -226,14 +229,15 @@ impl PeerService {
         drop(self.observe.set(observe));
     }
 
-    /// Passes calls about leases to this service from now on.
-    pub(crate) fn serve_leases(&self, service: Arc<dyn Service>) {
-        drop(self.leases.set(service));
+    /// Passes the calls of this kind to a service from now on.
+    pub(crate) fn serve(&self, kind: u8, service: Arc<dyn Service>) {
+        self.of_node.lock().unwrap_or_else(PoisonError::into_inner).insert(kind, service);
     }
 
-    /// Passes calls about lost changes to this service from now on.
-    pub(crate) fn serve_lost(&self, service: Arc<dyn Service>) {
-        drop(self.lost.set(service));
+    fn service_of_node(&self, kind: u8) -> Result<Arc<dyn Service>, ServiceError> {
+        let service =
+            self.of_node.lock().unwrap_or_else(PoisonError::into_inner).get(&kind).cloned();
+        service.ok_or_else(|| ServiceError("this node is not serving requests yet".to_owned()))
     }
 
     fn observations(&self) -> Result<Vec<u8>, ServiceError> {
@@ -316,15 +320,10 @@ impl Service for PeerService {
                 (SERVICE_SCRUB, PeerKind::Member(_)) => Ok(vec![
                     decode_u64(&body).is_some_and(|index| self.scrubber.request(index)).into(),
                 ]),
-                (SERVICE_LEASES, PeerKind::Member(_)) => match self.leases.get() {
-                    Some(service) => service.call(from, kind, body).await,
-                    None => Err(ServiceError("this node is not serving requests yet".to_owned())),
-                },
+                (SERVICE_LEASES | SERVICE_LOST | SERVICE_OPERATE, PeerKind::Member(_)) => {
+                    self.service_of_node(kind)?.call(from, kind, body).await
+                }
                 (SERVICE_RETIRE, _) => self.retire(from, &body).await,
-                (SERVICE_LOST, PeerKind::Member(_)) => match self.lost.get() {
-                    Some(service) => service.call(from, kind, body).await,
-                    None => Err(ServiceError("this node is not serving requests yet".to_owned())),
-                },
                 (SERVICE_HEALTH, PeerKind::Member(_)) => self.health(),
                 (SERVICE_MEMBERS, PeerKind::Member(_)) => self.observations(),
                 (SERVICE_STATUS, PeerKind::Member(caller)) => self.status(caller, &body),

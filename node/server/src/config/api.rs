@@ -56,6 +56,8 @@ pub struct ApiConfig {
     pub seed_accounts: Vec<AccountName>,
     /// Accounts whose policy can permit roles to see the cluster.
     pub cluster_accounts: Vec<AccountName>,
+    /// Accounts whose policy can permit roles to change the cluster.
+    pub operator_accounts: Vec<AccountName>,
     /// The networks to which authenticators may connect; if empty, all except local ones.
     pub outbound_networks: Vec<IpNet>,
     /// The HTTP proxy for these connections.
@@ -200,6 +202,9 @@ pub(super) fn validate_api(
         dynamic_secrets_enabled: raw.dynamic_secrets_enabled.unwrap_or(true),
         cluster_accounts: checker.check_all(
             raw.cluster_accounts.iter().map(|name| parse_account("api.cluster_accounts", name)),
+        ),
+        operator_accounts: checker.check_all(
+            raw.operator_accounts.iter().map(|name| parse_account("api.operator_accounts", name)),
         ),
         seed_accounts: checker.check_all(
             raw.seed_accounts.iter().map(|name| parse_account("api.seed_accounts", name)),

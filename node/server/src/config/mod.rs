@@ -28,10 +28,11 @@ pub use checked::{
     ClusterConfig, Config, HistoryConfig, LogConfig, LogFormat, NodeConfig, PeerConfig,
     PolicyConfig, RaftConfig, ReadsConfig, TlsConfig, validate_node_name,
 };
+pub use conclave_operations::settings::{ConfigChange, ReloadResult};
 pub use connect::ConnectConfig;
 pub use error::{ConfigError, InvalidValue};
 pub use files::LoadPurpose;
-pub use reload::{ConfigChange, ReloadResult, is_reloadable};
+pub use reload::is_reloadable;
 pub use shared::SettingDifference;
 pub(crate) use shared::SharedSettings;
 pub use unseal::{Pkcs11Config, SecretSource, UnsealConfig};

@@ -73,6 +73,7 @@ pub(super) struct RawApi {
     pub(super) dynamic_secrets_enabled: Option<bool>,
     pub(super) seed_accounts: Vec<String>,
     pub(super) cluster_accounts: Vec<String>,
+    pub(super) operator_accounts: Vec<String>,
     pub(super) outbound_networks: Vec<String>,
     pub(super) outbound_proxy: Option<String>,
     pub(super) outbound_proxy_except: Vec<String>,

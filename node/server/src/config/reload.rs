@@ -3,33 +3,13 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use conclave_operations::settings::{ConfigChange, ReloadResult};
 
 use super::api::ApiConfig;
 use super::audit::{AuditConfig, AuditOutput, DURABILITY_NAMES, SyslogFraming};
 use super::backup::{BackupConfig, StoreConfig};
 use super::checked::{ClusterConfig, Config, FORMAT_NAMES, LogConfig, ReadsConfig};
 use super::values::name_of;
-
-/// A key whose value has changed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ConfigChange {
-    /// The dotted key.
-    pub key: String,
-    /// The old value.
-    pub from: String,
-    /// The new value.
-    pub to: String,
-}
-
-/// The result of a reload.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReloadResult {
-    /// Changes that are active now.
-    pub applied: Vec<ConfigChange>,
-    /// Changes that need a restart.
-    pub needs_restart: Vec<ConfigChange>,
-}
 
 impl Config {
     /// The differences between this active configuration and a new one.
@@ -138,6 +118,7 @@ pub(super) fn keys(config: &Config) -> Vec<ConfigKey> {
         live("api.dynamic_secrets_enabled", api.dynamic_secrets_enabled.to_string()),
         live("api.seed_accounts", list(&api.seed_accounts)),
         live("api.cluster_accounts", list(&api.cluster_accounts)),
+        live("api.operator_accounts", list(&api.operator_accounts)),
         fixed("api.outbound_networks", list(&api.outbound_networks)),
         fixed("api.outbound_proxy", optional(api.outbound_proxy.redacted_url())),
         fixed("api.outbound_proxy_except", text(&api.outbound_proxy.no_proxy)),

@@ -14,6 +14,7 @@ use tokio::task::spawn_blocking;
 
 use super::files::LostDir;
 use super::save::save;
+use crate::cluster::peer_service::SERVICE_LOST;
 use crate::running_node::RunningNode;
 
 /// A list can be larger than a message, so it is read in parts.
@@ -30,7 +31,7 @@ pub(super) enum Call {
 
 /// Saves lost changes and responds to other members from now on. A node cannot join a new timeline without this.
 pub(crate) fn install(node: &Arc<RunningNode>) {
-    node.core.peer_service.serve_lost(Arc::new(LostService(Arc::downgrade(node))));
+    node.core.peer_service.serve(SERVICE_LOST, Arc::new(LostService(Arc::downgrade(node))));
     let (weak, runtime) = (Arc::downgrade(node), Handle::current());
     node.core.raft.on_lost_entries(Arc::new(move |lost| {
         // Raft's own threads must not wait for the disk.

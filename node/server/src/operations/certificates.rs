@@ -1,5 +1,6 @@
-//! Handles the requests of the admin socket that concern the cluster's own certificates.
+//! The operations on the cluster's own certificates.
 
+use super::call::{Call, Outcome, Perform};
 use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
@@ -7,11 +8,15 @@ use conclave_domain::cluster_ca::{
     CLUSTER_CA, CertificateKey, CertificateOrigin, ROOT_CA, RenewalStatus,
 };
 use conclave_domain::command::Command;
+use conclave_operations::results::{ClusterCertificates, Done, Imported, Pem, Renewal};
+use conclave_operations::{
+    ActivateRoot, ExportRoots, ImportAuthority, ImportCertificate, ListCertificates,
+    RemoveCertificate, RemoveCertificateName, RenewCertificate, RequestAuthority,
+};
 use tokio::time::{Instant, sleep};
 
 use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL, sealed_failure};
-use crate::admin::protocol::{ClusterCertificates, PrivateText, Response};
-use crate::cluster::certificates::install;
+use crate::cluster::certificates::installation;
 use crate::cluster_ca::issuer::{ClusterIssuer, NewCertificate};
 use crate::cluster_ca::{import, inventory, plan};
 use crate::running_node::{RunningNode, peer_client};
@@ -19,10 +24,16 @@ use crate::running_node::{RunningNode, peer_client};
 /// How long to wait for the leader's report of which member has loaded which certificate.
 const REPORT_DEADLINE: Duration = Duration::from_secs(5);
 
-pub(super) async fn list_certificates(node: &RunningNode) -> Result<Response, Failure> {
-    let ClusterCertificates { certificates, clocks } =
-        read_inventory(node, REPORT_DEADLINE).await?;
-    Ok(Response::Certificates { rows: certificates, clocks })
+impl Perform for ListCertificates {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        read_inventory(call.node, REPORT_DEADLINE).await
+    }
+}
+
+impl Perform for ExportRoots {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        Ok(Pem { pem: call.node.core.state.read(|view| plan::roots_pem(view.state)) })
+    }
 }
 
 /// Waits at most `timeout` for the leader to report which members have loaded them.
@@ -40,47 +51,49 @@ pub(super) async fn read_inventory(
 }
 
 /// Asks the leader for a new generation of a certificate, and waits for it.
-pub(super) async fn renew_certificate(node: &RunningNode, name: &str) -> Result<Response, Failure> {
-    let newest = || {
-        node.core.state.read(|view| view.state.newest_certificate(name).map(|(key, _)| key.clone()))
-    };
-    let key = newest()
-        .ok_or_else(|| Failure::new(Exit::NotFound, format!("certificate {name} not found")))?;
-    let is_outside = node.core.state.read(|view| {
-        let record = view.state.certificate_by_key(&key);
-        record.is_some_and(|record| record.certificate.origin == CertificateOrigin::Imported)
-    });
-    // Renewing an external root replaces it by one of the cluster's own.
-    if is_outside && name != ROOT_CA {
-        let text = format!(
-            "{name} was issued by an external CA and cannot be renewed; import a new one \
+impl Perform for RenewCertificate {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let name = &*self.name;
+        let newest = || {
+            node.core
+                .state
+                .read(|view| view.state.newest_certificate(name).map(|(key, _)| key.clone()))
+        };
+        let key = newest()
+            .ok_or_else(|| Failure::new(Exit::NotFound, format!("certificate {name} not found")))?;
+        let is_outside = node.core.state.read(|view| {
+            let record = view.state.certificate_by_key(&key);
+            record.is_some_and(|record| record.certificate.origin == CertificateOrigin::Imported)
+        });
+        // Renewing an external root replaces it by one of the cluster's own.
+        if is_outside && name != ROOT_CA {
+            let text = format!(
+                "{name} was issued by an external CA and cannot be renewed; import a new one \
             with `conclave cluster cert import`"
-        );
-        return Err(Failure::new(Exit::Refused, text));
+            );
+            return Err(Failure::new(Exit::Refused, text));
+        }
+        let prepared = || {
+            node.core
+                .state
+                .read(|view| plan::prepared_root(view.state).filter(|_| name == ROOT_CA).cloned())
+        };
+        let revision = match prepared() {
+            Some(root) => root.generation,
+            None => reissue(call, &key).await?,
+        };
+        Ok(Renewal { revision, prepared: prepared().is_some() })
     }
-    let prepared = || {
-        node.core
-            .state
-            .read(|view| plan::prepared_root(view.state).filter(|_| name == ROOT_CA).cloned())
-    };
-    let revision = match prepared() {
-        Some(root) => root.generation,
-        None => reissue(node, &key).await?,
-    };
-    Ok(if prepared().is_some() {
-        Response::RootPrepared { revision }
-    } else {
-        Response::Renewed { revision }
-    })
 }
 
 /// Marks a certificate for renewal, and returns the generation that the leader has issued.
-async fn reissue(node: &RunningNode, key: &CertificateKey) -> Result<u32, Failure> {
-    let name = &key.name;
+async fn reissue(call: &mut Call<'_>, key: &CertificateKey) -> Result<u32, Failure> {
+    let (node, name) = (call.node, &key.name);
     // The leader would wait for this without telling the operator why.
     node.core.control.clock().confirm().await?;
     let command = Command::MarkCertificate { key: key.clone(), status: RenewalStatus::Issuing };
-    node.core.control.commit(command).await?;
+    call.commit(command).await?;
     let deadline = Instant::now() + CHANGE_DEADLINE;
     loop {
         let (now, failed) = node
@@ -112,120 +125,131 @@ async fn reissue(node: &RunningNode, key: &CertificateKey) -> Result<u32, Failur
     }
 }
 
-pub(super) async fn import_certificate(
-    node: &RunningNode,
-    name: &str,
-    chain_pem: &str,
-    key_pem: &PrivateText,
-    roots_pem: &str,
-) -> Result<Response, Failure> {
-    let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
-    let now = node.core.control.now();
-    let imported = import::check(chain_pem, key_pem.expose(), roots_pem, now)
-        .context(Exit::Refused, "certificate")?;
-    let (names, root) = (imported.names.clone(), imported.root.clone());
-    let certificate = node.core.state.read(|view| {
-        let cluster_id = &node.identity.cluster_id;
-        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }
-            .imported(name, imported)
-    });
-    let certificate = certificate.context(Exit::Refused, "certificate")?;
-    install(&node.core.control, &cipher, std::slice::from_ref(&certificate)).await?;
-    let CertificateKey { name, generation } = certificate.key().clone();
-    Ok(Response::Imported { name, revision: generation, names, root })
+impl Perform for ImportCertificate {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let Self { name, chain_pem, key_pem, roots_pem } = &self;
+        let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
+        let now = node.core.control.now();
+        let imported = import::check(chain_pem, key_pem.expose(), roots_pem, now)
+            .context(Exit::Refused, "certificate")?;
+        let (names, root) = (imported.names.clone(), imported.root.clone());
+        let certificate = node.core.state.read(|view| {
+            let cluster_id = &node.identity.cluster_id;
+            ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }
+                .imported(name, imported)
+        });
+        let certificate = certificate.context(Exit::Refused, "certificate")?;
+        call.commit(installation(&cipher, std::slice::from_ref(&certificate))?).await?;
+        let CertificateKey { name, generation } = certificate.key().clone();
+        Ok(Imported { name, revision: generation, names, root })
+    }
 }
 
-pub(super) async fn request_authority(node: &RunningNode) -> Result<Response, Failure> {
-    let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
-    let request = node.core.state.read(|view| {
-        let cluster_id = &node.identity.cluster_id;
-        ClusterIssuer {
-            cluster_id,
-            state: view.state,
-            cipher: &cipher,
-            now: node.core.control.now(),
+impl Perform for RequestAuthority {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
+        let request = node.core.state.read(|view| {
+            let cluster_id = &node.identity.cluster_id;
+            ClusterIssuer {
+                cluster_id,
+                state: view.state,
+                cipher: &cipher,
+                now: node.core.control.now(),
+            }
+            .request()
+        });
+        let request = request.context(Exit::Failed, "request")?;
+        call.commit(installation(&cipher, std::slice::from_ref(&request))?).await?;
+        Ok(Pem { pem: request.issued().certificate_pem.clone() })
+    }
+}
+
+impl Perform for ImportAuthority {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let Self { chain_pem, roots_pem } = &self;
+        let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
+        let certificates = node.core.state.read(|view| {
+            let cluster_id = &node.identity.cluster_id;
+            ClusterIssuer {
+                cluster_id,
+                state: view.state,
+                cipher: &cipher,
+                now: node.core.control.now(),
+            }
+            .import_signed_authority(chain_pem, roots_pem)
+        });
+        let certificates = certificates.context(Exit::Refused, "certificate")?;
+        // Nodes accept each other by this root, so its owner could pose as a voter.
+        if call.remote().is_some() && certificates.iter().any(|one| one.key().name == ROOT_CA) {
+            let text = "the certificate has a root that the cluster does not trust yet, which cannot be added over HTTPS; run the command on a voter with --config";
+            return Err(Failure::new(Exit::Forbidden, text));
         }
-        .request()
-    });
-    let request = request.context(Exit::Failed, "request")?;
-    install(&node.core.control, &cipher, std::slice::from_ref(&request)).await?;
-    Ok(Response::Requested { pem: request.issued().certificate_pem.clone() })
+        call.commit(installation(&cipher, &certificates)?).await?;
+        let first = certificates.first().map(NewCertificate::key).cloned();
+        let key = first.ok_or_else(|| Failure::new(Exit::Failed, "no certificate was created"))?;
+        let root =
+            if key.name == ROOT_CA { key.to_string() } else { "the current root".to_owned() };
+        let revision = key.generation;
+        Ok(Imported { name: CLUSTER_CA.to_owned(), revision, names: Vec::new(), root })
+    }
 }
 
-pub(super) async fn import_authority(
-    node: &RunningNode,
-    chain_pem: &str,
-    roots_pem: &str,
-) -> Result<Response, Failure> {
-    let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
-    let certificates = node.core.state.read(|view| {
-        let cluster_id = &node.identity.cluster_id;
-        ClusterIssuer {
-            cluster_id,
-            state: view.state,
-            cipher: &cipher,
-            now: node.core.control.now(),
-        }
-        .import_signed_authority(chain_pem, roots_pem)
-    });
-    let certificates = certificates.context(Exit::Refused, "certificate")?;
-    install(&node.core.control, &cipher, &certificates).await?;
-    let first = certificates.first().map(NewCertificate::key).cloned();
-    let key = first.ok_or_else(|| Failure::new(Exit::Failed, "no certificate was created"))?;
-    let root = if key.name == ROOT_CA { key.to_string() } else { "the current root".to_owned() };
-    let revision = key.generation;
-    Ok(Response::Imported { name: CLUSTER_CA.to_owned(), revision, names: Vec::new(), root })
-}
-
-pub(super) async fn remove_certificate(
-    node: &RunningNode,
-    name: String,
-    generation: Option<u32>,
-) -> Result<Response, Failure> {
-    let found = node.core.state.read(|view| {
-        let newest = view.state.newest_certificate(&name).map(|(key, _)| key.generation);
-        let key = CertificateKey { generation: generation.or(newest)?, name: name.clone() };
-        view.state.certificate_by_key(&key).map(|_| key)
-    });
-    let key = found
-        .ok_or_else(|| Failure::new(Exit::NotFound, format!("certificate {name} not found")))?;
-    node.core.control.commit(Command::RetireCertificate { key }).await?;
-    Ok(Response::Done)
+impl Perform for RemoveCertificate {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let Self { name, generation } = self;
+        let found = node.core.state.read(|view| {
+            let newest = view.state.newest_certificate(&name).map(|(key, _)| key.generation);
+            let key = CertificateKey { generation: generation.or(newest)?, name: name.clone() };
+            view.state.certificate_by_key(&key).map(|_| key)
+        });
+        let key = found
+            .ok_or_else(|| Failure::new(Exit::NotFound, format!("certificate {name} not found")))?;
+        call.note("generation", key.generation.to_string());
+        call.commit(Command::RetireCertificate { key }).await?;
+        Ok(Done {})
+    }
 }
 
 /// Issues a node certificate again without one of its names.
-pub(super) async fn remove_name(
-    node: &RunningNode,
-    certificate: &str,
-    name: &str,
-) -> Result<Response, Failure> {
-    let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
-    let now = node.core.control.clock().confirm().await?;
-    let issued = node.core.state.read(|view| {
-        let cluster_id = &node.identity.cluster_id;
-        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }.without_name(
-            certificate,
-            name,
-            &node.config().tls.names,
-        )
-    });
-    let issued = issued.context(Exit::Refused, "cannot remove the name")?;
-    install(&node.core.control, &cipher, std::slice::from_ref(&issued)).await?;
-    Ok(Response::Renewed { revision: issued.key().generation })
+impl Perform for RemoveCertificateName {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let Self { certificate, name } = &self;
+        let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
+        let now = node.core.control.clock().confirm().await?;
+        let issued = node.core.state.read(|view| {
+            let cluster_id = &node.identity.cluster_id;
+            ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }.without_name(
+                certificate,
+                name,
+                &node.config().tls.names,
+            )
+        });
+        let issued = issued.context(Exit::Refused, "cannot remove the name")?;
+        call.commit(installation(&cipher, std::slice::from_ref(&issued))?).await?;
+        Ok(Renewal { revision: issued.key().generation, prepared: false })
+    }
 }
 
 /// Lets the prepared root sign, and waits until it does.
-pub(super) async fn activate_root(node: &RunningNode) -> Result<Response, Failure> {
-    let found = node.core.state.read(|view| {
-        let (ca, _) = view.state.newest_certificate(CLUSTER_CA)?;
-        Some((plan::prepared_root(view.state)?.generation, ca.clone()))
-    });
-    let (revision, ca) = found.ok_or_else(|| {
-        Failure::new(
-            Exit::Refused,
-            "no root is prepared; run `conclave cluster cert rotate-ca` first",
-        )
-    })?;
-    reissue(node, &ca).await?;
-    Ok(Response::Renewed { revision })
+impl Perform for ActivateRoot {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let found = node.core.state.read(|view| {
+            let (ca, _) = view.state.newest_certificate(CLUSTER_CA)?;
+            Some((plan::prepared_root(view.state)?.generation, ca.clone()))
+        });
+        let (revision, ca) = found.ok_or_else(|| {
+            Failure::new(
+                Exit::Refused,
+                "no root is prepared; run `conclave cluster cert rotate-ca` first",
+            )
+        })?;
+        reissue(call, &ca).await?;
+        Ok(Renewal { revision, prepared: false })
+    }
 }

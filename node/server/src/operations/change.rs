@@ -1,4 +1,4 @@
-//! What the handlers of the admin socket share when they change the cluster.
+//! What operations share when they change the cluster.
 
 use std::time::Duration;
 

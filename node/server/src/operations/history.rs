@@ -7,16 +7,31 @@ use conclave_api_core::audit::event_types::EVENT_TYPES;
 use conclave_api_core::audit::filter::{is_within, matches_id};
 use conclave_api_core::wire::time::milliseconds;
 use conclave_common::clock::{format_time, monotonic};
+use conclave_common::exit::{Context, Exit};
 use conclave_domain::digest::hex;
 use conclave_domain::id::AccountName;
+use conclave_operations::SearchHistory;
 use conclave_storage::{HistoryEntry, StateStore, StorageError};
 
+use super::call::{Call, Outcome, Perform};
 pub use crate::admin::protocol::{HistoryEvent, HistoryFilter, HistoryItem, HistoryPage};
 
 /// Most events in a page.
 const EVENTS_MAX: usize = 4_096;
 /// A page ends after the entry during which this time has passed.
 const SEARCH_TIME: Duration = Duration::from_millis(250);
+
+impl Perform for SearchHistory {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let state = call.node.core.state.clone();
+        let account = call.remote().map(|remote| remote.role.account().clone());
+        let read = move || {
+            read_page(&state, account.as_ref(), &self.filter)
+                .context(Exit::Fault, "cannot read the history")
+        };
+        call.node.core.control.blocking(read).await
+    }
+}
 
 /// Reads a page of the history of one account, or of the whole cluster. Blocks while the disk is read.
 ///

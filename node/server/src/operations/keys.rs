@@ -1,6 +1,7 @@
 //! The operator's commands that rotate keys. Each is a single log entry that includes its audit record. The leader's
 //! jobs derive all remaining work from the state, so it continues after a failover.
 
+use super::call::{Call, Outcome, Perform};
 use std::time::Duration;
 
 use conclave_api_core::credentials::signing_keys::new_signing_key;
@@ -14,13 +15,13 @@ use conclave_domain::keys::KeyCommand;
 use conclave_domain::records::SigningKey;
 use conclave_domain::state::State;
 use conclave_domain::time::Clock;
+use conclave_operations::results::{KeysStatus, RecoveryStatus};
+use conclave_operations::{GetKeys, RotateAllKeys, RotateDataKey, RotateRootKey, RotateTokenKeys};
 use conclave_raft::status::NodeState;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 
 use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL};
-use crate::admin::protocol::{KeysStatus, RecoveryStatus, Response};
-use crate::audit::events::{self, ClusterAuditEvent};
 use crate::cluster_ca::plan;
 use crate::keys::{KeySet, exposure};
 use crate::running_node::RunningNode;
@@ -28,62 +29,82 @@ use crate::running_node::peer_client::certificate_reports;
 
 const REPORT_DEADLINE: Duration = Duration::from_secs(2);
 
-pub(super) async fn rotate_data_key(node: &RunningNode) -> Result<Response, Failure> {
-    let (_, keys) = begin(node).await?;
-    let keyring = keys.rotate_data_key()?;
-    let generation = keyring.generation;
-    let subject = vec![("generation", generation.to_string())];
-    let event = event("rotate-data-key", "rotated the data key", subject);
-    commit(node, Command::InstallKeyring { keyring }, event).await?;
-    tracing::info!(generation, "keys.rotate");
-    status(node).await
-}
-
-pub(super) async fn rotate_root_key(node: &RunningNode) -> Result<Response, Failure> {
-    let (state, keys) = begin(node).await?;
-    let (root, next) = keys.rotate_root(&state)?;
-    let event = event("rotate-root-key", "rotated the root key", describe(&next));
-    commit(node, Command::Keys(KeyCommand::RotateRoot(root)), event).await?;
-    status(node).await
-}
-
-pub(super) async fn rotate_token_keys(
-    node: &RunningNode,
-    account: Option<&str>,
-) -> Result<Response, Failure> {
-    let (state, keys) = begin(node).await?;
-    let only = account.map(|name| find_account(node, name)).transpose()?;
-    let signing_keys = new_signing_keys(&state, &keys, only.as_ref())?;
-    let subject = account.map(|name| ("account", name.to_owned())).into_iter().collect();
-    let event = event("rotate-token-keys", "rotated the token-signing keys", subject);
-    commit(node, Command::Keys(KeyCommand::RotateSigningKeys(signing_keys)), event).await?;
-    status(node).await
-}
-
-pub(super) async fn rotate_all(node: &RunningNode, approved: &[u64]) -> Result<Response, Failure> {
-    let (state, keys) = begin(node).await?;
-    if let Some((_, member)) = state.cluster_members().iter().find(|(id, _)| !approved.contains(id))
-    {
-        let text = format!(
-            "{} has just joined the cluster; check the members, and run the command again",
-            member.name
-        );
-        return Err(Failure::new(Exit::Refused, text));
+impl Perform for RotateDataKey {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let (_, keys) = begin(node).await?;
+        let keyring = keys.rotate_data_key()?;
+        let generation = keyring.generation;
+        call.note("generation", generation.to_string());
+        call.commit(Command::InstallKeyring { keyring }).await?;
+        tracing::info!(generation, "keys.rotate");
+        status(call).await
     }
-    let (root, next) = keys.rotate_root(&state)?;
-    let signing_keys = new_signing_keys(&state, &next, None)?;
-    let exposed = block_in_place(|| exposure::marks(&state, &keys, SystemClock.now()))?;
-    let event = event("rotate-all-keys", "rotated all keys", describe(&next));
-    commit(node, Command::Keys(KeyCommand::RotateAll { root, signing_keys, exposed }), event)
-        .await?;
-    status(node).await
 }
 
-pub(super) async fn status(node: &RunningNode) -> Result<Response, Failure> {
+impl Perform for RotateRootKey {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let (state, keys) = begin(node).await?;
+        let (root, next) = keys.rotate_root(&state)?;
+        note_keys(call, &next);
+        call.commit(Command::Keys(KeyCommand::RotateRoot(root))).await?;
+        status(call).await
+    }
+}
+
+impl Perform for RotateTokenKeys {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let account = self.account.as_deref();
+        let (state, keys) = begin(node).await?;
+        let only = account.map(|name| find_account(node, name)).transpose()?;
+        let signing_keys = new_signing_keys(&state, &keys, only.as_ref())?;
+        call.commit(Command::Keys(KeyCommand::RotateSigningKeys(signing_keys))).await?;
+        status(call).await
+    }
+}
+
+impl Perform for RotateAllKeys {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let approved = &self.members;
+        let (state, keys) = begin(node).await?;
+        if let Some((_, member)) =
+            state.cluster_members().iter().find(|(id, _)| !approved.contains(id))
+        {
+            let text = format!(
+                "{} has just joined the cluster; check the members, and run the command again",
+                member.name
+            );
+            return Err(Failure::new(Exit::Refused, text));
+        }
+        let (root, next) = keys.rotate_root(&state)?;
+        let signing_keys = new_signing_keys(&state, &next, None)?;
+        let exposed = block_in_place(|| exposure::marks(&state, &keys, SystemClock.now()))?;
+        note_keys(call, &next);
+        call.commit(Command::Keys(KeyCommand::RotateAll { root, signing_keys, exposed })).await?;
+        status(call).await
+    }
+}
+
+impl Perform for GetKeys {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        status(call).await
+    }
+}
+
+pub(super) async fn status(call: &Call<'_>) -> Result<KeysStatus, Failure> {
+    let node = call.node;
+    let mut unseal = node.config().unseal.to_string();
+    if call.only_account().is_some() {
+        // Only the method, without the place of its secret.
+        unseal.truncate(unseal.find(':').unwrap_or(0));
+    }
     let keys = node.core.keys.current()?;
     let generation = keys.keyring.generation();
-    Ok(Response::Keys(Box::new(KeysStatus {
-        unseal: node.config().unseal.to_string(),
+    Ok(KeysStatus {
+        unseal,
         master_key: node.master_key().id(),
         root_key: keys.root.id(),
         generation,
@@ -91,7 +112,7 @@ pub(super) async fn status(node: &RunningNode) -> Result<Response, Failure> {
         resealing: node.core.raft.is_leader().then(|| node.reseal_progress.status(generation)),
         audit_key: hex(&keys.audit_keys.current),
         recovery: recovery_status(node).await,
-    })))
+    })
 }
 
 async fn recovery_status(node: &RunningNode) -> Option<RecoveryStatus> {
@@ -129,19 +150,6 @@ pub(super) async fn begin(node: &RunningNode) -> Result<(State, KeySet), Failure
     Ok((node.core.state.read(|view| view.state.clone()), node.core.keys.current()?))
 }
 
-/// Commits a command together with its audit record, and waits until this node has applied it.
-pub(super) async fn commit(
-    node: &RunningNode,
-    command: Command,
-    event: ClusterAuditEvent,
-) -> Result<(), Failure> {
-    let index = events::commit(&node.core.control, command, event).await?;
-    let applied = node.core.raft.wait_applied(index, CHANGE_DEADLINE).await;
-    applied
-        .map(drop)
-        .context(Exit::Unavailable, "the change is committed, but has not reached this node yet")
-}
-
 fn new_signing_keys(
     state: &State,
     keys: &KeySet,
@@ -160,8 +168,9 @@ fn new_signing_keys(
     block_in_place(|| accounts.map(generate).collect())
 }
 
-fn describe(keys: &KeySet) -> Vec<(&'static str, String)> {
-    vec![("root-key", keys.root.id()), ("audit-key", hex(&keys.audit_keys.current))]
+fn note_keys(call: &mut Call<'_>, keys: &KeySet) {
+    call.note("root-key", keys.root.id());
+    call.note("audit-key", hex(&keys.audit_keys.current));
 }
 
 pub(super) fn find_account(node: &RunningNode, name: &str) -> Result<AccountName, Failure> {
@@ -173,13 +182,4 @@ pub(super) fn find_account(node: &RunningNode, name: &str) -> Result<AccountName
             format!("account {name} not found; see `conclave account list`"),
         )
     })
-}
-
-pub(super) fn event(
-    operation: &'static str,
-    action: &str,
-    subject: Vec<(&'static str, String)>,
-) -> ClusterAuditEvent {
-    let message = format!("the operator {action}");
-    ClusterAuditEvent { operation, subject, client_ip: String::new(), message, error: None }
 }

@@ -1,16 +1,24 @@
-//! Carries out the requests of the admin socket. [`dispatch`] selects the operation.
+//! Carries out the operations of [`conclave_operations`]. [`dispatch`] finds the operation for a request, `call` gives
+//! it its caller and its audit record, and each other file implements one family.
 
-pub mod certificates;
-pub mod change;
+mod accounts;
+mod audit;
+mod backups;
+mod call;
+mod certificates;
+mod change;
 pub mod dispatch;
 mod exposure;
 mod health;
 pub mod history;
 mod keys;
+mod members;
+pub(crate) mod port;
 pub mod reload;
-pub(crate) mod reporter;
-pub mod rewrap;
+pub(crate) mod remote;
+mod rewrap;
 pub mod seeds;
 mod sites;
+mod state;
 mod status;
 mod time;

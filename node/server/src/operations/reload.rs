@@ -1,10 +1,10 @@
 //! Reloads the configuration file of a running node: validates all of it, applies what can change
 //! at run time, and reports what needs a restart.
 
+use super::call::{Call, Outcome, Perform};
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_control::Control;
+use conclave_operations::Reload;
 
-use crate::audit::events::{self, ClusterAuditEvent};
 use crate::config::{Config, ConfigChange, LoadPurpose, ReloadResult};
 use crate::jobs::check_output;
 use crate::process::telemetry;
@@ -34,13 +34,25 @@ pub fn check_settings(config: &Config) -> Result<(), Failure> {
 }
 
 /// Applies the changes in the file that need no restart. An invalid file changes nothing.
-///
-/// # Errors
-/// What is wrong with the file.
-pub async fn reload(node: &RunningNode) -> Result<ReloadResult, Failure> {
-    let result = apply(node);
-    record_reload(&node.core.control, &result).await;
-    result
+impl Perform for Reload {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let reloaded = apply(call.node).inspect_err(|failure| {
+            tracing::error!(error = %failure, "config.reload failed; nothing was changed");
+        })?;
+        for ConfigChange { key, from, to } in &reloaded.applied {
+            tracing::info!(key, from, to, "config.applied");
+        }
+        for ConfigChange { key, from, to } in &reloaded.needs_restart {
+            tracing::warn!(key, from, to, "config.needs_restart");
+        }
+        for (name, changes) in
+            [("applied", &reloaded.applied), ("needs-restart", &reloaded.needs_restart)]
+        {
+            let keys: Vec<&str> = changes.iter().map(|change| &*change.key).collect();
+            call.note(name, keys.join(", "));
+        }
+        Ok(reloaded)
+    }
 }
 
 fn apply(node: &RunningNode) -> Result<ReloadResult, Failure> {
@@ -55,37 +67,4 @@ fn apply(node: &RunningNode) -> Result<ReloadResult, Failure> {
     telemetry::change_level(&next.log.level);
     node.update_config(|config| *config = next);
     Ok(reloaded)
-}
-
-/// Writes the result to the log and to the audit trail.
-async fn record_reload(control: &Control, result: &Result<ReloadResult, Failure>) {
-    let named = |changes: &[ConfigChange]| {
-        changes.iter().map(|change| change.key.as_str()).collect::<Vec<_>>().join(", ")
-    };
-    let subject = match result {
-        Ok(reloaded) => {
-            for ConfigChange { key, from, to } in &reloaded.applied {
-                tracing::info!(key, from, to, "config.applied");
-            }
-            for ConfigChange { key, from, to } in &reloaded.needs_restart {
-                tracing::warn!(key, from, to, "config.needs_restart");
-            }
-            vec![
-                ("applied", named(&reloaded.applied)),
-                ("needs-restart", named(&reloaded.needs_restart)),
-            ]
-        }
-        Err(failure) => {
-            tracing::error!(error = %failure, "config.reload failed; nothing was changed");
-            Vec::new()
-        }
-    };
-    let event = ClusterAuditEvent {
-        operation: "reload-configuration",
-        subject,
-        client_ip: String::new(),
-        message: "the operator reloaded the configuration".to_owned(),
-        error: result.as_ref().err().map(|failure| failure.message.clone()),
-    };
-    events::record(control, event).await;
 }

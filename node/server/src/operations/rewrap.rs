@@ -1,39 +1,37 @@
 //! Changes the master key, or the unseal method, of a running node: seals all its files again as
 //! the configuration file says now. Requests are not interrupted.
 
+use super::call::{Call, Outcome, Perform};
+use super::keys;
 use conclave_common::exit::{Exit, Failure};
+use conclave_operations::results::Done;
+use conclave_operations::{PrivateText, Rewrap, Unseal};
 use conclave_storage::seal::Secret;
 
-use crate::admin::protocol::PrivateText;
-use crate::audit::events::{self, ClusterAuditEvent};
 use crate::config::Config;
 use crate::running_node::RunningNode;
 use crate::unseal::sealing::create_master_key;
 
-/// Reads the section `[unseal]` again and seals the node's files with the master key it leads to.
-/// `secret` is set if only the caller can read it.
-///
-/// # Errors
-/// Why it failed; the old key then stays valid.
-pub async fn rewrap(node: &RunningNode, secret: Option<PrivateText>) -> Result<(), Failure> {
-    let before = (node.master_key().id(), node.config().unseal.to_string());
-    let result = change(node, secret).await;
-    let subject = match &result {
-        Ok(after) => vec![("from", before.1), ("to", after.clone())],
-        Err(_) => Vec::new(),
-    };
-    let event = ClusterAuditEvent {
-        operation: "rewrap-master-key",
-        subject,
-        client_ip: String::new(),
-        message: "the operator changed the node's master key".to_owned(),
-        error: result.as_ref().err().map(|failure| failure.message.clone()),
-    };
-    events::record(&node.core.control, event).await;
-    let now = node.master_key().id();
-    result.map(|after| {
-        tracing::info!(from = before.0, to = now, unseal = after, "keys.rewrap");
-    })
+/// Only a node that is unsealed already gets here.
+impl Perform for Unseal {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        call.note("name", &call.node.identity.name);
+        Ok(Done {})
+    }
+}
+
+/// Reads the section `[unseal]` again and seals the node's files with the master key it leads to. After a failure, the
+/// old key stays valid.
+impl Perform for Rewrap {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let (key, method) = (node.master_key().id(), node.config().unseal.to_string());
+        let after = change(node, self.secret).await?;
+        tracing::info!(from = key, to = node.master_key().id(), unseal = after, "keys.rewrap");
+        call.note("from", method);
+        call.note("to", after);
+        keys::status(call).await
+    }
 }
 
 async fn change(node: &RunningNode, secret: Option<PrivateText>) -> Result<String, Failure> {

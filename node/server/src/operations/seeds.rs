@@ -16,10 +16,13 @@ use conclave_domain::rbac::admin_role;
 use conclave_domain::records::JoinToken;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
+use conclave_operations::IssueSeed;
+use conclave_policy::parse_range;
 use futures::future::BoxFuture;
 use ipnet::IpNet;
 use zeroize::Zeroizing;
 
+use super::call::{Call, Perform};
 use crate::cluster::certificates::install;
 use crate::cluster::join::{new_token, token_digest};
 use crate::cluster_ca::issuer::{self, ClusterIssuer};
@@ -47,6 +50,17 @@ pub struct SeedRequest {
     pub groups: Vec<RoleId>,
     /// The site of a voter, if the cluster has sites.
     pub site: Option<String>,
+}
+
+impl Perform for IssueSeed {
+    async fn perform(self, call: &mut Call<'_>) -> super::call::Outcome<Self> {
+        let Self { name, role, life_s, group, names, cidr, site } = self;
+        let cidr: Result<_, _> = cidr.iter().map(|range| parse_range(range)).collect();
+        let cidr = cidr.context(Exit::Usage, "invalid --cidr")?;
+        let (valid_for, groups) = (Duration::from_secs(life_s.into()), Vec::new());
+        let request = SeedRequest { name, role, valid_for, group, names, cidr, groups, site };
+        Ok(issue(call.node, Actor::Node, String::new(), request).await?)
+    }
 }
 
 /// Issues a seed for one use.

@@ -1,9 +1,11 @@
 //! The status of a node and its cluster, as `conclave cluster status` shows it.
 
+use super::call::{Call, Outcome, Perform};
 use std::time::Duration;
 
 use conclave_api_core::outage::Outage;
 use conclave_control::Scope;
+use conclave_operations::{GetClusterHistory, GetStatus};
 use conclave_raft::status::{NodeState, NodeStatus};
 
 use super::certificates::read_inventory;
@@ -18,7 +20,27 @@ use crate::jobs::monitor::{CALL_TIMEOUT, survey};
 use crate::running_node::RunningNode;
 use crate::running_node::member::Member as _;
 
-pub(super) async fn status(node: &RunningNode) -> protocol::AdminStatus {
+impl Perform for GetStatus {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let mut status = status(call.node).await;
+        if let Some(account) = call.only_account() {
+            let prefix = format!("{account}:");
+            status.rotations.retain(|rotation| rotation.resource.starts_with(&prefix));
+            // Files and CAs of other accounts are left out as well.
+            status.expiring.retain(|one| one.name.starts_with(&prefix));
+            status.issuers.retain(|issuer| issuer.account == account.as_str());
+        }
+        Ok(status)
+    }
+}
+
+impl Perform for GetClusterHistory {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        Ok(call.node.cluster_monitor.history())
+    }
+}
+
+async fn status(node: &RunningNode) -> protocol::AdminStatus {
     let raft = node.core.raft.status();
     let (observations, inventory, issuers) = tokio::join!(
         survey(node, &raft),

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::Supervisor;
+use conclave_operations::{PrivateText, Reload, Unseal};
 use conclave_pki::CaService;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
 use tokio::runtime::Handle;
@@ -21,9 +22,9 @@ use crate::config::Config;
 use crate::data_dir::NodeDir;
 use crate::jobs;
 use crate::jobs::leases::LeaseService;
-use crate::operations::dispatch;
-use crate::operations::reload::reload;
-use crate::operations::reporter::Reporter;
+use crate::operations::dispatch::{self, Caller};
+use crate::operations::port::Port;
+use crate::operations::remote;
 use crate::operations::seeds::SeedService;
 use crate::process::shutdown::{StopReason, wait_for_stop, watch_stop_signals};
 use crate::process::{systemd, telemetry};
@@ -53,10 +54,11 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
         let folder = NodeDir::new(&config.node.data);
         drop(folder.read_node(&config.node.name)?);
         folder.ensure_not_recovering()?;
-        let master = wait_for_master_key(config).await?;
-        RunningNode::build_with_master_key(config, master, Some(metrics_text)).await
+        let (master, unsealed_by) = wait_for_master_key(config).await?;
+        let node = RunningNode::build_with_master_key(config, master, Some(metrics_text)).await?;
+        Ok::<_, Failure>((node, unsealed_by))
     };
-    let ready = tokio::select! {
+    let (ready, unsealed_by) = tokio::select! {
         node = building => node?,
         _ = ends.recv() => return Ok(()),
     };
@@ -74,10 +76,16 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     node.app.set_seed_issuer(SeedService::new(&node));
     let service_cas = CaService::new(Arc::<RunningNode>::downgrade(&node));
     node.app.set_certificate_issuer(service_cas.clone());
-    node.app.set_cluster_reporter(Arc::new(Reporter(Arc::downgrade(&node))));
+    node.app.set_cluster_port(Arc::new(Port(Arc::downgrade(&node))));
     LeaseService::install(&node);
     jobs::monitor::serve_observations(&node);
     crate::lost::install(&node);
+    remote::install(&node);
+    if let Some(user) = unsealed_by {
+        // A sealed node has no audit spool, so the operation is recorded now.
+        let (node, unseal) = (node.clone(), Unseal { passphrase: PrivateText::new(String::new()) });
+        tokio::spawn(async move { dispatch::run(&node, &Caller::Socket(user), unseal).await });
+    }
     let (stop, stopped) = watch::channel(false);
     let http = tokio::spawn(serve_https(node.clone(), stopped.clone()));
     if let Some(listener) = node.take_health_listener() {
@@ -151,7 +159,7 @@ async fn serve_https(node: Arc<RunningNode>, mut stopped: watch::Receiver<bool>)
 /// Reloads the configuration on every SIGHUP. The result is in the log and in the audit trail.
 async fn reload_on(mut hang_ups: Signal, node: &RunningNode) -> Infallible {
     while hang_ups.recv().await.is_some() {
-        drop(reload(node).await);
+        drop(dispatch::run(node, &Caller::Signal, Reload {}).await);
     }
     std::future::pending().await
 }

@@ -145,10 +145,7 @@ pub async fn init(
 }
 
 /// Creates an account and returns its admin's API key, which is not stored in plaintext.
-///
-/// # Errors
-/// When the account exists already, or there is no leader.
-pub async fn create_account(
+async fn create_account(
     control: &conclave_control::Control,
     cipher: &Cipher,
     name: AccountName,

@@ -24,7 +24,9 @@ pub fn settings(config: &Config, node_name: &str) -> Result<Settings, Failure> {
         host_factories_enabled: config.api.host_factories_enabled,
         dynamic_secrets_enabled: config.api.dynamic_secrets_enabled,
         seed_accounts: config.api.seed_accounts.clone(),
-        cluster_accounts: config.api.cluster_accounts.clone(),
+        cluster_accounts: [&config.api.cluster_accounts[..], &config.api.operator_accounts]
+            .concat(),
+        operator_accounts: config.api.operator_accounts.clone(),
         user_token_seconds: config.api.user_token_seconds,
         host_token_seconds: config.api.host_token_seconds,
         waiting_per_client_max: config.api.waiting_per_client_max,

@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::sealed_server::{PassphraseAttempt, SealedServer};
+use crate::admin::socket::LocalUser;
 use crate::config::{Config, SecretSource, UnsealConfig, environment};
 use crate::data_dir::NodeDir;
 use crate::process::systemd;
@@ -31,15 +32,15 @@ pub async fn master_key_now(config: &Config) -> Result<MasterKey, Failure> {
     Ok(master?)
 }
 
-/// The master key of the configured node. While waiting for it, the node answers that it is sealed.
-///
-/// # Errors
-/// When waiting does not help; the text says what does.
-pub async fn wait_for_master_key(config: &Config) -> Result<MasterKey, Failure> {
+/// The master key of the configured node. While waiting for it, the node answers that it is sealed. Also
+/// returns the user who has unsealed it, if any.
+pub(crate) async fn wait_for_master_key(
+    config: &Config,
+) -> Result<(MasterKey, Option<LocalUser>), Failure> {
     let mut running = try_unseal(config, None);
     let Sealed { what, reason, can_retry } = match timeout(SEALED_AFTER, &mut running).await {
         Ok(ended) => match ended.context(Exit::Failed, "unseal")? {
-            Ok(master) => return Ok(master),
+            Ok(master) => return Ok((master, None)),
             Err(error) => stay_sealed(error)?,
         },
         Err(_elapsed) => {
@@ -57,13 +58,13 @@ pub async fn wait_for_master_key(config: &Config) -> Result<MasterKey, Failure> 
     if !can_retry {
         return pending().await;
     }
-    let master =
+    let (master, user) =
         wait_for_key(config, &server, attempts, Some(running).filter(|one| !one.is_finished()))
             .await?;
     server.close().await;
     drop(datadir);
     tracing::info!(master_key = master.id(), "node.unsealed");
-    Ok(master)
+    Ok((master, user))
 }
 
 /// Why a node is sealed: `what` for clients, and `reason` for operators.
@@ -93,12 +94,12 @@ async fn wait_for_key(
     server: &SealedServer,
     mut attempts: mpsc::Receiver<PassphraseAttempt>,
     mut running: Option<JoinHandle<Result<MasterKey, MasterKeyError>>>,
-) -> Result<MasterKey, Failure> {
+) -> Result<(MasterKey, Option<LocalUser>), Failure> {
     let is_typed = matches!(config.unseal, UnsealConfig::Passphrase(SecretSource::Prompt));
     loop {
         if let Some(attempt) = running.take() {
             match attempt.await.context(Exit::Failed, "unseal")? {
-                Ok(master) => return Ok(master),
+                Ok(master) => return Ok((master, None)),
                 Err(error) => {
                     let Sealed { what, reason, can_retry } = stay_sealed(error)?;
                     server.set_reason(what, reason);
@@ -115,7 +116,8 @@ async fn wait_for_key(
             continue;
         }
         // The server holds the sender while it is open.
-        let Some(PassphraseAttempt { passphrase, reply: answer }) = attempts.recv().await else {
+        let Some(PassphraseAttempt { passphrase, user, reply: answer }) = attempts.recv().await
+        else {
             return Err(Failure::new(Exit::Failed, "the unseal listener stopped unexpectedly"));
         };
         let tried = try_unseal(config, Some(passphrase)).await.context(Exit::Failed, "unseal")?;
@@ -123,14 +125,14 @@ async fn wait_for_key(
             Ok(master) => (Ok(()), Some(master)),
             Err(no_key) => {
                 let failure = Failure::new(Exit::Refused, Failure::from(no_key));
-                tracing::warn!(error = %failure, "node.unseal refused");
+                tracing::warn!(error = %failure, uid = user.uid, "node.unseal refused");
                 (Err(failure), None)
             }
         };
         // The client may have disconnected; the key is still valid.
         drop(answer.send(result));
         if let Some(master) = master {
-            return Ok(master);
+            return Ok((master, Some(user)));
         }
     }
 }

@@ -13,6 +13,9 @@ use conclave_api::{SealedReason, ServerTls, sealed_router, serve, serve_plain};
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::time::Clock;
+use conclave_operations::results::{AdminStatus, Done};
+use conclave_operations::socket::{Bytes, to_bytes};
+use conclave_operations::{GetStatus, Operation, Unseal};
 use conclave_storage::seal::Secret;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -20,8 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::admin::health::{Health, Problem};
-use crate::admin::protocol::{AdminStatus, Request, Response};
-use crate::admin::socket::{listen, reply};
+use crate::admin::socket::{Incoming, LocalUser, listen, reply};
 use crate::cluster_ca::self_signed;
 use crate::cluster_ca::tls::server_certificates;
 use crate::config::Config;
@@ -34,6 +36,7 @@ const CLOSE_DEADLINE: Duration = Duration::from_secs(5);
 /// A passphrase that a person typed, and where to send the result.
 pub(super) struct PassphraseAttempt {
     pub(super) passphrase: Secret,
+    pub(super) user: LocalUser,
     pub(super) reply: oneshot::Sender<Result<(), Failure>>,
 }
 
@@ -93,12 +96,16 @@ impl SealedServer {
         let (data, api_url) = (config.node.data.clone(), config.api.url.clone());
         let handler = {
             let reason = reason.clone();
-            move |request, mut write| {
+            move |request: Incoming, mut write| {
                 let status = status(&identity, &api_url, &reason.load());
                 let (sealed_reason, ask) = (reason.clone(), ask.clone());
                 async move {
-                    reply(&mut write, handle_request(request, status, &sealed_reason, &ask).await)
-                        .await
+                    reply(
+                        &mut write,
+                        request.spec,
+                        handle_request(&request, status, &sealed_reason, &ask).await,
+                    )
+                    .await
                 }
             }
         };
@@ -134,29 +141,34 @@ fn sealed_message(what: &str) -> String {
 }
 
 async fn handle_request(
-    request: Request,
+    request: &Incoming,
     status: AdminStatus,
     reason: &Reason,
     ask: &mpsc::Sender<PassphraseAttempt>,
-) -> Result<Response, Failure> {
-    if request == Request::Status {
-        return Ok(Response::Status(Box::new(status)));
+) -> Result<Bytes, Failure> {
+    const UNENCODABLE: &str = "cannot encode the response";
+    if request.spec.name == GetStatus::SPEC.name {
+        return to_bytes(&status).context(Exit::Failed, UNENCODABLE);
     }
-    let Request::Unseal { passphrase } = request else {
+    if request.spec.name != Unseal::SPEC.name {
         return Err(Failure::new(Exit::Unavailable, sealed_message(&reason.load())));
-    };
+    }
+    let Unseal { passphrase } =
+        serde_json::from_slice(&request.line).context(Exit::Usage, "invalid request")?;
     let passphrase = Secret::new(passphrase.expose().as_bytes().to_vec());
     let (answer, answered) = oneshot::channel();
     let unavailable =
         || Failure::new(Exit::Unavailable, "the node was just unsealed, or is stopping");
-    ask.try_send(PassphraseAttempt { passphrase, reply: answer }).map_err(|error| match error {
-        mpsc::error::TrySendError::Full(_) => {
-            Failure::new(Exit::Unavailable, "another unseal attempt is in progress; try again")
-        }
-        mpsc::error::TrySendError::Closed(_) => unavailable(),
-    })?;
+    ask.try_send(PassphraseAttempt { passphrase, user: request.user, reply: answer }).map_err(
+        |error| match error {
+            mpsc::error::TrySendError::Full(_) => {
+                Failure::new(Exit::Unavailable, "another unseal attempt is in progress; try again")
+            }
+            mpsc::error::TrySendError::Closed(_) => unavailable(),
+        },
+    )?;
     answered.await.map_err(|_| unavailable())??;
-    Ok(Response::Done)
+    to_bytes(&Done {}).context(Exit::Failed, UNENCODABLE)
 }
 
 fn status(identity: &NodeFile, api_url: &str, reason: &str) -> AdminStatus {

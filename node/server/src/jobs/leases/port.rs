@@ -53,7 +53,7 @@ impl LeaseService {
             cluster_id: node.identity.cluster_id.clone(),
         });
         node.app.set_lease_port(service.clone());
-        node.core.peer_service.serve_leases(service);
+        node.core.peer_service.serve(SERVICE_LEASES, service);
     }
 
     fn node(&self) -> Result<Arc<RunningNode>, LeaseJobError> {

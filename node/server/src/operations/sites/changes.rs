@@ -6,12 +6,14 @@ use std::time::Duration;
 use conclave_common::exit::{Exit, Failure};
 use conclave_domain::command::Command;
 use conclave_domain::site_types::{SiteCommand, Sites};
+use conclave_operations::results::Done;
+use conclave_operations::{NameSite, SetSiteLease, SwitchSite};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::survey::{current_sites, member_name, voters_in_sync};
-use crate::admin::protocol::Response;
 use crate::admin::sites::COMPLETION_DEADLINE;
+use crate::operations::call::{Call, Outcome, Perform};
 use crate::running_node::RunningNode;
 use crate::running_node::member::Member as _;
 use crate::running_node::peer_client::fetch_status;
@@ -21,56 +23,57 @@ const PATIENCE: Duration = Duration::from_secs(3);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
 
-pub(in crate::operations) async fn name(
-    node: &RunningNode,
-    name: String,
-) -> Result<Response, Failure> {
-    commit(node, SiteCommand::Name(name)).await
+impl Perform for NameSite {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        commit(call, SiteCommand::Name(self.name)).await
+    }
 }
 
-pub(in crate::operations) async fn switch(
-    node: &RunningNode,
-    site: &str,
-) -> Result<Response, Failure> {
-    let sites = confirmed_sites(node).await?;
-    if sites.active != site {
-        patiently(|| check_healthy(node, &sites, site)).await?;
-        commit(node, SiteCommand::Switch(site.to_owned())).await?;
-    }
-    let (raft, deadline) = (&node.core.raft, Instant::now() + COMPLETION_DEADLINE);
-    while Instant::now() < deadline {
-        if raft.read_barrier().await.is_ok() {
-            let sites = current_sites(node)?;
-            if sites.active != site {
-                let message = format!(
-                    "the switch to site {site} was canceled because site {} was activated in the \
-                     meantime; check `conclave site status`",
-                    sites.active
-                );
-                return Err(Failure::new(Exit::Refused, message));
-            }
-            if !raft.is_switching_sites() {
-                return Ok(Response::Done);
-            }
+impl Perform for SwitchSite {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let site = &*self.site;
+        let sites = confirmed_sites(node).await?;
+        if sites.active != site {
+            patiently(|| check_healthy(node, &sites, site)).await?;
+            commit(call, SiteCommand::Switch(site.to_owned())).await?;
         }
-        sleep(POLL_INTERVAL).await;
-    }
-    let message = format!(
-        "the switch to site {site} has not completed yet, and continues in the background; \
+        let (raft, deadline) = (&node.core.raft, Instant::now() + COMPLETION_DEADLINE);
+        while Instant::now() < deadline {
+            if raft.read_barrier().await.is_ok() {
+                let sites = current_sites(node)?;
+                if sites.active != site {
+                    let message = format!(
+                        "the switch to site {site} was canceled because site {} was activated in the \
+                     meantime; check `conclave site status`",
+                        sites.active
+                    );
+                    return Err(Failure::new(Exit::Refused, message));
+                }
+                if !raft.is_switching_sites() {
+                    return Ok(Done {});
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        let message = format!(
+            "the switch to site {site} has not completed yet, and continues in the background; \
          check `conclave site status` for unreachable voters"
-    );
-    Err(Failure::new(Exit::Unavailable, message))
+        );
+        Err(Failure::new(Exit::Unavailable, message))
+    }
 }
 
-pub(in crate::operations) async fn set_lease(
-    node: &RunningNode,
-    seconds: u32,
-) -> Result<Response, Failure> {
-    let sites = confirmed_sites(node).await?;
-    if seconds > 0 {
-        patiently(|| check_lease_can_hold(node, &sites)).await?;
+impl Perform for SetSiteLease {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let seconds = self.seconds;
+        let sites = confirmed_sites(node).await?;
+        if seconds > 0 {
+            patiently(|| check_lease_can_hold(node, &sites)).await?;
+        }
+        commit(call, SiteCommand::SetLease(seconds)).await
     }
-    commit(node, SiteCommand::SetLease(seconds)).await
 }
 
 /// Refuses to remove a working voter that a switch or the site lease depends on.
@@ -101,9 +104,9 @@ pub(in crate::operations) async fn check_removal(
     Err(Failure::new(Exit::Refused, message))
 }
 
-async fn commit(node: &RunningNode, command: SiteCommand) -> Result<Response, Failure> {
-    node.core.control.commit(Command::Sites(command)).await?;
-    Ok(Response::Done)
+async fn commit(call: &mut Call<'_>, command: SiteCommand) -> Result<Done, Failure> {
+    call.commit(Command::Sites(command)).await?;
+    Ok(Done {})
 }
 
 async fn confirmed_sites(node: &RunningNode) -> Result<Arc<Sites>, Failure> {

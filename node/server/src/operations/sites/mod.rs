@@ -2,9 +2,8 @@
 //! `promotion` replaces a lost site without one.
 
 mod changes;
+mod lost;
 mod promotion;
 mod survey;
 
-pub(super) use changes::{check_removal, name, set_lease, switch};
-pub(super) use promotion::{await_promotion, plan_promotion, promote};
-pub(super) use survey::survey;
+pub(super) use changes::check_removal;

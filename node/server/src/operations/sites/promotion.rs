@@ -8,73 +8,97 @@ use conclave_domain::command::{Actor, Command, Envelope, codec};
 use conclave_domain::records::RequestId;
 use conclave_domain::site_types::SiteCommand;
 use conclave_domain::time::Clock;
+use conclave_operations::results::Done;
+use conclave_operations::{AwaitPromotion, Description, PlanPromotion, PromoteSite};
 use conclave_raft::sites::{PromoteError, PromotionPlan};
 use tokio::time::{Instant, sleep};
 
 use super::changes::POLL_INTERVAL;
 use super::survey::{current_sites, member_name};
-use crate::admin::protocol::Response;
 use crate::admin::sites::{COMPLETION_DEADLINE, SitePromotion};
+use crate::operations::call::{Call, Outcome, Perform};
 use crate::running_node::RunningNode;
 
-pub(in crate::operations) async fn plan_promotion(node: &RunningNode) -> Result<Response, Failure> {
-    Ok(Response::Promotion(plan(node).await?.1))
-}
-
-pub(in crate::operations) async fn promote(
-    node: &RunningNode,
-    confirmed: &SitePromotion,
-) -> Result<Response, Failure> {
-    // The operator may have taken a long time to confirm.
-    let (candidate, plan) = plan(node).await?;
-    if plan.kept_index < confirmed.kept_index || (confirmed.lease_enforced && !plan.lease_enforced)
-    {
-        let message = "the state of the site has changed since the summary was displayed; run \
-                       `conclave site promote` again to review it";
-        return Err(Failure::new(Exit::Refused, message));
-    }
-    let mut random = [0; 16];
-    aws_lc_rs::rand::fill(&mut random).context(Exit::Fault, "randomness")?;
-    let command =
-        Command::Sites(SiteCommand::Promote { site: plan.site.clone(), timeline: random });
-    // There is no leader to propose it to: the new leader starts its timeline with it.
-    let (request_id, at) = (RequestId(random), node.core.control.now());
-    let envelope =
-        Envelope { request_id, actor: Actor::Node, at, client_ip: String::new(), body: command };
-    let command = codec::encode(&envelope);
-    let timeline = node.core.raft.promote_site(candidate, random, command).await;
-    let timeline = timeline.map_err(|error| explain(node, &error))?;
-    Ok(Response::Promotion(SitePromotion {
-        kept_index: timeline.kept_index().unwrap_or(plan.kept_index),
-        timeline: Some(timeline.id.number),
-        ..plan
-    }))
-}
-
-pub(in crate::operations) async fn await_promotion(
-    node: &RunningNode,
-) -> Result<Response, Failure> {
-    let raft = &node.core.raft;
-    let lease = Duration::from_secs(current_sites(node)?.lease_s.into());
-    let deadline = Instant::now() + lease + COMPLETION_DEADLINE;
-    while Instant::now() < deadline {
-        if let Some(voter) = raft.timeline_conflict() {
-            let message = format!(
-                "the site was promoted, but writes are suspended because {} is in a conflicting \
-                 timeline; stop the nodes of the site whose data you want to discard",
-                member_name(node, voter)
+impl Perform for PlanPromotion {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let (_, plan) = plan(node).await.inspect_err(|_| {
+            // The command ends here, and an attempt to promote is worth a record.
+            let (name, subject) = (&node.identity.name, Vec::new());
+            let action = format!("tried to promote the site of {name}");
+            call.audit_as(
+                Description { operation: "promote-site", action, subject }.with("name", name),
             );
-            return Err(Failure::new(Exit::Failed, message));
-        }
-        // A barrier succeeds only after the leader has committed an entry of its own.
-        if raft.read_barrier().await.is_ok() && !raft.is_passive() {
-            return Ok(Response::Done);
-        }
-        sleep(POLL_INTERVAL).await;
+        })?;
+        Ok(plan)
     }
-    let message = "the promotion has not completed yet, and continues in the background; check \
+}
+
+impl Perform for PromoteSite {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let confirmed = &self.plan;
+        // The operator may have taken a long time to confirm.
+        let (candidate, plan) = plan(node).await?;
+        if (&plan.cluster_id, &plan.site) != (&confirmed.cluster_id, &confirmed.site)
+            || plan.kept_index < confirmed.kept_index
+            || (confirmed.lease_enforced && !plan.lease_enforced)
+        {
+            let message = "the state of the site has changed since the summary was displayed; run \
+                       `conclave site promote` again to review it";
+            return Err(Failure::new(Exit::Refused, message));
+        }
+        let mut random = [0; 16];
+        aws_lc_rs::rand::fill(&mut random).context(Exit::Fault, "randomness")?;
+        let command =
+            Command::Sites(SiteCommand::Promote { site: plan.site.clone(), timeline: random });
+        // There is no leader to propose it to: the new leader starts its timeline with it.
+        let (request_id, at) = (RequestId(random), node.core.control.now());
+        let envelope = Envelope {
+            request_id,
+            actor: Actor::Node,
+            at,
+            client_ip: String::new(),
+            body: command,
+        };
+        let command = codec::encode(&envelope);
+        let timeline = node.core.raft.promote_site(candidate, random, command).await;
+        let timeline = timeline.map_err(|error| explain(node, &error))?;
+        let kept_index = timeline.kept_index().unwrap_or(plan.kept_index);
+        call.describe(format!(
+            "promoted site {}, keeping all writes up to index {kept_index}",
+            plan.site
+        ));
+        call.note("index", kept_index.to_string());
+        Ok(SitePromotion { kept_index, timeline: Some(timeline.id.number), ..plan })
+    }
+}
+
+impl Perform for AwaitPromotion {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let raft = &node.core.raft;
+        let lease = Duration::from_secs(current_sites(node)?.lease_s.into());
+        let deadline = Instant::now() + lease + COMPLETION_DEADLINE;
+        while Instant::now() < deadline {
+            if let Some(voter) = raft.timeline_conflict() {
+                let message = format!(
+                    "the site was promoted, but writes are suspended because {} is in a conflicting \
+                 timeline; stop the nodes of the site whose data you want to discard",
+                    member_name(node, voter)
+                );
+                return Err(Failure::new(Exit::Failed, message));
+            }
+            // A barrier succeeds only after the leader has committed an entry of its own.
+            if raft.read_barrier().await.is_ok() && !raft.is_passive() {
+                return Ok(Done {});
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        let message = "the promotion has not completed yet, and continues in the background; check \
                    `conclave site status`, and start any voter of this site that is unreachable";
-    Err(Failure::new(Exit::Unavailable, message))
+        Err(Failure::new(Exit::Unavailable, message))
+    }
 }
 
 /// The candidate, and what its promotion would keep.

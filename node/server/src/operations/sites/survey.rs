@@ -6,44 +6,52 @@ use std::time::Duration;
 
 use conclave_common::exit::{Exit, Failure};
 use conclave_domain::site_types::Sites;
+use conclave_operations::GetSites;
 use conclave_raft::timeline::{Phase, Report};
 
 use crate::admin::sites::{Position, Site, SiteSurvey, SiteVoter};
+use crate::operations::call::{Call, Outcome, Perform};
 use crate::running_node::RunningNode;
 
 /// A voter is in sync if it was up to date within this time, which is below the shortest site lease.
 const IN_SYNC_WITHIN: Duration = Duration::from_secs(2);
 
-pub(in crate::operations) async fn survey(node: &RunningNode) -> Result<SiteSurvey, Failure> {
-    let raft = &node.core.raft;
-    let (sites, status, phase) = (current_sites(node)?, raft.status(), raft.timeline_phase());
-    let switching = raft.is_switching_sites();
-    let reports = raft.survey_sites().await;
-    let voter = |id| SiteVoter {
-        id,
-        name: member_name(node, id),
-        votes: status.members.iter().any(|member| member.id == id && member.voter),
-        phase: reports.get(&id).map_or("unreachable", |report| phase_name(report.phase)).to_owned(),
-        position: reports.get(&id).map(position),
-    };
-    let site = |name: &str| {
-        let voters: Vec<_> = sites.voters_of(name).into_iter().map(voter).collect();
-        let positions = voters.iter().filter_map(|voter| voter.position);
-        let position = positions.max_by_key(|position| (position.timeline, position.index));
-        Site { name: name.to_owned(), position, voters }
-    };
-    let leader = status.reachable_leader().and_then(|id| reports.get_key_value(&id));
-    Ok(SiteSurvey {
-        active: sites.active.clone(),
-        switching,
-        leader: leader.map(|(id, _)| member_name(node, *id)),
-        writes_suspended: leader.is_some_and(|(_, report)| report.are_writes_suspended),
-        lease_s: sites.lease_s,
-        lease_enforced: sites.lease().is_some(),
-        fenced: phase.is_fenced(),
-        conflict: raft.timeline_conflict().map(|id| member_name(node, id)),
-        sites: sites.names().into_iter().map(site).collect(),
-    })
+impl Perform for GetSites {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let raft = &node.core.raft;
+        let (sites, status, phase) = (current_sites(node)?, raft.status(), raft.timeline_phase());
+        let switching = raft.is_switching_sites();
+        let reports = raft.survey_sites().await;
+        let voter = |id| SiteVoter {
+            id,
+            name: member_name(node, id),
+            votes: status.members.iter().any(|member| member.id == id && member.voter),
+            phase: reports
+                .get(&id)
+                .map_or("unreachable", |report| phase_name(report.phase))
+                .to_owned(),
+            position: reports.get(&id).map(position),
+        };
+        let site = |name: &str| {
+            let voters: Vec<_> = sites.voters_of(name).into_iter().map(voter).collect();
+            let positions = voters.iter().filter_map(|voter| voter.position);
+            let position = positions.max_by_key(|position| (position.timeline, position.index));
+            Site { name: name.to_owned(), position, voters }
+        };
+        let leader = status.reachable_leader().and_then(|id| reports.get_key_value(&id));
+        Ok(SiteSurvey {
+            active: sites.active.clone(),
+            switching,
+            leader: leader.map(|(id, _)| member_name(node, *id)),
+            writes_suspended: leader.is_some_and(|(_, report)| report.are_writes_suspended),
+            lease_s: sites.lease_s,
+            lease_enforced: sites.lease().is_some(),
+            fenced: phase.is_fenced(),
+            conflict: raft.timeline_conflict().map(|id| member_name(node, id)),
+            sites: sites.names().into_iter().map(site).collect(),
+        })
+    }
 }
 
 /// The voters that are up to date in this node's timeline.

@@ -2,8 +2,9 @@
 
 use std::collections::VecDeque;
 
-use conclave_common::clock::format_time;
+use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::time::Timestamp;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 const MINUTE_MS: i64 = 60_000;
@@ -11,7 +12,7 @@ const SAMPLES_MAX: usize = 24 * 60;
 const ELECTIONS_MAX: usize = 1000;
 
 /// Samples and elections, the oldest first.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterHistory {
     /// The node that saw them.
     pub node: String,
@@ -22,7 +23,7 @@ pub struct ClusterHistory {
 }
 
 /// One minute.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Sample {
     /// When it began.
     pub at: String,
@@ -39,7 +40,7 @@ pub struct Sample {
 }
 
 /// The beginning of a leadership.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Election {
     /// When this node heard of it.
     pub at: String,
@@ -52,7 +53,7 @@ pub struct Election {
 impl Sample {
     /// An empty sample for the minute of a time.
     pub fn of_minute(at: Timestamp) -> Self {
-        Self { at: format_time(Timestamp(at.0 - at.0.rem_euclid(MINUTE_MS))), ..Self::default() }
+        Self { at: whole_seconds(Timestamp(at.0 - at.0.rem_euclid(MINUTE_MS))), ..Self::default() }
     }
 }
 

@@ -1,30 +1,29 @@
-//! Gives the HTTP API the reports that the admin socket gives the operator.
+//! Connects the HTTP API with the operations and the reports of its node.
 
 use std::sync::{Arc, Weak};
 
-use conclave_api_core::audit::filter::HistoryFilter;
-use conclave_api_core::ports::{ClusterReporter, ReportError, ScrubStatus};
-use conclave_domain::id::AccountName;
+use conclave_api_core::ports::{ClusterPort, OperationCall, Refusal, ReportError, ScrubStatus};
+use conclave_common::exit::{Exit, Failure};
+use conclave_operations::socket::Bytes;
 use futures::future::{BoxFuture, join_all};
 use serde_json::{Value, json};
 
-use super::certificates::read_inventory;
-use super::history::read_page;
-use super::status::status;
+use super::remote;
+use crate::admin::refusal::from_failure;
 use crate::cluster::peer_service::SERVICE_SCRUB;
 use crate::jobs::monitor::{CALL_TIMEOUT, refresh};
 use crate::running_node::RunningNode;
 
 /// Weak, because the node holds the API, which holds this.
-pub(crate) struct Reporter(pub(crate) Weak<RunningNode>);
+pub(crate) struct Port(pub(crate) Weak<RunningNode>);
 
-impl Reporter {
+impl Port {
     fn node(&self) -> Result<Arc<RunningNode>, ReportError> {
         self.0.upgrade().ok_or_else(|| ReportError("this node is stopping".to_owned()))
     }
 }
 
-impl ClusterReporter for Reporter {
+impl ClusterPort for Port {
     fn members(&self) -> BoxFuture<'_, Result<Value, ReportError>> {
         Box::pin(async {
             let node = self.node()?;
@@ -33,32 +32,12 @@ impl ClusterReporter for Reporter {
         })
     }
 
-    fn status(&self, account: AccountName) -> BoxFuture<'_, Result<Value, ReportError>> {
-        Box::pin(async move {
-            let mut status = status(&*self.node()?).await;
-            let prefix = format!("{account}:");
-            status.rotations.retain(|rotation| rotation.resource.starts_with(&prefix));
-            // Files and CAs of other accounts are left out as well.
-            status.expiring.retain(|one| one.name.starts_with(&prefix));
-            status.issuers.retain(|issuer| issuer.account == account.as_str());
-            Ok(json!(status))
-        })
-    }
-
-    fn changes(&self, account: &AccountName, filter: &HistoryFilter) -> Result<Value, ReportError> {
-        let page = read_page(&self.node()?.core.state, Some(account), filter);
-        Ok(json!(page.map_err(|fault| ReportError(format!("cannot read the history: {fault}")))?))
-    }
-
-    fn history(&self) -> Result<Value, ReportError> {
-        Ok(json!(self.node()?.cluster_monitor.history()))
-    }
-
-    fn certificates(&self) -> BoxFuture<'_, Result<Value, ReportError>> {
+    fn operate(&self, call: OperationCall) -> BoxFuture<'_, Result<Bytes, Refusal>> {
         Box::pin(async {
-            let node = self.node()?;
-            let inventory = read_inventory(&node, CALL_TIMEOUT).await;
-            Ok(json!(inventory.map_err(|failure| ReportError(failure.message))?))
+            let node = self
+                .node()
+                .map_err(|error| from_failure(Failure::new(Exit::Unavailable, error)))?;
+            remote::operate(&node, call).await.map_err(from_failure)
         })
     }
 

@@ -1,11 +1,12 @@
 //! The result of `conclave site lost`.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::results::HistoryItem;
+use crate::results::HistoryItem;
 
 /// The changes that promotions have lost, as far as the members know them.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LostReport {
     /// The time of the last promotion.
     pub promoted_at: Option<String>,
@@ -17,10 +18,13 @@ pub struct LostReport {
     pub missing: Vec<MissingList>,
     /// Other reasons why the report may be incomplete.
     pub warnings: Vec<String>,
+    /// The number of changes that are omitted in whole or in part, because the caller may not see them.
+    #[serde(default)]
+    pub withheld: usize,
 }
 
 /// A change that a timeline lacks. It is also stored in files, so fields are only ever added.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LostChange {
     /// The change, with its index in the replaced timeline.
     #[serde(flatten)]
@@ -34,7 +38,7 @@ pub struct LostChange {
 }
 
 /// A member that did not provide its lists.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MissingList {
     /// The name of the member.
     pub name: String,

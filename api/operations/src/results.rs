@@ -1,16 +1,17 @@
 //! What a node tells its operator: its status, keys, certificates, backups and history. Only data;
 //! other modules fill it in.
 
-pub use conclave_api::events::HistoryEvent;
 use conclave_api_core::disk_space::DiskSpace;
 use conclave_api_types::issuer_status::IssuerStatus;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::health::Health;
-use crate::membership::seed::SeedRole;
+use crate::health::Health;
+use crate::seed::SeedRole;
 
 /// The status of a node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ClusterStatus")]
 pub struct AdminStatus {
     /// Its cluster.
     pub cluster_id: String,
@@ -91,7 +92,7 @@ pub struct AdminStatus {
 }
 
 /// The last results of a background job. It travels as JSON, so only add fields.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct JobStatus {
     /// Its name.
@@ -109,7 +110,7 @@ pub struct JobStatus {
 }
 
 /// A certificate that the operator must replace.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Expiring {
     /// `service-ca`, `trusted-ca` or `audit-output`.
     pub kind: String,
@@ -120,7 +121,7 @@ pub struct Expiring {
 }
 
 /// One member of the cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberStatus {
     /// Its id.
     pub id: u64,
@@ -157,7 +158,7 @@ pub struct MemberStatus {
 }
 
 /// The state of one member's scheduled backups. It travels as JSON, so only add fields.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BackupStatus {
     /// When the newest verified backup in its store was created, in RFC 3339 format.
@@ -171,7 +172,7 @@ pub struct BackupStatus {
 }
 
 /// What a member has reported about itself.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberReport {
     /// Version of its program; empty until its first report.
     pub version: String,
@@ -184,7 +185,7 @@ pub struct MemberReport {
 }
 
 /// The state of one variable's rotation, as the leader reports it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RotationStatus {
     /// The variable.
     pub resource: String,
@@ -195,7 +196,7 @@ pub struct RotationStatus {
 }
 
 /// The status of the keys.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct KeysStatus {
     /// How this node gets its master key.
     #[serde(default)]
@@ -220,7 +221,7 @@ pub struct KeysStatus {
 }
 
 /// The progress of the work that the leader does after `keys rotate-all`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecoveryStatus {
     /// When the keys were replaced, in RFC 3339 format.
     pub started_at: String,
@@ -235,7 +236,7 @@ pub struct RecoveryStatus {
 }
 
 /// The progress as `keys status` shows it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ResealStatus {
     /// Whether all values are known to be sealed with the newest data key.
     pub complete: bool,
@@ -250,7 +251,7 @@ pub struct ResealStatus {
 }
 
 /// A certificate as shown to operators.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertificateInfo {
     /// Its name in the cluster.
     pub name: String,
@@ -296,7 +297,7 @@ pub struct CertificateInfo {
 }
 
 /// The cluster's certificates, as `GET /cluster/certificates` returns them.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterCertificates {
     /// By name and generation.
     pub certificates: Vec<CertificateInfo>,
@@ -306,7 +307,8 @@ pub struct ClusterCertificates {
 }
 
 /// A member that uses a certificate.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "CertificateConsumer")]
 pub struct Consumer {
     /// Its name.
     pub node: String,
@@ -320,7 +322,7 @@ pub struct Consumer {
 }
 
 /// A member whose clock is wrong.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClockOffset {
     /// Its name.
     pub node: String,
@@ -329,7 +331,7 @@ pub struct ClockOffset {
 }
 
 /// What a backup contains.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupInfo {
     /// The cluster, 32 hex digits.
     pub cluster_id: String,
@@ -363,7 +365,7 @@ pub struct BackupInfo {
 }
 
 /// A part of the history.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HistoryPage {
     /// Index of the oldest entry that still exists; none if there is none.
     pub oldest: Option<u64>,
@@ -380,7 +382,7 @@ pub struct HistoryPage {
 }
 
 /// The events of one log entry.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HistoryItem {
     /// Its index in the log.
     pub index: u64,
@@ -397,7 +399,7 @@ pub struct HistoryItem {
 }
 
 /// A new account.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub struct CreatedAccount {
     /// Its name.
     pub account: String,
@@ -408,7 +410,7 @@ pub struct CreatedAccount {
 }
 
 /// A hash of the applied state at a log index.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StateHash {
     /// The node that computed it.
     pub node_id: u64,
@@ -417,3 +419,104 @@ pub struct StateHash {
     /// Hex SHA-256 over all rows.
     pub state_hash: String,
 }
+
+/// An event in the change history.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HistoryEvent {
+    /// The type of the event.
+    pub event: String,
+    /// The fields, which depend on the type.
+    #[serde(flatten)]
+    pub fields: serde_json::Map<String, serde_json::Value>,
+}
+
+/// A verified backup.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct StoredBackup {
+    /// Its name in the store.
+    pub name: String,
+    /// What it contains; `None` if its description cannot be read.
+    pub backup: Option<BackupInfo>,
+}
+
+/// The backups in a store.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct BackupList {
+    /// The store.
+    pub store: String,
+    /// The oldest first.
+    pub backups: Vec<StoredBackup>,
+}
+
+/// A backup that was just stored.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct NewBackup {
+    /// Its name in the store.
+    pub name: String,
+    /// What it contains.
+    pub backup: BackupInfo,
+    /// A problem that did not prevent it.
+    pub warning: Option<String>,
+}
+
+/// A new generation of a certificate.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Renewal {
+    /// The generation.
+    pub revision: u32,
+    /// Whether it is a root that must still be activated.
+    #[serde(default)]
+    pub prepared: bool,
+}
+
+/// An imported certificate.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Imported {
+    /// Its name among the cluster's certificates.
+    pub name: String,
+    /// Its generation.
+    pub revision: u32,
+    /// The host names for which it is served.
+    pub names: Vec<String>,
+    /// The subject of its root certificate.
+    pub root: String,
+}
+
+/// Certificates or a CSR.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Pem {
+    /// In PEM format.
+    pub pem: String,
+}
+
+/// The leader after a transfer.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Leader {
+    /// Its node ID.
+    pub leader: Option<u64>,
+}
+
+/// The accounts that the caller may know of.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct AccountNames {
+    /// In alphabetical order.
+    pub names: Vec<String>,
+}
+
+/// How many items an operation has changed.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Count {
+    /// Their number.
+    pub count: usize,
+}
+
+/// The retention time after a confirmation.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ConfirmedTime {
+    /// In RFC 3339 format.
+    pub time: String,
+}
+
+/// Success without a result.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Done {}

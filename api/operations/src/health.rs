@@ -1,12 +1,16 @@
-//! The verdict on a cluster's health. Only data; `operations::health` finds the problems.
+//! The verdict on a cluster's health. Only data; the node finds the problems.
 
 use std::cmp::Reverse;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// How urgently the operator must act.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
+#[schemars(rename = "ClusterSeverity")]
 pub enum Severity {
     /// There is nothing to do.
     Healthy,
@@ -28,7 +32,8 @@ impl Severity {
 }
 
 /// Something that the operator should fix.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ClusterProblem")]
 pub struct Problem {
     /// Warning or critical.
     pub severity: Severity,
@@ -44,7 +49,8 @@ pub struct Problem {
 }
 
 impl Problem {
-    pub(crate) fn warning(code: &str, message: impl Into<String>, remedy: &str) -> Self {
+    /// A problem that needs attention.
+    pub fn warning(code: &str, message: impl Into<String>, remedy: &str) -> Self {
         Self {
             severity: Severity::Warning,
             code: code.to_owned(),
@@ -54,15 +60,19 @@ impl Problem {
         }
     }
 
-    pub(crate) fn on_member(self, name: &str) -> Self {
+    /// The same problem, specific to a member.
+    #[must_use]
+    pub fn on_member(self, name: &str) -> Self {
         Self { member: Some(name.to_owned()), ..self }
     }
 
-    pub(crate) fn critical(code: &str, message: impl Into<String>, remedy: &str) -> Self {
+    /// A problem that makes requests fail.
+    pub fn critical(code: &str, message: impl Into<String>, remedy: &str) -> Self {
         Self { severity: Severity::Critical, ..Self::warning(code, message, remedy) }
     }
 
-    pub(crate) fn sealed(reason: &str) -> Self {
+    /// The problem of a sealed node.
+    pub fn sealed(reason: &str) -> Self {
         Self::critical(
             "sealed",
             format!("This node is sealed: {reason}."),
@@ -72,7 +82,8 @@ impl Problem {
 }
 
 /// The health of a cluster, as one node sees it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ClusterHealth")]
 pub struct Health {
     /// That of the worst problem.
     pub status: Severity,
@@ -84,7 +95,7 @@ pub struct Health {
 }
 
 /// A risk in the setup of a cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Advice {
     /// A stable name for scripts; `monitoring.md` lists them.
     pub code: String,
@@ -95,7 +106,8 @@ pub struct Advice {
 }
 
 impl Health {
-    pub(crate) fn of(mut problems: Vec<Problem>) -> Self {
+    /// The verdict on these problems.
+    pub fn of(mut problems: Vec<Problem>) -> Self {
         problems.sort_by_key(|problem| Reverse(problem.severity));
         Self {
             status: problems.first().map_or(Severity::Healthy, |worst| worst.severity),

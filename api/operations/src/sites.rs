@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// How long a node waits for a switch to complete, or for a promotion once the site lease has expired.
-pub(crate) const COMPLETION_DEADLINE: Duration = Duration::from_mins(1);
+pub const COMPLETION_DEADLINE: Duration = Duration::from_mins(1);
 
 /// The sites, as one member sees them.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent fields of the JSON output")]
 pub struct SiteSurvey {
     /// The active site. During a switch, the site that is becoming active.
@@ -32,7 +33,7 @@ pub struct SiteSurvey {
 }
 
 /// One site.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Site {
     /// Its name.
     pub name: String,
@@ -43,7 +44,7 @@ pub struct Site {
 }
 
 /// A voter of a site.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteVoter {
     /// Its node ID.
     pub id: u64,
@@ -58,7 +59,7 @@ pub struct SiteVoter {
 }
 
 /// How far a voter has replicated.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Position {
     /// The number of its timeline; 0 before the first promotion.
     pub timeline: u64,
@@ -69,7 +70,7 @@ pub struct Position {
 }
 
 /// What a promotion keeps.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SitePromotion {
     /// The cluster, whose ID does not change.
     pub cluster_id: String,

@@ -1,11 +1,13 @@
 //! The messages of `conclave keys exposed`, `keys revoke` and `keys dismiss`.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 macro_rules! kinds {
     ($($variant:ident $name:literal $remedy:literal,)*) => {
         /// A kind of secret. Kinds are in the order of rotation: each one precedes those that it gives access to.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+        #[schemars(rename = "ExposedKind")]
         pub enum Kind {
             $(#[doc = $name] #[serde(rename = $name)] $variant,)*
         }
@@ -53,7 +55,8 @@ kinds! {
 }
 
 /// Restricts a report.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ExposedFilter")]
 pub struct Filter {
     /// Only this kind.
     pub kind: Option<Kind>,
@@ -62,7 +65,7 @@ pub struct Filter {
 }
 
 /// The exposed secrets that a command applies to.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Selection {
     /// Their kind.
     pub kind: Kind,
@@ -73,7 +76,8 @@ pub struct Selection {
 }
 
 /// The secrets that must still be rotated.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ExposedReport")]
 pub struct Report {
     /// When `keys rotate-all` last ran; `None` if it never has.
     pub since: Option<String>,
@@ -84,7 +88,8 @@ pub struct Report {
 }
 
 /// The exposed secrets of one kind.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ExposedGroup")]
 pub struct Group {
     /// Their kind.
     pub kind: Kind,
@@ -97,7 +102,8 @@ pub struct Group {
 }
 
 /// Identifies a secret within its kind.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ExposedName")]
 pub struct Name {
     /// `None` if it belongs to the cluster.
     pub account: Option<String>,

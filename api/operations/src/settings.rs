@@ -1,0 +1,24 @@
+//! The results of the `conclave config` commands.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A key whose value has changed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ConfigChange {
+    /// The dotted key.
+    pub key: String,
+    /// The old value.
+    pub from: String,
+    /// The new value.
+    pub to: String,
+}
+
+/// The result of a reload.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReloadResult {
+    /// Changes that are active now.
+    pub applied: Vec<ConfigChange>,
+    /// Changes that need a restart.
+    pub needs_restart: Vec<ConfigChange>,
+}
