@@ -15,6 +15,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use conclave_api_core::settings::Settings;
 use conclave_server::config::environment::ServerEnvironment;
 use conclave_server::config::{Config, ConfigError, LoadPurpose};
 use conclave_server::membership::seed::Seed;
@@ -29,6 +30,10 @@ fn parse(text: &str) -> Result<Config, ConfigError> {
 fn parse_with(text: &str, environment: ServerEnvironment) -> Result<Config, ConfigError> {
     let path = Path::new("/etc/conclave/conclave.toml");
     Config::parse(text, path, environment, LoadPurpose::Command)
+}
+
+fn variable(name: &str, value: &str) -> ServerEnvironment {
+    ServerEnvironment::default().with(name, value)
 }
 
 /// The sample with one line replaced.
@@ -73,23 +78,23 @@ fn relative_paths_start_at_directory_of_config_file() {
 
 #[test]
 fn configured_proxy_overrides_environment_and_its_password_is_hidden() {
-    let proxy = |config: Config| config.api.outbound_proxy;
-    let environment = || ServerEnvironment {
-        proxy: Some("node:s3cret@proxy.example.com:3128".to_owned().into()),
-        no_proxy: Some(".internal,10.0.0.0/8".to_owned()),
-        ..ServerEnvironment::default()
+    let proxy = |config: &Config| config.api_settings().unwrap().outbound_proxy.unwrap();
+    let environment = || {
+        variable("HTTPS_PROXY", "node:s3cret@proxy.example.com:3128")
+            .with("NO_PROXY", ".internal,10.0.0.0/8")
     };
-    let usual = proxy(parse_with(SAMPLE, environment()).unwrap());
-    assert_eq!(usual.url.as_deref().unwrap(), "http://node:s3cret@proxy.example.com:3128");
-    assert_eq!(usual.no_proxy, ".internal,10.0.0.0/8");
-    let text = format!("{usual:?}");
+    let config = parse_with(SAMPLE, environment()).unwrap();
+    let usual = proxy(&config);
+    assert_eq!(*usual.url, "http://node:s3cret@proxy.example.com:3128");
+    assert_eq!(usual.except, ".internal,10.0.0.0/8");
+    let text = format!("{config:?}");
     assert!(text.contains("http://proxy.example.com:3128") && !text.contains("s3cret"), "{text}");
 
     let line = "# outbound_proxy = \"\"";
     let text = "outbound_proxy = \"https://other.example.com\"\noutbound_proxy_except = [\"idp\"]";
-    let set = proxy(parse_with(&sample_with(line, text), environment()).unwrap());
-    assert_eq!(set.url.as_deref().unwrap(), "https://other.example.com");
-    assert_eq!(set.no_proxy, "idp");
+    let set = proxy(&parse_with(&sample_with(line, text), environment()).unwrap());
+    assert_eq!(*set.url, "https://other.example.com");
+    assert_eq!(set.except, "idp");
     for bad in ["socks5://node:s3cret@proxy", "proxy:3128", "http://"] {
         let text = error_with(line, &format!("outbound_proxy = \"{bad}\""));
         assert!(text.contains("api.outbound_proxy") && text.contains("http://proxy."), "{text}");
@@ -133,41 +138,34 @@ fn value_of_wrong_type_is_refused_with_key_line_and_fix() {
 #[test]
 fn cloud_urls_must_be_https_and_environment_overrides_file() {
     let clouds =
-        |text: &str| parse(&sample_with("# sts_uri = \"\"", text)).map(|config| config.api.clouds);
+        |text: &str| parse(&sample_with("# sts_uri = \"\"", text)).map(|config| config.api);
     let usual = clouds("").unwrap();
-    assert_eq!((usual.sts_uri, usual.ca_file), (None, None));
+    assert_eq!((usual.sts_uri, usual.clouds_ca_file), (None, None));
     assert_eq!(usual.google_uri, "https://accounts.google.com");
     let text = "sts_uri = \"https://sts.example.com\"\nclouds_ca_file = \"ca.pem\"";
     let set = clouds(text).unwrap();
     assert_eq!(set.sts_uri.as_deref(), Some("https://sts.example.com"));
-    assert_eq!(set.ca_file.as_deref(), Some(Path::new("/etc/conclave/ca.pem")));
+    assert_eq!(set.clouds_ca_file.as_deref(), Some(Path::new("/etc/conclave/ca.pem")));
     for bad in
         ["http://sts.example.com", "sts.example.com", "https://", "https://a@b", "https://a b"]
     {
         let text = clouds(&format!("sts_uri = \"{bad}\"")).expect_err("it is no URL").to_string();
         assert!(text.contains("api.sts_uri") && text.contains(bad), "{text}");
     }
-    let environment = ServerEnvironment {
-        sts_uri: Some("https://other.example.com".to_owned()),
-        google_uri: Some("https://google.example.com".to_owned()),
-        ..ServerEnvironment::default()
-    };
+    let environment = variable("CONCLAVE_STS_URI", "https://other.example.com")
+        .with("CONCLAVE_GOOGLE_URI", "https://google.example.com");
     let config = parse_with(&sample_with("# sts_uri = \"\"", text), environment).unwrap();
-    assert_eq!(config.api.clouds.sts_uri.as_deref(), Some("https://other.example.com"));
-    assert_eq!(config.api.clouds.google_uri, "https://google.example.com");
-    assert_eq!(config.api.clouds.ca_file.as_deref(), Some(Path::new("/etc/conclave/ca.pem")));
-    let environment =
-        ServerEnvironment { google_uri: Some("x".to_owned()), ..ServerEnvironment::default() };
+    assert_eq!(config.api.sts_uri.as_deref(), Some("https://other.example.com"));
+    assert_eq!(config.api.google_uri, "https://google.example.com");
+    assert_eq!(config.api.clouds_ca_file.as_deref(), Some(Path::new("/etc/conclave/ca.pem")));
+    let environment = variable("CONCLAVE_GOOGLE_URI", "x");
     let text = parse_with(SAMPLE, environment).expect_err("it is no URL").to_string();
     assert!(text.contains("CONCLAVE_GOOGLE_URI"), "{text}");
 }
 
 #[test]
 fn authenticators_from_environment_replace_configured_ones() {
-    let environment = |list: &str| ServerEnvironment {
-        authenticators: Some(list.to_owned()),
-        ..ServerEnvironment::default()
-    };
+    let environment = |list: &str| variable("CONJUR_AUTHENTICATORS", list);
     let text = sample_with("[api]", "[api]\nauthenticators = [\"authn-gcp\"]");
     assert_eq!(parse(&text).unwrap().api.authenticators, ["authn-gcp"]);
     let list = "authn, authn-jwt/ci,authn-ldap/corp";
@@ -181,10 +179,8 @@ fn token_lifetimes_come_from_the_file_or_from_the_variables_of_conjur() {
     assert_eq!(lifetimes(parse(&sample_with("[api]", "[api]")).unwrap()), (480, 480));
     let text = sample_with("[api]", "[api]\nuser_token_ttl_s = 600\nhost_token_ttl_s = 120");
     assert_eq!(lifetimes(parse(&text).unwrap()), (600, 120));
-    let with = |seconds: &str| {
-        let host_token_ttl = Some(seconds.to_owned());
-        parse_with(&text, ServerEnvironment { host_token_ttl, ..ServerEnvironment::default() })
-    };
+    let with =
+        |seconds: &str| parse_with(&text, variable("CONJUR_HOST_AUTHORIZATION_TOKEN_TTL", seconds));
     assert_eq!(lifetimes(with("3600").unwrap()), (600, 3600));
     for wrong in ["0", "soon", "-5", "99999999"] {
         assert!(with(wrong).is_err(), "{wrong}");
@@ -195,7 +191,7 @@ fn token_lifetimes_come_from_the_file_or_from_the_variables_of_conjur() {
 fn audit_output_with_missing_or_unneeded_keys_is_refused() {
     let output = |text: &str| {
         let output = format!("[[audit.output]]\n{text}\n[policy]");
-        parse(&sample_with("[policy]", &output)).map(|config| config.audit.outputs)
+        parse(&sample_with("[policy]", &output)).map(|config| config.audit_outputs)
     };
     let files = "ca_file = \"a.pem\"\ncertificate_file = \"/n.pem\"\nkey_file = \"n.key\"";
     let syslog = format!("to = \"syslog\"\naddress = \"siem:6514\"\n{files}");
@@ -386,21 +382,14 @@ fn unseal_section_with_missing_or_unneeded_keys_is_refused() {
 }
 
 #[test]
-fn reload_knows_every_key_of_the_sample() {
+fn defaults_are_those_of_the_api_and_of_raft() {
     let config = parse(SAMPLE).unwrap();
-    let mut section = "";
-    for line in SAMPLE.lines() {
-        if let Some(header) = line.strip_prefix('[') {
-            section = header.trim_end_matches(']');
-        }
-        let line = line.strip_prefix("# ").unwrap_or(line);
-        let Some((key, _)) = line.split_once(" = ").filter(|(key, _)| is_key(key)) else {
-            continue;
-        };
-        let name = format!("{section}.{key}");
-        let is_known = conclave_server::config::is_reloadable(&config, &name).is_some();
-        assert!(name == "node.master_key_file" || is_known, "{name} is not known");
-    }
+    let api = Settings { node_name: "n1".to_owned(), ..Settings::default() };
+    assert_eq!(format!("{:?}", config.api_settings().unwrap()), format!("{api:?}"));
+    assert_eq!(
+        format!("{:?}", config.raft.raft_config(1)),
+        format!("{:?}", conclave_raft::Config::new(1))
+    );
 }
 
 #[test]
@@ -420,7 +409,7 @@ fn reload_separates_applied_changes_from_those_that_need_a_restart() {
         ("    \"n3.conclave.example.com\",", "", "tls.names", true),
         ("# load_wait_s = 5", "load_wait_s = 7", "policy.load_wait_s", true),
         ("[policy]", "[[audit.output]]\nto = \"stdout\"\n[policy]", "audit.output", true),
-        ("# durability = \"os\"", "durability = \"disk\"", "audit.durability", false),
+        ("# durability = \"os\"", "durability = \"disk\"", "audit.durability", true),
         ("# format = \"text\"", "format = \"json\"", "log.format", false),
         ("# heartbeat_ms = 50", "heartbeat_ms = 40", "raft.heartbeat_ms", false),
         ("0.0.0.0:8443", "0.0.0.0:9443", "api.listen", false),

@@ -22,3 +22,20 @@ pub struct ReloadResult {
     /// Changes that need a restart.
     pub needs_restart: Vec<ConfigChange>,
 }
+
+/// Where the value of a setting comes from, in the order of precedence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schemars(rename = "SettingSource")]
+pub enum Source {
+    /// It is stored in the cluster.
+    Stored,
+    /// The file of another member, whose value deletes less.
+    Member,
+    /// An environment variable of the node.
+    Environment,
+    /// The file of the node.
+    File,
+    /// Nothing sets it.
+    Default,
+}

@@ -136,12 +136,10 @@ pub(super) async fn certificate_rows(
         let data = node.spec.data();
         async move { send(&data, &ListCertificates {}).await }
     });
-    for answer in join_all(requests).await {
-        if let Ok(inventory) = answer {
-            return Ok(inventory.certificates);
-        }
-    }
-    Err(HarnessError::new("no node returned its certificates"))
+    let inventory = join_all(requests).await.into_iter().find_map(Result::ok);
+    Ok(inventory
+        .ok_or_else(|| HarnessError::new("no node returned its certificates"))?
+        .certificates)
 }
 
 /// The newest generation of that name; 0 when there is none.

@@ -84,7 +84,7 @@ pub async fn command(options: DevOptions) -> Result<ExitCode, Failure> {
             .context(Exit::Usage, "--console")?,
         ..layout(options.voters, options.followers, reexec)
     };
-    if environment::ServerEnvironment::read().connect_account.is_none() {
+    if environment::ServerEnvironment::read().get(environment::CONNECT_ACCOUNT).is_none() {
         let account = cluster_options.account.clone();
         cluster_options.environment.push((environment::CONNECT_ACCOUNT.into(), account.into()));
     }

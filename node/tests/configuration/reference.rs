@@ -1,101 +1,115 @@
-//! Generates the configuration reference from the sample configuration, and checks that it is complete. `BLESS=1`
-//! updates the page.
-//!
-//! The sample consists of blocks that are separated by empty lines: an introduction, then sections (a header and its
-//! description) and settings (a description and an assignment). `sample_parses_and_shows_the_defaults` checks the
-//! default values.
+//! Generates the sample configuration and the reference from the declarations of the settings. `BLESS=1` updates them.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use conclave_server::config::environment::ServerEnvironment;
-use conclave_server::config::{Config, LoadPurpose, is_reloadable};
+use conclave_server::config::{Presence, Scope, Section, Setting, sections};
 
-const SAMPLE: &str = include_str!("../../deploy/conclave.toml");
-const MARKER: &str =
-    "<!-- Generated from conclave.toml. To update: BLESS=1 cargo test --test configuration -->\n\n";
+const MARKER: &str = "<!-- Generated from the declarations of the settings. To update: BLESS=1 cargo test --test configuration -->\n";
+const WIDTH: usize = 100;
 
-fn uncomment(lines: &[&str], separator: &str) -> String {
-    let lines: Vec<&str> = lines.iter().map(|line| line.trim_start_matches('#').trim()).collect();
-    lines.join(separator)
-}
-
-fn render_setting(config: &Config, section: &str, lines: &[&str]) -> String {
-    let start = lines.iter().position(|line| line.contains(" = ")).expect("an assignment");
-    let description = uncomment(&lines[..start], "\n");
-    let assignment = uncomment(&lines[start..], " ").replace("[ ", "[").replace(", ]", "]");
-    let (key, value) = assignment.split_once(" = ").expect("an assignment");
-    let name = format!("{section}.{key}");
-    assert!(!description.is_empty(), "{name} has no description");
-    let label = if lines[start].starts_with(&format!("# {key}")) { "Default" } else { "Example" };
-    // A reload compares the unseal method and the audit outputs as a whole.
-    let group = if name == "node.master_key_file" { "unseal" } else { section };
-    let reloadable = match is_reloadable(config, &name).or_else(|| is_reloadable(config, group)) {
-        Some(true) => "yes",
-        Some(false) => "no",
-        None => panic!("a reload does not compare {name}"),
-    };
-    format!("### `{name}`\n\n{description}\n\n- {label}: `{value}`\n- Reloadable: {reloadable}\n")
-}
-
-fn render_reference() -> String {
-    let path = Path::new("/etc/conclave/conclave.toml");
-    let config = Config::parse(SAMPLE, path, ServerEnvironment::default(), LoadPurpose::Command)
-        .expect("the sample is valid");
-    let mut section = "";
-    let mut parts = Vec::new();
-    for block in SAMPLE.split("\n\n").skip(1) {
-        let lines: Vec<&str> = block.lines().collect();
-        let header = lines[0].trim_start_matches(['#', ' ']);
-        if header.starts_with('[') {
-            section = header.trim_matches(['[', ']']);
-            parts.push(format!("## `{header}`\n\n{}\n", uncomment(&lines[1..], "\n")));
-        } else {
-            parts.push(render_setting(&config, section, &lines));
+/// Fills lines that start with `prefix`. A code span is not divided.
+fn wrap(text: &str, prefix: &str) -> String {
+    let mut lines = Vec::new();
+    for paragraph in text.split("\n\n") {
+        let mut words: Vec<String> = Vec::new();
+        for word in paragraph.split_whitespace() {
+            match words.last_mut() {
+                Some(open) if open.matches('`').count() % 2 == 1 => {
+                    *open = format!("{open} {word}")
+                }
+                _ => words.push(word.to_owned()),
+            }
         }
+        let mut line = prefix.to_owned();
+        for word in words {
+            if line.len() + word.len() > WIDTH {
+                lines.push(std::mem::replace(&mut line, prefix.to_owned()));
+            }
+            line = format!("{line}{word} ");
+        }
+        lines.extend([line, prefix.to_owned()]);
+    }
+    lines.pop();
+    lines.iter().map(|line| line.trim_end().to_owned() + "\n").collect::<Vec<_>>().concat()
+}
+
+fn header(section: &Section) -> String {
+    let name = section.name;
+    if section.presence == Presence::Repeated { format!("[[{name}]]") } else { format!("[{name}]") }
+}
+
+fn description(setting: &Setting) -> String {
+    let variable = setting.variable.map(|name| format!(" `{name}` overrides the file."));
+    format!("{}{}", setting.description.trim_end(), variable.unwrap_or_default())
+}
+
+fn value(setting: &Setting) -> String {
+    setting.show(if setting.default.is_null() { &setting.example } else { &setting.default })
+}
+
+fn sample_of(section: &Section) -> String {
+    let is_optional = section.presence != Presence::Always;
+    let comment = if is_optional { "#   " } else { "" };
+    let mut parts =
+        vec![format!("{comment}{}\n{}", header(section), wrap(section.description, "# "))];
+    for setting in &section.settings {
+        let (name, mut value) = (&setting.key[section.name.len() + 1..], value(setting));
+        let comment = match setting {
+            _ if setting.is_in_sample => "",
+            _ if is_optional || setting.default.is_null() => "#   ",
+            _ => "# ",
+        };
+        if value.len() > WIDTH {
+            value = value.replace('[', "[\n    ").replace(", ", ",\n    ").replace(']', ",\n]");
+        }
+        let scope = if setting.is_replicated() { " (Cluster setting.)" } else { "" };
+        parts.push(format!(
+            "{}{comment}{name} = {value}\n",
+            wrap(&(description(setting) + scope), "# ")
+        ));
     }
     parts.join("\n")
 }
 
-/// The fields of the private types into which the file is deserialized.
-fn accepted_settings() -> BTreeSet<String> {
-    let mut names = BTreeSet::new();
-    for item in include_str!("../../server/src/config/raw.rs").split("struct Raw").skip(1) {
-        let (name, body) = item.split_once(" {").expect("a struct with named fields");
-        let section = match name {
-            "Config" => continue,
-            "Output" => "audit.output".to_owned(),
-            _ => name.to_lowercase(),
+fn reference_of(section: &Section) -> String {
+    let mut parts = vec![format!("## `{}`\n\n{}", header(section), wrap(section.description, ""))];
+    for setting in &section.settings {
+        let label = if setting.default.is_null() { "Example" } else { "Default" };
+        let change = match setting.scope {
+            _ if setting.is_socket_only => "Cluster setting, which only the admin socket can store",
+            Scope::Cluster => "Cluster setting",
+            Scope::Leader => "Cluster setting, applied by the leader",
+            Scope::Store => "Cluster setting, applied by the members that have a backup store",
+            _ if setting.is_reloadable => "Node setting, applied by a reload",
+            Scope::Machine | Scope::Node => "Node setting, applied by a restart",
         };
-        let fields =
-            body.lines().filter_map(|line| line.strip_prefix("    pub(super) ")?.split_once(':'));
-        names.extend(fields.map(|(key, _)| format!("{section}.{key}")));
+        let (key, text) = (setting.key, wrap(&description(setting), ""));
+        parts.push(format!("### `{key}`\n\n{text}\n- {label}: `{}`\n- {change}\n", value(setting)));
     }
-    // This field is a section of its own.
-    names.remove("audit.output");
-    names
+    parts.join("\n")
 }
 
-#[test]
-fn reference_has_exactly_the_settings_that_a_node_accepts() {
-    let documented: BTreeSet<String> = render_reference()
-        .lines()
-        .filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`'))
-        .map(str::to_owned)
-        .collect();
-    assert_eq!(documented, accepted_settings());
+/// Compares what follows the introduction of a file.
+fn check_generated(file: &str, end_of_introduction: &str, render: fn(&Section) -> String) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+    let page = fs::read_to_string(&path).expect(file);
+    let introduction = page.split_once(end_of_introduction).expect("an introduction").0;
+    let expected =
+        format!("{introduction}{end_of_introduction}\n{}", sections().map(render).join("\n"));
+    if std::env::var_os("BLESS").is_some() {
+        fs::write(path, expected).expect(file);
+    } else {
+        assert_eq!(page, expected, "run BLESS=1 cargo test --test configuration");
+    }
 }
 
 #[test]
 fn reference_page_is_up_to_date() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/configuration.md");
-    let page = fs::read_to_string(&path).unwrap();
-    let (introduction, actual) = page.split_once(MARKER).unwrap();
-    let expected = render_reference();
-    if std::env::var_os("BLESS").is_some() {
-        fs::write(path, format!("{introduction}{MARKER}{expected}")).unwrap();
-    } else {
-        assert_eq!(actual, expected, "run BLESS=1 cargo test --test configuration");
-    }
+    check_generated("docs/configuration.md", MARKER, reference_of);
+}
+
+#[test]
+fn sample_is_up_to_date() {
+    check_generated("deploy/conclave.toml", "without a restart.\n", sample_of);
 }

@@ -97,11 +97,11 @@ pub struct SpoolStatus {
 /// Stores audit records on this node. Dropping it writes and syncs the rest.
 pub struct Spool {
     shared: Arc<SpoolState>,
-    durability: Durability,
     threads: Vec<JoinHandle<()>>,
 }
 
 struct SpoolState {
+    durability: Mutex<Durability>,
     queue: Mutex<Queue>,
     /// Locked before `queue`.
     writer: Mutex<SpoolWriter>,
@@ -166,6 +166,7 @@ impl Spool {
         let current = sink.rotate()?;
         remove_unused_files(folder, &current)?;
         let shared = Arc::new(SpoolState {
+            durability: Mutex::new(durability),
             writer: Mutex::new(sink),
             queue: Mutex::new(Queue { last, ..Queue::default() }),
             filled: Condvar::new(),
@@ -190,9 +191,14 @@ impl Spool {
             let shared = shared.clone();
             std::thread::Builder::new()
                 .name("audit-sync".into())
-                .spawn(move || sync_loop(&shared, durability))?
+                .spawn(move || sync_loop(&shared))?
         };
-        Ok(Self { shared, durability, threads: vec![writer, syncer] })
+        Ok(Self { shared, threads: vec![writer, syncer] })
+    }
+
+    /// Applies to the records that are appended from now on.
+    pub fn set_durability(&self, durability: Durability) {
+        *lock(&self.shared.durability) = durability;
     }
 
     /// Stores the records together and in order. On success they are as durable as [`Durability`]
@@ -210,14 +216,15 @@ impl Spool {
             let _write = WriteOnDrop(&self.shared);
             tokio::task::yield_now().await;
         }
-        let reached = match self.durability {
+        let durability = *lock(&self.shared.durability);
+        let reached = match durability {
             Durability::Os => &self.shared.written,
             Durability::Disk => &self.shared.synced,
             Durability::Quorum => &self.shared.chained,
         };
         let mut reached = reached.subscribe();
         let waited = reached.wait_for(|number| *number >= last_number || self.check().is_err());
-        let waited = if self.durability == Durability::Quorum {
+        let waited = if durability == Durability::Quorum {
             timeout(CHAIN_WAIT_MAX, waited).await.map_err(|_elapsed| SpoolError::NotChained)?
         } else {
             waited.await
@@ -510,14 +517,14 @@ fn write_loop(shared: &SpoolState) {
     shared.dirty.notify_all();
 }
 
-fn sync_loop(shared: &SpoolState, durability: Durability) {
+fn sync_loop(shared: &SpoolState) {
     loop {
         let (files, written, closed) = {
             let mut unsynced = lock(&shared.unsynced);
             while unsynced.files.is_empty() && !unsynced.closed {
                 unsynced = shared.dirty.wait(unsynced).unwrap_or_else(PoisonError::into_inner);
             }
-            if durability == Durability::Os && !unsynced.closed {
+            if *lock(&shared.durability) == Durability::Os && !unsynced.closed {
                 // Collect writes: one fsync for the whole interval.
                 drop(unsynced);
                 unsynced = wait_interval(shared);

@@ -69,8 +69,8 @@ struct JoinResponse {
     /// The cluster's root key, base64. The connection is encrypted, and the node has been admitted.
     root_key: String,
     members: Vec<KnownMemberRecord>,
-    /// The settings of the voter; older versions do not send them.
-    #[serde(default)]
+    /// The settings of the voter; older versions do not send them in this form.
+    #[serde(default, rename = "shared_settings")]
     settings: Option<SharedSettings>,
 }
 

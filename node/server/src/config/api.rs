@@ -1,433 +1,335 @@
-//! The section `[api]` of the configuration: the HTTPS API and the servers that authenticators call. Environment
-//! variables can override it.
+//! The section `[api]`: the HTTPS API, and the servers that authenticators call.
 
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use conclave_api::ProxyProtocol;
-use conclave_api_core::settings::{
-    Clouds, HealthyRoles, Settings, SettingsError, TOKEN_SECONDS_MAX, UserPasswords,
-};
+use conclave_api_core::settings::{Clouds, HealthyRoles, Settings, SettingsError, UserPasswords};
 use conclave_domain::id::AccountName;
 use conclave_storage::seal::Secret;
 use ipnet::IpNet;
+use serde_json::Value;
 use zeroize::Zeroizing;
 
 use super::checker::Checker;
-use super::environment::{self, ServerEnvironment};
-use super::error::{InvalidValue, invalid};
+use super::declaration::{EMPTY, Scope, section};
+use super::environment;
+use super::error::invalid;
 use super::files::check_certificates;
-use super::raw::RawApi;
-use super::values::{parse_account, parse_address, parse_network};
+use super::given::{
+    Given, Parsed, Wrong, account, address, flag, network, path, string, token_lifetime,
+};
 
 /// The system limits socket paths to 108 bytes; the socket first has a longer, temporary name.
 const SOCKET_BYTES_MAX: usize = 92;
 /// The highest value of a configurable limit.
 const LIMIT_MAX: usize = 100_000_000;
+const ROLES: [&str; 4] = ["leader", "standby", "follower", "passive"];
 
-/// The HTTPS listener.
-#[derive(Debug, Clone)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a switch of its own")]
-pub struct ApiConfig {
-    /// TCP address to bind.
-    pub listen: SocketAddr,
-    /// URL for clients and other nodes.
-    pub url: String,
-    /// Networks of proxies whose `X-Forwarded-For` is trusted.
-    pub trusted_proxies: Vec<IpNet>,
-    /// Load balancers that send the client address by PROXY protocol.
-    pub proxy_protocol: ProxyProtocol,
-    /// Unix socket on which local programs get tokens without credentials; disabled if `None`.
-    pub local_socket: Option<PathBuf>,
-    /// TCP address that serves the health checks without TLS; disabled if `None`.
-    pub health_listen: Option<SocketAddr>,
-    /// The roles in which `/health` reports a node as healthy.
-    pub health_ok_for: HealthyRoles,
-    /// Authenticators that are always enabled, whatever is set through the API.
-    pub authenticators: Vec<String>,
-    /// The account of hosts that request certificates from `authn-k8s`; by default, the only account with the service.
-    pub account: Option<AccountName>,
-    /// Whether host factories are enabled.
-    pub host_factories_enabled: bool,
-    /// Whether dynamic secrets are enabled.
-    pub dynamic_secrets_enabled: bool,
-    /// Accounts whose policy can permit roles to get seeds for followers.
-    pub seed_accounts: Vec<AccountName>,
-    /// Accounts whose policy can permit roles to see the cluster.
-    pub cluster_accounts: Vec<AccountName>,
-    /// Accounts whose policy can permit roles to change the cluster.
-    pub operator_accounts: Vec<AccountName>,
-    /// The networks to which authenticators may connect; if empty, all except local ones.
-    pub outbound_networks: Vec<IpNet>,
-    /// The HTTP proxy for these connections.
-    pub outbound_proxy: OutboundProxyConfig,
-    /// Endpoints of cloud providers.
-    pub clouds: CloudsConfig,
-    /// Lifetime of a user's access token, in seconds.
-    pub user_token_seconds: u32,
-    /// Lifetime of a host's access token, in seconds.
-    pub host_token_seconds: u32,
-    /// Most requests of one client that wait for a change.
-    pub waiting_per_client_max: usize,
-    /// Most certificates of one role in the inventory of one CA.
-    pub certificates_per_host_max: usize,
-    /// Longest chain of groups in groups that a change may create.
-    pub group_depth_max: usize,
-    /// Whether `authn-ldap` may send passwords without TLS, if a service is configured so.
-    pub ldap_plain_allowed: bool,
-    /// Whether `authn-jwt` accepts tokens without an issuer claim.
-    pub jwt_missing_issuer_ignored: bool,
+section! {
+    /// These settings control the HTTPS API and the outbound connections of authenticators.
+    ApiConfig = "api", Always {
+        /// The IP address and TCP port on which to listen for clients. This setting is required.
+        listen: SocketAddr = "listen".sample("0.0.0.0:8443"), address;
+
+        /// The HTTPS URL that clients use to connect to this node. By default it is derived from `api.listen`. It is
+        /// required if that is a wildcard address.
+        url: String = "url".sample("https://n1.conclave.example.com:8443"),
+            |it| Ok(it.if_set(url)?.unwrap_or_default());
+
+        /// The IP addresses or CIDR ranges of load balancers that terminate TLS. The node trusts the `X-Forwarded-For`
+        /// header only from these addresses. Loopback addresses are not trusted unless they are listed.
+        trusted_proxies: Vec<IpNet> = "trusted_proxies".default(EMPTY).scope(Scope::Node).reloadable(),
+            |it| it.list(network);
+
+        /// The IP addresses or CIDR ranges of load balancers that pass TLS through and report the client address with
+        /// version 2 of the PROXY protocol (`send-proxy-v2` in HAProxy). Connections from these addresses must start
+        /// with a PROXY header.
+        proxy_protocol_from: Vec<IpNet> = "proxy_protocol_from".default(EMPTY).scope(Scope::Node).reloadable(),
+            |it| it.list(network);
+
+        /// If true, connections from the addresses in `api.proxy_protocol_from` are also accepted without a PROXY
+        /// header. Use this while you reconfigure a load balancer, or if other clients share its address.
+        proxy_protocol_optional: bool = "proxy_protocol_optional".default(false).scope(Scope::Node).reloadable(), flag;
+
+        /// The path of a Unix socket for local authentication, such as `"/run/conclave/authn-local.sock"`. Any process
+        /// that can open the socket can obtain an access token for any role, so it is created with mode 0600. An empty
+        /// value disables the socket.
+        local_socket: Option<PathBuf> = "local_socket".default(""), |it| it.optional(socket_path);
+
+        /// The address of a plain HTTP listener for load balancers that cannot use TLS for health checks, such as
+        /// `"0.0.0.0:8444"`. It serves only `/health`, `/health/live`, `/health/ready` and `/health/leader`. An empty
+        /// value disables the listener.
+        health_listen: Option<SocketAddr> = "health_listen".default(""), |it| it.optional(address);
+
+        /// The cluster roles in which a healthy node returns 200 from `/health`. In any other role it returns 502. Set
+        /// this to `["leader"]` to have a load balancer send requests only to the leader.
+        health_ok_for: HealthyRoles = "health_ok_for".default(ROLES).scope(Scope::Node).reloadable(), healthy_roles;
+
+        /// The authenticators that are always enabled, such as `"authn-jwt/ci"`. They cannot be disabled through the
+        /// API.
+        authenticators: Vec<String> = "authenticators"
+            .default(EMPTY).scope(Scope::Cluster).variable("CONJUR_AUTHENTICATORS"),
+            |it| it.list(authenticator);
+
+        /// The account of the hosts that request client certificates from `authn-k8s`. Set it if several accounts
+        /// define the same service.
+        account: Option<AccountName> = "account".default("").scope(Scope::Cluster).variable("CONJUR_ACCOUNT"),
+            |it| it.optional(account);
+
+        /// Whether hosts can enroll with host factory tokens.
+        host_factories_enabled: bool = "host_factories_enabled"
+            .default(true).scope(Scope::Cluster).variable("CONJUR_HOST_FACTORIES_ENABLED"),
+            flag;
+
+        /// Whether dynamic secrets and their issuers are enabled.
+        dynamic_secrets_enabled: bool = "dynamic_secrets_enabled"
+            .default(true).scope(Scope::Cluster).variable("CONJUR_FEATURE_DYNAMIC_SECRETS_ENABLED"),
+            flag;
+
+        /// The accounts whose roles can request follower seeds over HTTPS. A role also needs the `execute` privilege on
+        /// the webservice `conjur/seed-generation`. A follower receives the data of every account, so list only
+        /// accounts that you trust with all of it.
+        seed_accounts: Vec<AccountName> = "seed_accounts".default(EMPTY).scope(Scope::Cluster).socket_only(),
+            |it| it.list(account);
+
+        /// The accounts whose roles can view the cluster's members and certificates over HTTPS and in the web console.
+        /// A role also needs the `read` privilege on the webservice `conjur/cluster`. If the list is empty, access is
+        /// allowed only while the cluster has a single account.
+        cluster_accounts: Vec<AccountName> = "cluster_accounts".default(EMPTY).scope(Scope::Cluster),
+            |it| it.list(account);
+
+        /// The accounts whose roles can change the cluster over HTTPS. A role also needs the `update` privilege on the
+        /// webservice `conjur/cluster`. Such a role can remove members and shorten the retention of every account's
+        /// audit records, so list only accounts that you trust with that.
+        operator_accounts: Vec<AccountName> = "operator_accounts".default(EMPTY).scope(Scope::Node).reloadable(),
+            |it| it.list(account);
+
+        /// The lifetime of a user's access token, from 1 to 18000 seconds. Rotating an API key does not revoke tokens
+        /// that have already been issued.
+        user_token_seconds: u32 = "user_token_ttl_s"
+            .default(480).scope(Scope::Cluster).variable("CONJUR_USER_AUTHORIZATION_TOKEN_TTL"),
+            token_lifetime;
+
+        /// The lifetime of a host's access token, from 1 to 18000 seconds.
+        host_token_seconds: u32 = "host_token_ttl_s"
+            .default(480).scope(Scope::Cluster).variable("CONJUR_HOST_AUTHORIZATION_TOKEN_TTL"),
+            token_lifetime;
+
+        /// The maximum number of blocking queries that one role at one address can have open on this node.
+        waiting_per_client_max: usize = "waiting_per_client_max".default(4096).scope(Scope::Node),
+            |it| it.within(1..=LIMIT_MAX);
+
+        /// The maximum number of certificates that one role can have in the inventory of one certificate authority
+        /// (CA).
+        certificates_per_host_max: usize = "certificates_per_host_max".default(250_000).scope(Scope::Cluster),
+            |it| it.within(1..=LIMIT_MAX);
+
+        /// The maximum nesting depth of groups and layers. Existing memberships are not affected.
+        group_depth_max: usize = "group_depth_max".default(100).scope(Scope::Cluster), |it| it.within(1..=LIMIT_MAX);
+
+        /// The networks to which the node can connect when a policy specifies a server, such as a token issuer or an
+        /// LDAP directory. Entries are CIDR ranges, such as `"10.20.0.0/16"`. If the list is empty, all addresses are
+        /// allowed except local ones, such as loopback and link-local addresses.
+        outbound_networks: Vec<IpNet> = "outbound_networks".default(EMPTY).scope(Scope::Node), |it| it.list(network);
+
+        /// The proxy for the HTTP requests of authenticators, such as `"http://name:password@proxy.example.com:3128"`.
+        /// The proxy resolves host names, and is never used to reach the local machine. If the value is empty,
+        /// `HTTPS_PROXY` is used.
+        outbound_proxy: Option<ProxyUrl> = "outbound_proxy".default("").scope(Scope::Node).mask(mask_proxy),
+            |it| it.optional(proxy_url);
+
+        /// The domains, IP addresses and CIDR ranges that bypass the proxy. A domain also matches its subdomains. If
+        /// the list is empty, `NO_PROXY` is used.
+        outbound_proxy_except: Vec<String> = "outbound_proxy_except".default(EMPTY).scope(Scope::Node),
+            |it| it.list(string);
+
+        /// A PEM file with the CA certificates of a proxy that uses HTTPS or inspects TLS traffic.
+        outbound_proxy_ca_file: Option<PathBuf> = "outbound_proxy_ca_file".default("").scope(Scope::Node),
+            |it| it.optional(path);
+
+        /// A private endpoint of the AWS Security Token Service for `authn-iam` and AWS issuers, such as
+        /// `"https://vpce-0123.sts.eu-central-1.vpce.amazonaws.com"`. If the value is empty, the node uses the endpoint
+        /// for which the client signed its request, or that of the region in `dynamic/region`.
+        sts_uri: Option<String> = "sts_uri".default("").scope(Scope::Node).variable("CONCLAVE_STS_URI"),
+            |it| it.optional(cloud_uri);
+
+        /// The issuer of the identity tokens that `authn-gcp` accepts.
+        google_uri: String = "google_uri"
+            .default(Clouds::default().google_uri).scope(Scope::Node).variable("CONCLAVE_GOOGLE_URI"),
+            |it| Ok(it.optional(cloud_uri)?.unwrap_or_else(|| Clouds::default().google_uri));
+
+        /// A PEM file with the CA certificates used to verify the AWS and Google endpoints. If the value is empty, the
+        /// system trust store is used.
+        clouds_ca_file: Option<PathBuf> = "clouds_ca_file"
+            .default("").scope(Scope::Node).variable("CONCLAVE_CLOUDS_CA_FILE"),
+            |it| it.optional(certificates_file);
+
+        /// If true, an `authn-ldap` service can set `connect_type` to `plain`, which sends passwords without TLS.
+        ldap_plain_allowed: bool = "ldap_plain_allowed".default(false).scope(Scope::Cluster), flag;
+
+        /// If true, `authn-jwt` accepts tokens that have no `iss` claim.
+        jwt_missing_issuer_ignored: bool = "authn_jwt_ignore_missing_issuer_claim"
+            .default(false).scope(Scope::Cluster).variable("CONJUR_AUTHN_JWT_IGNORE_MISSING_ISSUER_CLAIM"),
+            flag;
+    }
 }
 
-/// The HTTP proxy for outgoing connections.
+impl ApiConfig {
+    /// The load balancers that send the client's address.
+    pub fn proxy_protocol(&self) -> ProxyProtocol {
+        ProxyProtocol {
+            from: self.proxy_protocol_from.clone(),
+            optional: self.proxy_protocol_optional,
+        }
+    }
+}
+
+/// The URL of an HTTP proxy, which may include a password.
 #[derive(Clone)]
-pub struct OutboundProxyConfig {
-    /// Its URL, including credentials; `None` for no proxy.
-    pub url: Option<Zeroizing<String>>,
-    /// Comma list of hosts and networks that are reached without the proxy.
-    pub no_proxy: String,
-    /// PEM file with the root certificates of the proxy.
-    pub ca_file: Option<PathBuf>,
-    /// Whether the environment names a proxy of an unsupported type, which is ignored.
-    pub is_unsupported: bool,
-}
+pub struct ProxyUrl(pub Zeroizing<String>);
 
-impl OutboundProxyConfig {
-    /// Its URL without credentials.
-    pub fn redacted_url(&self) -> Option<String> {
-        let url = self.url.as_deref()?;
-        let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
-        let address = rest.rsplit_once('@').map_or(rest, |(_login, address)| address);
-        Some(format!("{scheme}://{address}"))
+impl ProxyUrl {
+    fn parse(url: &str) -> Option<Self> {
+        let parsed: http::Uri = url.trim().parse().ok()?;
+        let is_http =
+            matches!(parsed.scheme_str(), Some("http" | "https")) && parsed.host().is_some();
+        is_http.then(|| Self(url.trim().to_owned().into()))
     }
 }
 
-impl fmt::Debug for OutboundProxyConfig {
+impl fmt::Debug for ProxyUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ProxyConfig")
-            .field("url", &self.redacted_url())
-            .field("except", &self.no_proxy)
-            .field("ca_file", &self.ca_file)
-            .field("is_ignored", &self.is_unsupported)
-            .finish()
+        without_login(&self.0).fmt(f)
     }
 }
 
-/// Endpoints of the cloud providers for `authn-iam` and `authn-gcp`.
-#[derive(Debug, Clone)]
-pub struct CloudsConfig {
-    /// Replaces the endpoints of the AWS Security Token Service.
-    pub sts_uri: Option<String>,
-    /// The issuer of Google's identity tokens.
-    pub google_uri: String,
-    /// PEM file with the root certificates for both; by default those of the system.
-    pub ca_file: Option<PathBuf>,
+fn without_login(url: &str) -> String {
+    let Some((start, address)) = url.rsplit_once('@') else { return url.to_owned() };
+    format!("{}://{address}", start.split_once("://").map_or("", |(scheme, _)| scheme))
 }
 
-/// Validates the section and the environment variables that override it.
-pub(super) fn validate_api(
-    raw: RawApi,
-    environment: ServerEnvironment,
-    checker: &mut Checker<'_>,
-) -> Option<ApiConfig> {
-    let listen = checker.check(parse_address("api.listen", &raw.listen));
-    let url = match (raw.url, listen) {
-        (Some(url), _) => checker.check(validate_url(&url)),
-        (None, Some(listen)) if listen.ip().is_unspecified() => {
+fn mask_proxy(value: &Value) -> String {
+    format!("{:?}", without_login(value.as_str().unwrap_or_default()))
+}
+
+pub(super) fn read_api(checker: &mut Checker<'_>) -> Option<ApiConfig> {
+    check_variables(checker);
+    let mut api = ApiConfig::read(checker)?;
+    if api.url.is_empty() {
+        if api.listen.ip().is_unspecified() && !checker.has_error("api.url") {
             let fix = "api.listen binds all addresses, so set the https:// URL that clients use";
-            checker.check(Err(invalid("api.url", "", fix)))
+            checker.refuse(invalid("api.url", "", fix));
         }
-        (None, listen) => listen.map(|listen| format!("https://{listen}")),
-    };
-    let health_listen = given(raw.health_listen)
-        .and_then(|text| checker.check(parse_address("api.health_listen", &text)));
-    if let (Some(health), Some(api)) = (health_listen, listen)
-        && health == api
-        && health.port() != 0
+        api.url = format!("https://{}", api.listen);
+    }
+    if api.health_listen == Some(api.listen) && api.listen.port() != 0 {
+        checker.refuse(invalid(
+            "api.health_listen",
+            api.listen,
+            "use a different port from api.listen",
+        ));
+    }
+    // Other programs share the proxy variables, so the file overrides them, and an unsupported proxy is ignored.
+    let environment = &checker.sources.environment;
+    if let (None, Some(url)) = (&api.outbound_proxy, environment.proxy()) {
+        let scheme = if url.contains("://") { "" } else { "http://" };
+        api.outbound_proxy = ProxyUrl::parse(&Zeroizing::new(format!("{scheme}{url}")));
+    }
+    if api.outbound_proxy_except.is_empty() {
+        api.outbound_proxy_except.extend(environment.no_proxy().map(str::to_owned));
+    }
+    if let (Some(_), Some(file)) = (&api.outbound_proxy, &api.outbound_proxy_ca_file)
+        && checker.purpose.reads_files()
     {
-        let fix = "use a different port from api.listen";
-        checker.refuse(&invalid("api.health_listen", health, fix));
+        checker.check(check_certificates("api.outbound_proxy_ca_file", file));
     }
-    let mut networks = |key, texts: &[String]| {
-        checker.check_all(texts.iter().map(|text| parse_network(key, text)))
-    };
-    let trusted_proxies = networks("api.trusted_proxies", &raw.trusted_proxies);
-    let balancers = networks("api.proxy_protocol_from", &raw.proxy_protocol_from);
-    let outbound_networks = networks("api.outbound_networks", &raw.outbound_networks);
-    let reads_files = checker.purpose.reads_files();
-    let has_proxy = environment.proxy.is_some()
-        || raw.outbound_proxy.as_deref().is_some_and(|url| !url.trim().is_empty());
-    let is_proxy_ca_read = has_proxy && reads_files;
-    let defaults = Settings::default();
-    let mut token_ttl = |key, seconds: Option<u32>| {
-        seconds.and_then(|seconds| checker.check(parse_token_ttl(key, &seconds.to_string())))
-    };
-    let user_token_seconds = token_ttl("api.user_token_ttl_s", raw.user_token_ttl_s);
-    let host_token_seconds = token_ttl("api.host_token_ttl_s", raw.host_token_ttl_s);
-    let mut api = ApiConfig {
-        user_token_seconds: user_token_seconds.unwrap_or(defaults.user_token_seconds),
-        host_token_seconds: host_token_seconds.unwrap_or(defaults.host_token_seconds),
-        waiting_per_client_max: limit(
-            checker,
-            "api.waiting_per_client_max",
-            raw.waiting_per_client_max,
-        )
-        .unwrap_or(defaults.waiting_per_client_max),
-        certificates_per_host_max: limit(
-            checker,
-            "api.certificates_per_host_max",
-            raw.certificates_per_host_max,
-        )
-        .unwrap_or(defaults.certificates_per_host_max),
-        group_depth_max: limit(checker, "api.group_depth_max", raw.group_depth_max)
-            .unwrap_or(defaults.group_depth_max),
-        listen: listen.unwrap_or_else(|| SocketAddr::from(([0; 4], 0))),
-        url: url.unwrap_or_default(),
-        trusted_proxies,
-        proxy_protocol: ProxyProtocol {
-            from: balancers,
-            optional: raw.proxy_protocol_optional.unwrap_or(false),
-        },
-        local_socket: given(raw.local_socket)
-            .and_then(|text| checker.check(resolve_socket_path(checker, &text))),
-        health_listen,
-        health_ok_for: raw
-            .health_ok_for
-            .map_or(HealthyRoles::ALL, |roles| parse_health_roles(&roles, checker)),
-        authenticators: raw.authenticators,
-        account: given(raw.account)
-            .and_then(|name| checker.check(parse_account("api.account", &name))),
-        host_factories_enabled: raw.host_factories_enabled.unwrap_or(true),
-        dynamic_secrets_enabled: raw.dynamic_secrets_enabled.unwrap_or(true),
-        cluster_accounts: checker.check_all(
-            raw.cluster_accounts.iter().map(|name| parse_account("api.cluster_accounts", name)),
-        ),
-        operator_accounts: checker.check_all(
-            raw.operator_accounts.iter().map(|name| parse_account("api.operator_accounts", name)),
-        ),
-        seed_accounts: checker.check_all(
-            raw.seed_accounts.iter().map(|name| parse_account("api.seed_accounts", name)),
-        ),
-        outbound_networks,
-        outbound_proxy: OutboundProxyConfig {
-            url: given(raw.outbound_proxy)
-                .map(Zeroizing::new)
-                .and_then(|url| checker.check(validate_proxy_url("api.outbound_proxy", &url))),
-            no_proxy: raw.outbound_proxy_except.join(","),
-            ca_file: given(raw.outbound_proxy_ca_file).and_then(|path| {
-                checker.file(
-                    "api.outbound_proxy_ca_file",
-                    &path,
-                    is_proxy_ca_read,
-                    check_certificates,
-                )
-            }),
-            is_unsupported: false,
-        },
-        clouds: CloudsConfig {
-            sts_uri: given(raw.sts_uri)
-                .and_then(|uri| checker.check(validate_cloud_uri("api.sts_uri", uri))),
-            google_uri: given(raw.google_uri)
-                .and_then(|uri| checker.check(validate_cloud_uri("api.google_uri", uri)))
-                .unwrap_or_else(|| Clouds::default().google_uri),
-            ca_file: given(raw.clouds_ca_file)
-                .filter(|_| environment.clouds_ca_file.is_none())
-                .and_then(|path| {
-                    checker.file("api.clouds_ca_file", &path, reads_files, check_certificates)
-                }),
-        },
-        ldap_plain_allowed: raw.ldap_plain_allowed.unwrap_or(false),
-        jwt_missing_issuer_ignored: raw.authn_jwt_ignore_missing_issuer_claim.unwrap_or(false),
-    };
-    if environment.authenticators.is_none() {
-        let names = api.authenticators.iter();
-        checker.check_all(names.map(|name| validate_authenticator("api.authenticators", name)));
-    }
-    apply_environment(&mut api, environment, checker);
-    listen.map(|_| api)
+    Some(api)
 }
 
-/// Overrides settings with those of the environment.
-fn apply_environment(
-    api: &mut ApiConfig,
-    environment: ServerEnvironment,
-    checker: &mut Checker<'_>,
-) {
-    if let Some(names) = environment.authenticators {
-        let names = names.split(',').map(str::trim).filter(|name| !name.is_empty());
-        api.authenticators = names.map(str::to_owned).collect();
-        for name in &api.authenticators {
-            checker.check_variable(validate_authenticator(environment::AUTHENTICATORS, name));
-        }
+/// Checks the variables that correspond to no setting.
+fn check_variables(checker: &mut Checker<'_>) {
+    let environment = checker.sources.environment.clone();
+    if let Some(seconds) = environment.get(environment::EXEC_TIMEOUT) {
+        checker.check(environment::parse_exec_timeout(seconds));
     }
-    if let Some(name) = environment.account {
-        api.account = checker.check_variable(parse_account(environment::ACCOUNT, &name));
-    }
-    let lifetimes = [
-        (environment::USER_TOKEN_TTL, environment.user_token_ttl, &mut api.user_token_seconds),
-        (environment::HOST_TOKEN_TTL, environment.host_token_ttl, &mut api.host_token_seconds),
-    ];
-    for (name, text, seconds) in lifetimes {
-        let parsed = text.and_then(|text| checker.check_variable(parse_token_ttl(name, &text)));
-        *seconds = parsed.unwrap_or(*seconds);
-    }
-    if let Some(uri) = environment.sts_uri {
-        api.clouds.sts_uri = checker.check_variable(validate_cloud_uri(environment::STS_URI, uri));
-    }
-    if let Some(uri) = environment.google_uri {
-        api.clouds.google_uri = checker
-            .check_variable(validate_cloud_uri(environment::GOOGLE_URI, uri))
-            .unwrap_or_default();
-    }
-    if let Some(path) = environment.clouds_ca_file {
-        if checker.purpose.reads_files() {
-            checker.check_variable(check_certificates(environment::CLOUDS_CA_FILE, &path));
-        }
-        api.clouds.ca_file = Some(path);
-    }
-    let proxy = &mut api.outbound_proxy;
-    if let (None, Some(url)) = (&proxy.url, environment.proxy) {
-        // The scheme is optional in this variable.
-        let is_whole = url.contains("://");
-        let url = if is_whole { url } else { Zeroizing::new(format!("http://{}", *url)) };
-        // Ignore unsupported proxies: the variable is meant for other programs as well.
-        proxy.url = validate_proxy_url("HTTPS_PROXY", &url).ok();
-        proxy.is_unsupported = proxy.url.is_none();
-    }
-    if proxy.no_proxy.is_empty() {
-        proxy.no_proxy = environment.no_proxy.unwrap_or_default();
-    }
-    let switches = [
-        (environment::HOST_FACTORIES, environment.host_factories, &mut api.host_factories_enabled),
-        (
-            environment::DYNAMIC_SECRETS,
-            environment.dynamic_secrets,
-            &mut api.dynamic_secrets_enabled,
-        ),
-        (environment::JWT_ISSUER, environment.jwt_issuer, &mut api.jwt_missing_issuer_ignored),
-    ];
-    for (name, value, switch) in switches {
-        let Some(text) = value.as_deref().map(str::trim) else { continue };
-        let value = match text.to_ascii_lowercase().parse() {
-            Ok(value) => Ok(value),
-            Err(_) => Err(invalid(name, text, "specify true or false")),
-        };
-        *switch = checker.check_variable(value).unwrap_or_default();
-    }
-    if let Some(seconds) = environment.exec_timeout {
-        checker.check_variable(environment::parse_exec_timeout(&seconds));
-    }
-    for (name, password) in environment.user_passwords {
+    for (name, password) in environment.user_passwords() {
         let password = Secret::new(password.as_bytes().to_vec());
-        let user_passwords = UserPasswords::new(vec![(name, password)]);
-        let settings = Settings { user_passwords, ..Settings::default() };
-        checker.check_variable(check_setting("CONJUR_PASSWORD_…", "…", &settings));
+        let user_passwords = UserPasswords::new(vec![(name.to_owned(), password)]);
+        let result = check_with_api(&Settings { user_passwords, ..Settings::default() });
+        checker.check(result.map_err(|fix| invalid("CONJUR_PASSWORD_…", "…", fix)));
     }
 }
 
-pub(super) fn parse_token_ttl(key: &'static str, text: &str) -> Result<u32, InvalidValue> {
-    let seconds =
-        text.trim().parse().ok().filter(|seconds| (1..=TOKEN_SECONDS_MAX).contains(seconds));
-    seconds.ok_or_else(|| {
-        invalid(key, text, format!("specify a number of seconds from 1 to {TOKEN_SECONDS_MAX}"))
-    })
-}
-
-fn limit(checker: &mut Checker<'_>, key: &'static str, value: Option<usize>) -> Option<usize> {
-    let value = value?;
-    let fix = || invalid(key, value, format!("specify a number from 1 to {LIMIT_MAX}"));
-    checker.check((1..=LIMIT_MAX).contains(&value).then_some(value).ok_or_else(fix))
-}
-
-/// A setting for which an empty string means that it is not set.
-fn given(text: Option<String>) -> Option<String> {
-    text.filter(|text| !text.trim().is_empty())
-}
-
-fn validate_url(url: &str) -> Result<String, InvalidValue> {
-    let url = url.trim_end_matches('/').to_owned();
+fn url(it: Given<'_>) -> Parsed<String> {
+    let url = it.text()?.trim_end_matches('/');
     let host = url.strip_prefix("https://").unwrap_or_default();
     if host.is_empty() || host.contains(char::is_whitespace) {
-        return Err(invalid("api.url", url, "specify an https:// URL"));
+        return Err(it.refuse("specify an https:// URL"));
     }
-    Ok(url)
+    Ok(url.to_owned())
 }
 
-fn resolve_socket_path(checker: &Checker<'_>, text: &str) -> Result<PathBuf, InvalidValue> {
-    let path = checker.resolve_path("api.local_socket", text)?;
+fn socket_path(it: Given<'_>) -> Parsed<PathBuf> {
+    let path = path(it)?;
     if path.as_os_str().len() >= SOCKET_BYTES_MAX {
         let fix = format!("use a path of less than {SOCKET_BYTES_MAX} bytes");
-        return Err(invalid("api.local_socket", path.display(), fix));
+        return Err(Wrong { value: Some(path.display().to_string()), fix });
     }
     Ok(path)
 }
 
-fn parse_health_roles(names: &[String], checker: &mut Checker<'_>) -> HealthyRoles {
-    const KEY: &str = "api.health_ok_for";
-    let mut roles = HealthyRoles { leader: false, standby: false, follower: false, passive: false };
-    for name in names {
-        match name.as_str() {
-            "leader" => roles.leader = true,
-            "standby" => roles.standby = true,
-            "follower" => roles.follower = true,
-            "passive" => roles.passive = true,
-            other => {
-                let fix = "specify \"leader\", \"standby\", \"follower\" or \"passive\"";
-                checker.refuse(&invalid(KEY, other, fix));
-            }
-        }
-    }
-    if names.is_empty() {
+fn healthy_roles(it: Given<'_>) -> Parsed<HealthyRoles> {
+    let named = it.list(|role| role.one_of(&ROLES.map(|name| (name, name))))?;
+    if named.is_empty() {
         let fix = "specify at least one of \"leader\", \"standby\", \"follower\" and \"passive\"; \
          otherwise load balancers would never use this node";
-        checker.refuse(&invalid(KEY, "[]", fix));
+        return Err(it.refuse(fix));
     }
-    roles
+    let [leader, standby, follower, passive] = ROLES.map(|role| named.contains(&role));
+    Ok(HealthyRoles { leader, standby, follower, passive })
 }
 
-/// Validates the URL of a proxy. The error does not contain the value, which may include a password.
-fn validate_proxy_url(key: &'static str, url: &str) -> Result<Zeroizing<String>, InvalidValue> {
-    let parsed: Result<http::Uri, _> = url.trim().parse();
-    let is_http = parsed.is_ok_and(|uri| {
-        matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some()
-    });
-    if is_http {
-        return Ok(Zeroizing::new(url.trim().to_owned()));
-    }
+fn proxy_url(it: Given<'_>) -> Parsed<ProxyUrl> {
     let fix = "specify a URL such as http://proxy.example.com:3128; only http:// and https:// are supported";
-    Err(invalid(key, "…", fix))
+    ProxyUrl::parse(it.text()?)
+        .ok_or_else(|| Wrong { value: Some("…".to_owned()), fix: fix.to_owned() })
 }
 
-fn validate_cloud_uri(key: &'static str, uri: String) -> Result<String, InvalidValue> {
-    let host = uri.strip_prefix("https://").unwrap_or_default();
-    if host.is_empty() || host.contains(['?', '#', '@']) || host.chars().any(char::is_whitespace) {
-        return Err(invalid(key, uri, "specify an HTTPS URL such as \"https://sts.example.com\""));
-    }
+fn cloud_uri(it: Given<'_>) -> Parsed<String> {
+    let is_https = |uri: &str| {
+        let host = uri.strip_prefix("https://").unwrap_or_default();
+        !host.is_empty() && !host.contains(['?', '#', '@']) && !host.contains(char::is_whitespace)
+    };
+    let uri = it.matching(is_https, "specify an HTTPS URL such as \"https://sts.example.com\"")?;
     let clouds = Clouds { sts_uri: Some(uri.clone()), ..Clouds::default() };
-    check_setting(key, &uri, &Settings { clouds, ..Settings::default() })?;
+    check_with_api(&Settings { clouds, ..Settings::default() }).map_err(|fix| it.refuse(fix))?;
     Ok(uri)
 }
 
-fn validate_authenticator(key: &'static str, name: &str) -> Result<(), InvalidValue> {
-    let authenticators = vec![name.to_owned()];
-    check_setting(key, name, &Settings { authenticators, ..Settings::default() })
+fn certificates_file(it: Given<'_>) -> Parsed<PathBuf> {
+    let path = path(it)?;
+    if it.purpose.reads_files() {
+        check_certificates("", &path)?;
+    }
+    Ok(path)
+}
+
+fn authenticator(it: Given<'_>) -> Parsed<String> {
+    let name = string(it)?;
+    let settings = Settings { authenticators: vec![name.clone()], ..Settings::default() };
+    check_with_api(&settings).map_err(|fix| it.refuse(fix))?;
+    Ok(name)
 }
 
 /// Lets the HTTP API check one setting; the others have their defaults.
-fn check_setting(key: &'static str, value: &str, settings: &Settings) -> Result<(), InvalidValue> {
+fn check_with_api(settings: &Settings) -> Result<(), String> {
     settings.check().map_err(|error| {
-        let fix = match &error {
-            SettingsError::Authenticator { reason: why }
-            | SettingsError::Clouds { reason: why } => why.clone(),
-            SettingsError::TokenLife { .. }
-            | SettingsError::Kubernetes { .. }
-            | SettingsError::Proxy { .. }
-            | SettingsError::Zero { .. }
-            | SettingsError::WeakPassword { .. }
-            | SettingsError::EffectivePolicy { .. }
-            | SettingsError::Staleness { .. } => error.to_string(),
+        let (SettingsError::Authenticator { reason } | SettingsError::Clouds { reason }) = error
+        else {
+            return error.to_string();
         };
-        invalid(key, value, fix)
+        reason
     })
 }

@@ -1,42 +1,73 @@
-//! The section `[audit]` of the configuration: durability, retention and outputs of audit records.
+//! The section `[audit]`: durability, retention and outputs of audit records.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub use conclave_api_core::audit::Durability as AuditDurability;
+
 use super::checker::Checker;
+use super::declaration::{Keeps, Scope, section};
 use super::error::invalid;
 use super::files::{check_certificates, check_readable};
-use super::raw::{RawAudit, RawBackup, RawOutput};
-use super::values::{parse_name, validate_host_port};
+use super::given::{Given, Parsed, days, flag, host_and_port, path, string, string_if_set};
 
-/// What must be done with an audit record before the response is sent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AuditDurability {
-    /// It is written, and fsynced within 100 ms.
-    Os,
-    /// It is fsynced.
-    Disk,
-    /// It is committed to the cluster's audit chain.
-    Quorum,
-}
-
-pub(super) const DURABILITY_NAMES: [(&str, AuditDurability); 3] = [
+const DURABILITY_NAMES: [(&str, AuditDurability); 3] = [
     ("os", AuditDurability::Os),
     ("disk", AuditDurability::Disk),
     ("quorum", AuditDurability::Quorum),
 ];
+const FRAMING_NAMES: [(&str, SyslogFraming); 2] =
+    [("octet-counting", SyslogFraming::OctetCounting), ("lines", SyslogFraming::Lines)];
 
-/// Settings of audit records.
-#[derive(Debug, Clone)]
-pub struct AuditConfig {
-    /// How durable a record must be before the response is sent.
-    pub durability: AuditDurability,
-    /// Retention time of records in the chain; forever if `None`.
-    pub retention: Option<Duration>,
-    /// Whether expired records are archived to the backup store before they are deleted.
-    pub archive: bool,
-    /// Destinations of copies of this node's records.
-    pub outputs: Vec<AuditOutput>,
+section! {
+    /// These settings control the durability and retention of audit records.
+    AuditConfig = "audit", Always {
+        /// How durably an audit record is stored before the response is sent. With `"os"`, the record is written to the
+        /// operating system, and flushed to disk within 100 ms. With `"disk"`, it is flushed to the local disk. With
+        /// `"quorum"`, it is committed to the audit chain on a majority of the voters.
+        durability: AuditDurability = "durability".default("os").scope(Scope::Cluster),
+            |it| it.one_of(&DURABILITY_NAMES);
+
+        /// The number of days to retain records in the audit chain. By default, records are retained indefinitely.
+        retention: Option<Duration> = "retention_days".example(365).scope(Scope::Leader).keeps(Keeps::Highest),
+            |it| it.if_set(retention);
+
+        /// If true, expired records are written to the backup store as signed, compressed archives before they are
+        /// deleted. Archives are not encrypted. This requires `audit.retention_days` and a `[backup]` section on every
+        /// voter.
+        archive: bool = "archive".default(false).scope(Scope::Leader).keeps(Keeps::Highest), flag;
+    }
+}
+
+section! {
+    /// An output receives a copy of this node's audit records. Repeat the section to configure several outputs. There
+    /// are no outputs by default.
+    OutputSection = "audit.output", Repeated {
+        /// The type of the output: `"stdout"`, `"file"` or `"syslog"`. Syslog outputs use RFC 5425 with mutual TLS.
+        to: String = "to".example("syslog").reloadable(), string;
+
+        /// The file to which records are appended. It is required for a file output, and not allowed for other types.
+        path: Option<String> = "path".example("/var/log/conclave/audit.log").reloadable(), string_if_set;
+
+        /// The host and port of the collector. It is required for a syslog output.
+        address: Option<String> = "address".example("siem.example.com:6514").reloadable(), string_if_set;
+
+        /// A PEM file with the CA certificates used to verify the collector. It is required for a syslog output.
+        ca_file: Option<String> = "ca_file".example("siem-ca.pem").reloadable(), string_if_set;
+
+        /// A PEM file with the client certificate that the node presents to the collector. It is required for a syslog
+        /// output.
+        certificate_file: Option<String> = "certificate_file".example("n1-syslog.pem").reloadable(), string_if_set;
+
+        /// A PEM file with the private key of the client certificate. It is required for a syslog output.
+        key_file: Option<String> = "key_file".example("n1-syslog.key").reloadable(), string_if_set;
+
+        /// The framing of syslog messages. The default is `"octet-counting"`. Use `"lines"` for collectors that expect
+        /// one message per line.
+        framing: Option<SyslogFraming> = "framing".example("lines").reloadable(),
+            |it| it.if_set(|it| it.one_of(&FRAMING_NAMES));
+    }
 }
 
 /// A destination for copies of a node's audit records.
@@ -74,64 +105,71 @@ pub enum SyslogFraming {
     Lines,
 }
 
-const FRAMING_NAMES: [(&str, SyslogFraming); 2] =
-    [("octet-counting", SyslogFraming::OctetCounting), ("lines", SyslogFraming::Lines)];
+impl fmt::Display for AuditOutput {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stdout => f.write_str("stdout"),
+            Self::File(path) => write!(f, "file {}", path.display()),
+            Self::Syslog(syslog) => write!(
+                f,
+                "syslog {} in {} (ca {}, certificate {}, key {})",
+                syslog.address,
+                if syslog.framing == SyslogFraming::Lines { "lines" } else { "counted octets" },
+                syslog.ca_file.display(),
+                syslog.certificate_file.display(),
+                syslog.key_file.display()
+            ),
+        }
+    }
+}
 
-/// Validates the section.
-pub(super) fn validate_audit(
-    raw: RawAudit,
-    backup: &RawBackup,
-    checker: &mut Checker<'_>,
-) -> AuditConfig {
-    let durability = raw.durability.as_deref();
-    let durability = parse_name("audit.durability", durability, &DURABILITY_NAMES);
-    if raw.retention_days == Some(0) {
-        let fix = "specify a number of days, or remove the setting to keep all records";
-        checker.refuse(&invalid("audit.retention_days", 0, fix));
-    }
-    let archive = raw.archive.unwrap_or(false);
-    if archive && raw.retention_days.is_none() && !checker.is_mistyped("audit.retention_days") {
+fn retention(it: Given<'_>) -> Parsed<Duration> {
+    it.at_least(1, "specify a number of days, or remove the setting to keep all records").map(days)
+}
+
+pub(super) fn read_audit(checker: &mut Checker<'_>) -> Option<AuditConfig> {
+    let audit = AuditConfig::read(checker)?;
+    if audit.archive && audit.retention.is_none() && !checker.has_error("audit.retention_days") {
         let fix = "also set audit.retention_days, because only expired records are archived";
-        checker.refuse(&invalid("audit.archive", archive, fix));
+        checker.refuse(invalid("audit.archive", true, fix));
     }
-    if archive && *backup == RawBackup::default() {
+    if audit.archive && !checker.has_section("backup") {
         let fix = "add a [backup] section, because archives are written to the backup store";
-        checker.refuse(&invalid("audit.archive", archive, fix));
+        checker.refuse(invalid("audit.archive", true, fix));
     }
+    Some(audit)
+}
+
+pub(super) fn read_outputs(checker: &mut Checker<'_>) -> Vec<AuditOutput> {
+    let entries = checker.sources.file.get("audit.output").and_then(|list| list.as_array());
     let mut outputs = Vec::new();
-    for (entry, output) in raw.output.into_iter().enumerate() {
+    for entry in 0..entries.map_or(0, Vec::len) {
         checker.entry = entry;
-        let Some(output) = validate_output(output, checker) else { continue };
+        let Some(output) = read_output(checker) else { continue };
         if outputs.contains(&output) {
-            let fix = "remove the duplicate output";
-            checker.refuse(&invalid("audit.output", format!("{output:?}"), fix));
+            checker.refuse(invalid("audit.output", &output, "remove the duplicate output"));
         }
         outputs.push(output);
     }
     checker.entry = 0;
-    AuditConfig {
-        durability: checker.check(durability).unwrap_or(AuditDurability::Os),
-        retention: raw.retention_days.map(|days| Duration::from_hours(24) * days),
-        archive,
-        outputs,
-    }
+    outputs
 }
 
-fn validate_output(raw: RawOutput, checker: &mut Checker<'_>) -> Option<AuditOutput> {
-    let named = [&raw.address, &raw.ca_file, &raw.certificate_file, &raw.key_file, &raw.framing];
-    let is_syslog = named.iter().any(|one| one.is_some());
+fn read_output(checker: &mut Checker<'_>) -> Option<AuditOutput> {
+    let raw = OutputSection::read(checker)?;
+    let named = [&raw.address, &raw.ca_file, &raw.certificate_file, &raw.key_file];
+    let is_syslog = named.iter().any(|one| one.is_some()) || raw.framing.is_some();
     match raw.to.as_str() {
         "stdout" if raw.path.is_none() && !is_syslog => Some(AuditOutput::Stdout),
-        "file" if !is_syslog => {
-            let path = checker.resolve_path("audit.output.path", &raw.path.unwrap_or_default());
-            checker.check(path).map(AuditOutput::File)
-        }
+        "file" if !is_syslog => checker
+            .parse("audit.output.path", &raw.path.unwrap_or_default(), path)
+            .map(AuditOutput::File),
         "syslog" if raw.path.is_none() => {
-            let address =
-                validate_host_port("audit.output.address", raw.address.unwrap_or_default());
-            let framing =
-                parse_name("audit.output.framing", raw.framing.as_deref(), &FRAMING_NAMES);
-            let (address, framing) = (checker.check(address), checker.check(framing));
+            let address = checker.parse(
+                "audit.output.address",
+                &raw.address.unwrap_or_default(),
+                host_and_port,
+            );
             let is_read = checker.purpose.reads_output_files();
             let mut file = |key, path: Option<String>, check| {
                 checker.file(key, path.as_deref().unwrap_or_default(), is_read, check)
@@ -145,7 +183,7 @@ fn validate_output(raw: RawOutput, checker: &mut Checker<'_>) -> Option<AuditOut
                 ca_file: ca_file?,
                 certificate_file: certificate_file?,
                 key_file: key_file?,
-                framing: framing?,
+                framing: raw.framing.unwrap_or(SyslogFraming::OctetCounting),
             }))
         }
         other => checker.check(Err(invalid(

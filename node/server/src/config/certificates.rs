@@ -2,57 +2,42 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use conclave_api_core::settings::Settings;
 use conclave_domain::id::AccountName;
 
-use super::api::parse_token_ttl;
 use super::checker::Checker;
-use super::environment;
-use super::error::invalid;
-use super::raw::{RawAcme, RawVault};
-use super::values::parse_account;
+use super::declaration::{Scope, section};
+use super::given::{Given, Parsed, account, token_lifetime};
 
 const DNS_PORT: u16 = 53;
 
-/// Clients of certificates.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CertificatesConfig {
-    /// The account of requests to Vault's API that name no namespace.
-    pub vault_account: Option<AccountName>,
-    /// Lifetime of the tokens of Vault's API.
-    pub vault_token_seconds: u32,
-    /// The DNS server that proofs of ACME clients are looked up with; by default those of the system.
-    pub dns_server: Option<SocketAddr>,
+section! {
+    /// This section configures the Vault-compatible API.
+    VaultConfig = "vault", Always {
+        /// The account for requests that have no `X-Vault-Namespace` header. It can be omitted if the cluster has a
+        /// single account.
+        account: Option<AccountName> = "account".default("").scope(Scope::Cluster), |it| it.optional(account);
+
+        /// The lifetime, in seconds, of a token from a Vault login, and of each extension by `renew-self`. The range is
+        /// 1 to 18000.
+        token_seconds: u32 = "token_ttl".default(3600).scope(Scope::Cluster), token_lifetime;
+    }
 }
 
-/// Validates the sections. A DNS server in the environment overrides them.
-pub(super) fn validate_certificates(
-    vault: &RawVault,
-    acme: &RawAcme,
-    environment_dns: Option<&String>,
-    checker: &mut Checker<'_>,
-) -> CertificatesConfig {
-    let given = |text: &Option<String>| text.clone().filter(|text| !text.trim().is_empty());
-    let vault_account =
-        given(&vault.account).and_then(|name| checker.check(parse_account("vault.account", &name)));
-    let vault_token_seconds = vault
-        .token_ttl
-        .and_then(|seconds| checker.check(parse_token_ttl("vault.token_ttl", &seconds.to_string())))
-        .unwrap_or_else(|| Settings::default().vault_token_seconds);
-    let from_file = given(&acme.dns_server).map(|text| ("acme.dns_server", text));
-    let from_environment =
-        given(&environment_dns.cloned()).map(|text| (environment::ACME_DNS_SERVER, text));
-    let dns_server = from_environment.or(from_file).and_then(|(name, text)| {
-        let address = text.trim().parse::<IpAddr>().map(|ip| SocketAddr::new(ip, DNS_PORT));
-        let parsed = address.ok().or_else(|| text.trim().parse().ok());
-        if parsed.is_none() {
-            checker.refuse(&invalid(
-                name,
-                &text,
-                "use an IP address, such as \"10.0.0.2\", or 10.0.0.2:5353",
-            ));
-        }
-        parsed
-    });
-    CertificatesConfig { vault_account, vault_token_seconds, dns_server }
+section! {
+    /// This section configures the ACME server.
+    AcmeConfig = "acme", Always {
+        /// The IP address and optional port of the DNS server used to validate challenges, such as `"10.0.0.53:53"`. If
+        /// the value is empty, the system's DNS servers are used.
+        dns_server: Option<SocketAddr> = "dns_server"
+            .default("").scope(Scope::Node).reloadable().variable("CONCLAVE_ACME_DNS_SERVER"),
+            |it| it.optional(dns_server);
+    }
+}
+
+fn dns_server(it: Given<'_>) -> Parsed<SocketAddr> {
+    let text = it.text()?.trim();
+    let address = text.parse::<IpAddr>().map(|ip| SocketAddr::new(ip, DNS_PORT));
+    address
+        .or_else(|_| text.parse())
+        .map_err(|_| it.refuse("use an IP address, such as \"10.0.0.2\", or 10.0.0.2:5353"))
 }

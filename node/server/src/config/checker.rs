@@ -1,94 +1,157 @@
-//! Parses the text of a configuration file and collects all errors in it, so that they can be fixed in one go.
+//! Finds the value of each setting among its sources, and collects all errors, so that they can be fixed in one go.
 
-use std::ops::Range;
+use std::collections::BTreeMap;
+use std::fmt;
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
-use toml::de::{DeTable, DeValue};
+use conclave_operations::settings::Source;
+use serde_json::Value;
 
-use super::error::{ConfigError, InvalidValue, invalid};
+use super::declaration::Setting;
+use super::environment::ServerEnvironment;
+use super::error::{InvalidValue, invalid};
 use super::files::LoadPurpose;
-use super::raw::RawConfig;
+use super::given::{Given, Parsed, Wrong, path};
 
-/// Collects the errors of a configuration. Knows the parsed file, for their line numbers.
-pub(super) struct Checker<'t> {
-    path: &'t Path,
-    pub(super) purpose: LoadPurpose,
-    text: &'t str,
-    table: DeTable<'t>,
-    has_syntax_errors: bool,
-    /// Keys with a value of the wrong type, which are otherwise treated as missing.
-    mistyped: Vec<String>,
-    /// The entry to which errors in a list of tables refer.
-    pub(super) entry: usize,
-    /// Each with its line, by which they are sorted.
-    errors: Vec<(usize, String)>,
+/// Values by their dotted keys.
+pub(super) type Values = BTreeMap<&'static str, Value>;
+
+/// The sources of a configuration, in the order of their precedence.
+#[derive(Clone, Default)]
+pub(super) struct Sources {
+    /// What the cluster has stored.
+    pub(super) stored: Values,
+    /// The values of other members that keep more than those of this node.
+    pub(super) kept: Values,
+    pub(super) environment: ServerEnvironment,
+    pub(super) file: Values,
+    /// The value of each setting that is in effect.
+    pub(super) effective: BTreeMap<&'static str, (Value, Source)>,
+    /// The stored keys that this version does not know.
+    pub(super) unknown: Vec<String>,
 }
 
-impl<'t> Checker<'t> {
-    /// Parses as much of a file as possible. Errors name it as `path`.
-    pub(super) fn parse(text: &'t str, path: &'t Path, purpose: LoadPurpose) -> (RawConfig, Self) {
-        let (table, syntax_errors) = DeTable::parse_recoverable(text);
-        let mut remaining = table.clone();
-        let mut checker = Self {
-            path,
-            purpose,
-            text,
-            table: table.into_inner(),
-            has_syntax_errors: !syntax_errors.is_empty(),
-            mistyped: Vec::new(),
-            entry: 0,
-            errors: Vec::new(),
-        };
-        let raw = loop {
-            let error = match RawConfig::deserialize(toml::Deserializer::from(remaining.clone())) {
-                Ok(raw) => break raw,
-                Err(error) => error,
+/// Shows nothing, because the values include passwords.
+impl fmt::Debug for Sources {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Sources")
+    }
+}
+
+impl Sources {
+    /// What the environment and the file of this node say about a setting.
+    pub(super) fn local(&self, setting: &Setting) -> impl Iterator<Item = (Value, Source)> {
+        let variable = setting.variable.and_then(|name| self.environment.get(name));
+        let variable = variable.map(|text| (setting.value_of(text), Source::Environment));
+        variable
+            .into_iter()
+            .chain(self.file.get(setting.key).map(|value| (value.clone(), Source::File)))
+    }
+}
+
+/// An error, with what is needed to find its place in the file.
+pub(super) struct Problem {
+    pub(super) error: InvalidValue,
+    pub(super) source: Source,
+    /// The entry in a list of tables.
+    pub(super) entry: usize,
+    /// Whether the file's own text should be shown as the value.
+    pub(super) is_mistyped: bool,
+}
+
+pub(super) struct Checker<'a> {
+    pub(super) sources: Sources,
+    directory: &'a Path,
+    pub(super) purpose: LoadPurpose,
+    /// The entry of a list of tables that is being read.
+    pub(super) entry: usize,
+    pub(super) problems: Vec<Problem>,
+}
+
+impl<'a> Checker<'a> {
+    pub(super) fn new(sources: Sources, file: &'a Path, purpose: LoadPurpose) -> Self {
+        let directory = file.parent().unwrap_or_else(|| Path::new("."));
+        Self { sources, directory, purpose, entry: 0, problems: Vec::new() }
+    }
+
+    /// The first valid value of a setting. The invalid ones before it are recorded.
+    pub(super) fn read<T>(
+        &mut self,
+        setting: &Setting,
+        parse: impl Fn(Given<'_>) -> Parsed<T>,
+    ) -> Option<T> {
+        let key = setting.key;
+        let shared = [(&self.sources.stored, Source::Stored), (&self.sources.kept, Source::Member)];
+        let shared =
+            shared.into_iter().filter_map(|(all, source)| Some((all.get(key)?.clone(), source)));
+        let in_entry = key.rsplit_once('.').and_then(|(list, name)| {
+            Some((self.sources.file.get(list)?.get(self.entry)?.get(name)?.clone(), Source::File))
+        });
+        let mut candidates: Vec<_> =
+            shared.chain(self.sources.local(setting)).chain(in_entry).collect();
+        candidates.push((setting.default.clone(), Source::Default));
+        for (position, (value, source)) in candidates.into_iter().enumerate() {
+            let is_variable = source == Source::Environment;
+            let directory = if is_variable { Path::new("") } else { self.directory };
+            let given = Given { value: &value, directory, purpose: self.purpose };
+            let Wrong { value: shown, fix } = match parse(given) {
+                Ok(parsed) => {
+                    self.sources.effective.insert(key, (value, source));
+                    return Some(parsed);
+                }
+                Err(_) if position > 0 && source == Source::Default => break,
+                Err(wrong) => wrong,
             };
-            // Without this key, the next attempt finds the next error.
-            let removed = error
-                .span()
-                .and_then(|span| Some((remove_entry(remaining.get_mut(), &span)?, span)));
-            let Some((key, span)) = removed else {
-                checker.errors.push((0, format!("{}: {}", path.display(), error.message())));
-                break RawConfig::default();
-            };
-            checker.add_type_error(key, error.message(), span);
-        };
-        for error in syntax_errors {
-            checker.add_syntax_error(&error);
+            let is_mistyped = shown.is_none() && setting.mask.is_none();
+            let shown = shown.or_else(|| given.refuse("").value.filter(|_| is_mistyped));
+            let name = setting.variable.filter(|_| is_variable).unwrap_or(key);
+            let error = invalid(name, shown.as_deref().unwrap_or("…"), fix);
+            self.problems.push(Problem { error, source, entry: self.entry, is_mistyped });
         }
-        (raw, checker)
+        None
+    }
+
+    /// Whether a setting has a valid value from any source but its default.
+    pub(super) fn is_set(&self, key: &str) -> bool {
+        self.sources.effective.get(key).is_some_and(|(_, source)| *source != Source::Default)
+    }
+
+    /// Whether the file has any setting of this section.
+    pub(super) fn has_section(&self, name: &str) -> bool {
+        self.sources.file.keys().any(|key| key.split('.').next() == Some(name))
+    }
+
+    pub(super) fn has_error(&self, key: &str) -> bool {
+        self.problems.iter().any(|known| known.error.key == key && known.entry == self.entry)
+    }
+
+    /// Records that a rule between settings is violated.
+    pub(super) fn refuse(&mut self, error: InvalidValue) {
+        let is_unread = |known: &Problem| known.is_mistyped && known.error.key == error.key;
+        if !self.problems.iter().any(is_unread) {
+            let source = if error.key.contains(char::is_uppercase) {
+                Source::Environment
+            } else {
+                Source::File
+            };
+            self.problems.push(Problem { error, source, entry: self.entry, is_mistyped: false });
+        }
     }
 
     /// Returns the value, or records the error.
     pub(super) fn check<T>(&mut self, result: Result<T, InvalidValue>) -> Option<T> {
-        result.map_err(|error| self.refuse(&error)).ok()
+        result.map_err(|error| self.refuse(error)).ok()
     }
 
-    /// Returns the valid ones of these values, and records all errors.
-    pub(super) fn check_all<T>(
+    /// Parses a string, once the other settings have shown what it must be.
+    pub(super) fn parse<T>(
         &mut self,
-        results: impl IntoIterator<Item = Result<T, InvalidValue>>,
-    ) -> Vec<T> {
-        results.into_iter().filter_map(|result| self.check(result)).collect()
-    }
-
-    /// Returns the value of an environment variable, or records the error.
-    pub(super) fn check_variable<T>(&mut self, result: Result<T, InvalidValue>) -> Option<T> {
-        result.map_err(|error| self.errors.push((usize::MAX, error.to_string()))).ok()
-    }
-
-    /// Resolves a path, which starts at the directory of the configuration file.
-    pub(super) fn resolve_path(
-        &self,
         key: &'static str,
         text: &str,
-    ) -> Result<PathBuf, InvalidValue> {
-        if text.is_empty() || text.contains('\0') {
-            return Err(invalid(key, text, "specify a path"));
-        }
-        Ok(self.path.parent().unwrap_or_else(|| Path::new(".")).join(text))
+        parse: impl Fn(Given<'_>) -> Parsed<T>,
+    ) -> Option<T> {
+        let given = Given { value: &text.into(), directory: self.directory, purpose: self.purpose };
+        self.check(parse(given).map_err(|wrong| invalid(key, text, wrong.fix)))
     }
 
     /// Resolves the path of a file, and checks the file if it will be read.
@@ -99,139 +162,10 @@ impl<'t> Checker<'t> {
         is_read: bool,
         check: fn(&'static str, &Path) -> Result<(), InvalidValue>,
     ) -> Option<PathBuf> {
-        let path = self.check(self.resolve_path(key, text))?;
+        let path = self.parse(key, text, path)?;
         if is_read {
             self.check(check(key, &path));
         }
         Some(path)
-    }
-
-    /// Whether this key or section has a value of the wrong type, which was recorded.
-    pub(super) fn is_mistyped(&self, key: &str) -> bool {
-        let contains = |outer: &str, inner: &str| {
-            inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-        };
-        self.mistyped.iter().any(|known| contains(known, key) || contains(key, known))
-    }
-
-    /// The configuration, if there was no error.
-    pub(super) fn finish<T>(mut self, config: Option<T>) -> Result<T, ConfigError> {
-        match config {
-            Some(config) if self.errors.is_empty() => Ok(config),
-            _ => {
-                self.errors.sort_by_key(|(line, _)| *line);
-                Err(ConfigError(self.errors.into_iter().map(|(_, text)| text).collect()))
-            }
-        }
-    }
-
-    /// Records an error, unless it is only a consequence of another one.
-    pub(super) fn refuse(&mut self, error: &InvalidValue) {
-        let start = find_key(&self.table, error.key, self.entry);
-        // After a syntax error, a key may be missing only because its line could not be parsed.
-        let is_consequence = start.is_none() && self.has_syntax_errors;
-        if is_consequence || self.is_mistyped(error.key) {
-            return;
-        }
-        let path = self.path.display();
-        self.errors.push(match start.map(|start| self.line(start)) {
-            Some(line) => (line, format!("{path}, line {line}: {error}")),
-            None => (usize::MAX, format!("{path}: {error}")),
-        });
-    }
-
-    /// Records an error for which the parser says `invalid type: integer 5, expected a string`.
-    fn add_type_error(&mut self, key: String, message: &str, span: Range<usize>) {
-        let line = self.line(span.start);
-        let text = match message.split_once(", expected ") {
-            Some((found, expected)) if found.starts_with("invalid ") => {
-                let value = self.text.get(span).unwrap_or_default();
-                // It may contain a password.
-                let value = if key == "api.outbound_proxy" { "…" } else { value };
-                let text = format!("{key} = {value} is not valid: {}", type_hint(&key, expected));
-                self.mistyped.push(key);
-                text
-            }
-            // The value of an unknown key is not shown, since it may be a secret.
-            _ => format!("{key} is not valid: {message}"),
-        };
-        self.errors.push((line, format!("{}, line {line}: {text}", self.path.display())));
-    }
-
-    /// Records an error of syntax. It does not quote the line, which may contain a password.
-    fn add_syntax_error(&mut self, error: &toml::de::Error) {
-        let start = error.span().unwrap_or_default().start;
-        let line = self.line(start);
-        // A string without quotes is also a value of the wrong type, and that error is clearer.
-        if self.errors.iter().any(|(known, _)| *known == line) {
-            return;
-        }
-        let before = self.text.get(..start).unwrap_or_default();
-        let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
-        let message = error.message();
-        let text = format!("{}: line {line}, column {column}: {message}", self.path.display());
-        self.errors.push((line, text));
-    }
-
-    fn line(&self, start: usize) -> usize {
-        self.text.get(..start).unwrap_or_default().matches('\n').count() + 1
-    }
-}
-
-/// What to write instead of a value of the wrong type.
-fn type_hint(key: &str, expected: &str) -> String {
-    match expected {
-        "a string" => "specify a string in quotes".to_owned(),
-        "a boolean" => "specify true or false".to_owned(),
-        "f64" => "specify a number".to_owned(),
-        "a sequence" => "specify a list: [ … , … ]".to_owned(),
-        section if section.starts_with("struct ") => {
-            format!("use a [{key}] section header, followed by its settings")
-        }
-        number if number.strip_prefix('u').is_some_and(|bits| bits.parse::<u8>().is_ok()) => {
-            "specify a non-negative integer within the supported range".to_owned()
-        }
-        other => format!("specify {other}"),
-    }
-}
-
-/// Removes the innermost entry whose key or value contains a place in the text, and returns its dotted key.
-fn remove_entry(table: &mut DeTable<'_>, place: &Range<usize>) -> Option<String> {
-    let contains = |outer: Range<usize>| outer.start <= place.start && place.end <= outer.end;
-    let mut found = None;
-    for (key, value) in table.iter_mut() {
-        let (name, span) = (key.get_ref().as_ref(), value.span());
-        if let Some(inner) = remove_within(value.get_mut(), place) {
-            return Some(format!("{name}.{inner}"));
-        }
-        if contains(key.span()) || contains(span) {
-            found = Some(key.clone());
-        }
-    }
-    let key = found?;
-    table.remove(&key);
-    Some(key.into_inner().into_owned())
-}
-
-fn remove_within(value: &mut DeValue<'_>, place: &Range<usize>) -> Option<String> {
-    if let DeValue::Table(table) = value {
-        return remove_entry(table, place);
-    }
-    if let DeValue::Array(items) = value {
-        return items.iter_mut().find_map(|item| remove_within(item.get_mut(), place));
-    }
-    None
-}
-
-/// Where the text contains a dotted key. In a list of tables, looks into this entry.
-fn find_key(table: &DeTable<'_>, key: &str, entry: usize) -> Option<usize> {
-    let (name, rest) = key.split_once('.').map_or((key, None), |(name, rest)| (name, Some(rest)));
-    let (key, value) = table.iter().find(|(key, _)| key.get_ref() == name)?;
-    let in_list = value.get_ref().as_array().and_then(|items| items.get(entry));
-    let value = in_list.filter(|item| item.get_ref().as_table().is_some()).unwrap_or(value);
-    match (rest, value.get_ref().as_table()) {
-        (Some(rest), inner) => find_key(inner?, rest, entry),
-        (None, Some(_)) => Some(value.span().start),
-        (None, None) => Some(key.span().start),
     }
 }

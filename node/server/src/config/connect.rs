@@ -1,4 +1,4 @@
-//! The section `[connect]` of the configuration: the CA and the intentions of a service mesh.
+//! The section `[connect]`: the CA and the intentions of a service mesh.
 
 use std::path::PathBuf;
 
@@ -8,36 +8,53 @@ use conclave_pki::mesh::settings::{BUILT_IN, VAULT, initial_settings};
 use serde_json::{Map, Value};
 
 use super::checker::Checker;
-use super::environment;
+use super::declaration::{Scope, section};
+use super::environment::CONNECT_ACCOUNT;
 use super::error::invalid;
-use super::raw::RawConnect;
-use super::values::{name_of, parse_account, parse_name};
+use super::given::{Given, Parsed, account, flag, path, wrong_type};
 
-/// The datacenter of clusters that do not name one.
 const DATACENTER: &str = "dc1";
 const FILES: &str = "/etc/conclave/connect";
-/// Whether services may call each other without an intention.
-const POLICIES: [(&str, bool); 2] = [("deny", false), ("allow", true)];
 
-const PROVIDERS: [(&str, &str); 2] = [(BUILT_IN, BUILT_IN), (VAULT, VAULT)];
+section! {
+    /// These settings configure the service mesh CA, which implements the Consul Connect API under `/v1`.
+    ConnectConfig = "connect", Always {
+        /// The account whose policy controls the service mesh. Setting an account enables the mesh.
+        account: Option<AccountName> = "account"
+            .default("").scope(Scope::Cluster).socket_only().variable(CONNECT_ACCOUNT),
+            |it| it.optional(account);
 
-/// The service mesh.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConnectConfig {
-    /// The account whose policy gives rights on the mesh's CA; without it there is no mesh.
-    pub account: Option<AccountName>,
-    /// The datacenter in the ids of services.
-    pub datacenter: String,
-    /// The first part of the trust domain, which counts when the CA is created; by default a random one.
-    pub cluster_id: Option<String>,
-    /// Whether services may call each other without an intention.
-    pub allows_by_default: bool,
-    /// The directory of files that the CA's settings may name.
-    pub files: PathBuf,
-    /// The provider with which the CA is created.
-    pub ca_provider: &'static str,
-    /// The settings with which the CA is created.
-    pub ca_config: CaConfig,
+        /// The datacenter name in the SPIFFE IDs of services.
+        datacenter: String = "datacenter".default(DATACENTER).scope(Scope::Cluster),
+            |it| Ok(it.optional(datacenter)?.unwrap_or_else(|| DATACENTER.to_owned()));
+
+        /// The UUID that forms the first label of the trust domain. It is used only when the CA is created. If the
+        /// value is empty, a random UUID is generated.
+        cluster_id: Option<String> = "cluster_id".default("").scope(Scope::Cluster), |it| it.optional(cluster_id);
+
+        /// The action for connections between services that match no intention: `"deny"` or `"allow"`.
+        allows_by_default: bool = "default_policy".default("deny").scope(Scope::Cluster),
+            |it| it.one_of(&[("deny", false), ("allow", true)]);
+
+        /// The directory that contains the files referenced by the CA configuration, such as `CAFile` and
+        /// `secret_id_file_path` for the Vault provider. Files outside it are rejected, so that CA administrators
+        /// cannot read arbitrary files on the node.
+        files: PathBuf = "files".default(FILES).reloadable(),
+            |it| Ok(it.optional(path)?.unwrap_or_else(|| FILES.into()));
+
+        /// Whether the service mesh is enabled. By default, it is enabled if `connect.account` is set.
+        enabled: Option<bool> = "enabled".example(false).scope(Scope::Cluster), |it| it.if_set(flag);
+
+        /// The provider with which the CA is created: `"consul"` for the built-in provider, or `"vault"`. This setting
+        /// has no effect on an existing CA.
+        ca_provider: &'static str = "ca_provider".default(BUILT_IN).scope(Scope::Node).reloadable(),
+            |it| it.one_of(&[(BUILT_IN, BUILT_IN), (VAULT, VAULT)]);
+
+        /// The provider options with which the CA is created, in the format of Consul's agent configuration. To change
+        /// an existing CA, run `conclave mesh set-config`.
+        ca_config: CaConfig = "ca_config".default(Map::new()).scope(Scope::Node).reloadable().mask(mask_ca_config),
+            ca_config;
+    }
 }
 
 /// Settings of the mesh's CA, as in Consul. They may contain secrets.
@@ -46,7 +63,7 @@ pub struct CaConfig(pub(crate) Map<String, Value>);
 
 impl CaConfig {
     /// The names of the settings, without their values.
-    pub(super) fn names(&self) -> String {
+    fn names(&self) -> String {
         self.0.keys().map(String::as_str).collect::<Vec<_>>().join(", ")
     }
 }
@@ -66,63 +83,41 @@ impl ConnectConfig {
             allows_by_default: self.allows_by_default,
         })
     }
-
-    /// The name of its default policy.
-    pub(super) fn default_policy(&self) -> &'static str {
-        name_of(&self.allows_by_default, &POLICIES)
-    }
 }
 
-/// Validates the section. An account in the environment overrides it.
-pub(super) fn validate_connect(
-    raw: RawConnect,
-    environment_account: Option<String>,
-    checker: &mut Checker<'_>,
-) -> ConnectConfig {
-    let given = |text: Option<String>| text.filter(|text| !text.trim().is_empty());
-    let account = match environment_account {
-        Some(name) => checker.check_variable(parse_account(environment::CONNECT_ACCOUNT, &name)),
-        None => given(raw.account)
-            .and_then(|name| checker.check(parse_account("connect.account", &name))),
-    };
-    if raw.enabled == Some(true) && account.is_none() {
+pub(super) fn read_connect(checker: &mut Checker<'_>) -> Option<ConnectConfig> {
+    let mut connect = ConnectConfig::read(checker)?;
+    if connect.enabled == Some(true) && connect.account.is_none() {
         let fix = "also set connect.account to the account whose policy controls the mesh";
-        checker.refuse(&invalid("connect.enabled", true, fix));
+        checker.refuse(invalid("connect.enabled", true, fix));
     }
-    let account = account.filter(|_| raw.enabled != Some(false));
-    let ca_provider = parse_name("connect.ca_provider", raw.ca_provider.as_deref(), &PROVIDERS);
-    let ca_provider = checker.check(ca_provider).unwrap_or(BUILT_IN);
-    let ca_config = CaConfig(raw.ca_config);
-    if let Err(error) = initial_settings(ca_provider, ca_config.0.clone()) {
-        checker.refuse(&invalid("connect.ca_config", ca_config.names(), error.to_string()));
+    connect.account.take_if(|_| connect.enabled == Some(false));
+    if let Err(error) = initial_settings(connect.ca_provider, connect.ca_config.0.clone()) {
+        checker.refuse(invalid("connect.ca_config", connect.ca_config.names(), error.to_string()));
     }
-    let datacenter = given(raw.datacenter).unwrap_or_else(|| DATACENTER.to_owned());
+    Some(connect)
+}
+
+fn ca_config(it: Given<'_>) -> Parsed<CaConfig> {
+    it.value.as_object().cloned().map(CaConfig).ok_or_else(|| wrong_type("specify a table: { … }"))
+}
+
+fn mask_ca_config(value: &Value) -> String {
+    let names = value.as_object().into_iter().flat_map(Map::keys).map(|name| format!("{name} = …"));
+    format!("{{{}}}", names.collect::<Vec<_>>().join(", "))
+}
+
+fn datacenter(it: Given<'_>) -> Parsed<String> {
     let is_name = |text: &str| {
         text.len() <= 63
             && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
     };
-    if !is_name(&datacenter) {
-        let fix = "use letters, digits, - and _, such as \"dc1\"";
-        checker.refuse(&invalid("connect.datacenter", &datacenter, fix));
-    }
-    let cluster_id = given(raw.cluster_id).map(|id| id.to_ascii_lowercase());
-    if let Some(id) = cluster_id.as_ref().filter(|id| !is_uuid(id)) {
-        let fix = "specify a UUID, such as \"36cb52cd-4058-f811-0432-6798a240c5d3\"";
-        checker.refuse(&invalid("connect.cluster_id", id, fix));
-    }
-    let policy = parse_name("connect.default_policy", raw.default_policy.as_deref(), &POLICIES);
-    let files = raw.files.filter(|path| !path.as_os_str().is_empty());
-    let files = files.unwrap_or_else(|| FILES.into());
-    let files = checker.resolve_path("connect.files", &files.to_string_lossy());
-    ConnectConfig {
-        account,
-        datacenter,
-        cluster_id,
-        allows_by_default: checker.check(policy).unwrap_or_default(),
-        files: checker.check(files).unwrap_or_default(),
-        ca_provider,
-        ca_config,
-    }
+    it.matching(is_name, "use letters, digits, - and _, such as \"dc1\"")
+}
+
+fn cluster_id(it: Given<'_>) -> Parsed<String> {
+    let fix = "specify a UUID, such as \"36cb52cd-4058-f811-0432-6798a240c5d3\"";
+    Ok(it.matching(is_uuid, fix)?.to_ascii_lowercase())
 }
 
 fn is_uuid(text: &str) -> bool {

@@ -1,5 +1,6 @@
 //! The environment variables of the server and of the operator's commands.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -32,20 +33,6 @@ pub fn credentials_dir() -> Option<PathBuf> {
 /// The number of an open file descriptor, from a variable that the configuration names.
 pub fn descriptor_number(variable: &str) -> Option<String> {
     text_var(variable)
-}
-
-/// Prefix of variables with the initial password of a user.
-const USER_PASSWORD: &str = "CONJUR_PASSWORD_";
-
-/// Initial passwords for new users: the user names after `CONJUR_PASSWORD_`, and the values.
-pub fn user_passwords() -> Vec<(String, Zeroizing<String>)> {
-    let all = std::env::vars_os();
-    all.filter_map(|(name, value)| {
-        let name = name.into_string().ok()?.strip_prefix(USER_PASSWORD)?.to_owned();
-        let value = Zeroizing::new(value.into_string().ok()?);
-        (!name.is_empty() && !value.is_empty()).then_some((name, value))
-    })
-    .collect()
 }
 
 /// Defaults for `authn-ldap` services with incomplete settings in their policy.
@@ -115,90 +102,53 @@ fn kubernetes_url(host: &str, port: &str) -> String {
     if is_v6 { format!("https://[{host}]:{port}") } else { format!("https://{host}:{port}") }
 }
 
-/// Overrides `api.authenticators`, as a comma list.
-pub const AUTHENTICATORS: &str = "CONJUR_AUTHENTICATORS";
-/// Overrides `api.account`.
-pub const ACCOUNT: &str = "CONJUR_ACCOUNT";
 /// Overrides `connect.account`.
 pub const CONNECT_ACCOUNT: &str = "CONCLAVE_CONNECT_ACCOUNT";
-/// Overrides `acme.dns_server`.
-pub const ACME_DNS_SERVER: &str = "CONCLAVE_ACME_DNS_SERVER";
-/// Overrides `api.host_factories_enabled`.
-pub const HOST_FACTORIES: &str = "CONJUR_HOST_FACTORIES_ENABLED";
-/// Overrides `api.dynamic_secrets_enabled`.
-pub const DYNAMIC_SECRETS: &str = "CONJUR_FEATURE_DYNAMIC_SECRETS_ENABLED";
-/// Overrides `api.authn_jwt_ignore_missing_issuer_claim`.
-pub const JWT_ISSUER: &str = "CONJUR_AUTHN_JWT_IGNORE_MISSING_ISSUER_CLAIM";
-/// Overrides `api.user_token_ttl_s`.
-pub const USER_TOKEN_TTL: &str = "CONJUR_USER_AUTHORIZATION_TOKEN_TTL";
-/// Overrides `api.host_token_ttl_s`.
-pub const HOST_TOKEN_TTL: &str = "CONJUR_HOST_AUTHORIZATION_TOKEN_TTL";
-/// Overrides `api.sts_uri`.
-pub const STS_URI: &str = "CONCLAVE_STS_URI";
-/// Overrides `api.google_uri`.
-pub const GOOGLE_URI: &str = "CONCLAVE_GOOGLE_URI";
-/// Overrides `api.clouds_ca_file`.
-pub const CLOUDS_CA_FILE: &str = "CONCLAVE_CLOUDS_CA_FILE";
 
-/// The environment variables of the server; most have the names that Conjur uses. They override the configuration
-/// file, except for the proxy variables, which other programs share.
-#[derive(Default)]
-pub struct ServerEnvironment {
-    /// [`AUTHENTICATORS`].
-    pub authenticators: Option<String>,
-    /// [`ACCOUNT`].
-    pub account: Option<String>,
-    /// [`HOST_FACTORIES`].
-    pub host_factories: Option<String>,
-    /// [`DYNAMIC_SECRETS`].
-    pub dynamic_secrets: Option<String>,
-    /// [`JWT_ISSUER`].
-    pub jwt_issuer: Option<String>,
-    /// [`USER_TOKEN_TTL`].
-    pub user_token_ttl: Option<String>,
-    /// [`HOST_TOKEN_TTL`].
-    pub host_token_ttl: Option<String>,
-    /// [`STS_URI`].
-    pub sts_uri: Option<String>,
-    /// [`GOOGLE_URI`].
-    pub google_uri: Option<String>,
-    /// [`CLOUDS_CA_FILE`].
-    pub clouds_ca_file: Option<PathBuf>,
-    /// `HTTPS_PROXY` or `https_proxy`.
-    pub proxy: Option<Zeroizing<String>>,
-    /// `NO_PROXY` or `no_proxy`.
-    pub no_proxy: Option<String>,
-    /// [`CONNECT_ACCOUNT`].
-    pub connect_account: Option<String>,
-    /// [`ACME_DNS_SERVER`].
-    pub acme_dns_server: Option<String>,
-    /// [`EXEC_TIMEOUT`].
-    pub exec_timeout: Option<String>,
-    /// As from [`user_passwords`].
-    pub user_passwords: Vec<(String, Zeroizing<String>)>,
-}
+/// The variables that affect a configuration; most have the names that Conjur uses.
+#[derive(Clone, Default)]
+pub struct ServerEnvironment(BTreeMap<String, Zeroizing<String>>);
 
 impl ServerEnvironment {
-    /// Reads the variables.
+    /// Reads the variables of this process.
     pub fn read() -> Self {
-        Self {
-            authenticators: text_var(AUTHENTICATORS),
-            account: text_var(ACCOUNT),
-            host_factories: text_var(HOST_FACTORIES),
-            dynamic_secrets: text_var(DYNAMIC_SECRETS),
-            jwt_issuer: text_var(JWT_ISSUER),
-            user_token_ttl: text_var(USER_TOKEN_TTL),
-            host_token_ttl: text_var(HOST_TOKEN_TTL),
-            sts_uri: text_var(STS_URI),
-            google_uri: text_var(GOOGLE_URI),
-            clouds_ca_file: path_var(CLOUDS_CA_FILE),
-            proxy: text_var("HTTPS_PROXY").or_else(|| text_var("https_proxy")).map(Zeroizing::new),
-            no_proxy: text_var("NO_PROXY").or_else(|| text_var("no_proxy")),
-            connect_account: text_var(CONNECT_ACCOUNT),
-            acme_dns_server: text_var(ACME_DNS_SERVER),
-            exec_timeout: text_var(EXEC_TIMEOUT),
-            user_passwords: user_passwords(),
-        }
+        let variables = std::env::vars_os().filter_map(|(name, value)| {
+            let (name, value) =
+                (name.into_string().ok()?, Zeroizing::new(value.into_string().ok()?));
+            let is_used =
+                ["CONJUR_", "CONCLAVE_", EXEC_TIMEOUT].iter().any(|start| name.starts_with(start))
+                    || name.to_ascii_uppercase().ends_with("_PROXY");
+            (is_used && !value.is_empty()).then_some((name, value))
+        });
+        Self(variables.collect())
+    }
+
+    /// Adds a variable.
+    #[must_use]
+    pub fn with(mut self, name: &str, value: &str) -> Self {
+        self.0.insert(name.to_owned(), value.to_owned().into());
+        self
+    }
+
+    /// The value of a variable, unless it is empty.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(|value| value.as_str())
+    }
+
+    pub(super) fn proxy(&self) -> Option<&str> {
+        self.get("HTTPS_PROXY").or_else(|| self.get("https_proxy"))
+    }
+
+    pub(super) fn no_proxy(&self) -> Option<&str> {
+        self.get("NO_PROXY").or_else(|| self.get("no_proxy"))
+    }
+
+    /// Initial passwords for new users: the user names after `CONJUR_PASSWORD_`, and the values.
+    pub fn user_passwords(&self) -> impl Iterator<Item = (&str, &str)> {
+        let all = self.0.iter().filter_map(|(name, value)| {
+            Some((name.strip_prefix("CONJUR_PASSWORD_")?, value.as_str()))
+        });
+        all.filter(|(name, _)| !name.is_empty())
     }
 }
 

@@ -11,8 +11,8 @@ use conclave_common::text::Text;
 pub struct InvalidValue {
     /// The dotted key, or an environment variable.
     pub(super) key: &'static str,
-    value: String,
-    fix: String,
+    pub(super) value: String,
+    pub(super) fix: String,
 }
 
 pub(super) fn invalid(

@@ -1,38 +1,49 @@
-//! The configuration of a node: a TOML file, parsed into plain types ([`raw`]) and then validated ([`checked`]).
-//! [`checker`] collects all errors. `reload` determines which changes need a restart. [`environment`] reads the server's
-//! environment variables.
+//! The configuration of a node. Each setting is one row of a section ([`declaration`]). Its value comes from the cluster
+//! ([`replicated`]), the [`environment`], the file or its default, in this order.
+//! `node/docs/development/add-a-setting.md` explains how to add one.
 
 mod api;
+mod api_settings;
 mod audit;
 mod backup;
 mod certificates;
 mod checked;
 mod checker;
+mod cluster;
 mod connect;
 mod console;
+mod declaration;
 pub mod environment;
 mod error;
 mod files;
-mod raw;
+mod given;
+mod history;
+mod node;
+mod policy;
 mod reload;
+mod replicated;
 mod shared;
+mod toml_file;
 mod unseal;
 mod upgrade;
-mod values;
 
-pub use api::{ApiConfig, CloudsConfig, OutboundProxyConfig};
+pub use api::{ApiConfig, ProxyUrl};
 pub use audit::{AuditConfig, AuditDurability, AuditOutput, SyslogConfig, SyslogFraming};
 pub use backup::{BackupConfig, S3Config, StoreConfig};
-pub use certificates::CertificatesConfig;
-pub use checked::{
-    ClusterConfig, Config, HistoryConfig, LogConfig, LogFormat, NodeConfig, PeerConfig,
-    PolicyConfig, RaftConfig, ReadsConfig, TlsConfig, validate_node_name,
-};
+pub use certificates::{AcmeConfig, VaultConfig};
+pub use checked::{Config, find_setting, sections, settings};
+pub use cluster::{ClusterConfig, RaftConfig, ReadsConfig, TlsConfig};
 pub use conclave_operations::settings::{ConfigChange, ReloadResult};
 pub use connect::ConnectConfig;
+pub use console::ConsoleConfig;
+pub use declaration::{Presence, Scope, Section, Setting};
 pub use error::{ConfigError, InvalidValue};
 pub use files::LoadPurpose;
+pub use history::HistoryConfig;
+pub use node::{LogConfig, LogFormat, NodeConfig, PeerConfig, validate_node_name};
+pub use policy::PolicyConfig;
 pub use reload::is_reloadable;
+pub use replicated::{MemberFile, SettingsFile};
 pub use shared::SettingDifference;
 pub(crate) use shared::SharedSettings;
 pub use unseal::{Pkcs11Config, SecretSource, UnsealConfig};

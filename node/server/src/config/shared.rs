@@ -1,33 +1,16 @@
-//! The settings that members normally have in common, and how those of two nodes differ.
+//! The settings that members normally have in common, and how those of a joining node differ.
 
 use std::collections::BTreeMap;
 
+use conclave_operations::settings::Source;
 use serde::{Deserialize, Serialize};
 
 use super::audit::AuditOutput;
-use super::checked::{Config, default_tls};
-use super::reload::{keys, list};
+use super::checked::{Config, find_setting, settings};
+use super::cluster::default_tls;
+use super::declaration::{Scope, Setting, to_toml};
 
-/// Sections and keys that describe one machine. All others are compared, including future ones.
-const LOCAL: [&str; 11] = [
-    "node",
-    "unseal",
-    "peer",
-    "log",
-    "backup",
-    "api.listen",
-    "api.url",
-    "api.local_socket",
-    "api.health_listen",
-    "cluster.leads",
-    // Its default depends on the version.
-    "cluster.feature_level_max",
-];
-/// Sections and keys that only a leader applies.
-const LEADER_ONLY: [&str; 5] =
-    ["tls", "cluster", "history", "audit.retention_days", "audit.archive"];
-
-/// Printable values by dotted key. They are those that a reload reports, so none is secret.
+/// Printable values by dotted key; none is secret.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SharedSettings(BTreeMap<String, String>);
 
@@ -43,17 +26,28 @@ pub struct SettingDifference {
 }
 
 impl SharedSettings {
+    /// Omits what the cluster has stored, which will apply to the other node too.
     pub(crate) fn of(config: &Config) -> Self {
-        let shared = keys(config).into_iter().filter(|key| !is_among(key.name, &LOCAL));
-        let values = shared.map(|key| (key.name.to_owned(), portable(config, key.name, key.value)));
-        Self(values.collect())
+        let shared = settings().filter(|setting| {
+            !matches!(setting.scope, Scope::Machine | Scope::Store)
+                && config.source_of(setting.key) != Source::Stored
+        });
+        let outputs = sorted(config.audit_outputs.iter().map(|output| match output {
+            AuditOutput::Stdout => "stdout".to_owned(),
+            AuditOutput::File(_) => "file".to_owned(),
+            AuditOutput::Syslog(syslog) => format!("syslog {}", syslog.address),
+        }));
+        let values = shared.map(|setting| (setting.key.to_owned(), portable(config, setting)));
+        Self(values.chain([("audit.output".to_owned(), outputs)]).collect())
     }
 
     /// Skips keys that only one side has, because the two can run different versions.
     pub(crate) fn differences(self, mut cluster: Self, can_lead: bool) -> Vec<SettingDifference> {
         self.0
             .into_iter()
-            .filter(|(key, _)| can_lead || !is_among(key, &LEADER_ONLY))
+            .filter(|(key, _)| {
+                can_lead || find_setting(key).is_none_or(|setting| setting.scope != Scope::Leader)
+            })
             .filter_map(|(key, local)| {
                 let cluster = cluster.0.remove(&key).filter(|value| *value != local)?;
                 Some(SettingDifference { key, local, cluster })
@@ -62,33 +56,23 @@ impl SharedSettings {
     }
 }
 
-fn is_among(key: &str, names: &[&str]) -> bool {
-    names.contains(&key) || key.split_once('.').is_some_and(|(section, _)| names.contains(&section))
-}
-
 /// A value without what normally differs between machines: paths of files, and the node's own host names.
-fn portable(config: &Config, key: &str, value: String) -> String {
-    match key {
-        "tls.names" => {
-            let own = default_tls(&config.peer.advertise, &config.api.url).names;
-            sorted(config.tls.names.iter().filter(|name| !own.contains(name)).cloned())
-        }
-        "audit.output" => sorted(config.audit.outputs.iter().map(|output| match output {
-            AuditOutput::Stdout => "stdout".to_owned(),
-            AuditOutput::File(_) => "file".to_owned(),
-            AuditOutput::Syslog(syslog) => format!("syslog {}", syslog.address),
-        })),
-        _ if matches!(key.rsplit(['.', '_']).next(), Some("file" | "files")) => {
-            if value == "\"\"" { "not set" } else { "set" }.to_owned()
-        }
-        _ => value,
+fn portable(config: &Config, setting: &Setting) -> String {
+    let value = config.value_of(setting.key);
+    if setting.key == "tls.names" {
+        let own = default_tls(&config.peer.advertise, &config.api.url).names;
+        sorted(config.tls.names.iter().filter(|name| !own.contains(name)).cloned())
+    } else if setting.key.ends_with("_file") {
+        if value == "" { "not set" } else { "set" }.to_owned()
+    } else {
+        setting.show(value)
     }
 }
 
 fn sorted(values: impl Iterator<Item = String>) -> String {
     let mut values: Vec<_> = values.collect();
     values.sort();
-    list(&values)
+    to_toml(&values.into())
 }
 
 #[cfg(test)]

@@ -4,9 +4,44 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::checker::Checker;
+use super::declaration::section;
 use super::error::invalid;
 use super::files::{LoadPurpose, check_readable};
-use super::raw::RawUnseal;
+use super::given::{path, string, string_if_set};
+use super::node::NodeConfig;
+
+section! {
+    /// Use this section instead of `node.master_key_file` to obtain the master key from another source. Set at most one
+    /// of `file`, `credential` and `descriptor`. With a passphrase you can omit all three, in which case an operator
+    /// must run `conclave unseal` after every start. To apply a new method to an existing node, run
+    /// `conclave keys rewrap`.
+    UnsealSection = "unseal", Optional {
+        /// The unseal method: `"key"` for a key of 64 hexadecimal digits, `"passphrase"` for a passphrase, or
+        /// `"pkcs11"` for a hardware security module (HSM).
+        by: String = "by".example("passphrase"), string;
+
+        /// A file that contains the key, the passphrase or the HSM PIN. It must be readable only by its owner.
+        file: Option<String> = "file".example("/etc/conclave/passphrase"), string_if_set;
+
+        /// The name of a systemd credential that contains the key, the passphrase or the HSM PIN. Provide it with
+        /// `LoadCredential=` or `LoadCredentialEncrypted=` in the unit.
+        credential: Option<String> = "credential".example("conclave-master"), string_if_set;
+
+        /// The name of an environment variable that contains the number of an open file descriptor. The node reads the
+        /// key, the passphrase or the HSM PIN from this descriptor.
+        descriptor: Option<String> = "descriptor".example("CONCLAVE_SECRET_FD"), string_if_set;
+
+        /// The absolute path of the PKCS #11 library. It is required for the `"pkcs11"` method.
+        module: Option<String> = "module".example("/usr/lib/softhsm/libsofthsm2.so"), string_if_set;
+
+        /// The label of the PKCS #11 token. It is required for the `"pkcs11"` method.
+        token: Option<String> = "token".example("conclave"), string_if_set;
+
+        /// The label of the AES key in the PKCS #11 token. The key is generated if it does not exist. The default label
+        /// is `"conclave"`.
+        key: Option<String> = "key".example(KEY_LABEL), string_if_set;
+    }
+}
 
 /// How the node gets its master key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,35 +119,39 @@ const KEY_LABEL: &str = "conclave";
 const NODE_FILE: &str = "node.json";
 
 /// Validates the section, or its short form `node.master_key_file`.
-pub(super) fn validate_unseal(
-    raw: Option<RawUnseal>,
-    master_key_file: Option<String>,
-    data: Option<&Path>,
+pub(super) fn read_unseal(
+    node: Option<&NodeConfig>,
     checker: &mut Checker<'_>,
 ) -> Option<UnsealConfig> {
-    let (raw, file_key) = match (raw, master_key_file) {
-        (Some(raw), None) => (raw, "unseal.file"),
-        (None, Some(file)) => {
-            let raw = RawUnseal { by: "key".to_owned(), file: Some(file), ..RawUnseal::default() };
-            (raw, "node.master_key_file")
-        }
-        (Some(_), Some(file)) => {
-            let fix = "remove it, because [unseal] already specifies the source of the master key";
-            return checker.check(Err(invalid("node.master_key_file", file, fix)));
-        }
-        (None, None) if checker.is_mistyped("unseal") => return None,
-        (None, None) => {
-            let fix = "specify the path of the master key file, or add an [unseal] section";
-            return checker.check(Err(invalid("node.master_key_file", "", fix)));
-        }
-    };
+    let raw = UnsealSection::read(checker)?;
+    let data = node.map(|node| &*node.data);
+    let (raw, file_key) =
+        match (checker.has_section("unseal"), node.and_then(|node| node.master_key_file.clone())) {
+            (true, None) => (raw, "unseal.file"),
+            (false, Some(file)) => (
+                UnsealSection { by: "key".to_owned(), file: Some(file), ..raw },
+                "node.master_key_file",
+            ),
+            (true, Some(file)) => {
+                let fix =
+                    "remove it, because [unseal] already specifies the source of the master key";
+                return checker.check(Err(invalid("node.master_key_file", file, fix)));
+            }
+            (false, None) if checker.sources.file.contains_key("node.master_key_file") => {
+                return None;
+            }
+            (false, None) => {
+                let fix = "specify the path of the master key file, or add an [unseal] section";
+                return checker.check(Err(invalid("node.master_key_file", "", fix)));
+            }
+        };
     let hsm =
         [("unseal.module", &raw.module), ("unseal.token", &raw.token), ("unseal.key", &raw.key)];
     for (key, value) in hsm {
         if let Some(value) = value
             && raw.by != "pkcs11"
         {
-            checker.refuse(&invalid(key, value, "remove it, or set unseal.by = \"pkcs11\""));
+            checker.refuse(invalid(key, value, "remove it, or set unseal.by = \"pkcs11\""));
         }
     }
     let source = parse_source(&raw, file_key, data, checker);
@@ -128,27 +167,23 @@ pub(super) fn validate_unseal(
         "passphrase" => source.map(UnsealConfig::Passphrase),
         "pkcs11" => {
             if source == Some(SecretSource::Prompt) {
-                checker.refuse(&needs_source("PIN"));
+                checker.refuse(needs_source("PIN"));
             }
             let module = PathBuf::from(raw.module.unwrap_or_default());
             if !module.is_absolute() {
                 let fix = "specify the absolute path of the HSM's PKCS#11 library, such as \
                  \"/usr/lib/softhsm/libsofthsm2.so\"";
-                checker.refuse(&invalid("unseal.module", module.display(), fix));
+                checker.refuse(invalid("unseal.module", module.display(), fix));
             } else if checker.purpose == LoadPurpose::Start {
                 checker.check(check_readable("unseal.module", &module));
             }
             let token = raw.token.unwrap_or_default();
             if token.is_empty() {
-                checker.refuse(&invalid(
-                    "unseal.token",
-                    "",
-                    "specify the label of the HSM's token",
-                ));
+                checker.refuse(invalid("unseal.token", "", "specify the label of the HSM's token"));
             }
             let key = raw.key.unwrap_or_else(|| KEY_LABEL.to_owned());
             if key.is_empty() {
-                checker.refuse(&invalid(
+                checker.refuse(invalid(
                     "unseal.key",
                     "",
                     "specify the label of a key in the token",
@@ -164,7 +199,7 @@ pub(super) fn validate_unseal(
 }
 
 fn parse_source(
-    raw: &RawUnseal,
+    raw: &UnsealSection,
     file_key: &'static str,
     data: Option<&Path>,
     checker: &mut Checker<'_>,
@@ -172,7 +207,7 @@ fn parse_source(
     match (&raw.file, &raw.credential, &raw.descriptor) {
         (None, None, None) => Some(SecretSource::Prompt),
         (Some(text), None, None) => {
-            let file = checker.check(checker.resolve_path(file_key, text))?;
+            let file = checker.parse(file_key, text, path)?;
             if data.is_some_and(|data| file.starts_with(data)) {
                 let fix = "use a path outside node.data, so that a copy of the data directory does \
                            not include the key";

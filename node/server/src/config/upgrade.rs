@@ -5,11 +5,11 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use conclave_domain::feature_level;
+use conclave_operations::settings::Source;
 use serde::Serialize;
 
-use super::checked::{Config, read_text};
+use super::checked::Config;
 use super::environment::LdapEnvironment;
-use super::raw::RawConfig;
 
 const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
@@ -32,19 +32,13 @@ impl fmt::Display for UpgradeNote {
 
 /// The changes that affect a valid configuration and the environment of this process.
 pub fn upgrade_notes(config: &Config) -> Vec<UpgradeNote> {
-    // Only the text shows which keys are left to their defaults. A pipe cannot be read again.
-    let text = config.file.is_file().then(|| read_text(&config.file).ok()).flatten();
-    let raw = text.and_then(|text| toml::from_str(&text).ok());
-    raw.map(|raw| notes_of_0_1_0(&raw, config)).unwrap_or_default()
-}
-
-fn notes_of_0_1_0(raw: &RawConfig, config: &Config) -> Vec<UpgradeNote> {
+    let is_unset = |key| config.source_of(key) == Source::Default;
     let ldap = LdapEnvironment::read();
     let is_trusted = |ip: &IpAddr| config.api.trusted_proxies.iter().any(|net| net.contains(ip));
     let changes = [
         (
             "node.disk_reserve_mb",
-            raw.node.disk_reserve_mb.is_none(),
+            is_unset("node.disk_reserve_mb"),
             format!(
                 "not set, so writes are rejected with less than {} MB free (at most a tenth of \
                  the disk); set it to change the limit",
@@ -60,14 +54,14 @@ fn notes_of_0_1_0(raw: &RawConfig, config: &Config) -> Vec<UpgradeNote> {
         ),
         (
             "api.outbound_proxy",
-            config.api.outbound_proxy.url.is_some()
-                && raw.api.outbound_proxy.as_ref().is_none_or(String::is_empty),
+            config.api.outbound_proxy.is_some()
+                && config.value_of("api.outbound_proxy").as_str() == Some(""),
             "not set, so authenticators use HTTPS_PROXY; to override this, set it or NO_PROXY"
                 .to_owned(),
         ),
         (
             "cluster.feature_level_max",
-            raw.cluster.feature_level_max.is_none(),
+            is_unset("cluster.feature_level_max"),
             format!(
                 "not set, so the feature level is raised to {} and older versions no longer \
                  start; to allow a downgrade, set it to the level shown by `cluster status`",
@@ -76,14 +70,14 @@ fn notes_of_0_1_0(raw: &RawConfig, config: &Config) -> Vec<UpgradeNote> {
         ),
         (
             "console.enabled",
-            raw.console.enabled.is_none(),
+            is_unset("console.enabled"),
             "not set, so this node serves a web console at /ui/; set it explicitly to enable or \
              disable the console"
                 .to_owned(),
         ),
         (
             "history.retention_days",
-            raw.history.retention_days.is_none(),
+            is_unset("history.retention_days"),
             format!(
                 "not set, so history older than {} days is deleted; set it to keep more",
                 config.history.retention.as_secs() / 86_400
@@ -91,7 +85,7 @@ fn notes_of_0_1_0(raw: &RawConfig, config: &Config) -> Vec<UpgradeNote> {
         ),
         (
             "history.entries_max",
-            raw.history.entries_max.is_none(),
+            is_unset("history.entries_max"),
             format!(
                 "not set, so only the newest {} changes are kept; set it to keep more",
                 config.history.entries_max
@@ -99,7 +93,7 @@ fn notes_of_0_1_0(raw: &RawConfig, config: &Config) -> Vec<UpgradeNote> {
         ),
         (
             "history.undo_days",
-            raw.history.undo_days.is_none(),
+            is_unset("history.undo_days"),
             format!(
                 "not set, so deleted secret values and credentials can be restored for {} days; \
                  set it to 0 to disable undo",

@@ -47,10 +47,10 @@ impl Job for AuditOutputs {
             return Ok(Next::StopNode(Failure::new(Exit::Fault, format!("audit output: {error}"))));
         }
         let config = self.node.config();
-        if config.audit.outputs != self.outputs {
+        if config.audit_outputs != self.outputs {
             self.workers.shutdown().await;
             self.source.errors().clear();
-            self.outputs.clone_from(&config.audit.outputs);
+            self.outputs.clone_from(&config.audit_outputs);
             for output in self.outputs.clone() {
                 let source = self.source.clone();
                 self.workers.spawn(async move { run_output(&source, &output).await });

@@ -81,7 +81,7 @@ fn find(node: &RunningNode, cas: &CaService) -> Vec<Item> {
             items.extend(trust_variables(view).filter_map(expiry));
         });
     }
-    for output in &node.config().audit.outputs {
+    for output in &node.config().audit_outputs {
         let AuditOutput::Syslog(syslog) = output else { continue };
         let read = |path| file::certificates(&std::fs::read(path).ok()?).ok();
         let own = read(&syslog.certificate_file).and_then(|chain| Some(chain.first()?.not_after));

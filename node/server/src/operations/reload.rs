@@ -7,9 +7,7 @@ use conclave_operations::Reload;
 
 use crate::config::{Config, ConfigChange, LoadPurpose, ReloadResult};
 use crate::jobs::check_output;
-use crate::process::telemetry;
 use crate::running_node::RunningNode;
-use crate::startup::api_settings::settings;
 
 /// Checks a configuration as far as possible without starting a node.
 ///
@@ -17,7 +15,7 @@ use crate::startup::api_settings::settings;
 /// The first problem: file, line, key, value, and what is allowed.
 pub fn check(config: &Config) -> Result<(), Failure> {
     check_settings(config)?;
-    for output in &config.audit.outputs {
+    for output in &config.audit_outputs {
         let what = format!("{}: audit.output", config.file.display());
         check_output(output).context(Exit::Configuration, what)?;
     }
@@ -29,8 +27,7 @@ pub fn check(config: &Config) -> Result<(), Failure> {
 /// # Errors
 /// As [`check`].
 pub fn check_settings(config: &Config) -> Result<(), Failure> {
-    let name = &config.node.name;
-    settings(config, name)?.check().context(Exit::Configuration, config.file.display())
+    config.api_settings()?.check().context(Exit::Configuration, config.file.display())
 }
 
 /// Applies the changes in the file that need no restart. An invalid file changes nothing.
@@ -59,12 +56,12 @@ fn apply(node: &RunningNode) -> Result<ReloadResult, Failure> {
     let now = node.config();
     let written = Config::load_for(&now.file, LoadPurpose::Reload)?;
     check(&written)?;
-    let reloaded = now.diff(&written);
-    let next = now.with_reloadable_values_of(&written);
-    let changed = settings(&next, &node.identity.name)?;
-    node.app.change_settings(changed).context(Exit::Configuration, "api")?;
-    node.tls.set_proxy_protocol(next.api.proxy_protocol.clone());
-    telemetry::change_level(&next.log.level);
-    node.update_config(|config| *config = next);
+    let (base, mut reloaded) =
+        (now.with_reloadable_values_of(&written).api_settings()?, ReloadResult::default());
+    node.reconfigure(Some(base), |now| {
+        // What the cluster has stored still applies, so it is not a change.
+        reloaded = now.diff(&now.with_file_values_of(&written, |_| true));
+        Some(now.with_reloadable_values_of(&written))
+    })?;
     Ok(reloaded)
 }

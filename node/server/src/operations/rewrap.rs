@@ -39,7 +39,6 @@ async fn change(node: &RunningNode, secret: Option<PrivateText>) -> Result<Strin
     let written = Config::load(&file)?;
     let new_secret = secret.map(|secret| Secret::new(secret.expose().as_bytes().to_vec()));
     let (master, sealing) = create_master_key(&written, new_secret).await?;
-    let unseal = written.unseal;
     if master.id() == node.master_key().id() {
         let text = format!(
             "{} provides the current master key ({}); configure a different key in the [unseal] \
@@ -53,7 +52,6 @@ async fn change(node: &RunningNode, secret: Option<PrivateText>) -> Result<Strin
     tokio::task::block_in_place(|| {
         node.replace_master_key(master, |old, new| node.dir.reseal(old, new, &sealing))
     })?;
-    let after = unseal.to_string();
-    node.update_config(|config| config.unseal = unseal);
-    Ok(after)
+    node.reconfigure(None, |now| Some(now.with_unsealing_of(&written)))?;
+    Ok(written.unseal.to_string())
 }

@@ -17,7 +17,8 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use conclave_api::App;
 use conclave_api_core::audit::Spool;
 use conclave_api_core::http::server::ServerTls;
-use conclave_common::exit::Failure;
+use conclave_api_core::settings::Settings;
+use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::Control;
 use conclave_raft::RaftHandle;
 use conclave_raft::transport::Tls;
@@ -35,6 +36,7 @@ use crate::config::Config;
 use crate::data_dir::disk_space::DiskReserve;
 use crate::data_dir::{NodeDir, NodeFile};
 use crate::keys::KeyProvider;
+use crate::process::telemetry;
 use crate::running_node::issuers::Issuers;
 use crate::running_node::reseal_progress::ResealProgress;
 use crate::running_node::rotations::Rotations;
@@ -128,10 +130,30 @@ impl RunningNode {
         self.config.subscribe()
     }
 
-    /// Changes the configuration, and lets every job see it at once.
-    pub(crate) fn update_config(&self, change: impl FnOnce(&mut Config)) {
-        self.config.send_modify(|config| change(Arc::make_mut(config)));
-        self.core.control.wake(|_| true);
+    /// Replaces the configuration if `change` returns one, and lets the API and every job see it at once. `base` has
+    /// the API's settings that were read from other files; by default they stay.
+    pub(crate) fn reconfigure(
+        &self,
+        base: Option<Settings>,
+        change: impl FnOnce(&Config) -> Option<Config>,
+    ) -> Result<(), Failure> {
+        let mut result = Ok(());
+        let has_changed = self.config.send_if_modified(|config| {
+            let Some(next) = change(config) else { return false };
+            let base = base.unwrap_or_else(|| Settings::clone(&self.app.settings()));
+            result = self.app.change_settings(next.applied_to(base));
+            if result.is_ok() {
+                self.tls.set_proxy_protocol(next.api.proxy_protocol());
+                self.spool.set_durability(next.audit.durability);
+                telemetry::change_level(&next.log.level);
+                *config = Arc::new(next);
+            }
+            result.is_ok()
+        });
+        if has_changed {
+            self.core.control.wake(|_| true);
+        }
+        result.context(Exit::Configuration, "api")
     }
 
     /// Its master key.

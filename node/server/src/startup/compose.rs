@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use conclave_api::App;
-use conclave_api_core::audit::{Durability, Spool};
+use conclave_api_core::audit::Spool;
 use conclave_api_core::http::server::{ServerTls, accept_any_client_certificate, bind};
 use conclave_api_core::ports::RaftProposer;
 use conclave_api_core::services::{Dependencies, MetricsText};
@@ -29,7 +29,6 @@ use conclave_storage::seal::MasterKey;
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use tokio::sync::watch;
 
-use super::api_settings::settings;
 use super::master_key::master_key_now;
 use crate::cluster::control_host::ProcessHost;
 use crate::cluster::member_monitor::MemberMonitor;
@@ -37,7 +36,7 @@ use crate::cluster::monitor::ClusterMonitor;
 use crate::cluster::peer_service::PeerService;
 use crate::cluster_ca::inventory::CertificateReports;
 use crate::cluster_ca::tls::{peer_material, server_certificates};
-use crate::config::{AuditDurability, Config};
+use crate::config::Config;
 use crate::data_dir::disk_space::DiskReserve;
 use crate::data_dir::{NodeDir, NodeFile};
 use crate::keys::KeyProvider;
@@ -208,13 +207,8 @@ impl RunningNode {
         }
         let datadir = Datadir::open(&config.node.data, FailPoints::new())
             .context(Exit::Fault, "data directory")?;
-        let durability = match config.audit.durability {
-            AuditDurability::Os => Durability::Os,
-            AuditDurability::Disk => Durability::Disk,
-            AuditDurability::Quorum => Durability::Quorum,
-        };
         let audit_folder = datadir.audit_dir();
-        let spool = Spool::open(&audit_folder, durability, SystemClock.now())
+        let spool = Spool::open(&audit_folder, config.audit.durability, SystemClock.now())
             .context(Exit::Fault, "audit spool")?;
         let spool = Arc::new(spool);
         // Bound before Raft starts, so that a port in use is reported first.
@@ -232,7 +226,7 @@ impl RunningNode {
             ServerTls::new(presented, Some(accept_any_client_certificate()))
                 .context(Exit::Fault, "TLS for client connections")?,
         );
-        tls.set_proxy_protocol(config.api.proxy_protocol.clone());
+        tls.set_proxy_protocol(config.api.proxy_protocol());
 
         let core = Core::start(config, &identity, &datadir, &master, Some(spool.clone())).await?;
         // A directory that lost its spool must not reuse numbers that the chain already has.
@@ -257,7 +251,7 @@ impl RunningNode {
             clock: Arc::new(SystemClock),
             spool: spool.clone(),
             metrics_text,
-            settings: settings(config, &identity.name)?,
+            settings: config.api_settings()?,
         };
         let app = App::new(parts, &identity.cluster_id).context(Exit::Configuration, "api")?;
         core.peer_service.serve_health_of(&app, config.cluster.level_max);

@@ -1,6 +1,5 @@
 //! Starts a node: obtains its master key, answers as a sealed node until then, and builds its parts.
 
-pub mod api_settings;
 pub mod compose;
 pub mod master_key;
 pub mod sealed_server;

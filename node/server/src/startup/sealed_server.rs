@@ -76,7 +76,7 @@ impl SealedServer {
             .context(Exit::Fault, "certificate")?;
         let tls = ServerTls::new(server_certificates(&presented, &[])?, None);
         let tls = Arc::new(tls.context(Exit::Fault, "TLS for client connections")?);
-        tls.set_proxy_protocol(config.api.proxy_protocol.clone());
+        tls.set_proxy_protocol(config.api.proxy_protocol());
         tasks.spawn(serve(
             listener,
             tls,

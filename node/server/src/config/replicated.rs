@@ -1,0 +1,155 @@
+//! Combines a node's file with what the cluster has stored, and with the files of the other members.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use conclave_domain::cluster_types::SettingValues;
+use conclave_operations::settings::Source;
+use serde_json::Value;
+
+use super::checked::{Config, find_setting, read_text, sections, settings};
+use super::checker::{Problem, Sources, Values};
+use super::declaration::{Scope, Setting};
+use super::error::ConfigError;
+use super::files::LoadPurpose;
+use super::toml_file::TomlFile;
+
+/// Members report it with their settings, because only those with the same store must agree about backups.
+const STORE: &str = "backup.to";
+
+/// What a member's file or environment sets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberFile {
+    /// The name of the member.
+    pub name: String,
+    /// Whether it can become the leader.
+    pub is_voter: bool,
+    /// As from [`Config::file_values`].
+    pub values: SettingValues,
+}
+
+impl MemberFile {
+    /// Its value of a setting, unless it leaves that to the default.
+    pub(crate) fn given(&self, setting: &Setting) -> Option<Value> {
+        serde_json::from_str(self.values.get(setting.key)?).ok()
+    }
+
+    pub(crate) fn value(&self, setting: &Setting) -> Value {
+        self.given(setting).unwrap_or_else(|| setting.default.clone())
+    }
+
+    /// The members that must agree on a setting have the same group; `None` if it does not affect this member.
+    pub(crate) fn group(&self, setting: &Setting) -> Option<&str> {
+        match setting.scope {
+            Scope::Cluster => Some(""),
+            Scope::Leader => self.is_voter.then_some(""),
+            Scope::Store => self.values.get(STORE).map(String::as_str),
+            Scope::Machine | Scope::Node => None,
+        }
+    }
+}
+
+impl Config {
+    /// The values that this node's file or environment gives to the settings that the cluster can store.
+    pub fn file_values(&self) -> SettingValues {
+        let reported = settings().filter(|setting| setting.is_replicated() || setting.key == STORE);
+        let value = |setting| Some(self.sources.local(setting).next()?.0.to_string());
+        reported.filter_map(|setting| Some((setting.key.to_owned(), value(setting)?))).collect()
+    }
+
+    /// This configuration with the stored values, and with those of the members' files that keep the most. Returns
+    /// `None` if it has them already.
+    pub fn with_cluster(&self, stored: &SettingValues, members: &[MemberFile]) -> Option<Self> {
+        let sources = self.sources_with(stored, members);
+        let known = &self.sources;
+        let is_same = (&sources.stored, &sources.kept, &sources.unknown)
+            == (&known.stored, &known.kept, &known.unknown);
+        (!is_same).then(|| self.rebuilt(sources))
+    }
+
+    fn sources_with(&self, texts: &SettingValues, members: &[MemberFile]) -> Sources {
+        let (mut stored, mut unknown) = (Values::new(), Vec::new());
+        for (key, text) in texts {
+            match find_setting(key).filter(|setting| setting.is_replicated()) {
+                Some(setting) => drop(stored.insert(
+                    setting.key,
+                    serde_json::from_str(text).unwrap_or_else(|_| text.as_str().into()),
+                )),
+                None => unknown.push(key.clone()),
+            }
+        }
+        let own = MemberFile { name: String::new(), is_voter: true, values: self.file_values() };
+        let kept = settings().filter(|setting| setting.limits_deletion()).filter_map(|setting| {
+            let group = own.group(setting)?;
+            let values = members.iter().filter(|member| member.group(setting) == Some(group));
+            let most = values
+                .map(|member| member.value(setting))
+                .max_by_key(|value| setting.retention(value))?;
+            (most != own.value(setting)).then_some((setting.key, most))
+        });
+        Sources { stored, kept: kept.collect(), unknown, ..self.sources.clone() }
+    }
+
+    /// The keys whose value from the cluster this version does not know or refuses.
+    pub(crate) fn ignored_keys(&self) -> Vec<&str> {
+        let Sources { stored, kept, unknown, .. } = &self.sources;
+        let stored_keys = stored.keys().filter(|key| self.source_of(key) != Source::Stored);
+        let kept = kept
+            .keys()
+            .filter(|key| !stored.contains_key(*key) && self.source_of(key) != Source::Member);
+        stored_keys.chain(kept).copied().chain(unknown.iter().map(String::as_str)).collect()
+    }
+
+    /// Checks new values against the rules of their settings, and the rules between settings.
+    ///
+    /// # Errors
+    /// The errors that the new values would add.
+    pub(crate) fn check_stored(
+        &self,
+        stored: &SettingValues,
+        members: &[MemberFile],
+    ) -> Result<(), ConfigError> {
+        let errors = |sources| {
+            let problems = Self::build(sources, &self.file, LoadPurpose::Command).1;
+            problems.iter().map(|problem| problem.error.to_string()).collect::<Vec<_>>()
+        };
+        let (known, mut new) =
+            (errors(self.sources.clone()), errors(self.sources_with(stored, members)));
+        new.retain(|error| !known.contains(error));
+        if new.is_empty() { Ok(()) } else { Err(ConfigError(new)) }
+    }
+}
+
+/// The settings in a file that is given to `config apply`.
+#[derive(Debug, Default)]
+pub struct SettingsFile {
+    /// The values that the cluster can store.
+    pub values: BTreeMap<String, Value>,
+    /// The keys that stay in each node's file.
+    pub skipped: Vec<&'static str>,
+}
+
+impl SettingsFile {
+    /// Reads a node's configuration file, or any part of one.
+    ///
+    /// # Errors
+    /// Its unknown keys and invalid values, with their lines.
+    pub fn load(path: &Path) -> Result<Self, ConfigError> {
+        let text = read_text(path, "specify a TOML file with the settings to store")?;
+        let (toml, all) = TomlFile::parse(&text, path, &sections());
+        let (file, skipped): (Values, Values) = all
+            .into_iter()
+            .partition(|(key, _)| find_setting(key).is_some_and(Setting::is_replicated));
+        // The rules between settings also depend on what is stored, so the cluster checks those.
+        let sources = Sources { stored: file.clone(), ..Sources::default() };
+        let problems = Config::build(sources, path, LoadPurpose::Command).1;
+        toml.finish(
+            problems
+                .into_iter()
+                .filter(|problem: &Problem| problem.source == Source::Stored)
+                .collect(),
+        )?;
+        let values = file.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
+        Ok(Self { values, skipped: skipped.into_keys().collect() })
+    }
+}
