@@ -1,5 +1,7 @@
 //! Completes the shipped HAProxy files with the members and root certificates of a cluster.
 
+use std::net::{Ipv4Addr, SocketAddr};
+
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::cluster_ca::{CLUSTER_CERT, ROOT_CA};
 use conclave_x509::{file, to_pem};
@@ -11,6 +13,12 @@ use crate::cluster_ca::template::peer_name_in;
 const VOTERS: &str = include_str!("../../deploy/haproxy/voters.cfg");
 const SITES: &str = include_str!("../../deploy/haproxy/sites.cfg");
 const FOLLOWERS: &str = include_str!("../../deploy/haproxy/followers.cfg");
+
+/// The options of a server whose name is resolved while HAProxy runs.
+const RESOLVED: &str = "resolvers dns resolve-prefer ipv4 resolve-opts allow-dup-ip";
+const STATIC_SERVERS: &str = "    # The .static servers keep the addresses from the start of HAProxy, for names that DNS does not know.\n    option allbackups\n";
+/// An outage of DNS must not take the servers out of service.
+const RESOLVER_OPTIONS: &str = "    accepted_payload_size 8192\n    hold timeout 24d\n    hold refused 24d\n    hold other 24d";
 
 /// The load balancer to configure.
 #[derive(Debug)]
@@ -25,6 +33,8 @@ pub struct Balancer<'a> {
     pub certificates: &'a [CertificateInfo],
     /// The contents of files with further roots to trust.
     pub extra_roots: &'a [Vec<u8>],
+    /// The DNS servers; if empty, those of the load balancer's machine.
+    pub nameservers: &'a [SocketAddr],
 }
 
 impl Balancer<'_> {
@@ -45,13 +55,29 @@ impl Balancer<'_> {
             lines.push(format!("    setenv SITE_PEM {}", word(path)?));
         }
         let servers = self.members.iter().map(|member| server_line(&member.name, &member.api_url));
-        let servers = servers.collect::<Result<Vec<_>, _>>()?.join("\n");
+        let mut servers = servers.collect::<Result<Vec<_>, _>>()?.join("\n");
+        let has_names = servers.contains(RESOLVED);
+        if has_names {
+            servers.insert_str(0, STATIC_SERVERS);
+        }
         lines.push(body_with_servers(self.shipped_file(), &servers));
+        lines.extend(has_names.then(|| self.resolvers()));
         lines.push(format!(
             "\n# HAProxy reads the trusted root certificates from this block.\n.if 0\n{}.endif\n",
             self.roots()?
         ));
         Ok(lines.join("\n"))
+    }
+
+    fn resolvers(&self) -> String {
+        let named = self
+            .nameservers
+            .iter()
+            .zip(1..)
+            .map(|(address, number)| format!("    nameserver dns{number} {address}"));
+        let default = self.nameservers.is_empty().then(|| "    parse-resolv-conf".to_owned());
+        let lines: Vec<_> = named.chain(default).collect();
+        format!("\nresolvers dns\n{}\n{RESOLVER_OPTIONS}", lines.join("\n"))
     }
 
     fn shipped_file(&self) -> &'static str {
@@ -106,7 +132,13 @@ fn server_line(name: &str, api_url: &str) -> Result<String, Failure> {
         .parse::<Uri>()
         .context(Exit::Configuration, format_args!("invalid api.url {api_url:?} of {name:?}"))?;
     let host = word(url.host().unwrap_or_default())?;
-    Ok(format!("    server {} {host}:{}", word(name)?, url.port_u16().unwrap_or(443)))
+    let (name, port) = (word(name)?, url.port_u16().unwrap_or(443));
+    if host.starts_with('[') || host.parse::<Ipv4Addr>().is_ok() || host == "localhost" {
+        return Ok(format!("    server {name} {host}:{port}"));
+    }
+    Ok(format!(
+        "    server {name} {host}:{port} {RESOLVED}\n    server {name}.static {host}:{port} backup"
+    ))
 }
 
 /// Quoting is not sufficient, because HAProxy expands variables in addresses a second time.

@@ -1,5 +1,6 @@
 //! `conclave cluster haproxy`: prints the configuration of a load balancer.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -27,6 +28,9 @@ pub struct HaproxyArgs {
     /// File with an additional root certificate to trust, such as one that you are about to import. Can be repeated.
     #[arg(long, value_name = "FILE")]
     root: Vec<PathBuf>,
+    /// IP address and port of a DNS server for the members' names, instead of those in /etc/resolv.conf. Can be repeated.
+    #[arg(long, value_name = "ADDRESS")]
+    nameserver: Vec<SocketAddr>,
     /// Route requests to the followers instead of the voters, and terminate TLS.
     #[arg(long)]
     followers: bool,
@@ -74,6 +78,7 @@ pub(super) async fn show(args: &HaproxyArgs, output: OutputFormat) -> Result<(),
         members: &members,
         certificates: &certificates,
         extra_roots: &extra_roots,
+        nameservers: &args.nameserver,
     };
     let text = balancer.configuration()?;
     let setting = if args.followers { "api.trusted_proxies" } else { "api.proxy_protocol_from" };
