@@ -87,6 +87,27 @@ impl RaftNode {
         }
     }
 
+    pub(crate) async fn find_voters(&self, addresses: &[String], within: Duration) {
+        let ask = |at| async move {
+            (at, self.transport.call_address(at, Request::Members.encode(), within).await)
+        };
+        let mut calls: FuturesUnordered<_> =
+            addresses.iter().map(String::as_str).map(ask).collect();
+        while let Some((address, answers)) = calls.next().await {
+            for (answer, who) in answers {
+                self.accept_found_list(answer, &who);
+                let list = self.members.list();
+                if let Some(found) = list
+                    .members
+                    .values()
+                    .find(|member| who.matches_node(member.id, member.info.node_key))
+                {
+                    self.members.locate(found.id, address);
+                }
+            }
+        }
+    }
+
     fn accept_found_list(&self, answer: Bytes, who: &UnverifiedIdentity) {
         let me = self.config.node_id;
         let list = match Response::decode(answer) {

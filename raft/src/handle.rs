@@ -20,7 +20,7 @@ use crate::propose::HOPS_MAX;
 use crate::runtime::run_blocking;
 use crate::service::Service;
 use crate::status::NodeStatus;
-use crate::transport::Priority;
+use crate::transport::{Peer, Priority};
 use crate::types::to_log_index;
 use crate::waiting::CommittedCommand;
 use crate::wire::latest::Request;
@@ -218,6 +218,16 @@ impl RaftHandle {
         }
     }
 
+    /// Dials a member at this address for a while, whatever the member list says.
+    pub fn locate(&self, peer: &Peer) {
+        self.0.members.locate(peer.id, &peer.address);
+    }
+
+    /// Asks which voters are at these addresses, and dials them there for a while.
+    pub async fn find_voters(&self, addresses: &[String], within: Duration) {
+        self.0.find_voters(addresses, within).await;
+    }
+
     /// Creates a snapshot now, and waits until it is on this node's disk.
     ///
     /// # Errors
@@ -276,9 +286,22 @@ impl RaftHandle {
         body: Vec<u8>,
         within: Duration,
     ) -> Result<Vec<u8>, CallError> {
+        self.call_at(&self.0.peer(id)?, kind, body, within).await
+    }
+
+    /// As [`Self::call`], at an address that need not be in the member list. The member must prove its key there.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn call_at(
+        &self,
+        peer: &Peer,
+        kind: u8,
+        body: Vec<u8>,
+        within: Duration,
+    ) -> Result<Vec<u8>, CallError> {
         let request = Request::Service { kind, body: body.into() };
-        let peer = self.0.peer(id)?;
-        let answer = self.0.call_peer(&peer, Priority::Low, &request, within).await?;
+        let answer = self.0.call_peer(peer, Priority::Low, &request, within).await?;
         answer
             .into_service()
             .map_err(|reason| CallError::Refused { peer: peer.to_string(), reason })

@@ -53,6 +53,21 @@ impl RaftHandle {
         self.0.change(ChangeMembers::Batch(vec![set, add]), false).await
     }
 
+    /// Changes the addresses of a member.
+    ///
+    /// # Errors
+    /// As [`RaftHandle::add_follower`].
+    pub async fn set_addresses(
+        &self,
+        id: u64,
+        peer_address: String,
+        api_url: String,
+    ) -> Result<u64, ChangeError> {
+        let member = self.0.members.get(id).ok_or(ChangeError::NotAMember(id))?;
+        let info = NodeInfo { peer_address, api_url, ..member.info };
+        self.0.change(ChangeMembers::SetNodes(BTreeMap::from([(id, info)])), true).await
+    }
+
     /// Waits until a member has all entries that the leader's log has now.
     ///
     /// # Errors

@@ -10,9 +10,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::node_info::{KnownMember, NodeRole};
 use crate::types::EngineStoredMembership;
@@ -20,6 +22,8 @@ use crate::types::EngineStoredMembership;
 /// Maximum number of addresses kept of voters and of unknown callers; the oldest are dropped.
 const ADDRESSES_MAX: usize = 64;
 const CALLERS_MAX: usize = 8;
+/// How long a member is dialed where it was found. It announces itself again until the list has its address.
+const LOCATED_FOR: Duration = Duration::from_secs(30);
 
 /// A member list, as of one log index.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -73,6 +77,8 @@ pub struct Members {
     addresses: Mutex<VecDeque<String>>,
     /// Addresses of unknown callers, the newest last.
     callers: Mutex<VecDeque<String>>,
+    /// Where members have proven their keys, and when. Changing the list needs a majority, which may have moved.
+    located: Mutex<BTreeMap<u64, (String, Instant)>>,
 }
 
 #[derive(Debug)]
@@ -117,6 +123,7 @@ impl Members {
             maybe_outdated: tokio::sync::Notify::new(),
             addresses: Mutex::default(),
             callers: Mutex::default(),
+            located: Mutex::default(),
         };
         members.add_voter_addresses(&members.list());
         Arc::new(members)
@@ -130,6 +137,22 @@ impl Members {
     /// The member with that id.
     pub fn get(&self, id: u64) -> Option<KnownMember> {
         self.list.load().members.get(&id).cloned()
+    }
+
+    /// Where to dial a member.
+    pub(crate) fn address_of(&self, id: u64) -> Option<String> {
+        let list = self.list.load();
+        let listed = &list.members.get(&id)?.info.peer_address;
+        let located = self.located.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = located.get(&id).filter(|(_, at)| at.elapsed() < LOCATED_FOR);
+        Some(found.map_or(listed, |(address, _)| address).clone())
+    }
+
+    /// Dials a member at this address for a while, whatever the list says.
+    pub(crate) fn locate(&self, id: u64, address: &str) {
+        let mut located = self.located.lock().unwrap_or_else(PoisonError::into_inner);
+        located.retain(|_, (_, at)| at.elapsed() < LOCATED_FOR);
+        located.insert(id, (address.to_owned(), Instant::now()));
     }
 
     /// The public key of a member.

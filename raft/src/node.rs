@@ -183,8 +183,8 @@ impl RaftNode {
     }
 
     pub(crate) fn peer(&self, id: u64) -> Result<Peer, CallError> {
-        match self.members.get(id) {
-            Some(member) => Ok(Peer { id, address: member.info.peer_address }),
+        match self.members.address_of(id) {
+            Some(address) => Ok(Peer { id, address }),
             None => Err(CallError::NoPeer(format!("node {id} is not a member"))),
         }
     }

@@ -115,7 +115,9 @@ impl RaftHandle {
             transport: Arc::clone(&transport),
             is_disabled: tweaks.site_bug == Some(SiteBug::TimelineNotChecked),
         });
+        let members = Members::new(config.node_id, MemberList::from_known(&config.known_members));
         let network = Network {
+            members: Arc::clone(&members),
             fence: Arc::clone(&fence),
             node_id: config.node_id,
             transport: Arc::clone(&transport),
@@ -141,7 +143,7 @@ impl RaftHandle {
         let inherited = mark_file.as_ref().and_then(|file| file.resume(node_id, &log, &state));
 
         let node = Arc::new(RaftNode {
-            members: Members::new(config.node_id, MemberList::from_known(&config.known_members)),
+            members,
             budget: Arc::new(Semaphore::new(config.bytes_in_flight)),
             config,
             log,

@@ -26,6 +26,7 @@ use super::convert;
 use super::snapshot::{SnapshotHandle, send_snapshot};
 use crate::clock::to_real_time;
 use crate::error::CallError;
+use crate::members::Members;
 use crate::node_info::NodeInfo;
 use crate::quorum::QuorumTracker;
 use crate::runtime::run_blocking;
@@ -54,6 +55,7 @@ const COMMIT_HOLD: Duration = Duration::from_millis(1);
 pub(crate) struct Network {
     pub(crate) node_id: u64,
     pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) members: Arc<Members>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) quorum: Arc<QuorumTracker>,
     pub(crate) snapshot_stall: Duration,
@@ -68,6 +70,7 @@ pub(crate) struct Network {
 pub(crate) struct PeerClient {
     node_id: u64,
     peer: Peer,
+    members: Arc<Members>,
     lane: Lane,
     transport: Arc<dyn Transport>,
     fence: Arc<Fence>,
@@ -89,6 +92,7 @@ impl Network {
         PeerClient {
             node_id: self.node_id,
             peer: Peer { id: target, address: node.peer_address.clone() },
+            members: Arc::clone(&self.members),
             lane,
             transport: Arc::clone(&self.transport),
             fence: Arc::clone(&self.fence),
@@ -120,15 +124,25 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 impl PeerClient {
+    /// The engine keeps a client when its member moves.
+    fn follow_move(&mut self) {
+        if let Some(address) =
+            self.members.address_of(self.peer.id).filter(|address| *address != self.peer.address)
+        {
+            (self.peer.address, self.pipe) = (address, None);
+        }
+    }
+
     fn round_trip(&self, lane: Lane) -> Duration {
         self.transport.path_stats(&self.peer, lane).map_or(Duration::ZERO, |route| route.round_trip)
     }
 
     async fn send_request(
-        &self,
+        &mut self,
         request: wire::Request,
         within: Duration,
     ) -> Result<wire::Response, RpcError> {
+        self.follow_move();
         let call = self.fence.call(&self.peer, Priority::High, request.encode(), within);
         let answer = call.await.map_err(|error| {
             if matches!(error, CallError::Timeout { .. }) {
@@ -439,6 +453,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
+            self.follow_move();
             // Late heartbeats are useless, late entries are not.
             let reply_timeout = if self.lane == Lane::Control {
                 to_real_time(option.hard_ttl()) * 15 / 16
@@ -489,7 +504,8 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let request = wire::Request::Vote(convert::vote_request(&rpc));
-        self.vote_response(self.send_request(request, to_real_time(option.hard_ttl())).await, &rpc)
+        let response = self.send_request(request, to_real_time(option.hard_ttl())).await;
+        self.vote_response(response, &rpc)
     }
 
     async fn pre_vote(
@@ -498,7 +514,8 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let request = wire::Request::PreVote(convert::vote_request(&rpc));
-        self.vote_response(self.send_request(request, to_real_time(option.hard_ttl())).await, &rpc)
+        let response = self.send_request(request, to_real_time(option.hard_ttl())).await;
+        self.vote_response(response, &rpc)
     }
 
     async fn full_snapshot(
@@ -508,6 +525,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        self.follow_move();
         let transfer = send_snapshot(
             &self.fence,
             &self.peer,
