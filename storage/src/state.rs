@@ -610,6 +610,22 @@ impl StateStore {
         Ok(is_any_gone.then(|| retained.front().copied().unwrap_or(next)))
     }
 
+    /// The number of history entries before this log index.
+    ///
+    /// # Errors
+    /// [`StorageError::Corrupt`], [`StorageError::Database`].
+    pub fn count_history_before(&self, before: u64) -> Result<u64, StorageError> {
+        let ((from, end), mut count) = (Table::History.bounds(), 0);
+        self.engine().scan(&from, &end, &mut |key, value| {
+            if decode_history_head(key, value)?.0 >= before {
+                return Ok(ControlFlow::Break(()));
+            }
+            count += 1;
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(count)
+    }
+
     /// [`AuditChain::records`] of the newest version.
     pub fn audit_records(
         &self,

@@ -19,7 +19,7 @@ use crate::results::{
     StateHash,
 };
 use crate::seed::{Seed, SeedRole};
-use crate::settings::ReloadResult;
+use crate::settings::{ReloadResult, SettingChanges, SettingList, SettingsPlan};
 use crate::sites::{COMPLETION_DEADLINE, SitePromotion, SiteSurvey};
 use crate::spec::Privilege::{Audit, Operate, Read};
 use crate::spec::{Description, Entry, Operation, Spec, Visitor};
@@ -198,6 +198,33 @@ operations! {
     Reload {} -> ReloadResult {
         Spec::new("reload").answer("reloaded").https(Operate, "/cluster/reload").on_named_node().without_leader(),
         audit "reload-configuration" => Description::new("reloaded the configuration"),
+    }
+
+    /// List the settings of a node, each with its source
+    ListSettings {} -> SettingList {
+        Spec::new("settings").https(Read, "/cluster/settings"),
+    }
+
+    /// Show what a change of the cluster's settings would do
+    PlanSettings {
+        /// The changes.
+        #[serde(flatten)]
+        changes: SettingChanges,
+    } -> SettingsPlan {
+        Spec::new("plan-settings").https(Operate, "/cluster/settings/plan").repeatable(),
+    }
+
+    /// Store or remove settings of the cluster
+    ChangeSettings {
+        /// The changes.
+        #[serde(flatten)]
+        changes: SettingChanges,
+        /// Whether the changes may shorten a retention.
+        #[serde(default)]
+        may_delete: bool,
+    } -> SettingsPlan {
+        Spec::new("change-settings").https(Operate, "/cluster/settings/change").repeatable(),
+        audit "change-settings" => Description::new("changed the cluster's settings").with("keys", changes.keys()),
     }
 
     /// Get the position of each site

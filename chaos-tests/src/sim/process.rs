@@ -278,7 +278,12 @@ impl Service for Responder {
                 }
                 (SERVICE_STATUS, _) => {
                     let level = installation.config.cluster.level_max;
-                    let status = serde_json::to_vec(&PeerStatus { level, ..PeerStatus::default() });
+                    let settings = Some(installation.config.file_values());
+                    let status = serde_json::to_vec(&PeerStatus {
+                        level,
+                        settings,
+                        ..PeerStatus::default()
+                    });
                     status.map_err(|error| ServiceError(error.to_string()))
                 }
                 _ => Err(ServiceError(format!("no service {kind} for this caller"))),

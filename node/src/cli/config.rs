@@ -1,4 +1,4 @@
-//! `conclave config …`: the configuration file of a node.
+//! `conclave config …`: the configuration file of a node, and the settings of the cluster.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,8 @@ use conclave_server::data_dir::NodeDir;
 use serde_json::json;
 
 use super::config_arg::ConfigArg;
-use super::connection::{NodeArg, OPERATE_HELP};
+use super::config_settings::{self, ApplyArgs, SetArgs, ShowArgs, UnsetArgs};
+use super::connection::{CLUSTER_HELP, NodeArg, OPERATE_HELP};
 use super::stdout::label;
 
 /// How long `config check` waits for a running node.
@@ -39,6 +40,25 @@ pub enum ConfigCommand {
     /// and new values. If the file is invalid, nothing is changed and the command exits with code 3.
     #[command(after_help = OPERATE_HELP)]
     Reload(NodeArg),
+    /// Show the cluster's settings, each with its value and its source.
+    ///
+    /// The source is the cluster (stored), the node's environment or file, or the default. If the voters' files
+    /// disagree about a deletion, it is the file that keeps the most.
+    #[command(after_help = CLUSTER_HELP)]
+    Show(ShowArgs),
+    /// Store a setting in the cluster. It overrides the files of all members, without a reload.
+    ///
+    /// If the value shortens a retention, the command shows what will be deleted and asks for confirmation.
+    #[command(after_help = OPERATE_HELP)]
+    Set(SetArgs),
+    /// Remove stored settings, so that each member's file applies again.
+    #[command(after_help = OPERATE_HELP)]
+    Unset(UnsetArgs),
+    /// Store all cluster settings of a TOML file in one step.
+    ///
+    /// Settings that stay in each node's file, such as addresses and paths, are skipped.
+    #[command(after_help = OPERATE_HELP)]
+    Apply(ApplyArgs),
 }
 
 /// Arguments of `config check`.
@@ -69,7 +89,7 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
             if output == OutputFormat::Text && config.audit.retention.is_none() {
                 print_note(
                     "warning: audit.retention_days is not set, so the audit trail grows until the disk \
-                     is full; set it to the number of days to retain records",
+                     is full, unless the cluster has stored a value; store one with `conclave config set`",
                 );
             }
             if output != OutputFormat::Text || changes.is_empty() {
@@ -88,8 +108,17 @@ pub async fn config(command: ConfigCommand, output: OutputFormat) -> Result<(), 
         }
         ConfigCommand::Reload(target) => {
             let reloaded = target.connect().await?.send(&Reload {}).await?;
+            for key in &reloaded.overridden {
+                print_note(format_args!(
+                    "warning: the file's {key} has no effect, because the cluster has stored a value; use `conclave config set`"
+                ));
+            }
             output.show(&reloaded, || text(&reloaded))
         }
+        ConfigCommand::Show(args) => config_settings::show(&args, output).await,
+        ConfigCommand::Set(args) => config_settings::set(args, output).await,
+        ConfigCommand::Unset(args) => config_settings::unset(args, output).await,
+        ConfigCommand::Apply(args) => config_settings::apply(&args, output).await,
     }
 }
 
@@ -105,7 +134,7 @@ async fn is_upgrade(data: &Path) -> Option<bool> {
 }
 
 fn text(reloaded: &ReloadResult) -> Text {
-    let ReloadResult { applied, needs_restart } = reloaded;
+    let ReloadResult { applied, needs_restart, .. } = reloaded;
     if applied.is_empty() && needs_restart.is_empty() {
         return "Nothing has changed".into();
     }

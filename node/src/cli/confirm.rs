@@ -1,4 +1,4 @@
-//! The confirmation of commands that can lose acknowledged writes.
+//! The confirmation of commands that cannot be undone.
 
 use std::io::IsTerminal;
 
@@ -26,4 +26,14 @@ pub(super) fn confirm_cluster_id(
         return Err(Failure::new(Exit::Usage, format!("nothing was changed: {text}")));
     }
     Ok(())
+}
+
+/// Requires `--yes`, or the same answer from the terminal.
+pub(super) fn confirm_yes(yes: bool) -> Result<(), Failure> {
+    if yes
+        || std::io::stdin().is_terminal() && input::read_line("To continue, type yes: ")? == "yes"
+    {
+        return Ok(());
+    }
+    Err(Failure::new(Exit::Usage, "nothing was changed; to continue without a prompt, pass --yes"))
 }

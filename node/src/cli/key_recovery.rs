@@ -1,10 +1,8 @@
 //! `conclave keys rotate-all`: confirms the recipients of the new keys, and shows the progress.
 
-use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::Args;
-use conclave_client::input;
 use conclave_client::output::{OutputFormat, print_note};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
@@ -15,6 +13,7 @@ use conclave_server::config::Config;
 use tokio::time::sleep;
 
 use super::config_arg::ConfigArg;
+use super::confirm::confirm_yes;
 use super::connection::Connection;
 use super::exposure;
 
@@ -103,10 +102,7 @@ fn confirm(removed: &[MemberStatus], kept: &[MemberStatus], yes: bool) -> Result
     print_note(
         "If the stolen node had the backup key, replace that key first: later backups contain the new keys.",
     );
-    if std::io::stdin().is_terminal() && input::read_line("To continue, type yes: ")? == "yes" {
-        return Ok(());
-    }
-    Err(Failure::new(Exit::Usage, "nothing was changed; to continue without a prompt, pass --yes"))
+    confirm_yes(false)
 }
 
 /// Prints the progress until the recovery is complete.

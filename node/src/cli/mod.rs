@@ -14,6 +14,7 @@ mod cluster_status;
 mod completions;
 pub mod config;
 pub mod config_arg;
+mod config_settings;
 mod confirm;
 mod connection;
 pub mod exposure;

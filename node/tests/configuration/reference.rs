@@ -16,7 +16,7 @@ fn wrap(text: &str, prefix: &str) -> String {
         for word in paragraph.split_whitespace() {
             match words.last_mut() {
                 Some(open) if open.matches('`').count() % 2 == 1 => {
-                    *open = format!("{open} {word}")
+                    *open = format!("{open} {word}");
                 }
                 _ => words.push(word.to_owned()),
             }

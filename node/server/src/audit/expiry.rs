@@ -37,6 +37,24 @@ pub(crate) fn oldest(chain: AuditChain<'_>) -> Result<Option<(u64, Timestamp)>, 
     Ok(oldest)
 }
 
+/// About how many records are from before `cutoff`. It bisects, as if the nodes' clocks agreed.
+pub(crate) fn estimate(chain: AuditChain<'_>, cutoff: Cutoff) -> Result<u64, Failure> {
+    let (mut low, mut high) = (chain.head.first, chain.head.last_checkpointed);
+    while low < high {
+        let (middle, mut is_expired) = (low.midpoint(high), false);
+        let visited = chain.for_each(middle, |number, record| {
+            let Some(time) = Fields::of(&record).and_then(|fields| fields.time()) else {
+                return ControlFlow::Continue(());
+            };
+            is_expired = cutoff.covers_record(number, Some(time));
+            ControlFlow::Break(())
+        });
+        visited.context(Exit::Fault, "cannot read the audit chain")?;
+        (low, high) = if is_expired { (middle + 1, high) } else { (low, middle) };
+    }
+    Ok(low - chain.head.first)
+}
+
 /// Selects the next batch of records from before `cutoff`, and copies it to the archive.
 pub(crate) fn select_batch(
     chain: AuditChain<'_>,

@@ -20,5 +20,5 @@ pub use catalog::Catalog;
 pub use conclave_operations::results::StoredBackup;
 pub(crate) use directory::ensure_space;
 pub use key::load_key;
-pub(crate) use upload::{BACKUP_JOB, back_up, inspect_newest, record_failure};
+pub(crate) use upload::{BACKUP_JOB, back_up, count_expired, inspect_newest, record_failure};
 pub use verify::verify_deeply;

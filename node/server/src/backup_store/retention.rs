@@ -13,19 +13,19 @@ use crate::config::BackupConfig;
 
 const UNFINISHED_TTL: Duration = Duration::from_hours(24);
 
-/// Runs after `newest` has been verified. Only backups with the same timeline and key count or are deleted, so that
+/// Only backups with the same timeline and key count or are deleted, so that
 /// neither a replaced site nor a member with the wrong key can displace the backups that the operator needs.
-pub(super) fn prune(
+pub(super) fn expired(
     catalog: &Catalog,
     config: &BackupConfig,
     newest: &BackupName,
     key_id: &str,
     time: &Retention,
-) -> Result<(), Failure> {
+) -> Result<Vec<BackupName>, Failure> {
     let all = catalog.verified_of(&newest.cluster, &newest.timeline, Timestamp(i64::MAX))?;
     let mut own: Vec<_> = all.iter().filter(|name| name.at <= newest.at).cloned().collect();
     own.retain(|name| catalog.describe(name).is_some_and(|info| info.master_key == key_id));
-    let (store, mut days, mut results) = (&catalog.store, BTreeSet::new(), Vec::new());
+    let (mut days, mut expired) = (BTreeSet::new(), Vec::new());
     let first_day = day_of(time.now) + 1 - i64::from(config.keep_days);
     let cutoff = time.cutoff(time.now.since(start_of_day(first_day)));
     for (position, name) in own.iter().rev().enumerate() {
@@ -35,12 +35,25 @@ pub(super) fn prune(
         let true_day = marked.or_else(|| later_time_of_older_state(&all, name)).map(day_of);
         let is_daily = days.insert((day_of(name.at), true_day)) && is_recent;
         if position >= config.keep && !is_daily && name != newest {
-            results.push(
-                store
-                    .delete(&name.object(DATA))
-                    .and_then(|()| store.delete(&name.object(MANIFEST))),
-            );
+            expired.push(name.clone());
         }
+    }
+    Ok(expired)
+}
+
+/// Runs after `newest` has been verified.
+pub(super) fn prune(
+    catalog: &Catalog,
+    config: &BackupConfig,
+    newest: &BackupName,
+    key_id: &str,
+    time: &Retention,
+) -> Result<(), Failure> {
+    let (store, mut results) = (&catalog.store, Vec::new());
+    for name in expired(catalog, config, newest, key_id, time)? {
+        results.push(
+            store.delete(&name.object(DATA)).and_then(|()| store.delete(&name.object(MANIFEST))),
+        );
     }
     let (objects, abandoned) = (catalog.objects()?, time.now.before(UNFINISHED_TTL));
     for (present, missing) in [(DATA, MANIFEST), (MANIFEST, DATA)] {

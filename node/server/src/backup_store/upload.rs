@@ -15,12 +15,13 @@ use super::catalog::Catalog;
 use super::directory::{ensure_space, ensure_store_space};
 use super::key::load_key;
 use super::name::{BackupName, DATA, day_of, timeline_of};
-use super::retention::prune;
+use super::retention::{expired, prune};
 use super::verify::verify_deeply;
 use crate::audit::events::{self, ClusterAuditEvent};
 use crate::backup::{self, BackupInfo, Blocks};
 use crate::config::{BackupConfig, NodeConfig};
 use crate::running_node::RunningNode;
+use crate::running_node::settings::SettingsView;
 
 /// The subdirectory of the data directory in which a backup is unpacked, by one thread at a time.
 static SCRATCH: Mutex<&str> = Mutex::new("backup-check");
@@ -95,13 +96,45 @@ pub(crate) async fn back_up(
         ));
     }
     let name = BackupName { at, index: info.index, cluster: info.cluster_id.clone(), timeline };
-    let (config, node) = (config.clone(), node.config().node.clone());
-    let retention = control.clock().retention().await;
+    let (config, retention) = match retention_of(node, config).await {
+        Ok((limits, time)) => (limits, Ok(time)),
+        Err(failure) => (config.clone(), Err(failure)),
+    };
+    let node = node.config().node.clone();
     let upload = move || {
         let catalog = Catalog::open(&config.store)?;
         Upload { catalog, config, node, key, name, info }.run(writer, retention)
     };
     control.blocking(upload).await
+}
+
+/// The configuration with the limits that keep the most among the members that share the store, and the time.
+async fn retention_of(
+    node: &RunningNode,
+    config: &BackupConfig,
+) -> Result<(BackupConfig, Retention), Failure> {
+    let control = &node.core.control;
+    let time = control.clock().retention().await?;
+    let shared = SettingsView::of(node, control).for_deletion(node.config(), "backup")?;
+    let limits = shared.backup.as_ref().filter(|now| now.store == config.store).unwrap_or(config);
+    Ok((BackupConfig { keep: limits.keep, keep_days: limits.keep_days, ..config.clone() }, time))
+}
+
+/// How many backups the next one would delete with these limits.
+pub(crate) async fn count_expired(
+    node: &RunningNode,
+    config: BackupConfig,
+) -> Result<usize, Failure> {
+    let (cluster, timeline) = (node.identity.cluster_id.clone(), timeline_of(node));
+    let time = node.core.control.clock().retention().await?;
+    let count = move || {
+        let (key, catalog) = (load_key(&config.key_file)?.id(), Catalog::open(&config.store)?);
+        let Some(newest) = catalog.verified_of(&cluster, &timeline, time.now)?.pop() else {
+            return Ok(0);
+        };
+        Ok(expired(&catalog, &config, &newest, &key, &time)?.len())
+    };
+    node.core.control.blocking(count).await
 }
 
 struct Upload {

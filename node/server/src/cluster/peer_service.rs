@@ -10,6 +10,7 @@ use conclave_api::App;
 use conclave_api_core::disk_space::DiskSpace;
 use conclave_api_core::ports::SERVICE_HEALTH;
 use conclave_control::{Control, SERVICE_TIME};
+use conclave_domain::cluster_types::SettingValues;
 use conclave_domain::command::{Command, codec};
 use conclave_raft::service::SERVICE_RETIRE;
 use conclave_raft::status::NodeState;
@@ -70,6 +71,9 @@ pub(crate) const SERVICE_LOST: u8 = 12;
 /// Asks a member to carry out an operation that has arrived over HTTPS, as `operations::remote` defines it.
 pub(crate) const SERVICE_OPERATE: u8 = 15;
 
+/// Tells a voter the caller's new addresses, or asks a member for its own, as `jobs::relocation` defines it.
+pub(crate) const SERVICE_MOVE: u8 = 16;
+
 /// Tells what this node knows about the members, if it leads.
 type Observe = Box<dyn Fn() -> Option<Observations> + Send + Sync>;
 
@@ -98,6 +102,9 @@ pub struct PeerStatus {
     /// Those of its jobs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
+    /// The cluster settings in its file; older versions do not send them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings: Option<SettingValues>,
 }
 
 /// Handles calls of other nodes.
@@ -283,6 +290,7 @@ impl PeerService {
         Ok(PeerStatus {
             problems: job_status::problems(&self.control, name),
             is_witness: config.as_ref().is_some_and(|config| !config.cluster.leads),
+            settings: config.as_ref().map(|config| config.file_values()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             level,
             unhealthy_reason: app.unhealthy_reason().map(str::to_owned),
@@ -320,9 +328,10 @@ impl Service for PeerService {
                 (SERVICE_SCRUB, PeerKind::Member(_)) => Ok(vec![
                     decode_u64(&body).is_some_and(|index| self.scrubber.request(index)).into(),
                 ]),
-                (SERVICE_LEASES | SERVICE_LOST | SERVICE_OPERATE, PeerKind::Member(_)) => {
-                    self.service_of_node(kind)?.call(from, kind, body).await
-                }
+                (
+                    SERVICE_LEASES | SERVICE_LOST | SERVICE_OPERATE | SERVICE_MOVE,
+                    PeerKind::Member(_),
+                ) => self.service_of_node(kind)?.call(from, kind, body).await,
                 (SERVICE_RETIRE, _) => self.retire(from, &body).await,
                 (SERVICE_HEALTH, PeerKind::Member(_)) => self.health(),
                 (SERVICE_MEMBERS, PeerKind::Member(_)) => self.observations(),

@@ -57,9 +57,18 @@ pub fn check_new_member(
     member: &ClusterMember,
     now: Timestamp,
 ) -> Result<(), CertificateError> {
+    check_hosts(state, &hosts(&member.api_url, &member.peer_address), now)
+}
+
+/// Checks that the name constraints of the CA permit these hosts.
+pub(crate) fn check_hosts(
+    state: &State,
+    hosts: &[String],
+    now: Timestamp,
+) -> Result<(), CertificateError> {
     let ca = state.newest_certificate(CLUSTER_CA);
     let path =
         ca.and_then(|(_, ca)| path_of_ca(&roots_pem(state), &ca.certificate.chain_pem, now).ok());
     let Some(path) = path else { return Ok(()) };
-    hosts(&member.api_url, &member.peer_address).iter().try_for_each(|host| check_host(&path, host))
+    hosts.iter().try_for_each(|host| check_host(&path, host))
 }

@@ -193,7 +193,9 @@ impl Config {
 
     /// Where the value of a setting comes from.
     pub fn source_of(&self, key: &str) -> Source {
-        self.sources.effective.get(key).map_or(Source::Default, |(_, source)| *source)
+        let is_whole = key == "unseal" || key == "audit.output" && !self.audit_outputs.is_empty();
+        let otherwise = if is_whole { Source::File } else { Source::Default };
+        self.sources.effective.get(key).map_or(otherwise, |(_, source)| *source)
     }
 }
 

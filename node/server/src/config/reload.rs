@@ -46,6 +46,15 @@ impl Config {
         reloaded
     }
 
+    /// What a reload of a new file does. The values that the cluster has stored continue to apply.
+    pub(crate) fn reload_of(&self, new: &Self) -> ReloadResult {
+        let (old_file, new_file) = (&self.sources.file, &new.sources.file);
+        let overridden =
+            self.sources.stored.keys().filter(|key| old_file.get(*key) != new_file.get(*key));
+        let overridden = overridden.map(|key| (*key).to_owned()).collect();
+        ReloadResult { overridden, ..self.diff(&self.with_file_values_of(new, |_| true)) }
+    }
+
     /// This configuration with the new file's values of all keys that can change at run time.
     #[must_use]
     pub fn with_reloadable_values_of(&self, new: &Self) -> Self {
@@ -57,7 +66,7 @@ impl Config {
         self.with_file_values_of(new, is_of_unsealing)
     }
 
-    pub(crate) fn with_file_values_of(&self, new: &Self, is_taken: impl Fn(&str) -> bool) -> Self {
+    fn with_file_values_of(&self, new: &Self, is_taken: impl Fn(&str) -> bool) -> Self {
         let mut sources = self.sources.clone();
         sources.file.retain(|key, _| !is_taken(key));
         sources.file.extend(new.sources.file.clone().into_iter().filter(|(key, _)| is_taken(key)));

@@ -104,17 +104,13 @@ impl Config {
     ///
     /// # Errors
     /// The errors that the new values would add.
-    pub(crate) fn check_stored(
-        &self,
-        stored: &SettingValues,
-        members: &[MemberFile],
-    ) -> Result<(), ConfigError> {
+    pub(crate) fn check_stored(&self, stored: &SettingValues) -> Result<(), ConfigError> {
         let errors = |sources| {
             let problems = Self::build(sources, &self.file, LoadPurpose::Command).1;
             problems.iter().map(|problem| problem.error.to_string()).collect::<Vec<_>>()
         };
         let (known, mut new) =
-            (errors(self.sources.clone()), errors(self.sources_with(stored, members)));
+            (errors(self.sources.clone()), errors(self.sources_with(stored, &[])));
         new.retain(|error| !known.contains(error));
         if new.is_empty() { Ok(()) } else { Err(ConfigError(new)) }
     }

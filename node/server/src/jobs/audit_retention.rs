@@ -15,9 +15,10 @@ use crate::audit::archive::{Archive, ArchiveWriter};
 use crate::audit::events::{self, ClusterAuditEvent};
 use crate::audit::expiry::{self, ARCHIVE_OPERATION, Trim};
 use crate::backup_store::{archive_name, store_archive};
-use crate::config::StoreConfig;
+use crate::config::{Config, StoreConfig};
 use crate::process::job_metrics::AUDIT_RETENTION_JOB;
 use crate::running_node::member::Member;
+use crate::running_node::settings::{UNTIL_REPORTED, retention_config};
 
 /// How soon the chain is checked again if none of its records can be deleted yet.
 const UNTIL_CHECKPOINT: Duration = Duration::from_secs(2);
@@ -39,14 +40,18 @@ impl AuditRetention {
     pub(super) fn new(node: Arc<dyn Member>) -> Self {
         Self { node, settings: None, trims: Vec::new() }
     }
+}
 
-    /// `None` if no records may be deleted.
-    fn current_settings(&self) -> Option<(Duration, Option<StoreConfig>)> {
-        let config = self.node.config();
-        let store =
-            if config.audit.archive { Some(config.backup.as_ref()?.store.clone()) } else { None };
-        Some((config.audit.retention?, store))
+/// The period and the store for archives; `None` if all records are kept.
+fn period_and_store(config: &Config) -> Result<Option<(Duration, Option<StoreConfig>)>, Failure> {
+    let Some(period) = config.audit.retention else { return Ok(None) };
+    let store =
+        config.backup.as_ref().filter(|_| config.audit.archive).map(|backup| backup.store.clone());
+    if config.audit.archive && store.is_none() {
+        let text = "audit.archive is true, but the leader's file has no [backup] section; add one";
+        return Err(Failure::new(Exit::Configuration, text));
     }
+    Ok(Some((period, store)))
 }
 
 impl Job for AuditRetention {
@@ -61,7 +66,10 @@ impl Job for AuditRetention {
 
     /// Deletes a part of the current batch, or prepares the next batch.
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
-        let settings = self.current_settings();
+        let Some(config) = retention_config(&*self.node, control, "audit")? else {
+            return Ok(Next::After(UNTIL_REPORTED));
+        };
+        let settings = period_and_store(&config)?;
         if settings != self.settings {
             (self.settings, self.trims) = (settings.clone(), Vec::new());
         }

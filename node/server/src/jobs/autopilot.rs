@@ -22,6 +22,7 @@ use crate::cluster::peer_service::PeerStatus;
 use crate::config::ClusterConfig;
 use crate::running_node::member::Member;
 use crate::running_node::peer_client::fetch_status;
+use crate::running_node::settings::SettingsView;
 
 /// How often members are asked, and how many rounds are skipped when nothing is pending.
 const EVERY: Duration = Duration::from_millis(200);
@@ -191,7 +192,11 @@ async fn remove_dead(node: &dyn Member, control: &Control) -> Result<(), Failure
             .collect()
     });
     members.sort_by_key(|member| std::cmp::Reverse(member.silent));
-    let Some(dead) = member_to_remove(&members, &node.config().cluster) else { return Ok(()) };
+    if members.iter().all(|member| member.silent < ALIVE_WITHIN) {
+        return Ok(());
+    }
+    let config = SettingsView::of(node, control).for_deletion(node.config(), "cluster")?;
+    let Some(dead) = member_to_remove(&members, &config.cluster) else { return Ok(()) };
     let event = ClusterAuditEvent {
         operation: "remove-dead",
         subject: vec![("node", dead.id.to_string()), ("name", dead.name.clone())],

@@ -1,4 +1,4 @@
-//! Deletes the history that is older or longer than the leader's `[history]` settings allow.
+//! Deletes the history that is older or longer than the `[history]` settings allow.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use conclave_domain::feature_level;
 
 use crate::config::HistoryConfig;
 use crate::running_node::member::Member;
+use crate::running_node::settings::{UNTIL_REPORTED, retention_config};
 
 pub(super) struct HistoryRetention(pub(super) Arc<dyn Member>);
 
@@ -27,7 +28,10 @@ impl Job for HistoryRetention {
         if state.read(|view| view.state.feature_level()) < feature_level::HISTORY_RETENTION {
             return Ok(Next::Idle);
         }
-        let HistoryConfig { retention, entries_max, .. } = self.0.config().history;
+        let Some(config) = retention_config(&*self.0, control, "history")? else {
+            return Ok(Next::After(UNTIL_REPORTED));
+        };
+        let HistoryConfig { retention, entries_max, .. } = config.history;
         let cutoff = control.clock().retention().await?.cutoff(retention);
         let oldest = control.blocking(move || {
             state.oldest_history_to_keep(cutoff, entries_max).context(Exit::Fault, "history")

@@ -14,6 +14,7 @@ use conclave_storage::{StorageError, View};
 
 use crate::config::HistoryConfig;
 use crate::running_node::member::Member;
+use crate::running_node::settings::{UNTIL_REPORTED, retention_config};
 
 /// How soon the settings apply after the cluster has reached the feature level of the journal.
 const UNTIL_ENABLED: Duration = Duration::from_secs(1);
@@ -33,7 +34,10 @@ impl Job for JournalExpiry {
         if state.read(|view| view.state.retention().is_none()) {
             return Ok(Next::After(UNTIL_ENABLED));
         }
-        let (config, time) = (self.0.config(), control.clock().retention().await?);
+        let Some(config) = retention_config(&*self.0, control, "history")? else {
+            return Ok(Next::After(UNTIL_REPORTED));
+        };
+        let time = control.clock().retention().await?;
         let due = control.blocking(move || {
             let due = state.read(|view| due_command(view, &config.history, &time));
             due.context(Exit::Fault, "journal")

@@ -29,6 +29,7 @@ mod journal_expiry;
 mod ldap_sync;
 pub(crate) mod leases;
 mod lost_changes;
+mod member_files;
 mod membership;
 pub mod monitor;
 mod reseal;
@@ -36,6 +37,7 @@ mod retention_file;
 mod retention_time;
 pub mod rotation;
 mod scrub;
+mod stored_settings;
 mod token_expiry;
 
 use std::sync::Arc;
@@ -54,6 +56,7 @@ pub fn member_jobs(member: &Arc<dyn Member>) -> Vec<Row> {
         row(member, |_| retention_time::RetentionTime),
         row(member, membership::Membership::new),
         row(member, autopilot::Autopilot::new),
+        row(member, member_files::MemberFiles),
         row(member, scrub::Scrub::new),
         row(member, |_| token_expiry::TokenExpiry),
         row(member, history_retention::HistoryRetention),
@@ -89,6 +92,7 @@ pub fn all_jobs(node: &Arc<RunningNode>, cas: &Arc<CaService>) -> Vec<Row> {
         row(node, reseal::Reseal::new),
         row(node, retention_file::RetentionFile::new),
         row(node, rotation::Rotation::new),
+        row(node, stored_settings::StoredSettings),
     ];
     table.extend(member_jobs(&(node.clone() as Arc<dyn Member>)));
     table.extend(conclave_pki::job::jobs(&(node.clone() as Arc<conclave_pki::port::Node>), cas));

@@ -59,8 +59,7 @@ fn apply(node: &RunningNode) -> Result<ReloadResult, Failure> {
     let (base, mut reloaded) =
         (now.with_reloadable_values_of(&written).api_settings()?, ReloadResult::default());
     node.reconfigure(Some(base), |now| {
-        // What the cluster has stored still applies, so it is not a change.
-        reloaded = now.diff(&now.with_file_values_of(&written, |_| true));
+        reloaded = now.reload_of(&written);
         Some(now.with_reloadable_values_of(&written))
     })?;
     Ok(reloaded)

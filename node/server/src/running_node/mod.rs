@@ -8,6 +8,7 @@ pub mod peer_client;
 pub mod pki;
 pub mod reseal_progress;
 pub mod rotations;
+pub(crate) mod settings;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, AtomicU64};
@@ -73,6 +74,12 @@ impl Core {
     }
 }
 
+/// A configuration with the settings that the cluster has stored; `None` if it has them already.
+pub(crate) fn with_stored_settings(config: &Config, state: &StateStore) -> Option<Config> {
+    let settings = state.read(|view| view.state.cluster_settings().cloned()).unwrap_or_default();
+    config.with_cluster(&settings.stored, &[])
+}
+
 /// A whole node, ready to serve.
 pub struct RunningNode {
     /// The replicated part of the node.
@@ -128,6 +135,11 @@ impl RunningNode {
     /// Notifies of configuration changes.
     pub fn watch_config(&self) -> watch::Receiver<Arc<Config>> {
         self.config.subscribe()
+    }
+
+    /// Applies the settings that the cluster has stored.
+    pub(crate) fn apply_stored_settings(&self) -> Result<(), Failure> {
+        self.reconfigure(None, |config| with_stored_settings(config, &self.core.state))
     }
 
     /// Replaces the configuration if `change` returns one, and lets the API and every job see it at once. `base` has

@@ -1,0 +1,68 @@
+//! Records the cluster settings in the members' files, so that a later leader knows them even of a member that is down,
+//! and reports where they disagree.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_common::exit::Failure;
+use conclave_control::{Control, Job, Next, Scope, Spec};
+use conclave_domain::cluster_types::{ClusterCommand, SettingValues};
+use conclave_domain::command::Command;
+use conclave_domain::feature_level;
+
+use crate::running_node::member::Member;
+use crate::running_node::settings::SettingsView;
+
+/// Limits what one member can add to the state.
+const FILE_BYTES_MAX: usize = 64 << 10;
+/// A voter that is silent for less time may just be restarting.
+const SILENCE_MAX: Duration = Duration::from_mins(1);
+/// Keeps the message short in a cluster with many followers.
+const NAMES_MAX: usize = 8;
+
+pub(super) struct MemberFiles(pub(super) Arc<dyn Member>);
+
+impl Job for MemberFiles {
+    const SPEC: Spec = Spec::new(
+        "member-files",
+        Scope::Leader,
+        "Run `conclave config show`. Store one value with `conclave config set`, and remove it from the files.",
+    )
+    .every(Duration::from_secs(1))
+    .problem("settings-differ");
+
+    async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        let mut view = SettingsView::of(&*self.0, control);
+        let mut files = std::mem::take(&mut view.unrecorded);
+        files.retain(|_, values| size(values) <= FILE_BYTES_MAX);
+        let level = control.state().read(|view| view.state.feature_level());
+        if level >= feature_level::CLUSTER_SETTINGS && !files.is_empty() {
+            control.commit(Command::Cluster(ClusterCommand::RecordFiles(files))).await?;
+        }
+        let differences = view.drift().into_iter().map(|(setting, members)| {
+            let names: Vec<_> = members.into_keys().take(NAMES_MAX).collect();
+            let other = if view.stored.contains_key(setting.key) {
+                "the stored value"
+            } else {
+                "each other"
+            };
+            format!("The files of {} differ from {other} in {}.", names.join(", "), setting.key)
+        });
+        let is_down = |id: u64| {
+            self.0
+                .member_monitor()
+                .member(id)
+                .is_some_and(|health| health.silent_for() > SILENCE_MAX)
+        };
+        let unknown = view.unknown_voters.iter().filter(|(id, _)| is_down(**id));
+        let unknown = unknown.map(|(_, name)| {
+            format!("No expired data is deleted until {name} has reported its settings.")
+        });
+        let sentences: Vec<String> = differences.chain(unknown).collect();
+        Ok(if sentences.is_empty() { Next::Idle } else { Next::Degraded(sentences.join(" ")) })
+    }
+}
+
+fn size(values: &SettingValues) -> usize {
+    values.iter().map(|(key, value)| key.len() + value.len()).sum()
+}
