@@ -41,7 +41,7 @@ use crate::unseal::sealing::create_master_key;
 /// Version of the join messages.
 const VERSION: u32 = 1;
 /// Maximum length of a name or address from a joining node.
-const FIELD_BYTES_MAX: usize = 255;
+pub(crate) const FIELD_BYTES_MAX: usize = 255;
 /// Join requests that are handled at a time; others wait.
 const CONCURRENT_JOINS_MAX: usize = 4;
 /// How long one attempt to join may take.

@@ -5,6 +5,7 @@
 //! ```text
 //! admitted, unknown to Raft    → add as learner   (receives entries)
 //! admitted as voter, no vote   → promote once it has caught up and was healthy for a while
+//! known at other addresses     → update them
 //! known to Raft, removed       → remove           (its connections are refused from then on)
 //! passive, but has a vote      → take the next step of the site switch
 //! ```
@@ -38,6 +39,7 @@ const LAG_MAX: u64 = 100;
 #[derive(Debug, PartialEq, Eq)]
 enum MembershipStep {
     Add(u64, NodeInfo),
+    Move(u64, NodeInfo),
     Promote(u64),
     Remove(u64),
 }
@@ -95,6 +97,9 @@ impl Job for Membership {
 async fn take_step(raft: &RaftHandle, step: &MembershipStep) -> Result<(), Failure> {
     let (result, action, id) = match step {
         MembershipStep::Add(id, info) => (raft.add_follower(*id, info.clone()).await, "add", id),
+        MembershipStep::Move(id, NodeInfo { peer_address, api_url, .. }) => {
+            (raft.set_addresses(*id, peer_address.clone(), api_url.clone()).await, "move", id)
+        }
         MembershipStep::Promote(id) => (raft.promote(*id, CATCH_UP).await, "promote", id),
         MembershipStep::Remove(id) => (raft.remove_member(*id).await, "remove", id),
     };
@@ -129,6 +134,12 @@ fn next_step(node: &dyn Member, control: &Control, status: &NodeStatus) -> Optio
             let known = status.members.iter().find(|known| known.id == *id);
             match known {
                 None => return Some(MembershipStep::Add(*id, node_info(member))),
+                Some(known)
+                    if (&known.info.peer_address, &known.info.api_url)
+                        != (&member.peer_address, &member.api_url) =>
+                {
+                    return Some(MembershipStep::Move(*id, node_info(member)));
+                }
                 Some(known)
                     if member.role == MemberRole::Voter
                         && !known.voter

@@ -32,6 +32,7 @@ mod lost_changes;
 mod member_files;
 mod membership;
 pub mod monitor;
+pub(crate) mod relocation;
 mod reseal;
 mod retention_file;
 mod retention_time;
@@ -89,6 +90,7 @@ pub fn all_jobs(node: &Arc<RunningNode>, cas: &Arc<CaService>) -> Vec<Row> {
         row(node, leases::Entitlements::new),
         row(node, lost_changes::LostChanges),
         row(node, monitor::Monitor::new),
+        row(node, relocation::Relocation),
         row(node, reseal::Reseal::new),
         row(node, retention_file::RetentionFile::new),
         row(node, rotation::Rotation::new),

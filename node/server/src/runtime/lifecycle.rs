@@ -81,6 +81,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
     jobs::monitor::serve_observations(&node);
     crate::lost::install(&node);
     remote::install(&node);
+    jobs::relocation::install(&node);
     if let Some(user) = unsealed_by {
         // A sealed node has no audit spool, so the operation is recorded now.
         let (node, unseal) = (node.clone(), Unseal { passphrase: PrivateText::new(String::new()) });
