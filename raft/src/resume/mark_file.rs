@@ -73,12 +73,6 @@ impl MarkFile {
         file
     }
 
-    /// Replaces the limit, which may be known only once the log is replayed.
-    #[must_use]
-    pub fn with_staleness_max(self, staleness_max: Duration) -> Self {
-        Self { staleness_max, ..self }
-    }
-
     fn take_over(&self) -> Result<Mark, MarkError> {
         let bytes = self.datadir.disk().read_file(&self.path(), BYTES_MAX)?;
         let (mark, origin) =

@@ -26,7 +26,7 @@ section! {
         /// How durably an audit record is stored before the response is sent. With `"os"`, the record is written to the
         /// operating system, and flushed to disk within 100 ms. With `"disk"`, it is flushed to the local disk. With
         /// `"quorum"`, it is committed to the audit chain on a majority of the voters.
-        durability: AuditDurability = "durability".default("os").scope(Scope::Cluster),
+        durability: AuditDurability = "durability".default("os").scope(Scope::Node).reloadable(),
             |it| it.one_of(&DURABILITY_NAMES);
 
         /// The number of days to retain records in the audit chain. By default, records are retained indefinitely.

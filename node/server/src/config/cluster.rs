@@ -95,7 +95,7 @@ section! {
     /// writes.
     ReadsConfig = "reads", Always {
         /// The staleness, in seconds, above which a follower rejects logins.
-        max_staleness: Duration = "max_staleness_s".default(300).scope(Scope::Cluster),
+        max_staleness: Duration = "max_staleness_s".default(300).scope(Scope::Node).reloadable(),
             |it| integer(it).map(Duration::from_secs);
 
         /// The staleness, in seconds, above which a follower returns 502 from `/health`, so that load balancers stop
@@ -104,7 +104,7 @@ section! {
         /// If all voters fail, all followers become stale at the same time. To keep them in service until
         /// `reads.max_staleness_s`, leave this setting at 0 and monitor the `degraded` field of `/health`, which
         /// becomes true after 3 seconds.
-        unhealthy_after: Option<Duration> = "unhealthy_after_s".default(0).scope(Scope::Cluster), seconds_or_never;
+        unhealthy_after: Option<Duration> = "unhealthy_after_s".default(0).scope(Scope::Node).reloadable(), seconds_or_never;
 
         /// If true, a follower forwards writes to the leader. If false, it returns 405 with the leader's address.
         /// Voters accept forwarded writes only if this setting is also true on the voters.

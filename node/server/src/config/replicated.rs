@@ -38,6 +38,10 @@ impl MemberFile {
         self.given(setting).unwrap_or_else(|| setting.default.clone())
     }
 
+    pub(crate) fn has_store(&self) -> bool {
+        self.values.contains_key(STORE)
+    }
+
     /// The members that must agree on a setting have the same group; `None` if it does not affect this member.
     pub(crate) fn group(&self, setting: &Setting) -> Option<&str> {
         match setting.scope {

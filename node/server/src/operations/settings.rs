@@ -137,7 +137,7 @@ async fn plan(
         node.config().check_stored(&view.stored)?;
     }
     for key in changes.keys() {
-        check_change(call, key, &new)?;
+        check_change(call, key, &new, &view)?;
     }
     let shown = |config: &Config, key: &str| {
         find_setting(key)
@@ -179,14 +179,30 @@ fn storable(key: &str) -> Result<&'static Setting, Failure> {
 }
 
 /// The rules that depend on the caller or on the state.
-fn check_change(call: &Call<'_>, key: &str, new: &Config) -> Result<(), Failure> {
+fn check_change(
+    call: &Call<'_>,
+    key: &str,
+    new: &Config,
+    view: &SettingsView,
+) -> Result<(), Failure> {
     if call.remote().is_some() && find_setting(key).is_some_and(|setting| setting.is_socket_only) {
         let text = format!(
             "{key} gives an account access to keys, so it can be changed only on a voter, with --config FILE"
         );
         return Err(Failure::new(Exit::Refused, text));
     }
-    if key == "tls.names" && new.source_of(key) == Source::Stored {
+    if new.source_of(key) != Source::Stored {
+        return Ok(());
+    }
+    if let Some(voter) =
+        view.voter_without_store().filter(|_| key == "audit.archive" && new.audit.archive)
+    {
+        let text = format!(
+            "{key} = true requires a [backup] section on every voter; add one to the file of {voter}"
+        );
+        return Err(Failure::new(Exit::Configuration, text));
+    }
+    if key == "tls.names" {
         let now = call.node.core.control.now();
         call.node
             .core

@@ -74,12 +74,6 @@ impl Core {
     }
 }
 
-/// A configuration with the settings that the cluster has stored; `None` if it has them already.
-pub(crate) fn with_stored_settings(config: &Config, state: &StateStore) -> Option<Config> {
-    let settings = state.read(|view| view.state.cluster_settings().cloned()).unwrap_or_default();
-    config.with_cluster(&settings.stored, &[])
-}
-
 /// A whole node, ready to serve.
 pub struct RunningNode {
     /// The replicated part of the node.
@@ -139,7 +133,11 @@ impl RunningNode {
 
     /// Applies the settings that the cluster has stored.
     pub(crate) fn apply_stored_settings(&self) -> Result<(), Failure> {
-        self.reconfigure(None, |config| with_stored_settings(config, &self.core.state))
+        // Read under the lock, so that older values cannot replace newer ones.
+        self.reconfigure(None, |config| {
+            let settings = self.core.state.read(|view| view.state.cluster_settings().cloned());
+            config.with_cluster(&settings.unwrap_or_default().stored, &[])
+        })
     }
 
     /// Replaces the configuration if `change` returns one, and lets the API and every job see it at once. `base` has

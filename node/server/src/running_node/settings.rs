@@ -71,6 +71,14 @@ impl SettingsView {
         config.with_cluster(&self.stored, &self.members).map_or(config, Arc::new)
     }
 
+    /// A voter that could not write archives if it became the leader.
+    pub(crate) fn voter_without_store(&self) -> Option<&str> {
+        self.members
+            .iter()
+            .find(|member| member.is_voter && !member.has_store())
+            .map(|member| &*member.name)
+    }
+
     pub(crate) fn drift(&self) -> Vec<Drift> {
         drift(&self.stored, &self.members, &self.hosts)
     }

@@ -7,7 +7,6 @@
 //! ```
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use conclave_api::App;
@@ -49,7 +48,6 @@ use crate::process::{job_metrics, site_metrics};
 use crate::running_node::issuers::Issuers;
 use crate::running_node::reseal_progress::ResealProgress;
 use crate::running_node::rotations::Rotations;
-use crate::running_node::with_stored_settings;
 use crate::running_node::{Core, RunningNode};
 
 impl Core {
@@ -79,10 +77,10 @@ impl Core {
         let tls = Tls::new(material).context(Exit::Fault, "TLS between nodes")?;
         // Opening verifies every record, which can take long and must not block the runtime.
         let (for_log, for_state) = (datadir.clone(), datadir.clone());
-        let is_follower = node.role == SeedRole::Follower;
+        let (is_follower, limit) = (node.role == SeedRole::Follower, config.reads.max_staleness);
         let log = tokio::task::spawn_blocking(move || {
             LogStore::open(&for_log).map(|(log, recovery)| {
-                let open = || MarkFile::open(&for_log, &log, Arc::new(SystemHost), Duration::ZERO);
+                let open = || MarkFile::open(&for_log, &log, Arc::new(SystemHost), limit);
                 (is_follower.then(open), log, recovery)
             })
         });
@@ -103,9 +101,6 @@ impl Core {
             "storage.opened"
         );
 
-        let stored = with_stored_settings(config, &state);
-        let staleness_max = stored.as_ref().unwrap_or(config).reads.max_staleness;
-        let mark_file = mark_file.map(|file| file.with_staleness_max(staleness_max));
         let keys = KeyProvider::new(state.clone(), root_key, node_key.clone());
         let reset_secret = reset_secret(&node_key);
         let identity = Identity {
