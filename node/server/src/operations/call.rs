@@ -102,13 +102,15 @@ impl<'a> Call<'a> {
         command: Command,
         adapt: impl FnOnce(Description) -> Description,
     ) -> Result<(), Failure> {
-        let record = self.description.clone().map(|known| self.record_of(adapt(known), None));
+        let unaudited =
+            || Failure::new(Exit::Fault, "an operation without an audit description cannot commit");
+        let record = self.record_of(adapt(self.description.clone().ok_or_else(unaudited)?), None);
         let removes_self = matches!(command, Command::RemoveMemberNode { node } if node == self.node.identity.node_id);
         let client_ip = self.remote().map(|remote| remote.client_ip.clone()).unwrap_or_default();
         let change = Change::from(command).by(Actor::Node, client_ip);
         let (index, _) =
-            self.node.core.control.commit(change.audited(Vec::from_iter(record.clone()))).await?;
-        record.iter().for_each(events::log);
+            self.node.core.control.commit(change.audited(vec![record.clone()])).await?;
+        events::log(&record);
         // A removed member gets no more entries.
         if removes_self {
             return Ok(());
