@@ -17,6 +17,8 @@ mod operation;
 mod undo;
 mod untyped;
 
+use schemars::Schema;
+use schemars::transform::RecursiveTransform;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
@@ -54,8 +56,8 @@ struct Generators {
 impl Generators {
     fn new() -> Self {
         Self {
-            requests: SchemaSettings::openapi3().for_deserialize().into_generator(),
-            responses: SchemaSettings::openapi3().for_serialize().into_generator(),
+            requests: settings().for_deserialize().into_generator(),
+            responses: settings().for_serialize().into_generator(),
         }
     }
 
@@ -329,4 +331,13 @@ fn add_response(
     } else if *schema != body_schema {
         *schema = json!({"anyOf": [schema.clone(), body_schema]});
     }
+}
+
+/// Omits `default: null`, because an absent field has no value.
+fn settings() -> SchemaSettings {
+    SchemaSettings::openapi3().with_transform(RecursiveTransform(|schema: &mut Schema| {
+        if schema.get("default").is_some_and(Value::is_null) {
+            schema.remove("default");
+        }
+    }))
 }

@@ -69,6 +69,8 @@ fn expected(kind: Kind, case: Case, route: &Route) -> Option<Expected> {
         Case::WrongAddress => refused_if(!is_access_token || route.name == "authn.rotate"),
         // A silent stream would tell its client that nothing has changed.
         Case::StaleFollower if route.name == "events.watch" => Some(Unavailable),
+        // A node that is behind would report an earlier destruction as complete.
+        Case::StaleFollower if route.name == "secrets.scrub" => Some(Unavailable),
         Case::StaleFollower if is_access_token && route.access != Access::Write => Some(Served),
         Case::StaleFollower => Some(Unavailable),
     }
