@@ -151,6 +151,18 @@ def check_earlier_audit_records_are_indexed(admin, machine, export):
     print(f"{len(earlier)} earlier audit records are indexed and unchanged")
 
 
+def check_earlier_operator_commands(machine, other):
+    """The earlier program uses the admin socket of the current one."""
+    for line in ["cluster status", "cluster members", "cluster history", "cluster state-hash", "cluster cert list",
+                 "cluster drain", "cluster drain --undo", "config reload", "keys status", "keys rotate",
+                 "account create second", "account list", "audit tail", "audit verify", "history --limit 1",
+                 f"backup create --out {WORK / 'by-earlier.backup'}", f"cluster transfer-leader {other.name}"]:
+        command = [EARLIER, *line.split(), "--config", machine.config]
+        until(line, lambda words=command: subprocess.run(words, stdout=subprocess.DEVNULL, check=False).returncode == 0)
+    removal = subprocess.run([EARLIER, "cluster", "remove", "missing", "--config", machine.config], check=False)
+    assert removal.returncode == 6, removal
+
+
 def knows_setting(program, name):
     with open(program, "rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as content:
         return content.find(name) >= 0
@@ -213,6 +225,10 @@ def main():
     subprocess.run([TODAY, "audit", "verify", "--file", export], check=True)
     check_earlier_audit_records_are_indexed(admin, n1, export)
     assert intact(n1, "join")
+    assert all(setting["source"] != "stored" and not setting["differing_files"]
+               for setting in n1.run("config", "show")[0]["settings"])
+    if had_journal:
+        check_earlier_operator_commands(n1, n2)
 
     for machine in (n1, n2, n3, n4):
         machine.end()

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::fixture::{LOOPBACK_NAMES, Machine, Output, wait_until};
+use crate::fixture::{LOOPBACK_NAMES, Machine, Output};
 
 async fn join(voter: &Machine, new: &Machine) -> Output {
     let (name, seed) = (new.name(), new.path("seed"));
@@ -14,21 +14,12 @@ async fn join(voter: &Machine, new: &Machine) -> Output {
     new.cli(&["cluster", "join", "--seed", seed, "--output=json"]).await
 }
 
-async fn wait_until_ready(machine: &Machine) {
-    let client = machine.client(&machine.path("data/tls/root.pem"));
-    wait_until("the node is ready", async || {
-        let response = client.get("/health/ready").send_once().await;
-        response.is_ok_and(|response| response.status.is_success())
-    })
-    .await;
-}
-
 #[tokio::test]
 async fn joining_node_learns_differing_settings_and_is_not_taken_for_an_intruder() {
     let [voter, same, different] = [(); 3].map(|()| Machine::new(LOOPBACK_NAMES));
     voter.cli(&["cluster", "init"]).await.assert_success();
     let _voter = voter.start();
-    wait_until_ready(&voter).await;
+    voter.wait_until_ready().await;
     let joined = join(&voter, &same).await;
     joined.assert_success();
     assert_eq!(joined.stderr, "");
@@ -45,7 +36,7 @@ async fn joining_node_learns_differing_settings_and_is_not_taken_for_an_intruder
 
     let _followers = [different.start(), same.start()];
     for machine in [&different, &same, &voter] {
-        wait_until_ready(machine).await;
+        machine.wait_until_ready().await;
         let log = fs::read_to_string(machine.path("server.log")).unwrap();
         assert!(!log.contains("peer refused") && !log.contains("peer.refused"), "{log}");
     }

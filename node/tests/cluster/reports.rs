@@ -64,7 +64,7 @@ async fn reports_are_the_same_over_https_but_limited_to_the_account() {
     for path in ["/audit/records?result=failed", "/history?event=set", "/history?since=soon"] {
         admin.get(path).send().await.assert_status(StatusCode::UNPROCESSABLE_ENTITY);
     }
-    remote(&cluster, "audit export").await.assert_exit_code(3);
+    remote(&cluster, "audit export").await.assert_exit_code(5);
 
     check_filters(&cluster).await;
     check_other_account(&cluster).await;

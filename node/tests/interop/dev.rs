@@ -178,6 +178,11 @@ fn survivor_of_lost_quorum_becomes_a_new_cluster_and_grows() {
     run_backup_script("lost_quorum.py");
 }
 
+#[test]
+fn voters_move_one_at_a_time_behind_haproxy_and_all_at_once() {
+    run_backup_script("moves.py");
+}
+
 /// Runs a script of `tests/dev` in a development cluster of this size.
 fn run_dev_script(size: [&str; 2], name: &str, arguments: &[&str]) {
     require(&["python3"]);
