@@ -313,7 +313,7 @@ fn unreadable_command_is_rejected_below_level_commands_read_first() {
     let store = StateStore::open(&simulated_datadir(&disk).0).unwrap();
     let replies = store.apply(&entries).unwrap();
     let refusal = outcome::codec::decode(&replies[1]).unwrap().unwrap_err().to_string();
-    assert!(refusal.starts_with("log entry 1 cannot be read and was passed over"), "{refusal}");
+    assert!(refusal.starts_with("log entry 1 cannot be read and was skipped"), "{refusal}");
     assert!(outcome::codec::decode(&replies[2]).unwrap().is_ok());
     // Others that meet it, at once or one by one, hold the same.
     let other = StateStore::open(&simulated_datadir(&SimDisk::new(2)).0).unwrap();

@@ -366,5 +366,6 @@ reasons! {
     host_without_name(host) => "the ID of {host} cannot be converted to a DNS name or SPIFFE ID", was
         "the id of {host} gives neither a DNS name nor a SPIFFE id";
     unreadable_entry(index, detail) =>
+        "log entry {index} cannot be read and was skipped: {detail}", was
         "log entry {index} cannot be read and was passed over: {detail}";
 }
