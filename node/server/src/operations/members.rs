@@ -1,16 +1,22 @@
 //! The operations that remove a member, drain a node and transfer leadership.
 
+use std::time::Duration;
+
+use conclave_api_core::ports::SERVICE_HEALTH;
 use conclave_common::exit::{Exit, Failure};
 use conclave_domain::command::Command;
 use conclave_operations::results::{Done, Leader};
 use conclave_operations::{Drain, RemoveMember, TransferLeader};
-use conclave_raft::ChangeError;
+use conclave_raft::{CallError, ChangeError};
+use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::call::{Call, Outcome, Perform};
 use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL};
 use super::sites;
 use crate::running_node::{RunningNode, peer_client};
+
+const PROBE_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Finds a member by name or id.
 pub(super) fn find_member(node: &RunningNode, member: &str) -> Result<u64, Failure> {
@@ -29,6 +35,35 @@ pub(super) fn find_member(node: &RunningNode, member: &str) -> Result<u64, Failu
     })
 }
 
+/// Refuses a removal after which the remaining voters could not commit anything, not even the removal itself.
+async fn check_majority_remains(node: &RunningNode, removed: u64) -> Result<(), Failure> {
+    let (raft, list) = (&node.core.raft, node.core.raft.members());
+    if !list.members.get(&removed).is_some_and(|member| member.voter) {
+        return Ok(());
+    }
+    let is_admitted =
+        |id| node.core.state.read(|view| view.state.cluster_members().contains_key(&id));
+    let remaining: Vec<_> = list
+        .members
+        .values()
+        .filter(|one| one.voter && one.id != removed && is_admitted(one.id))
+        .collect();
+    let probes = remaining.iter().filter(|one| one.id != node.identity.node_id).map(|one| async {
+        let answer = raft.call(one.id, SERVICE_HEALTH, Vec::new(), PROBE_DEADLINE).await;
+        // A node that is still starting refuses the call, but votes.
+        (!matches!(answer, Ok(_) | Err(CallError::Refused { .. }))).then_some(&*one.info.name)
+    });
+    let down: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
+    if remaining.len() > 2 * down.len() {
+        return Ok(());
+    }
+    let text = format!(
+        "the removal would leave no majority of the voters, because these are unreachable: {}; start or remove them first",
+        down.join(", ")
+    );
+    Err(Failure::new(Exit::Refused, text))
+}
+
 impl Perform for RemoveMember {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
         let node = call.node;
@@ -41,6 +76,7 @@ impl Perform for RemoveMember {
             ));
         }
         sites::check_removal(node, id).await?;
+        check_majority_remains(node, id).await?;
         call.commit(Command::RemoveMemberNode { node: id }).await?;
         // A removed member gets no more messages, so it cannot wait for its own removal.
         if id == node.identity.node_id {
