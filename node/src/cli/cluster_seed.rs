@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use conclave_client::operator::Operator;
-use conclave_client::output::{OutputFormat, print_verbatim_line, refuse_journal};
+use conclave_client::output::{OutputFormat, print_note, print_verbatim_line, refuse_journal};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
+use conclave_operations::results::MemberStatus;
 use conclave_operations::{IssueSeed, RemoveMember};
 use conclave_policy::parse_range;
 use conclave_server::admin::client;
+use conclave_server::cluster_ca::plan::is_valid_pattern;
 use conclave_server::config::validate_node_name;
 use conclave_server::membership::seed::{self, Seed, SeedRole};
 use serde_json::json;
@@ -90,6 +92,17 @@ pub(super) async fn create(args: SeedArgs, output: OutputFormat) -> Result<(), F
         if let Connection::Https(operator, _) = &mut connection {
             operator.check_seed_service().await?;
         }
+        let is_other = |one: &MemberStatus| one.name != *member && one.id.to_string() != *member;
+        if connection
+            .status()
+            .await?
+            .members
+            .iter()
+            .any(|one| one.name == args.name && is_other(one))
+        {
+            let text = format!("another member is named {}; nothing was changed", args.name);
+            return Err(Failure::new(Exit::Refused, text));
+        }
         connection.send(&RemoveMember { member: member.clone() }).await?;
     }
     let from = args.cidr.join(", ");
@@ -103,9 +116,16 @@ pub(super) async fn create(args: SeedArgs, output: OutputFormat) -> Result<(), F
         site: args.site.clone(),
     };
     let seed = match &mut connection {
-        Connection::Socket(data) => client::send(data, &request).await?,
-        Connection::Https(operator, _) => from_seed_service(operator, &request).await?,
+        Connection::Socket(data) => client::send(data, &request).await,
+        Connection::Https(operator, _) => from_seed_service(operator, &request).await,
     };
+    let seed = seed.inspect_err(|_| {
+        if let Some(member) = &args.replace {
+            print_note(format_args!(
+                "{member} has been removed. Repeat the command without --replace."
+            ));
+        }
+    })?;
     if is_stdout(&args.out) {
         let json =
             serde_json::to_vec_pretty(&seed).context(Exit::Failed, "cannot encode the seed")?;
@@ -163,6 +183,12 @@ fn check_seed_args(args: &SeedArgs) -> Result<(), Failure> {
     validate_node_name(args.name.clone()).context(Exit::Usage, "--name")?;
     if args.role == RoleArg::Voter && (args.group.is_some() || !args.names.is_empty()) {
         return Err(Failure::new(Exit::Usage, "--group and --names are for followers only"));
+    }
+    if let Some(name) = args.group.iter().chain(&args.names).find(|name| !is_valid_pattern(name)) {
+        let text = format!(
+            "{name:?} is not valid in --group or --names; specify a DNS name or an IP address"
+        );
+        return Err(Failure::new(Exit::Usage, text));
     }
     for range in &args.cidr {
         parse_range(range).context(Exit::Usage, "invalid --cidr")?;

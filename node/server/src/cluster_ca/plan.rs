@@ -345,6 +345,11 @@ fn host(address: &str) -> &str {
     bare.trim_start_matches('[').trim_end_matches(']')
 }
 
+/// Whether a certificate can contain this name, which may start with a wildcard.
+pub fn is_valid_pattern(name: &str) -> bool {
+    is_valid_name(name.strip_prefix("*.").unwrap_or(name))
+}
+
 fn is_valid_name(name: &str) -> bool {
     match name.parse::<IpAddr>() {
         Ok(address) => !address.is_unspecified(),
