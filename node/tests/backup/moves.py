@@ -127,7 +127,8 @@ def wrong_address_is_refused(voters):
     machine.end()
     machine.config.write_text(machine.config.read_text().replace("[peer]", f'[peer]\nadvertise = "127.0.4.3:{machine.ports[0]}"'))
     machine.start()
-    until("the warning", lambda: "move-failing" in json.dumps(voters[0].status()))
+    for node in (machine, voters[0]):
+        until("the warning", lambda on=node: "move-failing" in json.dumps(on.status()))
     wait_until_recorded(voters)
 
 

@@ -17,6 +17,7 @@ use crate::cluster::job_status;
 use crate::cluster::monitor::{Observation, Observations};
 use crate::jobs::leases::issuer_statuses;
 use crate::jobs::monitor::{CALL_TIMEOUT, survey};
+use crate::jobs::relocation::MOVE_FAILING;
 use crate::running_node::RunningNode;
 use crate::running_node::member::Member as _;
 
@@ -54,13 +55,15 @@ async fn status(node: &RunningNode) -> protocol::AdminStatus {
     for observation in observations.into_values() {
         status.jobs.extend(observation.jobs);
         for problem in observation.problems {
-            // Some jobs have a more specific report, and without a leader most of them fail.
+            // Some jobs have a more specific report, and without a leader most of them fail. A failed move can be why
+            // there is none.
             let is_reported = |one: &Problem| {
                 *one == problem
                     || one.code == "backup-failing"
                         && (&one.code, &one.member) == (&problem.code, &problem.member)
             };
-            if status.leader.is_some() && !problems.iter().any(is_reported) {
+            let is_relevant = status.leader.is_some() || problem.code == MOVE_FAILING;
+            if is_relevant && !problems.iter().any(is_reported) {
                 problems.push(problem);
             }
         }

@@ -18,6 +18,7 @@ use self::service::{Addresses, PROBE_DEADLINE};
 use crate::cluster::peer_service::SERVICE_MOVE;
 use crate::running_node::RunningNode;
 
+pub(crate) const MOVE_FAILING: &str = "move-failing";
 const ANNOUNCE_EVERY: Duration = Duration::from_millis(500);
 /// A voter probes the node, and may commit its addresses.
 const CALL_DEADLINE: Duration = PROBE_DEADLINE.saturating_mul(2);
@@ -32,7 +33,7 @@ impl Job for Relocation {
     )
     .every(Duration::from_secs(1))
     .retry(ANNOUNCE_EVERY, Duration::from_secs(2))
-    .problem("move-failing");
+    .problem(MOVE_FAILING);
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
         let (raft, me, config) = (control.raft(), control.node_id(), self.0.config());

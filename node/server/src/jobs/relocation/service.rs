@@ -6,12 +6,10 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::Control;
-use conclave_domain::cluster_ca::CLUSTER_CERT;
 use conclave_domain::cluster_types::ClusterCommand;
 use conclave_domain::command::Command;
 use conclave_domain::feature_level;
-use conclave_domain::records::{ClusterMember, MemberRole};
-use conclave_domain::state::State;
+use conclave_domain::records::ClusterMember;
 use conclave_raft::transport::Peer;
 use conclave_raft::{CallError, PeerIdentity, PeerKind, Service, ServiceError};
 use futures::future::BoxFuture;
@@ -21,7 +19,7 @@ use crate::audit::events::{self, ClusterAuditEvent};
 use crate::cluster::join::FIELD_BYTES_MAX;
 use crate::cluster::peer_service::SERVICE_MOVE;
 use crate::cluster_ca::node_names::check_hosts;
-use crate::cluster_ca::plan::{hosts, leaf_requirements, presented_by};
+use crate::cluster_ca::plan::hosts;
 use crate::config::Config;
 use crate::running_node::RunningNode;
 
@@ -120,28 +118,14 @@ fn check(control: &Control, id: u64, new: &Addresses) -> Result<ClusterMember, F
         ));
     }
     control.state().read(|view| {
-        let Some(member) = view.state.cluster_members().get(&id) else { return refuse(format!("node {id} is not a member")) };
+        let Some(member) = view.state.cluster_members().get(&id) else {
+            return refuse(format!("node {id} is not a member"));
+        };
         let hosts = hosts(&new.api_url, &new.peer_address);
-        check_hosts(view.state, &hosts, control.now()).context(Exit::Refused, "the cluster's CA")?;
-        match hosts.iter().find(|host| would_impersonate_voters(view.state, member, host)) {
-            Some(host) => refuse(format!("{host} is a name of the voters; use another name, or replace the follower with a new seed")),
-            None => Ok(member.clone()),
-        }
+        check_hosts(view.state, &hosts, control.now())
+            .context(Exit::Refused, "the cluster's CA")?;
+        Ok(member.clone())
     })
-}
-
-/// A member's hosts are added to its certificate, so a stolen follower could otherwise pose as the voters.
-fn would_impersonate_voters(state: &State, member: &ClusterMember, host: &str) -> bool {
-    let has_host = |name: &str| {
-        let newest = state.newest_certificate(name);
-        newest.is_some_and(|(_, record)| {
-            let required = leaf_requirements(state, name, &record.certificate, &[]).names;
-            required.iter().any(|known| known.eq_ignore_ascii_case(host))
-        })
-    };
-    member.role == MemberRole::Follower
-        && has_host(CLUSTER_CERT)
-        && !presented_by(state, member).is_some_and(|(key, _)| has_host(&key.name))
 }
 
 /// Commits the addresses of a member, unless the log has them.
