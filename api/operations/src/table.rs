@@ -45,9 +45,10 @@ macro_rules! operations {
                 type Response = $response;
                 const SPEC: Spec = $spec;
 
-                #[allow(unused_variables, reason = "a description need not use every field")]
                 fn describe(&self) -> Option<Description> {
                     let Self { $($field),* } = self;
+                    // A description need not use every field.
+                    $(let _ = $field;)*
                     None$(.or(Some(named($operation, $description))))?
                 }
             }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::Refusal;
 use conclave_api_core::ports::{OperationCall, RemoteCaller};
 use conclave_api_core::request::authorize::require_cluster_read;
 use conclave_api_core::request::context::RequestContext;
@@ -22,6 +23,8 @@ use super::cluster::add_view_event;
 
 /// As on the admin socket.
 const BODY_BYTES_MAX: usize = 64 << 10;
+/// The exit code of the command line for a temporary error.
+const EXIT_UNAVAILABLE: u8 = 8;
 
 pub(crate) async fn serve(
     call: &mut RequestContext,
@@ -41,7 +44,10 @@ pub(crate) async fn serve(
         if !entry.spec.works_without_leader {
             call.write_barrier().await?;
         } else if call.linearizable_barrier().await.is_err() {
-            call.check_staleness()?;
+            call.check_staleness().map_err(|_| {
+                let message = "this node has been without a leader for too long to trust your privileges; run the command on it with --config FILE";
+                ApiError::Operation(Refusal { exit: EXIT_UNAVAILABLE, message: message.to_owned() })
+            })?;
         }
     }
     let settings = call.services.settings().clone();
