@@ -141,3 +141,45 @@ async fn replace_the_follower(cluster: &DevCluster) {
     let members = succeed(cluster, via, "cluster members").await.to_string();
     assert!(members.contains(&new.name()) && !members.contains(&format!("\"{old}\"")), "{members}");
 }
+
+#[tokio::test]
+async fn mistakes_with_drain_and_remove_do_not_stop_the_cluster() {
+    let cluster = DevCluster::builder().voters(3).start().await;
+    let (leader, admin) = (cluster.leader().await, cluster.admin().await);
+    let others: Vec<_> = cluster.voters().filter(|node| node.name() != leader.name()).collect();
+    for node in &others {
+        node.operator_cli(&["cluster", "drain"]).await.assert_success();
+    }
+    let term = async || {
+        let status = leader.operator_cli(&["cluster", "status", "--output=json"]).await;
+        serde_json::from_str::<Value>(status.assert_success()).unwrap()["term"].as_u64().unwrap()
+    };
+    let before = term().await;
+    // It waits in vain for a successor, unless a report was too old to show the drain.
+    drop(leader.operator_cli(&["cluster", "drain"]).await);
+    admin.set_secret("app/db/password", "drained").await;
+    assert!(term().await < before + 8);
+    for node in cluster.voters() {
+        node.operator_cli(&["cluster", "drain", "--undo"]).await.assert_success();
+    }
+
+    others[0].kill().await;
+    for node in [leader, others[1]] {
+        node.operator_cli(&["cluster", "remove", node.name()])
+            .await
+            .assert_exit_code(Exit::Refused as i32);
+    }
+    let replace = [
+        "cluster",
+        "seed",
+        "--role=voter",
+        "--out=seed",
+        "--name",
+        leader.name(),
+        "--replace",
+        others[0].name(),
+    ];
+    leader.operator_cli(&replace).await.assert_exit_code(Exit::Refused as i32);
+    leader.operator_cli(&["cluster", "remove", others[0].name()]).await.assert_success();
+    admin.set_secret("app/db/password", "removed").await;
+}

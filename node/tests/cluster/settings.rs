@@ -71,6 +71,26 @@ async fn stored_setting_overrides_the_files_of_all_members_until_it_is_unset() {
 
     bad_values_change_nothing(&cluster).await;
     file_is_applied_in_one_step(&cluster).await;
+    let plan = cli(voter, "config set history.retention_days 1 --dry-run").await;
+    assert!(plan.stderr.contains("history.undo_days = 1"), "{}", plan.stderr);
+    other_accounts_stay_hidden(&cluster).await;
+}
+
+async fn other_accounts_stay_hidden(cluster: &DevCluster) {
+    for line in [
+        "account create hidden",
+        "config set api.cluster_accounts dev",
+        "config set vault.account hidden",
+    ] {
+        cli(&cluster.nodes()[0], line).await.assert_success();
+    }
+    cluster.admin().await.load_policy("- !webservice conjur/cluster").await;
+    let shown = cluster.admin_cli(&["config", "show", "--all"]).await;
+    let shown = shown.assert_success();
+    assert!(
+        shown.contains("vault.token_ttl") && !shown.contains("hidden") && !shown.contains("node."),
+        "{shown}"
+    );
 }
 
 async fn bad_values_change_nothing(cluster: &DevCluster) {
@@ -83,6 +103,7 @@ async fn bad_values_change_nothing(cluster: &DevCluster) {
         ("api.authenticators", "authn,what"),
         ("api.operator_accounts", "dev"),
         ("audit.retention", "5"),
+        ("tls.names", "localhost,lb.test:443"),
     ] {
         let output = cli(&cluster.nodes()[0], &format!("config set {key} {value} --yes")).await;
         output.assert_exit_code(Exit::Configuration as i32);

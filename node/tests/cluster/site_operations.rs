@@ -107,9 +107,7 @@ async fn switch_there_and_back_keeps_writes_and_tokens(cluster: &DevCluster) {
 
 async fn damaged_passive_site_is_kept_but_not_relied_on(cluster: &DevCluster) {
     let (a, b) = cluster.sites();
-    for voter in a {
-        set_cluster_setting(voter, "remove_dead_after_s = 5").await;
-    }
+    succeed(&a[0], "config set cluster.remove_dead_after_s 5 --yes").await;
     b[1].kill().await;
     cluster.follower().kill().await;
     tokio::join!(

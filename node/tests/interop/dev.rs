@@ -183,6 +183,11 @@ fn voters_move_one_at_a_time_behind_haproxy_and_all_at_once() {
     run_backup_script("moves.py");
 }
 
+#[test]
+fn files_that_keep_the_most_apply_at_a_pinned_feature_level() {
+    run_backup_script("pinned_level.py");
+}
+
 /// Runs a script of `tests/dev` in a development cluster of this size.
 fn run_dev_script(size: [&str; 2], name: &str, arguments: &[&str]) {
     require(&["python3"]);

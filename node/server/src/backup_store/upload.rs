@@ -96,10 +96,7 @@ pub(crate) async fn back_up(
         ));
     }
     let name = BackupName { at, index: info.index, cluster: info.cluster_id.clone(), timeline };
-    let (config, retention) = match retention_of(node, config).await {
-        Ok((limits, time)) => (limits, Ok(time)),
-        Err(failure) => (config.clone(), Err(failure)),
-    };
+    let (config, retention) = (config.clone(), retention_of(node, config).await);
     let node = node.config().node.clone();
     let upload = move || {
         let catalog = Catalog::open(&config.store)?;
@@ -108,16 +105,18 @@ pub(crate) async fn back_up(
     control.blocking(upload).await
 }
 
-/// The configuration with the limits that keep the most among the members that share the store, and the time.
+/// The configuration with the limits that keep the most among the members that share the store, and the time; `None`
+/// while these limits are unknown.
 async fn retention_of(
     node: &RunningNode,
     config: &BackupConfig,
-) -> Result<(BackupConfig, Retention), Failure> {
+) -> Result<Option<(BackupConfig, Retention)>, Failure> {
     let control = &node.core.control;
     let time = control.clock().retention().await?;
-    let shared = SettingsView::of(node, control).for_deletion(node.config(), "backup")?;
-    let limits = shared.backup.as_ref().filter(|now| now.store == config.store).unwrap_or(config);
-    Ok((BackupConfig { keep: limits.keep, keep_days: limits.keep_days, ..config.clone() }, time))
+    let view = SettingsView::of(node, control).with_reports(node, control).await;
+    let limits =
+        view.for_deletion(node, control, "backup")?.and_then(|shared| shared.backup.clone());
+    Ok(limits.filter(|limits| limits.store == config.store).map(|limits| (limits, time)))
 }
 
 /// How many backups the next one would delete with these limits.
@@ -150,7 +149,7 @@ impl Upload {
     fn run(
         self,
         writer: BackupWriter,
-        retention: Result<Retention, Failure>,
+        retention: Result<Option<(BackupConfig, Retention)>, Failure>,
     ) -> Result<Uploaded, Failure> {
         let (catalog, name) = (&self.catalog, &self.name);
         self.write(writer).map_err(|error| catalog.failure("write to", &error))?;
@@ -158,9 +157,12 @@ impl Upload {
         let skipped =
             self.verify().inspect_err(|_| drop(catalog.store.delete(&name.object(DATA))))?;
         catalog.mark_verified(name, &self.info)?;
-        let pruned = retention
-            .context(Exit::Unavailable, "no old backups were deleted")
-            .and_then(|time| prune(catalog, &self.config, name, &self.key.id(), &time));
+        let pruned =
+            retention.context(Exit::Unavailable, "no old backups were deleted").and_then(|known| {
+                known.map_or(Ok(()), |(limits, time)| {
+                    prune(catalog, &limits, name, &self.key.id(), &time)
+                })
+            });
         let warning = skipped.or(pruned.err().map(|failure| failure.message));
         tracing::info!(%name, bytes = self.info.bytes, warning, "backup.verified");
         Ok(Uploaded { name: self.name, info: self.info, warning })

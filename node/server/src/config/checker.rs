@@ -116,6 +116,11 @@ impl<'a> Checker<'a> {
         self.sources.effective.get(key).is_some_and(|(_, source)| *source != Source::Default)
     }
 
+    /// Records the value in effect for a setting that another one limits.
+    pub(super) fn limit(&mut self, key: &'static str, value: Value) {
+        self.sources.effective.entry(key).and_modify(|(effective, _)| *effective = value);
+    }
+
     /// Whether the file has any setting of this section.
     pub(super) fn has_section(&self, name: &str) -> bool {
         self.sources.file.keys().any(|key| key.split('.').next() == Some(name))

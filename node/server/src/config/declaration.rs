@@ -210,7 +210,6 @@ macro_rules! section {
     ) => {
         #[doc = concat!("The section `[", $section, "]`.")]
         #[derive(Debug, Clone)]
-        #[allow(unreachable_pub, reason = "some sections are converted into other types before they are exported")]
         pub struct $name {
             $(#[doc = concat!("`", $section, ".", $key, "`.")] pub $field: $type,)*
         }

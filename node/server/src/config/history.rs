@@ -36,6 +36,7 @@ pub(super) fn read_history(checker: &mut Checker<'_>) -> Option<HistoryConfig> {
             checker.refuse(invalid("history.undo_days", history.undo_days, fix));
         }
         history.undo_days = u32::try_from(history.retention.as_secs() / days(1).as_secs()).ok()?;
+        checker.limit("history.undo_days", history.undo_days.into());
     }
     Some(history)
 }

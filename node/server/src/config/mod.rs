@@ -29,8 +29,10 @@ mod unseal;
 mod upgrade;
 
 pub use api::{ApiConfig, ProxyUrl};
-pub use audit::{AuditConfig, AuditDurability, AuditOutput, SyslogConfig, SyslogFraming};
-pub use backup::{BackupConfig, S3Config, StoreConfig};
+pub use audit::{
+    AuditConfig, AuditDurability, AuditOutput, OutputSection, SyslogConfig, SyslogFraming,
+};
+pub use backup::{BackupConfig, BackupSection, S3Config, StoreConfig};
 pub use certificates::{AcmeConfig, VaultConfig};
 pub use checked::{Config, find_setting, sections, settings};
 pub use cluster::{ClusterConfig, RaftConfig, ReadsConfig, TlsConfig};
@@ -48,5 +50,5 @@ pub use reload::is_reloadable;
 pub use replicated::{MemberFile, SettingsFile};
 pub use shared::SettingDifference;
 pub(crate) use shared::SharedSettings;
-pub use unseal::{Pkcs11Config, SecretSource, UnsealConfig};
+pub use unseal::{Pkcs11Config, SecretSource, UnsealConfig, UnsealSection};
 pub use upgrade::{UpgradeNote, upgrade_notes};

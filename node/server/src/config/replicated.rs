@@ -56,9 +56,13 @@ impl MemberFile {
 impl Config {
     /// The values that this node's file or environment gives to the settings that the cluster can store.
     pub fn file_values(&self) -> SettingValues {
-        let reported = settings().filter(|setting| setting.is_replicated() || setting.key == STORE);
+        let reported = settings().filter(|setting| setting.is_replicated());
         let value = |setting| Some(self.sources.local(setting).next()?.0.to_string());
-        reported.filter_map(|setting| Some((setting.key.to_owned(), value(setting)?))).collect()
+        let store = self.backup.as_ref().map(|backup| (STORE.to_owned(), backup.store.identity()));
+        reported
+            .filter_map(|setting| Some((setting.key.to_owned(), value(setting)?)))
+            .chain(store)
+            .collect()
     }
 
     /// This configuration with the stored values, and with those of the members' files that keep the most. Returns

@@ -22,7 +22,7 @@ use crate::cluster::peer_service::PeerStatus;
 use crate::config::ClusterConfig;
 use crate::running_node::member::Member;
 use crate::running_node::peer_client::fetch_status;
-use crate::running_node::settings::SettingsView;
+use crate::running_node::settings::retention_config;
 
 /// How often members are asked, and how many rounds are skipped when nothing is pending.
 const EVERY: Duration = Duration::from_millis(200);
@@ -60,11 +60,10 @@ impl Job for Autopilot {
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
         let (node, config) = (&*self.node, self.node.config());
-        if node.is_draining() {
-            control.transfer_leadership(None, "this node is drained").await;
-        }
+        hand_over_if_drained(node, control).await;
         let is_witness = !config.cluster.leads;
         let is_change_pending = is_witness
+            || node.is_draining()
             || has_pending_voter(control)
             || feature_level(control) < config.cluster.level_max;
         if self.rounds_to_skip > 0 && !is_change_pending {
@@ -92,6 +91,25 @@ fn feature_level(control: &Control) -> u32 {
 
 fn is_passive(state: &State, id: u64) -> bool {
     state.sites().is_some_and(|sites| sites.is_passive(id))
+}
+
+/// Only to a voter that is in service, because drained voters would pass the leadership around without end.
+async fn hand_over_if_drained(node: &dyn Member, control: &Control) {
+    if !node.is_draining() {
+        return;
+    }
+    let mut voters = control
+        .raft()
+        .status()
+        .members
+        .into_iter()
+        .filter(|member| member.voter)
+        .map(|member| member.id);
+    let target =
+        successor(node, control).or_else(|| voters.find(|id| node.member_monitor().is_stable(*id)));
+    if target.is_some() {
+        control.transfer_leadership(target, "this node is drained").await;
+    }
 }
 
 /// The most up-to-date voter that would keep the leadership. Without one, a witness continues to lead.
@@ -195,7 +213,7 @@ async fn remove_dead(node: &dyn Member, control: &Control) -> Result<(), Failure
     if members.iter().all(|member| member.silent < ALIVE_WITHIN) {
         return Ok(());
     }
-    let config = SettingsView::of(node, control).for_deletion(node.config(), "cluster")?;
+    let Some(config) = retention_config(node, control, "cluster")? else { return Ok(()) };
     let Some(dead) = member_to_remove(&members, &config.cluster) else { return Ok(()) };
     let event = ClusterAuditEvent {
         operation: "remove-dead",

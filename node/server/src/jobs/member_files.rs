@@ -54,11 +54,15 @@ impl Job for MemberFiles {
                 .member(id)
                 .is_some_and(|health| health.silent_for() > SILENCE_MAX)
         };
-        let unknown = view.unknown_voters.iter().filter(|(id, _)| is_down(**id));
+        let unknown = view.unknown_voters(control).filter(|(id, _)| is_down(*id));
         let unknown = unknown.map(|(_, name)| {
             format!("No expired data is deleted until {name} has reported its settings.")
         });
-        let sentences: Vec<String> = differences.chain(unknown).collect();
+        let without_store = view.voter_without_store().filter(|_| self.0.config().audit.archive);
+        let without_store = without_store.map(|name| {
+            format!("audit.archive is true, so add a [backup] section to the file of {name}.")
+        });
+        let sentences: Vec<String> = differences.chain(unknown).chain(without_store).collect();
         Ok(if sentences.is_empty() { Next::Idle } else { Next::Degraded(sentences.join(" ")) })
     }
 }

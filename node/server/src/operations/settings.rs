@@ -10,10 +10,12 @@ use conclave_operations::settings::{
     ConfigChange, SettingChanges, SettingList, SettingStatus, SettingsPlan, Source,
 };
 use conclave_operations::{ChangeSettings, ListSettings, PlanSettings};
+use serde_json::Value;
 
 use super::call::{Call, Outcome, Perform};
 use super::deletions;
 use crate::cluster_ca::node_names::check_hosts;
+use crate::cluster_ca::plan::is_valid_pattern;
 use crate::config::{Config, Setting, find_setting, settings};
 use crate::running_node::settings::SettingsView;
 
@@ -42,7 +44,15 @@ impl Perform for ListSettings {
                 .flat_map(|(_, files)| files.clone())
                 .collect(),
         };
-        let all = config.printable_values().into_iter().map(status);
+        // A text may name another account, or one of its authenticators.
+        let sees_texts =
+            is_operator || node.core.state.read(|view| view.state.accounts().count() == 1);
+        let is_text = |value: &Value| value.is_string() || value.is_array();
+        let all = config
+            .printable_values()
+            .into_iter()
+            .filter(|(_, value, _)| sees_texts || !is_text(value))
+            .map(status);
         Ok(SettingList {
             node: node.identity.name.clone(),
             settings: all.filter(|setting| setting.is_cluster_setting || is_operator).collect(),
@@ -187,7 +197,7 @@ fn check_change(
 ) -> Result<(), Failure> {
     if call.remote().is_some() && find_setting(key).is_some_and(|setting| setting.is_socket_only) {
         let text = format!(
-            "{key} gives an account access to keys, so it can be changed only on a voter, with --config FILE"
+            "{key} gives an account access to keys, so it can be stored or removed only on a voter, with --config FILE"
         );
         return Err(Failure::new(Exit::Refused, text));
     }
@@ -203,6 +213,12 @@ fn check_change(
         return Err(Failure::new(Exit::Configuration, text));
     }
     if key == "tls.names" {
+        if let Some(name) = new.tls.names.iter().find(|name| !is_valid_pattern(name)) {
+            let text = format!(
+                "{key} contains {name:?}; specify DNS names or IP addresses, without a port"
+            );
+            return Err(Failure::new(Exit::Configuration, text));
+        }
         let now = call.node.core.control.now();
         call.node
             .core

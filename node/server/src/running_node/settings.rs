@@ -9,13 +9,18 @@ use conclave_control::Control;
 use conclave_domain::cluster_types::SettingValues;
 use conclave_domain::records::MemberRole;
 use conclave_operations::settings::Source;
+use futures::future::join_all;
 
 use super::member::Member;
+use super::peer_client::fetch_status;
 use crate::cluster_ca::plan::hosts;
-use crate::config::{Config, Drift, MemberFile, drift, settings};
+use crate::config::{Config, Drift, MemberFile, Scope, Setting, drift, settings};
 
 /// How soon a job asks again when [`retention_config`] has no answer.
 pub(crate) const UNTIL_REPORTED: Duration = Duration::from_millis(500);
+
+/// How long a member may take to report its file.
+const REPORT_DEADLINE: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(crate) struct SettingsView {
@@ -24,14 +29,14 @@ pub(crate) struct SettingsView {
     hosts: BTreeSet<String>,
     /// The files that differ from what the log has recorded, by member ID.
     pub(crate) unrecorded: BTreeMap<u64, SettingValues>,
-    /// The voters whose files are unknown, by ID.
-    pub(crate) unknown_voters: BTreeMap<u64, String>,
+    /// The members whose files are unknown, with empty values. Those of 0.1.0 do not report them.
+    pub(crate) unknown: BTreeMap<u64, MemberFile>,
 }
 
 impl SettingsView {
     /// The leader knows the files from the members' reports, and the others from the log.
     pub(crate) fn of(node: &dyn Member, control: &Control) -> Self {
-        let (own, raft_members) = (node.config().file_values(), control.raft().members());
+        let own = node.config().file_values();
         control.state().read(|view| {
             let recorded = view.state.cluster_settings();
             let mut found = Self {
@@ -40,29 +45,56 @@ impl SettingsView {
             };
             for (id, member) in view.state.cluster_members() {
                 found.hosts.extend(hosts(&member.api_url, &member.peer_address));
-                let status = node.member_monitor().member(*id).and_then(|health| health.status);
-                let is_old_version =
-                    status.as_ref().is_some_and(|status| !status.version.is_empty());
                 let reported = if *id == control.node_id() {
                     Some(own.clone())
                 } else {
-                    status.and_then(|status| status.settings)
+                    node.member_monitor().member(*id).and_then(|health| health.status?.settings)
                 };
                 let recorded = recorded.and_then(|all| all.files.get(id));
                 if let Some(values) = reported.as_ref().filter(|values| Some(*values) != recorded) {
                     found.unrecorded.insert(*id, values.clone());
                 }
-                let (name, is_voter) = (member.name.clone(), member.role == MemberRole::Voter);
-                if let Some(values) = reported.or_else(|| recorded.cloned()) {
-                    found.members.push(MemberFile { name, is_voter, values });
-                } else if !is_old_version
-                    && raft_members.members.get(id).is_some_and(|known| known.voter)
-                {
-                    found.unknown_voters.insert(*id, name);
+                let file = |values| MemberFile {
+                    name: member.name.clone(),
+                    is_voter: member.role == MemberRole::Voter,
+                    values,
+                };
+                match reported.or_else(|| recorded.cloned()) {
+                    Some(values) => found.members.push(file(values)),
+                    None => drop(found.unknown.insert(*id, file(SettingValues::new()))),
                 }
             }
             found
         })
+    }
+
+    /// Asks the members whose files are unknown. Only the leader gets reports, and it records none below feature
+    /// level 16.
+    pub(crate) async fn with_reports(mut self, node: &dyn Member, control: &Control) -> Self {
+        let disks = &node.cluster_disk_space();
+        let ask = |id| async move {
+            (id, fetch_status(control.raft(), id, disks, REPORT_DEADLINE).await.ok())
+        };
+        for (id, status) in join_all(self.unknown.keys().copied().map(ask)).await {
+            if let Some(values) = status.and_then(|status| status.settings) {
+                self.members
+                    .extend(self.unknown.remove(&id).map(|file| MemberFile { values, ..file }));
+            }
+        }
+        self
+    }
+
+    /// The unknown members that have a vote, or may get one with their site. A node that has never run has neither.
+    pub(crate) fn unknown_voters(&self, control: &Control) -> impl Iterator<Item = (u64, &str)> {
+        let (list, sites) = (control.raft().members(), control.state().sites());
+        let may_lead = move |id: u64| {
+            list.members.get(&id).is_some_and(|known| known.voter)
+                || sites.as_ref().is_some_and(|sites| sites.is_passive(id))
+        };
+        self.unknown
+            .iter()
+            .map(|(id, file)| (*id, &*file.name))
+            .filter(move |(id, _)| may_lead(*id))
     }
 
     /// The configuration with the stored values and, where files disagree about a deletion, the value that keeps the
@@ -83,47 +115,49 @@ impl SettingsView {
         drift(&self.stored, &self.members, &self.hosts)
     }
 
-    /// As [`Self::applied_to`], for a job that deletes according to this section.
+    /// As [`Self::applied_to`], for a job that deletes according to this section; `None` while an unknown file might
+    /// keep more.
     ///
     /// # Errors
-    /// If one of its limits is ignored, and might have kept more.
+    /// If one of the limits is ignored, and might have kept more.
     pub(crate) fn for_deletion(
         &self,
-        config: Arc<Config>,
+        node: &dyn Member,
+        control: &Control,
         section: &str,
-    ) -> Result<Arc<Config>, Failure> {
-        let config = self.applied_to(config);
-        let ignored = config.ignored_keys();
-        match limits(section).find(|key| ignored.contains(key)) {
-            None => Ok(config),
-            Some(key) => Err(Failure::new(
-                Exit::Configuration,
-                format!(
-                    "nothing is deleted, because this node refuses the cluster's value of {key}; replace it with `conclave config set`"
-                ),
-            )),
+    ) -> Result<Option<Arc<Config>>, Failure> {
+        let config = self.applied_to(node.config());
+        let limits = || {
+            settings()
+                .filter(|one| one.limits_deletion() && one.key.split('.').next() == Some(section))
+        };
+        if let Some(Setting { key, .. }) =
+            limits().find(|one| config.ignored_keys().contains(&one.key))
+        {
+            let text = format!(
+                "nothing is deleted, because this node refuses the cluster's value of {key}; replace it with `conclave config set`"
+            );
+            return Err(Failure::new(Exit::Configuration, text));
         }
+        let is_recorded = control.state().read(|view| view.state.cluster_settings().is_some());
+        let is_certain = |limit: &Setting| match limit.scope {
+            _ if config.source_of(limit.key) == Source::Stored => true,
+            // Once the log records the files, a follower is unknown only until it first runs.
+            Scope::Store if !is_recorded => self.unknown.is_empty(),
+            Scope::Machine | Scope::Node | Scope::Cluster | Scope::Leader | Scope::Store => {
+                self.unknown_voters(control).next().is_none()
+            }
+        };
+        let is_certain = limits().all(is_certain);
+        Ok(is_certain.then_some(config))
     }
 }
 
-/// The keys of a section that limit a deletion.
-fn limits(section: &str) -> impl Iterator<Item = &'static str> {
-    let keys = settings().filter(|setting| setting.limits_deletion()).map(|setting| setting.key);
-    keys.filter(move |key| key.split('.').next() == Some(section))
-}
-
-/// The configuration by which the leader deletes the data of a section; `None` while a voter's file might keep more.
-///
-/// # Errors
-/// As [`SettingsView::for_deletion`].
+/// [`SettingsView::for_deletion`] for a job of the leader.
 pub(crate) fn retention_config(
     node: &dyn Member,
     control: &Control,
     section: &str,
 ) -> Result<Option<Arc<Config>>, Failure> {
-    let view = SettingsView::of(node, control);
-    let config = view.for_deletion(node.config(), section)?;
-    let is_certain = view.unknown_voters.is_empty()
-        || limits(section).all(|key| config.source_of(key) == Source::Stored);
-    Ok(is_certain.then_some(config))
+    SettingsView::of(node, control).for_deletion(node, control, section)
 }
