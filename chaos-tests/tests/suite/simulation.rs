@@ -127,7 +127,7 @@ fn same_site_seed_gives_the_same_run() {
 
 #[test]
 fn repeated_proposal_is_not_taken_for_an_early_deletion() {
-    let report = sim::run(Jobs, 2517, 1, None).expect("the simulation runs");
+    let report = sim::run(Jobs, 2064, 1, None).expect("the simulation runs");
     assert!(report.coverage.get("repeated loads") > Some(&0), "{}", report.to_text());
     assert_eq!(report.verdict, Verdict::Valid, "{}", report.to_text());
 }
