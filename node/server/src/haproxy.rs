@@ -17,8 +17,8 @@ const FOLLOWERS: &str = include_str!("../../deploy/haproxy/followers.cfg");
 /// The options of a server whose name is resolved while HAProxy runs.
 const RESOLVED: &str = "resolvers dns resolve-prefer ipv4 resolve-opts allow-dup-ip";
 const STATIC_SERVERS: &str = "    # The .static servers keep the addresses from the start of HAProxy, for names that DNS does not know.\n    option allbackups\n";
-/// An outage of DNS must not take the servers out of service.
-const RESOLVER_OPTIONS: &str = "    accepted_payload_size 8192\n    hold timeout 24d\n    hold refused 24d\n    hold other 24d";
+/// Neither an outage of DNS nor a name that it does not know may close connections. HAProxy allows no longer period.
+const RESOLVER_OPTIONS: &str = "    accepted_payload_size 8192\n    hold timeout 24d\n    hold refused 24d\n    hold other 24d\n    hold nx 24d";
 
 /// The load balancer to configure.
 #[derive(Debug)]

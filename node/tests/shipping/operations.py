@@ -104,7 +104,7 @@ class Site:
         def have_result() -> bool:
             rows = csv.DictReader(self.ask_balancer("show stat -1 4 -1").splitlines())
             checks = {row["svname"]: row["check_status"].lstrip("* ") for row in rows}
-            assert checks == {voter.name: result for voter in self.voters}, checks
+            assert checks == {voter.name + kind: result for voter in self.voters for kind in ("", ".static")}, checks
             return True
 
         until(f"all health checks report {result}", have_result, 60)
