@@ -46,7 +46,7 @@ try:
     until("the silence is not shown", lambda: "silent" in done("cluster", "members", on=home))
     time.sleep(DEAD_S + 1)
     assert victim in {member["name"] for member in status(home)["members"]}, "below the least number of voters"
-    blank("n9")
+    blank("n9", f"[cluster]\nremove_dead_after_s = {DEAD_S}")
     file = SCRATCH / "n9.seed"
     done("cluster", "seed", "--name", "n9", "--role", "voter", "--out", file, on=home)
     done("cluster", "join", "--seed", file, on="n9")

@@ -20,6 +20,7 @@ use crate::jobs::monitor::{CALL_TIMEOUT, survey};
 use crate::jobs::relocation::MOVE_FAILING;
 use crate::running_node::RunningNode;
 use crate::running_node::member::Member as _;
+use crate::running_node::settings::SettingsView;
 
 impl Perform for GetStatus {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
@@ -96,6 +97,7 @@ fn describe(
         Some(Outage::Fenced | Outage::Retired) => "fenced",
         Some(Outage::Checking) | None => status.state.as_str(),
     };
+    let settings = SettingsView::of(node, &node.core.control).applied_to(node.config());
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     protocol::AdminStatus {
         cluster_id: node.identity.cluster_id.clone(),
@@ -122,7 +124,7 @@ fn describe(
         level: node.core.state.read(|view| view.state.feature_level()),
         level_max: node.config().cluster.level_max,
         writes_refused: node.app.storage_status().writes_refused.clone(),
-        remove_dead_after_s: node.config().cluster.remove_dead_after.map(|after| after.as_secs()),
+        remove_dead_after_s: settings.cluster.remove_dead_after.map(|after| after.as_secs()),
         active_site: sites.as_ref().map(|sites| sites.active.clone()),
         jobs: Vec::new(),
         expiring: node.expiring.load().to_vec(),
