@@ -10,6 +10,7 @@ import threading
 import types
 
 from machines import ACCOUNT, WORK, Client, Load, Machine, free_port, intact, leads, level, run, until
+
 from toolbox import program  # isort: skip
 
 addresses = {}
