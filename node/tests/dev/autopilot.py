@@ -36,7 +36,9 @@ recorded("the drain", "the operator took", "out of service", on=home)
 
 change(VOTERS, lambda text: f"{text}\n[cluster]\nremove_dead_after_s = {DEAD_S}\n")
 home = until("no leader", leader)
-assert f"removes members not heard from for {DEAD_S} s" in done("cluster", "status", on=home)
+# The setting applies once all voters have reported it.
+until("no removal is shown",
+      lambda: f"removes members not heard from for {DEAD_S} s" in done("cluster", "status", on=home))
 
 # With three voters, a dead one is kept; once there is a fourth, the dead one is removed.
 victim = next(name for name in VOTERS if name != home)
