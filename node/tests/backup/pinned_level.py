@@ -21,10 +21,11 @@ def count_after_backups(machine, count):
 
 def main():
     (WORK / "store").mkdir()
+    (WORK / "other-mount").symlink_to("store")
     (WORK / "backup.key").touch(0o600)
     (WORK / "backup.key").write_text("ab" * 32)
     voters = [configure("n1", "../store", 1, 5), configure("n2", f"{WORK}/store/", 1, 5),
-              configure("n3", "../store/.", 3, 0)]
+              configure("n3", "../other-mount", 3, 0)]
     n1, n2, n3 = voters
     n1.run("cluster", "init", "--account", ACCOUNT)
     n1.start()

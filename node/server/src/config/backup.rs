@@ -4,7 +4,7 @@
 
 use std::fmt;
 use std::ops::RangeInclusive;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use conclave_outbound::client::server_call::parse_server_url;
@@ -106,18 +106,12 @@ pub struct S3Config {
 }
 
 impl StoreConfig {
-    /// The same text for every spelling of a place. It does not follow links, because a mounted store may hang.
+    /// Equal for all stores that may be the same one. Members can mount one directory at different paths.
     pub(super) fn identity(&self) -> String {
-        let Self::Directory(path) = self else { return self.to_string() };
-        let mut normal = PathBuf::new();
-        for part in std::path::absolute(path).as_deref().unwrap_or(path).components() {
-            if part == Component::ParentDir {
-                normal.pop();
-            } else {
-                normal.push(part);
-            }
+        match self {
+            Self::Directory(_) => "directory".to_owned(),
+            Self::S3(_) => self.to_string(),
         }
-        normal.display().to_string()
     }
 
     /// Parses the value of `--from`. A bucket is reached with the settings of the configured store.

@@ -14,7 +14,7 @@ use super::error::ConfigError;
 use super::files::LoadPurpose;
 use super::toml_file::TomlFile;
 
-/// Members report it with their settings, because only those with the same store must agree about backups.
+/// Members report it with their settings, because only those that may share a store must agree about backups.
 const STORE: &str = "backup.to";
 
 /// What a member's file or environment sets.
