@@ -15,7 +15,7 @@ use crate::command::{Actor, Command, Envelope};
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 16;
+pub const NEWEST: u32 = 17;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -83,6 +83,10 @@ pub const REJECTION_CODES: u32 = 16;
 
 /// The state has the cluster's settings, and members can change their addresses.
 pub const CLUSTER_SETTINGS: u32 = 16;
+
+/// Credentials and the journal refer to the incarnation of a name, derived credentials end with their source, and an
+/// undo follows the rules of a load.
+pub const REVOCATION: u32 = 17;
 
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
