@@ -21,6 +21,7 @@ pub mod cluster_types;
 pub mod codec;
 pub mod command;
 pub mod decide;
+pub mod derived;
 pub mod digest;
 pub mod duration;
 pub mod effect;
