@@ -237,6 +237,17 @@ pub fn governing_policy(state: &State, role: &RoleId) -> Option<ResourceId> {
     resource.policy.clone().or_else(|| Some(root_policy(role.account())))
 }
 
+/// The owner that a record has if its declaration names none.
+pub fn default_owner(id: &ResourceId, record: &Resource) -> RoleId {
+    let policy = record.policy.clone().filter(|policy| policy.identifier() != "root");
+    policy.unwrap_or_else(|| admin_role(id.account()))
+}
+
+/// Whether a role that governs another one may also change its `restricted_to`. Only `admin` can change its own.
+pub fn may_restrict(actor: &RoleId, role: &RoleId) -> bool {
+    actor == role || *role != admin_role(role.account())
+}
+
 /// The id of an account's root policy.
 pub fn root_policy(account: &AccountName) -> ResourceId {
     ResourceId::well_known(account.clone(), ResourceKind::Policy, "root")

@@ -5,10 +5,10 @@
 //!   that refers to either: memberships and permissions on both sides, annotations, all versions of
 //!   the secret, credentials, policy versions (its own, and those it loaded), host factory tokens,
 //!   and the setting of an authenticator;
-//! - removing a role removes the resources that it owns;
+//! - removing a role removes the resources that it owns in its account; those in other accounts get their
+//!   default owner, so an account survives the role that created it;
 //! - removing a policy removes the rows that it declared, and the issuer of dynamic secrets that it
-//!   stands for;
-//! - an account survives the role that created it: its `admin` then owns itself.
+//!   stands for.
 //!
 //! Any effect on an account's roles, resources, memberships, permissions or annotations updates the
 //! account's revision.
@@ -33,7 +33,7 @@ use crate::id::{AccountName, ResourceId, RoleId};
 use crate::journal_types::JournalEvent;
 use crate::outcome::reason;
 use crate::outcome::{self, Outcome, Rejection, Reply};
-use crate::rbac::{accounts_resource, admin_role, root_policy};
+use crate::rbac::{accounts_resource, admin_role, default_owner, root_policy};
 use crate::records::{
     Account, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint, HostFactoryToken,
     Issuer, Membership, MembershipKey, NewApiKey, POLICY_VERSIONS_KEPT, Permission, PolicyVersion,
@@ -650,10 +650,16 @@ impl EffectWriter<'_> {
 
     fn apply_removal(&mut self, removal: CascadingRemoval<'_>) {
         self.effects.extend(removal.keys.into_iter().map(Effect::Delete));
-        for admin in removal.orphaned_admins {
-            if let Some(before) = self.state.resource(&admin) {
-                let record = Resource { owner: admin.clone(), ..before.clone() };
-                self.put(Row::Resource(admin, record));
+        for id in removal.orphans {
+            if let Some(before) = self.state.resource(&id) {
+                let owner = default_owner(&id, before);
+                self.put(Row::Resource(
+                    id.clone(),
+                    Resource { owner: owner.clone(), ..before.clone() },
+                ));
+                if self.state.role(&id).is_some() {
+                    self.ownership_added(&id, &owner, before.policy.as_ref());
+                }
             }
         }
     }

@@ -18,9 +18,8 @@ pub(super) struct CascadingRemoval<'a> {
     pending: Vec<ResourceId>,
     /// The account that is deleted as a whole.
     account: Option<&'a AccountName>,
-    /// `admin` users of other accounts whose owner is removed. Accounts survive their creator, so
-    /// these users own themselves from then on.
-    pub(super) orphaned_admins: BTreeSet<ResourceId>,
+    /// Records of other accounts whose owner is removed. They stay, and get their default owner.
+    pub(super) orphans: BTreeSet<ResourceId>,
 }
 
 impl<'a> CascadingRemoval<'a> {
@@ -35,7 +34,7 @@ impl<'a> CascadingRemoval<'a> {
             visited: BTreeSet::new(),
             pending: Vec::new(),
             account,
-            orphaned_admins: BTreeSet::new(),
+            orphans: BTreeSet::new(),
         };
         for id in ids {
             removal.enqueue(id);
@@ -73,8 +72,10 @@ impl<'a> CascadingRemoval<'a> {
         for owned in state.owned_resources(id) {
             let is_elsewhere =
                 owned.account() != id.account() && Some(owned.account()) != self.account;
-            if is_elsewhere && owned == admin_role(owned.account()) {
-                self.orphaned_admins.insert(owned);
+            let is_kept = state.feature_level() >= feature_level::REVOCATION
+                || owned == admin_role(owned.account());
+            if is_elsewhere && is_kept {
+                self.orphans.insert(owned);
             } else {
                 self.enqueue(owned);
             }
