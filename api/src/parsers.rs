@@ -95,8 +95,12 @@ impl Claims {
     /// The payload of a token with these claims.
     pub fn payload(&self) -> Vec<u8> {
         let audience = self.audience.as_ref().map(|(name, id)| (name.as_str(), id.as_str()));
-        let restrictions =
-            TokenRestrictions { cidr: &self.cidr, groups: &self.groups, audience, parents: None };
+        let restrictions = TokenRestrictions {
+            cidr: &self.cidr,
+            groups: &self.groups,
+            audience,
+            ..TokenRestrictions::default()
+        };
         access_token::header_and_payload("", &self.role.to_login(), self.lifetime, &restrictions).1
     }
 }

@@ -136,8 +136,9 @@ async fn create_local_token(
         .read(|view| view.state.account(account).map(|found| found.signing_key.clone()))
         .ok_or_else(|| LocalTokenError::InvalidRequest(format!("account {account} not found")))?;
     let cipher = services.cipher()?;
-    let (life, bounds) =
-        ((now, expires_at), TokenRestrictions { cidr: &cidr, ..TokenRestrictions::default() });
+    let incarnation = services.state.read(|view| view.state.incarnation(role));
+    let bounds = TokenRestrictions { incarnation, cidr: &cidr, ..TokenRestrictions::default() };
+    let life = (now, expires_at);
     let token = services.tokens.mint_restricted(&cipher, role, &key, life, &bounds).await?;
     Ok(token.envelope)
 }

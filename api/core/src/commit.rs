@@ -5,6 +5,7 @@ use std::time::Duration;
 use conclave_domain::command::{self, Envelope};
 use conclave_domain::feature_level;
 use conclave_domain::outcome::{self, Reply};
+use conclave_domain::time::Clock;
 use conclave_storage::StateStore;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -25,6 +26,9 @@ pub enum Sender<'a> {
         /// Whether it has disconnected. A command that no leader has received is then dropped, because the client may
         /// already have sent a later write to another node, which this one would overwrite.
         has_left: &'a (dyn Fn() -> bool + Sync),
+        /// Dates each attempt. A request may have waited for its body, its turn or a leader, and the history must not
+        /// show a revocation before the reads that it did not yet prevent.
+        clock: &'a dyn Clock,
     },
     /// The node itself or its operator, whose commands may be what ends an outage.
     Node,
@@ -77,7 +81,6 @@ pub async fn commit(
     if needed > present {
         return Err(CommitError::FeatureLevel { needed, present });
     }
-    let bytes = command::codec::encode(envelope);
     let (mut pause, mut is_in_doubt) = (PAUSE_FIRST, false);
     loop {
         if let Some(outage) = proposer.outage()
@@ -86,7 +89,9 @@ pub async fn commit(
             return Err(CommitError::OutOfService(outage));
         }
         let leadership = proposer.leadership();
-        let error = match timeout_at(deadline, proposer.propose(bytes.clone())).await {
+        let at = if let Sender::Client { clock, .. } = sender { clock.now() } else { envelope.at };
+        let bytes = command::codec::encode_at(envelope, at);
+        let error = match timeout_at(deadline, proposer.propose(bytes)).await {
             Ok(Ok(committed)) => {
                 let reply = outcome::codec::decode(&committed.reply)
                     .map_err(|error| CommitError::UnreadableReply(error.to_string()))?;
@@ -108,7 +113,7 @@ pub async fn commit(
             () = sleep_until(next) => pause = (pause * 2).min(PAUSE_MAX),
         }
         // If the command may be in the log, the audit record must say whether it is.
-        if !is_in_doubt && matches!(sender, Sender::Client { has_left } if has_left()) {
+        if !is_in_doubt && matches!(sender, Sender::Client { has_left, .. } if has_left()) {
             return Err(CommitError::Abandoned);
         }
         // The command may rely on a credential or an encryption key that the new timeline does not have.

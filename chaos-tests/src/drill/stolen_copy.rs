@@ -62,7 +62,16 @@ impl StolenCopy {
         let admin: RoleId = format!("{ACCOUNT}:user:admin").parse().map_err(failed)?;
         let account = state.account(admin.account()).ok_or_else(|| failed("no account"))?;
         let tokens = TokenService::new(1, 1)?;
-        let token = tokens.mint(&cipher, &admin, &account.signing_key, now, TOKEN_SECONDS).await;
+        let token = tokens
+            .mint(
+                &cipher,
+                &admin,
+                state.incarnation(&admin),
+                &account.signing_key,
+                now,
+                TOKEN_SECONDS,
+            )
+            .await;
         let token = STANDARD.encode(&token.map_err(failed)?.envelope);
         let token = Asked::new(Method::GET, "/whoami", "")
             .with_authorization(format!("Token token=\"{token}\""));

@@ -31,14 +31,10 @@ pub(crate) async fn submit(
     command: CaCommand,
 ) -> Result<u64, CaError> {
     let command = Command::ServiceCa(command);
-    let Some(CaCaller { role, groups, client_ip }) = caller.cloned() else {
+    let Some(CaCaller { role, groups, incarnation, client_ip }) = caller.cloned() else {
         return commit_change(node, command.into()).await;
     };
-    let command = if groups.is_empty() {
-        command
-    } else {
-        Command::AsMember { groups, command: Box::new(command) }
-    };
+    let command = command.with_claims(groups, incarnation);
     commit_change(node, Change::from(command).by(Actor::Role(role), client_ip)).await
 }
 

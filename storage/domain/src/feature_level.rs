@@ -93,13 +93,14 @@ pub const REVOCATION: u32 = 17;
 pub fn required_level(envelope: &Envelope) -> u32 {
     // Not recursive because of a miscompilation: `5.max(required_level(inner))` always returns 5 in
     // optimised builds (Rust 1.95, LLVM 22).
-    let (command, of_wrapper) = if let Command::AsMember { command, .. } = &envelope.body {
-        (&**command, TOKEN_GROUPS)
-    } else if let Command::WithAudit { command, .. } = &envelope.body {
-        (&**command, AUDITED_JOBS)
-    } else {
-        (&envelope.body, 0)
-    };
+    let (command, of_wrapper) =
+        if let Command::AsMember { incarnation, command, .. } = &envelope.body {
+            (&**command, if incarnation.is_some() { REVOCATION } else { TOKEN_GROUPS })
+        } else if let Command::WithAudit { command, .. } = &envelope.body {
+            (&**command, AUDITED_JOBS)
+        } else {
+            (&envelope.body, 0)
+        };
     of_wrapper.max(match (command, &envelope.actor) {
         (Command::IssueJoinToken { token, .. }, _) if !token.cidr.is_empty() => JOIN_TOKEN_CIDRS,
         (Command::CreateHostFactoryTokens { uses: Some(_), .. }, _) => LIMITED_USE_TOKENS,
@@ -145,8 +146,10 @@ mod tests {
         let expire = || Command::ExpireSecret { resource: resource.clone() };
         assert_eq!(required_level_of(expire()), 0);
         assert_eq!(required_level_of(Command::ForgetHistory { before: 1 }), HISTORY_RETENTION);
-        let of_member = Command::AsMember { groups: Vec::new(), command: Box::new(expire()) };
+        let of_member = expire().with_claims(vec![resource.clone()], None);
         assert_eq!(required_level_of(of_member), TOKEN_GROUPS);
+        let of_incarnation = expire().with_claims(Vec::new(), Some(Timestamp(1)));
+        assert_eq!(required_level_of(of_incarnation), REVOCATION);
         let command = Box::new(expire());
         let audited = Command::WithAudit { node: 1, records: Vec::new(), command };
         assert_eq!(required_level_of(audited), AUDITED_JOBS);

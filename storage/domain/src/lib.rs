@@ -30,6 +30,7 @@ pub mod evolve;
 pub mod feature_level;
 pub mod host_factory;
 pub mod id;
+mod incarnation;
 pub mod issuer;
 pub mod journal;
 pub mod journal_types;

@@ -106,7 +106,7 @@ pub struct SigningKey {
 /// A user, host, group or other role that can have permissions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Role {
-    /// When it was created.
+    /// When it was created, or when an undo restored this user or host. It identifies the incarnation.
     pub created_at: Timestamp,
     /// The policy that declared it; `None` if it was created through the API.
     pub policy: Option<ResourceId>,

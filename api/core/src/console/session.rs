@@ -47,6 +47,7 @@ pub struct Session {
     pub way: String,
     /// A digest of the role's credentials: another key or password ends the session.
     credentials: String,
+    incarnation: Option<Timestamp>,
     began: i64,
     used: i64,
 }
@@ -124,6 +125,7 @@ impl Session {
             groups: groups.iter().map(ToString::to_string).collect(),
             way,
             credentials: credentials_digest(cipher, credential),
+            incarnation: state.incarnation(role),
             began: now.seconds(),
             used: now.seconds(),
         })
@@ -166,6 +168,7 @@ impl Session {
     /// The caller that the session stands for.
     pub fn caller(&self, state: &State, role: &RoleId) -> Option<VerifiedToken> {
         Some(VerifiedToken {
+            incarnation: self.incarnation,
             issued_at: self.began,
             expires_at: self.end().seconds(),
             groups: self.groups.iter().filter_map(|group| group.parse().ok()).collect(),

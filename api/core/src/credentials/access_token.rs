@@ -8,6 +8,7 @@
 //!  signature = RS256 over protected "." payload
 //! ```
 //! A child token also has `"parents":["<hex revocation id>",…]`. Releases that cannot check these refuse it.
+//! The same holds for `"inc":N`, the incarnation of the role, which tokens have once all members know it.
 //!
 //! Both texts are padded with spaces to a multiple of three bytes, so that base64 needs no padding
 //! and the envelope's signature is also valid for the compact JWT. The payload contains no byte
@@ -36,7 +37,8 @@ use crate::error::ApiError;
 use crate::wire::base64;
 
 /// Claims that a token may have.
-const CLAIMS: [&str; 9] = ["iat", "exp", "sub", "cidr", "groups", "iss", "aud", "jti", "parents"];
+const CLAIMS: [&str; 10] =
+    ["inc", "iat", "exp", "sub", "cidr", "groups", "iss", "aud", "jti", "parents"];
 /// Lifetime in seconds of a token without `exp`.
 const LIFE_WITHOUT_EXPIRY: i64 = 480;
 /// Length of an RSA-2048 signature, in bytes.
@@ -81,6 +83,8 @@ pub struct VerifiedToken {
     pub role_text: String,
     /// The token's `sub`, unchanged.
     pub subject: String,
+    /// The incarnation of the role that it was issued to.
+    pub incarnation: Option<Timestamp>,
     /// The key that signed it.
     pub(crate) key_id: String,
     /// When it was issued, in seconds.
@@ -117,6 +121,7 @@ impl VerifiedToken {
             role: role.clone(),
             role_text: role.to_string(),
             subject: role.to_login(),
+            incarnation: state.incarnation(role),
             key_id: state.account(role.account())?.signing_key.id.clone(),
             issued_at: 0,
             expires_at: i64::MAX,
@@ -160,6 +165,15 @@ impl VerifiedToken {
             // Earlier releases issue ids without a digest.
             None => self.issued_at >= credential.rotated_at.seconds(),
         }
+    }
+
+    /// Whether it was issued to a role of the same name that has been deleted since.
+    pub(crate) fn is_of_earlier_incarnation(&self, state: &State) -> bool {
+        state.incarnation(&self.role).is_some_and(|current| match self.incarnation {
+            Some(claimed) => claimed != current,
+            // It was issued before the upgrade. Callers without a token have no time of issue.
+            None => (1..current.seconds()).contains(&self.issued_at),
+        })
     }
 
     /// The subject for permission checks.
@@ -294,6 +308,8 @@ pub struct IssuedToken {
 /// Optional restrictions and groups of a token.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TokenRestrictions<'a> {
+    /// The result of [`State::incarnation`] for its role.
+    pub incarnation: Option<Timestamp>,
     /// Addresses it may come from; empty means any.
     pub cidr: &'a [IpNet],
     /// Groups that its role belongs to while it lives.
@@ -316,6 +332,9 @@ pub fn header_and_payload(
     let mut payload = format!("{{\"iat\":{issued_at},\"sub\":\"");
     escape(login, &mut payload);
     let _infallible = write!(payload, "\",\"exp\":{expires_at}");
+    if let Some(Timestamp(incarnation)) = bounds.incarnation {
+        let _infallible = write!(payload, ",\"inc\":{incarnation}");
+    }
     if let Some((audience, id)) = bounds.audience {
         payload.push_str(",\"aud\":\"");
         escape(audience, &mut payload);
@@ -417,7 +436,9 @@ pub fn parse_claims(
     let groups = parse_list(claims.get("groups"), group)?.unwrap_or_default();
     let parent = |id: &str| Some(SpentId { account: account.clone(), value: unhex(id)? });
     let parents = parse_list(claims.get("parents"), parent)?;
+    let incarnation = claims.get("inc").map(|value| value.as_i64().ok_or(TokenError::Invalid));
     Ok(VerifiedToken {
+        incarnation: incarnation.transpose()?.map(Timestamp),
         role_text: role.to_string(),
         account,
         role,

@@ -55,8 +55,8 @@ type Signed = OnceCell<Arc<IssuedToken>>;
 #[derive(Default)]
 struct IssuedThisSecond {
     second: i64,
-    /// By role: the id of the signing key, and the token once it is signed.
-    tokens: HashMap<RoleId, (String, Arc<Signed>)>,
+    /// By role: its incarnation, the id of the signing key, and the token once it is signed.
+    tokens: HashMap<RoleId, (Option<Timestamp>, String, Arc<Signed>)>,
 }
 
 /// A token to sign, and the channel for the result.
@@ -176,18 +176,19 @@ impl TokenService {
         &self,
         cipher: &Cipher,
         role: &RoleId,
+        incarnation: Option<Timestamp>,
         key: &SigningKey,
         now: Timestamp,
         life: u32,
     ) -> Result<Arc<IssuedToken>, ApiError> {
         let second = now.seconds();
-        let cell = self.cached_token(role, &key.id, second);
+        let cell = self.cached_token(role, incarnation, &key.id, second);
         let token = cell.get_or_try_init(|| async {
             let signer = self.signing_key(cipher, role.account(), key)?;
             let expires_at = second + i64::from(life);
             let life = (second, expires_at);
-            let (protected, payload) =
-                header_and_payload(&key.id, &role.to_login(), life, &TokenRestrictions::default());
+            let bounds = TokenRestrictions { incarnation, ..TokenRestrictions::default() };
+            let (protected, payload) = header_and_payload(&key.id, &role.to_login(), life, &bounds);
             self.sign(signer, protected, payload).await.map(Arc::new)
         });
         token.await.cloned()
@@ -208,7 +209,13 @@ impl TokenService {
         self.sign(signer, protected, payload).await
     }
 
-    fn cached_token(&self, role: &RoleId, key_id: &str, second: i64) -> Arc<Signed> {
+    fn cached_token(
+        &self,
+        role: &RoleId,
+        incarnation: Option<Timestamp>,
+        key_id: &str,
+        second: i64,
+    ) -> Arc<Signed> {
         let shard = shard_of(role);
         let mut minted = self.minted[shard].lock().unwrap_or_else(PoisonError::into_inner);
         if minted.second != second {
@@ -216,10 +223,10 @@ impl TokenService {
             minted.tokens.clear();
         }
         match minted.tokens.get(role) {
-            Some((id, cell)) if id == key_id => cell.clone(),
+            Some((of, id, cell)) if *of == incarnation && id == key_id => cell.clone(),
             _ => {
                 let cell = Arc::new(OnceCell::new());
-                minted.tokens.insert(role.clone(), (key_id.to_owned(), cell.clone()));
+                minted.tokens.insert(role.clone(), (incarnation, key_id.to_owned(), cell.clone()));
                 cell
             }
         }

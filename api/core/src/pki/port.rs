@@ -26,6 +26,8 @@ pub struct CaCaller {
     pub role: RoleId,
     /// Groups that an identity provider asserts for it.
     pub groups: Vec<RoleId>,
+    /// The incarnation that its credential was issued to.
+    pub incarnation: Option<Timestamp>,
     /// The client's address.
     pub client_ip: String,
 }

@@ -155,6 +155,9 @@ impl Conditions {
             let response = if is_token { ApiError::FORBIDDEN } else { ApiError::UNAUTHENTICATED };
             return Err((response, "the role does not exist"));
         }
+        if caller.is_of_earlier_incarnation(state) {
+            return refused("the role has been deleted since the login");
+        }
         let acme = state.service_cas().acme();
         if caller.revocation_ids().any(|id| acme.is_spent(id)) {
             return refused("the credential has been revoked");

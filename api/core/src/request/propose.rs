@@ -1,15 +1,19 @@
 //! Turns a checked request into a command, and proposes it until the outcome is known or the
 //! request times out.
 
+use std::sync::Arc;
+
 use conclave_domain::command::{Actor, Command, Envelope};
 use conclave_domain::digest::sha256;
 use conclave_domain::feature_level;
 use conclave_domain::outcome::{self, Reply};
 use conclave_domain::records::RequestId;
+use conclave_domain::time::Timestamp;
 use tokio::time::Instant;
 
 use crate::commit::{CommitError, Sender, commit};
 use crate::console::login_changes::changes_login;
+use crate::credentials::access_token::VerifiedToken;
 use crate::credentials::random::unique_id;
 use crate::error::ApiError;
 use crate::request::context::RequestContext;
@@ -42,7 +46,7 @@ impl RequestContext {
     }
 
     /// Creates the command's id: random, or derived from the idempotency key, caller, route, query and
-    /// body, so that no other caller or request can get its reply. `body_digest` replaces the digest
+    /// body, so that no other caller or request can get its reply, not even a later role of the same name. `body_digest` replaces the digest
     /// of the body, unless it is all zeros.
     pub fn command_id(&self, body_digest: &[u8; 32]) -> Result<RequestId, ApiError> {
         let mut id = [0_u8; 16];
@@ -52,6 +56,7 @@ impl RequestContext {
                 let own_digest =
                     self.progress.body_digest.as_ref().filter(|_| *body_digest == [0; 32]);
                 let query = (!self.query.is_empty()).then(|| self.query.canonical_text());
+                let incarnation = self.incarnation().map(|time| time.0.to_be_bytes());
                 let mut text = Vec::with_capacity(256);
                 for part in [
                     self.user().as_bytes(),
@@ -67,6 +72,7 @@ impl RequestContext {
                     text.extend_from_slice(&(part.len() as u64).to_be_bytes());
                     text.extend_from_slice(part);
                 }
+                text.extend(incarnation.into_iter().flatten());
                 id.copy_from_slice(&sha256(&text)[..16]);
             }
         }
@@ -87,7 +93,7 @@ impl RequestContext {
         if self.route.access == Access::Write {
             self.check_client_waits()?;
         }
-        let body = self.with_token_groups(&actor, body);
+        let body = self.with_claims(&actor, body);
         let envelope = Envelope {
             request_id,
             actor,
@@ -114,19 +120,26 @@ impl RequestContext {
 }
 
 impl RequestContext {
-    /// Adds the groups in the caller's token to a command, if the caller itself is the actor and
-    /// all members support this.
-    fn with_token_groups(&self, actor: &Actor, command: Command) -> Command {
-        let caller = self.principal.as_ref().filter(|caller| !caller.groups.is_empty());
-        let Some(caller) = caller.filter(|caller| *actor == Actor::Role(caller.role.clone()))
-        else {
-            return command;
-        };
-        if self.services.state.read(|view| view.state.feature_level()) < feature_level::TOKEN_GROUPS
-        {
-            return command;
+    /// Adds what the caller's credential says to a command, if the caller itself is the actor and all members support
+    /// this.
+    fn with_claims(&self, actor: &Actor, command: Command) -> Command {
+        let is_actor = |caller: &&Arc<VerifiedToken>| matches!(actor, Actor::Role(role) if *role == caller.role);
+        let Some(caller) = self.principal.as_ref().filter(is_actor) else { return command };
+        let level = || self.services.state.read(|view| view.state.feature_level());
+        let has_groups = !caller.groups.is_empty() && level() >= feature_level::TOKEN_GROUPS;
+        command.with_claims(
+            if has_groups { caller.groups.clone() } else { Vec::new() },
+            caller.incarnation,
+        )
+    }
+
+    /// The incarnation of the caller, who may have proven itself with a password instead of a token.
+    fn incarnation(&self) -> Option<Timestamp> {
+        if let Some(caller) = &self.principal {
+            return caller.incarnation;
         }
-        Command::AsMember { groups: caller.groups.clone(), command: Box::new(command) }
+        let role = self.progress.claimed_role.as_ref()?;
+        self.services.state.read(|view| view.state.incarnation(role))
     }
 }
 
@@ -142,7 +155,7 @@ impl Services {
             return Err(ApiError::DiskFull(reason.clone()));
         }
         let has_left = &|| cancellation.is_some_and(Cancellation::is_cancelled);
-        let sender = Sender::Client { has_left };
+        let sender = Sender::Client { has_left, clock: &*self.clock };
         commit(&*self.proposer, &self.state, envelope, sender, deadline).await.map_err(|error| {
             match error {
                 CommitError::Propose(error) => error.into(),

@@ -26,6 +26,7 @@ impl RequestContext {
         Ok(CaCaller {
             role: caller.role.clone(),
             groups: caller.groups.clone(),
+            incarnation: caller.incarnation,
             client_ip: self.client_ip.to_string(),
         })
     }

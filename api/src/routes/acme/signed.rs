@@ -137,7 +137,12 @@ pub(super) fn take_from_account(
 
 /// The host whose rights an account has, as the caller.
 pub(super) fn caller_of(call: &RequestContext, host: &RoleId) -> CaCaller {
-    CaCaller { role: host.clone(), groups: Vec::new(), client_ip: call.client_ip.to_string() }
+    CaCaller {
+        role: host.clone(),
+        groups: Vec::new(),
+        incarnation: None,
+        client_ip: call.client_ip.to_string(),
+    }
 }
 
 /// Proposes a change for the host of an account.

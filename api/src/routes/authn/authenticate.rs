@@ -135,7 +135,7 @@ async fn issue_token(
     let version = call.version();
     let state = version.view().state;
     let key = &state.account(role.account()).ok_or(ApiError::UNAUTHENTICATED)?.signing_key;
-    let cipher = call.services.cipher()?;
+    let (cipher, incarnation) = (call.services.cipher()?, state.incarnation(role));
     let usual = if role.kind() == ResourceKind::User {
         call.services.settings().user_token_seconds
     } else {
@@ -146,7 +146,8 @@ async fn issue_token(
         // A cached token of this second may have another lifetime or no groups.
         let now = call.now.seconds();
         let life = (now, now + i64::from(life));
-        let bounds = TokenRestrictions { groups: &call.token_groups, ..Default::default() };
+        let bounds =
+            TokenRestrictions { incarnation, groups: &call.token_groups, ..Default::default() };
         return call
             .services
             .tokens
@@ -154,7 +155,7 @@ async fn issue_token(
             .await
             .map(Arc::new);
     }
-    call.services.tokens.mint(&cipher, role, key, call.now, life).await
+    call.services.tokens.mint(&cipher, role, incarnation, key, call.now, life).await
 }
 
 /// The token as the client accepts it: JSON, JSON in base64, or a compact JWT.

@@ -34,7 +34,8 @@ pub(super) async fn issue(
     let mut random = [0; 16];
     fill_random(&mut random)?;
     let id = token_id(&hex(&random), credential);
-    let restrictions = TokenRestrictions { audience: Some((AUDIENCE, &id)), ..restrictions };
+    let (incarnation, audience) = (state.incarnation(role), Some((AUDIENCE, id.as_str())));
+    let restrictions = TokenRestrictions { incarnation, audience, ..restrictions };
     let (cipher, key) = (call.services.cipher()?, &account.signing_key);
     let life = (call.now.seconds(), call.now.seconds() + seconds);
     let token =

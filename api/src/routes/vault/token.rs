@@ -80,8 +80,8 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let restrictions = TokenRestrictions {
         cidr: &parent.cidr,
         groups: &parent.groups,
-        audience: None,
         parents: Some(&parents),
+        ..TokenRestrictions::default()
     };
     new_token::issue(call, &parent.role, seconds.max(1).min(seconds_max), restrictions).await
 }

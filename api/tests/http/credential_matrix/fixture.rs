@@ -232,6 +232,7 @@ impl<'a> Fixture<'a> {
             Case::Deleted => self.update_policy(delete).await,
             Case::Recreated => {
                 self.update_policy(delete).await;
+                self.server.clock.advance(Duration::from_millis(1));
                 self.update_policy(CALLERS).await;
             }
             Case::WrongAddress => presented.from = ELSEWHERE,

@@ -58,7 +58,7 @@ fn expected(kind: Kind, case: Case, route: &Route) -> Option<Expected> {
         }
         // A host factory is a role, but has no `restricted_to`: its tokens have their own ranges.
         Case::Disabled => (kind != Kind::HostFactoryToken).then_some(Refused),
-        Case::Recreated => refused_if(!is_access_token && !kind.is_external()),
+        Case::Recreated => refused_if(!kind.is_external()),
         Case::OtherAccount if kind.is_external() || kind == Kind::HostFactoryToken => None,
         Case::OtherAccount => {
             let is_confined = route.protocol_name() == "vault";

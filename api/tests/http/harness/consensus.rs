@@ -19,7 +19,7 @@ use zeroize::Zeroizing;
 
 use crate::harness::NOW;
 
-/// A clock that moves only when a test advances it.
+/// A clock that moves only when a test moves it.
 pub(crate) struct TestClock(AtomicI64);
 
 impl TestClock {
@@ -30,6 +30,10 @@ impl TestClock {
 
     pub(crate) fn advance(&self, by: Duration) {
         self.0.fetch_add(i64::try_from(by.as_millis()).unwrap(), Ordering::SeqCst);
+    }
+
+    pub(crate) fn set_back(&self, by: Duration) {
+        self.0.fetch_sub(i64::try_from(by.as_millis()).unwrap(), Ordering::SeqCst);
     }
 }
 

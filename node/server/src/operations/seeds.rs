@@ -90,11 +90,7 @@ pub async fn issue(
         Some(site) => Command::IssueSiteJoinToken { digest, token: grant, site },
         None => Command::IssueJoinToken { digest, token: grant },
     };
-    let command = if groups.is_empty() {
-        command
-    } else {
-        Command::AsMember { groups, command: Box::new(command) }
-    };
+    let command = command.with_claims(groups, None);
     let (_, Outcome::Done) =
         node.core.control.commit(Change::from(command).by(actor, client_ip)).await?
     else {

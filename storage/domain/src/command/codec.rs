@@ -12,6 +12,7 @@ use super::Envelope;
 use super::v1::EnvelopeV1;
 use crate::codec;
 pub use crate::codec::DecodeError;
+use crate::time::Timestamp;
 
 /// The version that [`encode`] writes.
 pub const VERSION: u8 = 1;
@@ -19,7 +20,14 @@ const TYPE_NAME: &str = "a command";
 
 /// Encodes a command for the log.
 pub fn encode(envelope: &Envelope) -> Vec<u8> {
-    codec::encode(VERSION, &EnvelopeV1::from(envelope), 512)
+    encode_at(envelope, envelope.at)
+}
+
+/// As [`encode`], with another time.
+pub fn encode_at(envelope: &Envelope, at: Timestamp) -> Vec<u8> {
+    let mut encoded = EnvelopeV1::from(envelope);
+    encoded.at = at;
+    codec::encode(VERSION, &encoded, 512)
 }
 
 /// Decodes a command.

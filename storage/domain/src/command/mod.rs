@@ -329,9 +329,11 @@ pub enum Command {
         /// Index of the oldest entry to keep.
         before: u64,
     },
-    /// Another command, from an actor to whom an identity provider has assigned groups.
+    /// Another command, with what the credential of its actor says. See [`Command::with_claims`].
     AsMember {
-        /// The groups, whose permissions also apply.
+        /// The incarnation of the actor that the credential was issued to.
+        incarnation: Option<Timestamp>,
+        /// The groups that an identity provider has assigned, whose permissions also apply.
         groups: Vec<RoleId>,
         /// The command; never another `AsMember`.
         command: Box<Command>,
@@ -391,6 +393,17 @@ pub enum Command {
     Cluster(ClusterCommand),
 }
 
+impl Command {
+    /// This command for an actor with these groups from an identity provider, and of this incarnation.
+    #[must_use]
+    pub fn with_claims(self, groups: Vec<RoleId>, incarnation: Option<Timestamp>) -> Self {
+        if groups.is_empty() && incarnation.is_none() {
+            return self;
+        }
+        Self::AsMember { incarnation, groups, command: Box::new(self) }
+    }
+}
+
 impl Envelope {
     /// Whether the command is refused while the other site may be accepting writes. The audit trail continues, and
     /// so does what is needed to repair the cluster.
@@ -420,7 +433,7 @@ impl Envelope {
 
     /// The groups that an identity provider has assigned to the actor, and the command without its wrapper.
     pub fn unwrapped(&self) -> (&[RoleId], &Command) {
-        if let Command::AsMember { groups, command } = &self.body {
+        if let Command::AsMember { groups, command, .. } = &self.body {
             (groups, command)
         } else if let Command::WithAudit { command, .. } = &self.body {
             (&[], command)

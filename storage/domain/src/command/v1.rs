@@ -29,7 +29,7 @@ pub(super) struct EnvelopeV1 {
     request_id: [u8; 16],
     /// `None` is the node itself.
     actor: Option<RoleId>,
-    at: Timestamp,
+    pub(super) at: Timestamp,
     client_ip: String,
     body: CommandV1,
 }
@@ -227,6 +227,12 @@ enum CommandV1 {
     },
     RetentionTime(RetentionTimeCommand),
     Cluster(ClusterCommand),
+    /// [`Self::AsMember`] with an incarnation.
+    AsIncarnation {
+        incarnation: Timestamp,
+        groups: Vec<RoleId>,
+        command: Bytes,
+    },
 }
 
 impl From<&Envelope> for EnvelopeV1 {
@@ -393,10 +399,14 @@ impl From<&Command> for CommandV1 {
             }
             Command::RaiseLevel { level } => Self::RaiseLevel { level: *level },
             Command::ForgetHistory { before } => Self::ForgetHistory { before: *before },
-            Command::AsMember { groups, command } => Self::AsMember {
-                groups: groups.clone(),
-                command: Bytes(codec::encode_body(&Self::from(&**command))),
-            },
+            Command::AsMember { incarnation, groups, command } => {
+                let (groups, command) =
+                    (groups.clone(), Bytes(codec::encode_body(&Self::from(&**command))));
+                match *incarnation {
+                    Some(incarnation) => Self::AsIncarnation { incarnation, groups, command },
+                    None => Self::AsMember { groups, command },
+                }
+            }
             Command::WithAudit { node, records, command } => Self::WithAudit {
                 node: *node,
                 records: records.iter().map(|texts| Bytes(texts.as_bytes().to_vec())).collect(),
@@ -553,8 +563,13 @@ impl TryFrom<CommandV1> for Command {
             }
             CommandV1::RaiseLevel { level } => Self::RaiseLevel { level },
             CommandV1::ForgetHistory { before } => Self::ForgetHistory { before },
-            CommandV1::AsMember { groups, command } => {
-                Self::AsMember { groups, command: Box::new(inner_command(&command)?) }
+            CommandV1::AsMember { groups, command } => Self::AsMember {
+                incarnation: None,
+                groups,
+                command: Box::new(inner_command(&command)?),
+            },
+            CommandV1::AsIncarnation { incarnation, groups, command } => {
+                inner_command(&command)?.with_claims(groups, Some(incarnation))
             }
             CommandV1::WithAudit { node, records, command } => Self::WithAudit {
                 node,
@@ -597,7 +612,10 @@ fn audit_texts(bytes: Bytes) -> Result<AuditTexts, DecodeError> {
 /// The command within another one, which contains no further one.
 fn inner_command(bytes: &Bytes) -> Result<Command, DecodeError> {
     let command: CommandV1 = codec::decode_body("a command", &bytes.0)?;
-    if matches!(command, CommandV1::AsMember { .. } | CommandV1::WithAudit { .. }) {
+    if matches!(
+        command,
+        CommandV1::AsMember { .. } | CommandV1::AsIncarnation { .. } | CommandV1::WithAudit { .. }
+    ) {
         let reason = "commands are nested twice".to_owned();
         return Err(DecodeError::Malformed { what: "command", reason });
     }

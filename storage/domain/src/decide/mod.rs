@@ -59,6 +59,7 @@ pub fn decide(
     index: LogIndex,
     envelope: &Envelope,
 ) -> Result<(Vec<Event>, Outcome), Rejection> {
+    envelope.check_incarnation(state)?;
     let (groups, command) = envelope.unwrapped();
     let context = DecisionContext { state, index, at: envelope.at, actor: &envelope.actor, groups };
     let (mut events, outcome) = context.decide(envelope, command)?;

@@ -44,11 +44,14 @@ pub fn execute<A: Archive>(
     let mut execution = match command {
         Command::Journal(command) if is_active(state) => {
             let actor = envelope.subject();
-            let decision =
-                decide(state, archive, index, envelope.at, actor, command)?.map(|changes| {
-                    writes = changes.writes;
-                    (changes.events, changes.effects)
-                });
+            let decision = match envelope.check_incarnation(state) {
+                Ok(()) => decide(state, archive, index, envelope.at, actor, command)?,
+                Err(rejection) => Err(rejection),
+            };
+            let decision = decision.map(|changes| {
+                writes = changes.writes;
+                (changes.events, changes.effects)
+            });
             evolve::execute_planned(state, index, envelope, decision)
         }
         _ => evolve::execute(state, index, envelope),

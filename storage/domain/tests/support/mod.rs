@@ -395,6 +395,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         create_tokens(Some(300)),
         Command::ForgetHistory { before: 300 },
         Command::AsMember {
+            incarnation: None,
             groups: vec![id("group:conjur/authn-oidc/okta/groups/eng")],
             command: Box::new(Command::ExpireSecret { resource: id("variable:app/pw") }),
         },
@@ -421,6 +422,8 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .chain(sites::commands())
         .chain([Command::RetentionTime(retention_time_command())])
         .chain(cluster::commands().map(Command::Cluster))
+        .chain([Command::ExpireSecret { resource: id("variable:app/pw") }
+            .with_claims(vec![id("group:eng")], Some(Timestamp(1_700_000_000_123)))])
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {

@@ -1,0 +1,87 @@
+//! What a role hands to the log, and when. The model test in `revocation` covers what needs no race.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use conclave_domain::command::{self, Actor, Command};
+use conclave_domain::feature_level::{NEWEST, REVOCATION};
+use conclave_domain::time::Clock;
+use http::Method;
+
+use crate::harness::TestServer;
+
+const APP: &str = "demo/host/app";
+const POLICY: &str =
+    "[!host app, !variable x, !permit {role: !host app, privilege: update, resource: !variable x}]";
+const SECRET: &str = "/secrets/demo/variable/x";
+
+async fn start(level: u32) -> TestServer {
+    let server = TestServer::new();
+    server.propose(Actor::Node, Command::RaiseLevel { level });
+    server.load_policy("demo", POLICY).await;
+    server
+}
+
+async fn replace_host(server: &TestServer) {
+    let (uri, delete) = ("/policies/demo/policy/root", "- !delete {record: !host app}");
+    assert_eq!(server.send_as("demo/admin", &Method::PATCH, uri, delete).await.status, 201);
+    server.load_policy("demo", POLICY).await;
+}
+
+async fn write(server: &TestServer, token: &str) -> u16 {
+    server.send(&Method::POST, SECRET, &[("authorization", token)], "value").await.status.as_u16()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn log_refuses_the_write_of_a_predecessor_that_a_lagging_node_has_accepted() {
+    let server = start(NEWEST).await;
+    assert_eq!(write(&server, &server.auth_header(APP).await).await, 201);
+    let proposal = command::codec::decode(&server.consensus.last_proposal.lock().unwrap()).unwrap();
+    server.clock.advance(Duration::from_millis(1));
+    replace_host(&server).await;
+    let reply = server.consensus.commit(server.envelope(proposal.actor, proposal.body)).reply;
+    let reply = conclave_domain::outcome::codec::decode(&reply).unwrap();
+    assert_eq!(reply, Err(conclave_domain::outcome::Rejection::Unauthenticated));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn successor_gets_its_own_token_within_the_same_second_and_with_a_clock_behind() {
+    let server = start(NEWEST).await;
+    for (forwards, backwards) in [(1, 0), (0, 60_000)] {
+        let old = server.auth_header(APP).await;
+        server.clock.advance(Duration::from_millis(forwards));
+        server.clock.set_back(Duration::from_millis(backwards));
+        replace_host(&server).await;
+        assert_eq!(write(&server, &old).await, 401);
+        assert_eq!(write(&server, &server.auth_header(APP).await).await, 201);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn token_from_before_the_upgrade_works_until_its_role_is_replaced() {
+    let server = start(REVOCATION - 1).await;
+    let token = server.auth_header(APP).await;
+    server.propose(Actor::Node, Command::RaiseLevel { level: NEWEST });
+    assert_eq!(write(&server, &token).await, 201);
+    server.clock.advance(Duration::from_secs(1));
+    replace_host(&server).await;
+    assert_eq!(write(&server, &token).await, 401);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn change_that_waits_for_a_leader_has_the_time_of_its_last_attempt() {
+    let server = start(NEWEST).await;
+    let token = server.auth_header(APP).await;
+    let leaderless = &server.consensus.leaderless_proposals;
+    leaderless.store(u32::MAX, Ordering::SeqCst);
+    let election = async {
+        while leaderless.load(Ordering::SeqCst) == u32::MAX {
+            tokio::task::yield_now().await;
+        }
+        server.clock.advance(Duration::from_secs(4));
+        leaderless.store(1, Ordering::SeqCst);
+    };
+    assert_eq!(tokio::join!(write(&server, &token), election).0, 201);
+    let proposal = command::codec::decode(&server.consensus.last_proposal.lock().unwrap()).unwrap();
+    assert_eq!(proposal.at, server.clock.now());
+}
