@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use conclave_domain::effect::{Effect, RowKey};
 use conclave_domain::id::ResourceId;
-use conclave_domain::journal::{Delta, RowChange, Summary, Write};
+use conclave_domain::journal::{Delta, RowChange, Scope, Summary, Write};
 use conclave_domain::time::LogIndex;
 use serde::Deserialize;
 
@@ -16,6 +16,8 @@ use crate::engine::Batch;
 use crate::error::StorageError;
 
 const VERSION: u8 = 1;
+/// A summary that is followed by its scope.
+const SCOPED_SUMMARY_VERSION: u8 = 2;
 const WHAT: &str = "a row of the journal";
 
 pub(crate) fn entry_key(table: Table, entry: LogIndex) -> Vec<u8> {
@@ -28,9 +30,9 @@ pub(crate) fn trash_key(entry: LogIndex, row: &RowKey) -> Vec<u8> {
     key
 }
 
-/// The beginning of the keys of all versions of a secret.
-pub(crate) fn trashed_secret_prefix(entry: LogIndex, id: &ResourceId) -> Vec<u8> {
-    [&entry_key(Table::Trash, entry)[..], &[Table::Secret as u8], id.to_text().as_bytes(), &[0]]
+/// The beginning of the keys of all versions of a secret if `end` is 0, and of all secrets below it if `end` is `/`.
+pub(crate) fn trashed_secret_prefix(entry: LogIndex, id: &ResourceId, end: u8) -> Vec<u8> {
+    [&entry_key(Table::Trash, entry)[..], &[Table::Secret as u8], id.to_text().as_bytes(), &[end]]
         .concat()
 }
 
@@ -52,8 +54,12 @@ pub(crate) fn put_write(batch: &mut Batch, write: &Write) -> Result<(), StorageE
         }
         Write::ExpireTrash(through) => expire(Table::Trash, through),
         Write::Summary(summary) => {
-            let mut value = vec![VERSION];
+            let is_scoped = summary.scope != Scope::default();
+            let mut value = vec![if is_scoped { SCOPED_SUMMARY_VERSION } else { VERSION }];
             put(&mut value, summary)?;
+            if is_scoped {
+                put(&mut value, &summary.scope)?;
+            }
             batch.put(&entry_key(Table::Summary, summary.index), &value);
         }
         Write::Delta(entry, delta) => {
@@ -75,8 +81,11 @@ pub(crate) fn put_write(batch: &mut Batch, write: &Write) -> Result<(), StorageE
 
 pub(crate) fn decode_summary(value: &[u8]) -> Result<Summary, StorageError> {
     let mut reader = Reader::new(value, WHAT);
-    reader.version(VERSION)?;
-    decode_body(Table::Summary, reader.into_rest())
+    if reader.version(SCOPED_SUMMARY_VERSION)? == VERSION {
+        return decode_body(Table::Summary, reader.into_rest());
+    }
+    let (summary, scope): (Summary, Scope) = decode_body(Table::Summary, reader.into_rest())?;
+    Ok(Summary { scope, ..summary })
 }
 
 // version | count (u32) | for each change: key, value before, value after (empty if absent) | attachments

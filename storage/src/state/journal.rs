@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 
 use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::id::ResourceId;
-use conclave_domain::journal::{Archive, Delta, Summary};
+use conclave_domain::journal::{Archive, Delta, Origin, Summary};
 use conclave_domain::records::{Sealed, Version};
 use conclave_domain::time::LogIndex;
 
@@ -83,6 +83,21 @@ impl Journal<'_> {
         self.scan_trash(&from, &end, visit)
     }
 
+    /// The [`Row::SecretVersion`] rows in the trash of an entry whose variables are below a path.
+    pub fn trashed_versions_below(
+        &self,
+        entry: LogIndex,
+        path: &ResourceId,
+    ) -> Result<Vec<Row>, StorageError> {
+        self.versions_with_prefix(&keys::journal::trashed_secret_prefix(entry, path, b'/'))
+    }
+
+    fn versions_with_prefix(&self, prefix: &[u8]) -> Result<Vec<Row>, StorageError> {
+        let mut rows = self.trash_with_prefix(prefix)?;
+        rows.retain(|row| matches!(row, Row::SecretVersion(..)));
+        Ok(rows)
+    }
+
     fn scan_trash(
         &self,
         from: &[u8],
@@ -117,6 +132,20 @@ impl Archive for Journal<'_> {
         self.0.get(&entry_key(Table::Summary, entry))?.as_deref().map(decode_summary).transpose()
     }
 
+    fn entries_after(
+        &self,
+        entry: LogIndex,
+        is_wanted: &dyn Fn(&Summary) -> bool,
+    ) -> Result<Vec<(LogIndex, Origin)>, StorageError> {
+        let mut entries = Vec::new();
+        self.summaries(entry, LogIndex(u64::MAX), |summary| {
+            entries.extend(is_wanted(&summary).then_some((summary.index, summary.origin)));
+            Ok(ControlFlow::Continue(()))
+        })?;
+        entries.reverse();
+        Ok(entries)
+    }
+
     fn delta(&self, entry: LogIndex) -> Result<Delta, StorageError> {
         let value = self.0.get(&entry_key(Table::Delta, entry))?;
         Ok(value.map(|value| decode_delta(&value, |_| true)).transpose()?.unwrap_or_default())
@@ -132,8 +161,6 @@ impl Archive for Journal<'_> {
     }
 
     fn trashed_versions(&self, entry: LogIndex, id: &ResourceId) -> Result<Vec<Row>, StorageError> {
-        let mut rows = self.trash_with_prefix(&keys::journal::trashed_secret_prefix(entry, id))?;
-        rows.retain(|row| matches!(row, Row::SecretVersion(..)));
-        Ok(rows)
+        self.versions_with_prefix(&keys::journal::trashed_secret_prefix(entry, id, 0))
     }
 }

@@ -5,9 +5,9 @@ use std::ops::ControlFlow;
 
 use conclave_domain::command::{Actor, Command, LoadMode};
 use conclave_domain::event::Event;
-use conclave_domain::feature_level::JOURNAL;
+use conclave_domain::feature_level::{JOURNAL, REVOCATION};
 use conclave_domain::id::Id;
-use conclave_domain::journal::{Archive, TRASH_BYTES_MAX};
+use conclave_domain::journal::{Archive, TRASH_BYTES_MAX, check_trash_size};
 use conclave_domain::journal_types::JournalCommand;
 use conclave_domain::outcome::{self, Rejection};
 use conclave_domain::records::{Fingerprint, Sealed, Version};
@@ -36,9 +36,13 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn new() -> Self {
+        Self::at_level(JOURNAL)
+    }
+
+    fn at_level(level: u32) -> Self {
         let (datadir, _) = simulated_datadir(&SimDisk::new(0));
         let node = Self { store: StateStore::open(&datadir).unwrap(), datadir };
-        node.store.apply(&[membership(0), raise_level(1, JOURNAL), create_account(2)]).unwrap();
+        node.store.apply(&[membership(0), raise_level(1, level), create_account(2)]).unwrap();
         node.declare("policy:root", "user:alice", "user:admin");
         node.declare("policy:root", "user:bob", "user:admin");
         node.declare("policy:root", "policy:app", "user:alice");
@@ -141,6 +145,29 @@ fn new_owner_of_a_reused_policy_name_cannot_reach_the_old_values() {
 }
 
 #[test]
+fn restored_policy_does_not_govern_what_was_deleted_in_its_absence() {
+    // The entry may be older than the feature level, and then names no incarnations.
+    for level in [JOURNAL, REVOCATION] {
+        let node = Node::at_level(level);
+        let first = node.delete("policy:app").unwrap();
+        let declaration = node.declare("policy:root", "policy:app", "user:bob");
+        node.declare("policy:app", SECRET, "policy:app");
+        node.set(vec![2]);
+        let of_bob = node.delete(SECRET).unwrap();
+        if level < REVOCATION {
+            node.run(Actor::Node, Command::RaiseLevel { level: REVOCATION }).unwrap();
+        }
+        node.undo(declaration).unwrap();
+        node.undo(first).unwrap();
+        for command in
+            [JournalCommand::Undo(of_bob), JournalCommand::DestroyDeleted(id(SECRET), vec![of_bob])]
+        {
+            assert!(matches!(node.ask("alice", command), Err(Rejection::Forbidden { .. })));
+        }
+    }
+}
+
+#[test]
 fn undo_does_not_remove_a_later_value() {
     let node = Node::new();
     let restoration = node.undo(node.delete(SECRET).unwrap()).unwrap();
@@ -199,15 +226,24 @@ fn deleting_an_account_empties_its_trash() {
 fn deletion_beyond_the_limit_of_the_trash_changes_nothing() {
     let node = Node::new();
     (2..10).for_each(|byte| node.set(vec![byte; TRASH_BYTES_MAX / 8]));
-    assert!(matches!(node.delete("policy:app"), Err(Rejection::Invalid(_))));
+    let refusal = node.delete("policy:app").unwrap_err();
+    assert!(matches!(refusal, Rejection::Invalid(_)));
+    let dry_run = node
+        .store
+        .read(|view| check_trash_size(view.state, &view.journal(), [&id(SECRET)].into_iter()));
+    assert_eq!(dry_run.unwrap().unwrap_err().to_string(), refusal.to_string());
     assert_eq!(node.first_value(), Some(1));
     node.ask("alice", JournalCommand::Destroy(id(SECRET), None)).unwrap();
     node.delete("policy:app").unwrap();
 }
 
 #[test]
-fn journal_encoding_matches_its_golden_file() {
-    let node = Node::new();
+fn journal_encoding_matches_its_golden_files() {
+    assert_golden("journal_v1.txt", &encoded_journal(&Node::new()));
+    assert_golden("journal_v2.txt", &encoded_journal(&Node::at_level(REVOCATION)));
+}
+
+fn encoded_journal(node: &Node) -> String {
     node.undo(node.delete("user:bob").unwrap()).unwrap();
     node.delete(SECRET).unwrap();
     let snapshot = node.store.build_snapshot().unwrap();
@@ -219,5 +255,5 @@ fn journal_encoding_matches_its_golden_file() {
         Ok(ControlFlow::Continue(()))
     };
     engine.scan(&Table::Summary.bounds().0, &Table::Trash.bounds().1, &mut print).unwrap();
-    assert_golden("journal_v1.txt", &text);
+    text
 }

@@ -1,6 +1,6 @@
 //! The interface between the journal and the disk.
 
-use super::delta::{Delta, Summary};
+use super::delta::{Delta, Origin, Summary};
 use crate::effect::{Effect, Row, RowKey};
 use crate::event::Event;
 use crate::id::ResourceId;
@@ -19,6 +19,13 @@ pub trait Archive {
 
     /// The summary of an entry; `None` if it changed no policy or has expired.
     fn summary(&self, entry: LogIndex) -> Result<Option<Summary>, Self::Error>;
+
+    /// The entries after this one whose summaries are wanted, oldest first.
+    fn entries_after(
+        &self,
+        entry: LogIndex,
+        is_wanted: &dyn Fn(&Summary) -> bool,
+    ) -> Result<Vec<(LogIndex, Origin)>, Self::Error>;
 
     /// The delta of an entry; empty if it has no summary.
     fn delta(&self, entry: LogIndex) -> Result<Delta, Self::Error>;

@@ -1,11 +1,11 @@
-//! The records of the journal. [`Summary`] is stored as it is declared, so its fields never change.
+//! The records of the journal. [`Summary`] and [`Scope`] are stored as they are declared, so their fields never change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::rows::{declaring_policy, is_equivalent, subject};
+use super::rows::{created_at, declaring_policy, is_equivalent, is_grant, subject};
 use crate::effect::{Row, RowKey};
 use crate::event::Event;
 use crate::id::{AccountName, ResourceId, RoleId};
@@ -54,8 +54,43 @@ pub struct Summary {
     pub trashed_secrets: usize,
     /// Whether its trash was kept.
     pub is_reversible: bool,
-    /// The entry that has undone it.
+    /// The entry that has last undone it, or a part of it.
     pub undone_by: Option<LogIndex>,
+    /// Stored after the other fields, and only if it is not empty.
+    #[serde(skip)]
+    pub scope: Scope,
+}
+
+/// Who governs an entry. It is empty below [`crate::feature_level::REVOCATION`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Scope {
+    /// The policies that the summary names, and those that declared them.
+    pub lineage: BTreeMap<ResourceId, Incarnation>,
+    /// The policies with rows that the last undo has skipped, and that another one may still restore.
+    pub remaining: BTreeSet<ResourceId>,
+}
+
+/// A policy as it was after an entry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Incarnation {
+    /// Compared only for equality, so a wrong clock does no harm.
+    pub created_at: Timestamp,
+    /// The policy that declared it.
+    pub declared_by: Option<ResourceId>,
+}
+
+impl Scope {
+    pub(super) fn of<'a>(state: &'a State, policies: impl Iterator<Item = &'a ResourceId>) -> Self {
+        let (mut scope, mut pending) = (Self::default(), policies.collect::<Vec<_>>());
+        while let Some(id) = pending.pop() {
+            let Some(policy) = state.resource(id) else { continue };
+            let (created_at, declared_by) = (policy.created_at, policy.policy.clone());
+            if scope.lineage.insert(id.clone(), Incarnation { created_at, declared_by }).is_none() {
+                pending.extend(&policy.policy);
+            }
+        }
+        scope
+    }
 }
 
 impl Summary {
@@ -157,11 +192,51 @@ impl Delta {
         self.find(key)?.before.as_deref()
     }
 
-    /// The policy on which `update` is required to revert a row that was changed at the time `at`.
-    ///
-    /// That is the declaring policy. If it has been deleted, its own declaring policy takes its place, even if the
-    /// name is in use again: the new owner must not get the values of the old one.
-    pub fn governing_policy(&self, state: &State, row: &Row, at: Timestamp) -> Option<ResourceId> {
+    /// The policy that declared a row or its record. If the entry has created or deleted that policy, the one that
+    /// declared it takes its place.
+    pub(super) fn governor(&self, state: &State, row: &Row) -> Option<ResourceId> {
+        let id = subject(row)?;
+        let record = |id: &ResourceId| self.find(&RowKey::Resource(id.clone()));
+        let is_own = is_grant(row) || matches!(row, Row::Resource(..));
+        let first = match (!is_own).then(|| record(id)).flatten() {
+            Some(change) => declaring_policy(change.rows().next()?),
+            None if matches!(row, Row::Credential(..)) => {
+                state.resource(id).and_then(|resource| resource.policy.as_ref())
+            }
+            None => declaring_policy(row),
+        };
+        let mut policies = std::iter::successors(first, |policy| {
+            declaring_policy(record(policy)?.rows().next()?)
+                .filter(|outer| outer.identifier().len() < policy.identifier().len())
+        });
+        let is_kept = |change: &RowChange| {
+            change.before.as_deref().and_then(created_at)
+                == change.after.as_deref().and_then(created_at)
+        };
+        let found = policies.find(|policy| record(policy).is_none_or(is_kept));
+        Some(found.cloned().unwrap_or_else(|| root_policy(id.account())))
+    }
+
+    /// The governors of all rows.
+    pub(super) fn governors(&self, state: &State) -> BTreeSet<ResourceId> {
+        // Grants and resources with the same declaring policy have the same result.
+        let mut previous = None;
+        let rows = self.changes.iter().flat_map(RowChange::rows).filter(|&row| {
+            let policy =
+                declaring_policy(row).filter(|_| is_grant(row) || matches!(row, Row::Resource(..)));
+            policy.is_none_or(|policy| previous.replace(policy) != Some(policy))
+        });
+        rows.filter_map(|row| self.governor(state, row)).collect()
+    }
+
+    /// As [`Self::governor`] below [`crate::feature_level::REVOCATION`], where a policy counts as the same
+    /// incarnation if it is not newer than `at`.
+    pub(super) fn governing_policy(
+        &self,
+        state: &State,
+        row: &Row,
+        at: Timestamp,
+    ) -> Option<ResourceId> {
         let id = subject(row)?;
         let declarer = |id: &ResourceId| match self.find(&RowKey::Resource(id.clone())) {
             Some(change) => declaring_policy(change.rows().next()?),

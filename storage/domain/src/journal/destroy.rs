@@ -1,10 +1,12 @@
 //! Destroys values. The version number stays, so that an older value never becomes the current one.
 
 use super::archive::{Archive, Changes, Decision, Write};
+use super::authority::Authority;
 use super::undo;
 use crate::effect::Row;
 use crate::event::Event;
 use crate::evolve::destruction_effects;
+use crate::feature_level::REVOCATION;
 use crate::id::{ResourceId, ResourceKind};
 use crate::journal_types::JournalEvent;
 use crate::outcome::Rejection;
@@ -54,7 +56,14 @@ pub(super) fn trashed_values<A: Archive>(
         let (Some(first), Some(summary)) = (versions.first(), archive.summary(entry)?) else {
             continue;
         };
-        let policy = archive.delta(entry)?.governing_policy(state, first, summary.at);
+        let delta = archive.delta(entry)?;
+        let policy = if state.feature_level() < REVOCATION {
+            delta.governing_policy(state, first, summary.at)
+        } else {
+            let authority = Authority::new(state, &summary, actor);
+            let required = delta.governor(state, first).map(|policy| authority.successor(&policy));
+            required.filter(|_| !authority.governs_record(&delta, id))
+        };
         if let Err(rejection) = undo::authorize(state, actor, policy) {
             return Ok(Err(rejection));
         }

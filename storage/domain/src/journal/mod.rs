@@ -6,14 +6,19 @@
 //! Invariant: a ciphertext is either live or in the trash of exactly one entry, so destroying it there is final.
 
 mod archive;
+mod authority;
 mod delta;
 mod destroy;
 mod execute;
+mod later;
 mod record;
 pub mod rows;
+mod selection;
 pub mod undo;
 
 pub use self::archive::{Archive, Write};
-pub use self::delta::{Delta, Origin, RowChange, Summary};
+pub use self::authority::Authority;
+pub use self::delta::{Delta, Incarnation, Origin, RowChange, Scope, Summary};
 pub use self::execute::{execute, reads_archive};
-pub use self::record::TRASH_BYTES_MAX;
+pub use self::record::{TRASH_BYTES_MAX, check_trash_size};
+pub use self::selection::SkipReason;

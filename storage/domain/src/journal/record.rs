@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::archive::{Archive, Decision, Write};
-use super::delta::{Delta, Origin, RowChange, Summary};
+use super::delta::{Delta, Origin, RowChange, Scope, Summary};
 use super::rows::{attached_row, attachment, is_policy_row, policy_row, subject};
 use crate::command::{Actor, Envelope};
 use crate::effect::{Effect, Row, RowKey};
-use crate::id::RoleId;
+use crate::feature_level::REVOCATION;
+use crate::id::{ResourceId, RoleId};
 use crate::outcome::Rejection;
 use crate::outcome::reason;
 use crate::state::State;
@@ -17,6 +18,31 @@ use crate::time::LogIndex;
 
 /// Most bytes of values that one entry may move to the trash. They pass through memory on every member.
 pub const TRASH_BYTES_MAX: usize = 128 << 20;
+
+/// Tells a dry run whether the log would refuse to delete these resources.
+///
+/// # Errors
+/// The outer error is that of the archive, and the inner one the rejection.
+pub fn check_trash_size<'a, A: Archive>(
+    state: &State,
+    archive: &A,
+    deleted: impl Iterator<Item = &'a ResourceId>,
+) -> Decision<(), A> {
+    let mut bytes = 0;
+    for id in deleted.filter(|_| state.retention().is_some_and(|row| row.undo_days > 0)) {
+        for version in state.secret(id).iter().flat_map(|secret| secret.versions.keys()) {
+            bytes += archive.value(id, *version)?.map_or(0, |sealed| sealed.0.len());
+            if bytes > TRASH_BYTES_MAX {
+                return Ok(Err(trash_too_large()));
+            }
+        }
+    }
+    Ok(Ok(()))
+}
+
+fn trash_too_large() -> Rejection {
+    Rejection::Invalid(reason::trash_too_large(TRASH_BYTES_MAX >> 20))
+}
 
 /// An entry that has been applied in memory.
 pub(super) struct Applied<'a> {
@@ -51,7 +77,7 @@ impl Applied<'_> {
                 attached_row(self.before, key)
             };
             if bytes > TRASH_BYTES_MAX {
-                return Ok(Err(Rejection::Invalid(reason::trash_too_large(TRASH_BYTES_MAX >> 20))));
+                return Ok(Err(trash_too_large()));
             }
             writes.extend(row.map(|row| Write::Trash(self.index, Effect::put(row))));
         }
@@ -129,6 +155,14 @@ impl Applied<'_> {
                 .filter(|change| (change.before.is_some(), change.after.is_some()) == sides)
                 .count()
         };
+        let (policies, scope) = if self.after.feature_level() >= REVOCATION {
+            let policies = delta.governors(self.after);
+            let loaded = matches!(self.origin, Origin::Load(_)).then_some(target);
+            let scope = Scope::of(self.after, policies.iter().chain(loaded));
+            (policies, scope)
+        } else {
+            (delta.governing_policies(self.after, self.envelope.at), Scope::default())
+        };
         Some(Summary {
             index: self.index,
             at: self.envelope.at,
@@ -136,13 +170,14 @@ impl Applied<'_> {
             request_id: self.envelope.request_id.0,
             origin: self.origin.clone(),
             account: target.account().clone(),
-            policies: delta.governing_policies(self.after, self.envelope.at),
+            policies,
             added: count((false, true)),
             changed: count((true, true)),
             removed: count((true, false)),
             trashed_secrets: 0,
             is_reversible: self.origin != Origin::System && self.after.retention()?.undo_days > 0,
             undone_by: None,
+            scope,
         })
     }
 }

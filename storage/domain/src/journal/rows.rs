@@ -133,6 +133,16 @@ pub fn grantee(row: &Row) -> Option<&Id> {
     }
 }
 
+/// Whether a row is a permission, or a membership that does not follow from ownership.
+pub fn is_grant(row: &Row) -> bool {
+    matches!(row, Row::Permission(..)) || matches!(row, Row::Membership(key, _) if !key.ownership)
+}
+
+/// The time that identifies the incarnation of a resource.
+pub(super) fn created_at(row: &Row) -> Option<Timestamp> {
+    if let Row::Resource(_, resource) = row { Some(resource.created_at) } else { None }
+}
+
 /// The policy that declared a row.
 pub fn declaring_policy(row: &Row) -> Option<&ResourceId> {
     match row {

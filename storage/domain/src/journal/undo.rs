@@ -1,22 +1,28 @@
 //! Plans an undo. The API uses the plan for dry runs, and the log computes it again before it applies it.
+//!
+//! From [`REVOCATION`] on, an undo reverts the rows that its actor governs and that nobody has revoked since, and can
+//! be repeated for the others. Below that level, it reverts all rows or none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::archive::{Archive, Changes, Decision, Write};
+use super::authority::Authority;
 use super::delta::{Delta, RowChange, Summary};
-use super::rows::{
-    attached_row, attachment, declaring_policy, grantee, is_equivalent, policy_row, subject,
-};
+use super::later::Later;
+use super::rows::{attached_row, attachment, declaring_policy, grantee, policy_row, subject};
+use super::selection::{Selection, SkipReason, Verdict, compare, may_inherit};
 use crate::effect::{Effect, Row, RowKey};
 use crate::event::Event;
 use crate::evolve::removal_effects;
-use crate::id::{Id, ResourceId};
+use crate::feature_level::REVOCATION;
+use crate::id::{Id, ResourceId, ResourceKind};
+use crate::issuer::issuer_policy;
 use crate::journal_types::{Attachment, JournalEvent};
 use crate::outcome::Rejection;
 use crate::outcome::reason;
-use crate::rbac::{Subject, is_allowed};
-use crate::records::Credential;
+use crate::rbac::{Subject, admin_role, is_allowed};
+use crate::records::{Credential, Role};
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
 
@@ -29,6 +35,8 @@ pub enum Conflict {
     NothingToUndo,
     /// The row has been changed again.
     Changed(RowKey),
+    /// This later entry has removed the row, or a record that it refers to.
+    Removed(RowKey, LogIndex),
     /// A row that would be restored refers to this role or resource, which no longer exists.
     Missing(Id),
     /// This later row would be deleted, too.
@@ -46,9 +54,11 @@ pub struct Plan {
     pub effects: Vec<Effect>,
     /// The rows of the policy that change.
     pub changes: Vec<RowChange>,
+    /// The changes of the entry that are not reverted.
+    pub skipped: Vec<(RowChange, SkipReason)>,
     /// What is taken out of the trash.
     pub restored: BTreeSet<Attachment>,
-    /// What stays in the trash, because something newer has replaced it or it may have been stolen.
+    /// What stays in the trash, because it was replaced, was deleted again, or may have been stolen.
     pub superseded: BTreeSet<Attachment>,
     /// What prevents the undo.
     pub conflicts: BTreeSet<Conflict>,
@@ -72,16 +82,43 @@ pub fn plan<A: Archive>(
         Err(rejection) => return Ok(Err(rejection)),
     };
     let delta = archive.delta(entry)?;
-    let mut planner = Planner::new(state, &delta, summary);
-    if let Some(undo) = planner.plan.summary.undone_by {
-        planner.plan.conflicts.insert(Conflict::AlreadyUndone(undo));
+    let authority = Authority::new(state, &summary, actor);
+    let mut selection = None;
+    if state.feature_level() >= REVOCATION {
+        if !delta.changes.iter().any(|change| authority.governs(&delta, change)) {
+            return Ok(refusal(state, &summary, &authority, actor));
+        }
+        let later = Later::read(archive, entry, &delta)?;
+        selection = Some(Selection::new(state, &delta, &authority, later));
+    }
+    let mut planner = Planner::new(state, &delta, &authority, selection, summary.clone());
+    let trash = archive.trash(entry)?;
+    if summary.undone_by.is_some() && planner.selection.is_none() {
+        for row in &trash {
+            planner.leave_in_trash(row);
+        }
     } else {
-        delta.changes.iter().for_each(|change| planner.revert(change));
+        delta.changes.iter().for_each(|change| planner.revert(change, now));
         planner.check_references();
         planner.remove_attachments();
-        planner.restore(archive.trash(entry)?);
+        planner.restore(trash);
     }
     Ok(planner.finish(actor))
+}
+
+/// Names a policy that the actor lacks. If there is none, the entry has changed only what is reserved for `admin`.
+fn refusal(
+    state: &State,
+    summary: &Summary,
+    authority: &Authority<'_>,
+    actor: Option<Subject<'_>>,
+) -> Result<Plan, Rejection> {
+    authorize(state, actor, summary.policies.iter().map(|policy| authority.successor(policy)))?;
+    Err(actor.map_or(Rejection::UndoConflict, |actor| Rejection::Forbidden {
+        role: actor.role.clone(),
+        privilege: "update".into(),
+        resource: admin_role(&summary.account),
+    }))
 }
 
 fn check_entry(
@@ -146,22 +183,34 @@ struct Planner<'a> {
     /// The state with the effects so far.
     next: State,
     delta: &'a Delta,
+    authority: &'a Authority<'a>,
+    /// `None` below [`REVOCATION`].
+    selection: Option<Selection<'a>>,
+    /// The policies that an undo without a selection requires.
     policies: BTreeSet<ResourceId>,
     plan: Plan,
 }
 
 impl<'a> Planner<'a> {
-    fn new(current: &'a State, delta: &'a Delta, summary: Summary) -> Self {
+    fn new(
+        current: &'a State,
+        delta: &'a Delta,
+        authority: &'a Authority<'a>,
+        selection: Option<Selection<'a>>,
+        summary: Summary,
+    ) -> Self {
         let plan = Plan {
             summary,
             effects: Vec::new(),
             changes: Vec::new(),
+            skipped: Vec::new(),
             restored: BTreeSet::new(),
             superseded: BTreeSet::new(),
             conflicts: BTreeSet::new(),
             taken_from_trash: Vec::new(),
         };
-        Self { current, next: current.clone(), delta, policies: BTreeSet::new(), plan }
+        let (next, policies) = (current.clone(), BTreeSet::new());
+        Self { current, next, delta, authority, selection, policies, plan }
     }
 
     fn write(&mut self, effect: Effect) {
@@ -170,21 +219,34 @@ impl<'a> Planner<'a> {
     }
 
     fn require_update(&mut self, row: &Row) {
-        self.policies.extend(self.delta.governing_policy(self.current, row, self.plan.summary.at));
+        if self.selection.is_none() {
+            self.policies.extend(self.delta.governing_policy(
+                self.current,
+                row,
+                self.plan.summary.at,
+            ));
+        }
     }
 
-    fn revert(&mut self, change: &RowChange) {
-        let RowChange { key, before, after } = change;
+    fn revert(&mut self, change: &RowChange, now: Timestamp) {
+        let RowChange { key, before, .. } = change;
+        let verdict = match &self.selection {
+            Some(selection) => selection.of(change),
+            None => compare(self.current, change),
+        };
+        if matches!(verdict, Verdict::Revert | Verdict::Conflict) {
+            change.rows().for_each(|row| self.require_update(row));
+        }
+        match verdict {
+            Verdict::Revert => {}
+            Verdict::Keep | Verdict::Done => return,
+            Verdict::Skip(reason) => return self.plan.skipped.push((change.clone(), reason)),
+            Verdict::Conflict => {
+                self.plan.conflicts.insert(Conflict::Changed(key.clone()));
+                return;
+            }
+        }
         let current = policy_row(self.current, key).map(Arc::new);
-        let is_as_left = current == *after && before != after;
-        if !is_as_left && is_equivalent(current.as_deref(), before.as_deref()) {
-            return;
-        }
-        change.rows().for_each(|row| self.require_update(row));
-        if !is_as_left {
-            self.plan.conflicts.insert(Conflict::Changed(key.clone()));
-            return;
-        }
         match before.as_deref() {
             None => self.write(Effect::Delete(key.clone())),
             // A deleted credential is restored from the trash.
@@ -196,6 +258,11 @@ impl<'a> Planner<'a> {
                         Credential { restricted_to, ..present.clone() },
                     )));
                 }
+            }
+            // Its tokens and sessions have ended with the deletion.
+            Some(Row::Role(id, old)) if self.selection.is_some() && id.kind().has_credentials() => {
+                let created_at = if now == old.created_at { Timestamp(now.0 + 1) } else { now };
+                self.write(Effect::put(Row::Role(id.clone(), Role { created_at, ..old.clone() })));
             }
             Some(row) => self.write(Effect::put(row.clone())),
         }
@@ -229,6 +296,10 @@ impl<'a> Planner<'a> {
             self.delta
                 .find(&key)
                 .is_some_and(|change| change.after.as_deref() == policy_row(current, &key).as_ref())
+                && self.selection.as_ref().is_none_or(|selection| {
+                    matches!(selection.of_record(id), Some(Verdict::Revert | Verdict::Keep))
+                        && self.authority.governs_record(self.delta, id)
+                })
         };
         let mut keys = Vec::new();
         for attachment in attached {
@@ -274,6 +345,10 @@ impl<'a> Planner<'a> {
             self.current.compromise().is_some_and(|compromise| index < compromise.index);
         for mut row in trash {
             let key = row.key();
+            if !self.is_restorable(&base, &row) {
+                self.leave_in_trash(&row);
+                continue;
+            }
             if let Some(id) = subject(&row).filter(|id| base.resource(id).is_none()) {
                 self.plan.conflicts.insert(Conflict::Missing(id.clone()));
                 continue;
@@ -301,8 +376,31 @@ impl<'a> Planner<'a> {
             if is_vacant {
                 self.restore_row(key, row);
             } else {
-                self.plan.superseded.extend(attachment(&key));
+                self.leave_in_trash(&row);
             }
+        }
+    }
+
+    /// Whether the selection has a place for a row of the trash.
+    fn is_restorable(&self, base: &State, row: &Row) -> bool {
+        let Some(selection) = &self.selection else { return true };
+        let Some(id) = holder(row) else { return false };
+        let Some(new) = base.resource(&id) else { return false };
+        let fits = match self.delta.before(&RowKey::Resource(id.clone())) {
+            // The new factory may have other layers.
+            Some(Row::Resource(_, old)) if matches!(row, Row::HostFactoryToken(..)) => {
+                new.created_at == old.created_at
+            }
+            Some(Row::Resource(_, old)) => may_inherit(&id, old, new),
+            _ => true,
+        };
+        fits && !matches!(selection.of_record(&id), Some(Verdict::Skip(_)))
+            && self.authority.governs_record(self.delta, &id)
+    }
+
+    fn leave_in_trash(&mut self, row: &Row) {
+        if holder(row).is_some_and(|id| self.authority.governs_record(self.delta, &id)) {
+            self.plan.superseded.extend(attachment(&row.key()));
         }
     }
 
@@ -339,9 +437,37 @@ impl<'a> Planner<'a> {
             delta.changes.iter().flat_map(RowChange::rows).for_each(|row| self.require_update(row));
         }
         authorize(self.current, actor, self.policies)?;
-        if self.plan.effects.is_empty() && self.plan.conflicts.is_empty() {
-            self.plan.conflicts.insert(Conflict::NothingToUndo);
+        let mut plan = self.plan;
+        if plan.effects.is_empty() && plan.conflicts.is_empty() {
+            plan.conflicts = match plan.summary.undone_by {
+                Some(undo) => [Conflict::AlreadyUndone(undo)].into(),
+                None => plan.skipped.iter().filter_map(skip_as_conflict).collect(),
+            };
+            if plan.conflicts.is_empty() {
+                plan.conflicts.insert(Conflict::NothingToUndo);
+            }
         }
-        Ok(self.plan)
+        let remaining = plan.skipped.iter().filter(|(change, reason)| {
+            matches!(reason, SkipReason::Forbidden | SkipReason::Missing(_))
+                || matches!(&change.key, RowKey::Resource(id) if id.kind() == ResourceKind::Variable)
+        });
+        plan.summary.scope.remaining =
+            self.authority.policies_of(self.delta, remaining.map(|(change, _)| change));
+        Ok(plan)
     }
+}
+
+/// Explains why an undo has no effect.
+fn skip_as_conflict((change, reason): &(RowChange, SkipReason)) -> Option<Conflict> {
+    match reason {
+        SkipReason::Forbidden => None,
+        SkipReason::Removed(entry) => Some(Conflict::Removed(change.key.clone(), *entry)),
+        SkipReason::Replaced(_) => Some(Conflict::Changed(change.key.clone())),
+        SkipReason::Missing(id) => Some(Conflict::Missing(id.clone())),
+    }
+}
+
+/// The record that a row of the trash belongs to.
+fn holder(row: &Row) -> Option<ResourceId> {
+    if let Row::Issuer(key, _) = row { issuer_policy(key) } else { subject(row).cloned() }
 }

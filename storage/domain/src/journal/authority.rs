@@ -1,0 +1,145 @@
+//! Decides who governs the rows of a journal entry, and may therefore see and revert them.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::delta::{Delta, Origin, RowChange, Summary};
+use super::rows::{declaring_policy, is_grant, subject};
+use crate::effect::{Row, RowKey};
+use crate::feature_level::REVOCATION;
+use crate::id::ResourceId;
+use crate::rbac::{Subject, is_allowed, may_restrict, root_policy};
+use crate::state::State;
+
+/// What one role, or the operator, may do with one entry.
+pub struct Authority<'a> {
+    state: &'a State,
+    summary: &'a Summary,
+    actor: Option<Subject<'a>>,
+    /// Whether the actor governs a policy that the entry names. Large entries ask for the same few again and again.
+    known: RefCell<BTreeMap<ResourceId, bool>>,
+}
+
+impl<'a> Authority<'a> {
+    /// `actor` is `None` for the operator.
+    pub fn new(state: &'a State, summary: &'a Summary, actor: Option<Subject<'a>>) -> Self {
+        Self { state, summary, actor, known: RefCell::default() }
+    }
+
+    /// Whether the actor governs enough of the entry to see it. Below [`REVOCATION`], that is all of it.
+    pub fn governs_entry(&self) -> bool {
+        let mut policies = self.summary.policies.iter();
+        if self.state.feature_level() < REVOCATION {
+            return policies.all(|policy| self.governs_policy(policy));
+        }
+        let is_own = |policy: &&ResourceId| *policy.account() == self.summary.account;
+        policies.filter(is_own).chain(self.branch()).any(|policy| self.governs_policy(policy))
+    }
+
+    /// Whether the actor governs rows that no undo has reverted yet.
+    pub fn governs_remainder(&self) -> bool {
+        match self.summary.undone_by {
+            None => self.governs_entry(),
+            Some(_) => self.summary.scope.remaining.iter().any(|one| self.governs_policy(one)),
+        }
+    }
+
+    /// Whether the actor could have made the reverse of this change with a load.
+    pub fn governs(&self, delta: &Delta, change: &RowChange) -> bool {
+        change.rows().all(|row| {
+            let is_allowed = match (row, self.actor) {
+                (Row::Credential(role, _), Some(actor)) => may_restrict(actor.role, role),
+                _ => subject(row).is_some_and(|id| *id.account() == self.summary.account),
+            };
+            is_allowed && self.governors(delta, change, row).any(|one| self.governs_policy(&one))
+        })
+    }
+
+    /// Whether the actor governs the values and credentials that the entry has deleted from a record.
+    pub fn governs_record(&self, delta: &Delta, id: &ResourceId) -> bool {
+        if let Some(change) = delta.find(&RowKey::Resource(id.clone())) {
+            return self.governs(delta, change);
+        }
+        let policy = self.state.resource(id).and_then(|record| record.policy.clone());
+        *id.account() == self.summary.account
+            && self.governs_policy(&policy.unwrap_or_else(|| root_policy(id.account())))
+    }
+
+    /// The policy on which `update` is required today for a policy that the entry names.
+    ///
+    /// If that incarnation is gone, the policy that declared it takes its place: a new owner of the name must not get
+    /// the values of the old one.
+    pub fn successor(&self, policy: &ResourceId) -> ResourceId {
+        let (state, summary) = (self.state, self.summary);
+        let lineage = &summary.scope.lineage;
+        let is_same = |policy: &&ResourceId| {
+            let Some(current) = state.resource(policy) else { return false };
+            if !lineage.is_empty() {
+                return lineage
+                    .get(*policy)
+                    .is_some_and(|then| then.created_at == current.created_at);
+            }
+            // Without a lineage, a later undo may have brought back an older incarnation.
+            let may_be_older = state.feature_level() >= REVOCATION
+                && state.retention().is_some_and(|row| row.last_undo > summary.index);
+            current.created_at <= summary.at && !may_be_older
+        };
+        let outwards =
+            std::iter::successors(Some(policy), |one| lineage.get(*one)?.declared_by.as_ref());
+        let found = outwards.take(lineage.len() + 1).find(is_same);
+        found.cloned().unwrap_or_else(|| root_policy(policy.account()))
+    }
+
+    /// The policies, as the entry names them, that can revert any of these changes.
+    pub(super) fn policies_of<'c>(
+        &self,
+        delta: &Delta,
+        changes: impl Iterator<Item = &'c RowChange>,
+    ) -> BTreeSet<ResourceId> {
+        let mut policies = BTreeSet::new();
+        for change in changes {
+            policies.extend(change.rows().flat_map(|row| self.governors(delta, change, row)));
+        }
+        policies.retain(|policy| *policy.account() == self.summary.account);
+        policies
+    }
+
+    /// A load can delete any record on its path, whichever policy has declared it, so it can also take that back.
+    fn governors(
+        &self,
+        delta: &Delta,
+        change: &RowChange,
+        row: &Row,
+    ) -> impl Iterator<Item = ResourceId> + use<> {
+        let is_declared_grant = is_grant(row) && declaring_policy(row).is_some();
+        let branch = self.branch().filter(|branch| {
+            change.after.is_none()
+                && !is_declared_grant
+                && subject(row).is_some_and(|id| is_on_path(id, branch))
+        });
+        delta.governor(self.state, row).into_iter().chain(branch.cloned())
+    }
+
+    /// The policy that the entry has loaded.
+    fn branch(&self) -> Option<&'a ResourceId> {
+        let Origin::Load(policy) = &self.summary.origin else { return None };
+        self.summary.scope.lineage.contains_key(policy).then_some(policy)
+    }
+
+    fn governs_policy(&self, policy: &ResourceId) -> bool {
+        let Some(actor) = self.actor else { return true };
+        let mut known = self.known.borrow_mut();
+        if let Some(governs) = known.get(policy) {
+            return *governs;
+        }
+        let governs = is_allowed(self.state, actor, "update", &self.successor(policy));
+        known.insert(policy.clone(), governs);
+        governs
+    }
+}
+
+fn is_on_path(id: &ResourceId, policy: &ResourceId) -> bool {
+    let rest = id.identifier().strip_prefix(policy.identifier());
+    id.account() == policy.account()
+        && (policy.identifier() == "root" || rest.is_some_and(|rest| rest.starts_with('/')))
+}

@@ -1,0 +1,203 @@
+//! Selects the rows of an entry that an undo reverts.
+
+use std::collections::BTreeMap;
+
+use super::authority::Authority;
+use super::delta::{Delta, RowChange};
+use super::later::Later;
+use super::rows::{
+    created_at, declaring_policy, grantee, is_equivalent, is_grant, policy_row, subject,
+};
+use crate::effect::{Row, RowKey};
+use crate::id::{Id, ResourceKind};
+use crate::rbac::default_owner;
+use crate::records::Resource;
+use crate::state::State;
+use crate::time::{LogIndex, Timestamp};
+
+/// Why an undo leaves a row as it is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SkipReason {
+    /// The actor does not govern it.
+    Forbidden,
+    /// This later entry has removed it, or a record that it refers to.
+    Removed(LogIndex),
+    /// It refers to an earlier incarnation of this record.
+    Replaced(Id),
+    /// It refers to this record, which does not exist.
+    Missing(Id),
+}
+
+/// What an undo does with one row.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Revert,
+    /// The current row is as good as the old one.
+    Keep,
+    /// An earlier undo of the entry has dealt with it.
+    Done,
+    Skip(SkipReason),
+    Conflict,
+}
+
+/// The verdict by the current row alone, which is the only rule below [`crate::feature_level::REVOCATION`].
+pub(super) fn compare(state: &State, change: &RowChange) -> Verdict {
+    let current = policy_row(state, &change.key);
+    if current.as_ref() == change.after.as_deref() && change.before != change.after {
+        Verdict::Revert
+    } else if is_equivalent(current.as_ref(), change.before.as_deref()) {
+        Verdict::Keep
+    } else {
+        Verdict::Conflict
+    }
+}
+
+/// Whether a record that was declared again may get the values of the old one: its owner had access to them, or is
+/// the policy itself.
+pub(super) fn may_inherit(id: &Id, old: &Resource, new: &Resource) -> bool {
+    new.owner == old.owner || new.owner == default_owner(id, new)
+}
+
+/// The verdicts on the rows of one entry. Those on its records come first, because all other rows refer to records.
+pub(super) struct Selection<'a> {
+    state: &'a State,
+    delta: &'a Delta,
+    authority: &'a Authority<'a>,
+    later: Later,
+    records: BTreeMap<&'a Id, Verdict>,
+}
+
+impl<'a> Selection<'a> {
+    pub(super) fn new(
+        state: &'a State,
+        delta: &'a Delta,
+        authority: &'a Authority<'a>,
+        later: Later,
+    ) -> Self {
+        let mut selection = Self { state, delta, authority, later, records: BTreeMap::new() };
+        let (mut pending, mut dependents) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for change in &delta.changes {
+            let RowKey::Resource(id) = &change.key else { continue };
+            let verdict = selection.judge_record(id, change);
+            if let (Verdict::Revert, Some(row)) = (&verdict, change.before.as_deref()) {
+                pending.push((id, row));
+                for needed in [grantee(row), declaring_policy(row)].into_iter().flatten() {
+                    dependents.entry(needed).or_default().push((id, row));
+                }
+            }
+            selection.records.insert(id, verdict);
+        }
+        while let Some((id, row)) = pending.pop() {
+            // A policy that is declared again takes over its branch.
+            let owner = grantee(row).filter(|owner| owner.kind() != ResourceKind::Policy);
+            let missing = selection.find_missing([grantee(row), declaring_policy(row)]);
+            if let Some(reason) = missing.or_else(|| selection.find_replaced([owner])) {
+                selection.records.insert(id, Verdict::Skip(reason));
+                pending.extend(dependents.remove(id).unwrap_or_default());
+            }
+        }
+        selection
+    }
+
+    /// `None` if the entry has not changed this record.
+    pub(super) fn of_record(&self, id: &Id) -> Option<&Verdict> {
+        self.records.get(id)
+    }
+
+    pub(super) fn of(&self, change: &RowChange) -> Verdict {
+        let Some(row) = change.rows().next() else { return Verdict::Keep };
+        let record = subject(row).and_then(|id| self.records.get(id));
+        let is_restriction = change.is_significant() && matches!(row, Row::Credential(..));
+        let is_part = !is_grant(row) && !is_restriction && !matches!(row, Row::Annotation(..));
+        match (record.filter(|_| is_part), row) {
+            (None, _) => self.judge_row(change, row),
+            (Some(verdict), Row::Resource(..)) => verdict.clone(),
+            // An undo renews the time of a role, so only its resource can be compared.
+            (Some(Verdict::Revert), Row::Role(..)) if change.before != change.after => {
+                Verdict::Revert
+            }
+            (Some(Verdict::Revert), _) => compare(self.state, change),
+            (Some(_), _) => Verdict::Keep,
+        }
+    }
+
+    fn judge_record(&self, id: &Id, change: &RowChange) -> Verdict {
+        let verdict = self.screen(change);
+        let (before, after) = (change.before.as_deref(), change.after.as_deref());
+        let is_redeclared =
+            |current: &Resource| after.and_then(created_at) != Some(current.created_at);
+        match (verdict, self.state.resource(id)) {
+            (verdict @ (Verdict::Revert | Verdict::Conflict), None) => {
+                match self.later.removal(&change.key) {
+                    Some(entry) => Verdict::Skip(SkipReason::Removed(entry)),
+                    None if after.is_some() => Verdict::Skip(SkipReason::Missing(id.clone())),
+                    None => verdict,
+                }
+            }
+            (Verdict::Conflict, Some(new)) => match before {
+                Some(Row::Resource(_, old)) if after.is_none() || before == after => {
+                    if may_inherit(id, old, new) { Verdict::Keep } else { Verdict::Conflict }
+                }
+                _ if is_redeclared(new) => Verdict::Skip(SkipReason::Replaced(id.clone())),
+                _ => Verdict::Conflict,
+            },
+            (verdict, _) => verdict,
+        }
+    }
+
+    fn judge_row(&self, change: &RowChange, row: &Row) -> Verdict {
+        let verdict = self.screen(change);
+        let exists = policy_row(self.state, &change.key).is_some();
+        if change.before == change.after || (is_grant(row) && change.after.is_none() && exists) {
+            return Verdict::Keep;
+        }
+        if !matches!(verdict, Verdict::Revert | Verdict::Conflict) {
+            return verdict;
+        }
+        let removal = self.later.removal(&change.key).filter(|_| !exists).map(SkipReason::Removed);
+        let missing = || {
+            let old = change.before.as_deref()?;
+            self.find_missing([subject(old), grantee(old), declaring_policy(old)])
+        };
+        let replaced = || self.find_replaced([subject(row), grantee(row)]);
+        removal.or_else(missing).or_else(replaced).map_or(verdict, Verdict::Skip)
+    }
+
+    /// The rules that are the same for all rows.
+    fn screen(&self, change: &RowChange) -> Verdict {
+        match compare(self.state, change) {
+            _ if self.later.is_reverted(&change.key) => Verdict::Done,
+            Verdict::Keep => Verdict::Keep,
+            _ if !self.authority.governs(self.delta, change) => {
+                Verdict::Skip(SkipReason::Forbidden)
+            }
+            verdict @ (Verdict::Revert | Verdict::Conflict | Verdict::Done | Verdict::Skip(_)) => {
+                verdict
+            }
+        }
+    }
+
+    fn find_missing<const N: usize>(&self, ids: [Option<&Id>; N]) -> Option<SkipReason> {
+        let id = ids.into_iter().flatten().find(|id| {
+            self.records.get(id) != Some(&Verdict::Revert) && self.state.resource(id).is_none()
+        })?;
+        let removal = self.later.removal(&RowKey::Resource(id.clone()));
+        Some(removal.map_or_else(|| SkipReason::Missing(id.clone()), SkipReason::Removed))
+    }
+
+    fn find_replaced<const N: usize>(&self, ids: [Option<&Id>; N]) -> Option<SkipReason> {
+        let id = ids.into_iter().flatten().find(|id| {
+            let current = self.state.resource(id).map(|record| record.created_at);
+            self.records.get(id) != Some(&Verdict::Revert)
+                && self.incarnation_then(id).is_some_and(|then| Some(then) != current)
+        })?;
+        Some(SkipReason::Replaced(id.clone()))
+    }
+
+    fn incarnation_then(&self, id: &Id) -> Option<Timestamp> {
+        match self.delta.find(&RowKey::Resource(id.clone())) {
+            Some(change) => change.rows().find_map(created_at),
+            None => self.later.incarnation(id),
+        }
+    }
+}
