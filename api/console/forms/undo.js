@@ -54,18 +54,29 @@ export function UndoChange({ index, report, close }) {
 }
 
 /** @param {UndoResult} props */
-function Preview({ conflicts, rows, restored, superseded, trashed, access, is_truncated: isTruncated }) {
+function Preview({ conflicts, rows, skipped, skipped_hidden: hidden, restored, superseded, trashed, access, is_truncated: isTruncated }) {
   if (conflicts) {
     return html`<div class="callout bad" role="alert">
       <p>Later changes prevent this undo:</p>
       <ul class="list">${conflicts.map(({ message }) => html`<li>${message}</li>`)}</ul>
     </div>`;
   }
-  return html`<p>The whole change is reverted, with the following result.</p>
+  return html`<p>${skipped.length + hidden ? 'A part of the' : 'The whole'} change is reverted, with the following result.</p>
     ${h(Rows, { rows })} ${h(Items, { title: 'Restored', items: restored })} ${h(Items, { title: 'Moved to the trash', items: trashed })}
+    ${skipped.length + hidden > 0 && h(Skipped, { skipped, hidden })}
     ${h(Items, { title: 'Not restored (replaced or exposed)', items: superseded })} ${isTruncated && html`<p>${TRUNCATED}</p>`}
     <h3>Access changes</h3>
     ${h(GainsAndLosses, { access })}`;
+}
+
+/** @param {{skipped: UndoResult['skipped'], hidden: number}} props */
+function Skipped({ skipped, hidden }) {
+  const { some, more } = useFirst(skipped, 'rows', 8);
+  /** @param {UndoResult['skipped'][number]} row */
+  const cells = ({ kind, id, role, name, message }) => [plainId(id), [kind, role && plainId(role), name].filter(Boolean).join(': '), message];
+  return html`<h3>Not reverted</h3>
+    ${some.length > 0 && table('Rows that are not reverted', ['Resource', 'Details', 'Reason'], some, cells)}${more}
+    ${hidden > 0 && html`<p>${counted(hidden, 'row')} in other branches or accounts.</p>`}`;
 }
 
 /** @param {{title: string, items: TrashItem[]}} props */

@@ -41,6 +41,8 @@ interface TrashItem {
 /** `POST /undo/{account}/{index}` */
 interface UndoResult {
   rows: RowDifference[];
+  skipped: (RowDifference & { message: string })[];
+  skipped_hidden: number;
   restored: TrashItem[];
   superseded: TrashItem[];
   trashed: TrashItem[];

@@ -1,18 +1,22 @@
-//! Plans a policy load on one view of the state.
+//! Plans a policy load on one view of the state, and applies its rules to an undo.
 
 use std::collections::BTreeSet;
 
 use conclave_api_core::error::ApiError;
+use conclave_api_core::settings::Settings;
 use conclave_domain::access_change::Preview;
 use conclave_domain::budget::{Budget, Exhausted};
 use conclave_domain::ca_policy::review;
 use conclave_domain::event::Event;
 use conclave_domain::id::AccountName;
+use conclave_domain::journal::{RowChange, undo};
 use conclave_domain::nesting::deepest_new_membership;
 use conclave_domain::pki::records::CaId;
+use conclave_domain::rbac::Subject;
 use conclave_domain::state::State;
 use conclave_policy::{
-    self, Comparison, ComparisonStep, InvalidRecord, LoadRequest, Plan, PolicyError, PreparedPolicy,
+    self, Comparison, ComparisonStep, InvalidRecord, LoadRequest, Plan, PolicyError,
+    PreparedPolicy, Review,
 };
 
 /// Rows to compare between two checks of the budget.
@@ -57,12 +61,28 @@ pub(crate) fn plan_load(
         budget.check()?;
         if let ComparisonStep::Done(mut plan) = comparison.advance(ROWS_PER_STEP)? {
             check_group_depth(state, &plan.changes, group_depth_max).map_err(PlanError::Refused)?;
+            let after = || Ok(Preview::of(state, &plan.changes, budget)?.after);
             let warnings =
-                review_certificates(state, request.policy.account(), &plan.changes, budget)?;
+                review_certificates(state, request.policy.account(), &plan.changes, after, budget)?;
             plan.warnings.extend(warnings);
             return Ok(*plan);
         }
     }
+}
+
+/// Refuses an undo whose result a load could not produce.
+pub(crate) fn review_undo(
+    state: &State,
+    actor: Subject<'_>,
+    plan: &undo::Plan,
+    settings: &Settings,
+    budget: Budget<'_>,
+) -> Result<(), PlanError> {
+    let changes: Vec<_> = plan.changes.iter().filter_map(RowChange::to_event).collect();
+    check_group_depth(state, &changes, settings.group_depth_max).map_err(PlanError::Refused)?;
+    let after = Preview::of_effects(state, &plan.effects, budget)?.after;
+    Review::new(state, actor, &changes).check_undo(&after, settings.rules_for_policies())?;
+    review_certificates(state, &plan.summary.account, &changes, || Ok(after), budget).map(drop)
 }
 
 /// Refuses changes that add a mistake to the annotations of certificates, and returns the warnings about CAs.
@@ -70,6 +90,7 @@ fn review_certificates(
     before: &State,
     account: &AccountName,
     changes: &[Event],
+    after: impl FnOnce() -> Result<State, Exhausted>,
     budget: Budget<'_>,
 ) -> Result<Vec<String>, PlanError> {
     let has_cas = before.service_cas().cas_in(account).any(|(ca, _)| !ca.is_reserved());
@@ -90,7 +111,7 @@ fn review_certificates(
     if annotated.is_empty() && !affects_cas {
         return Ok(Vec::new());
     }
-    let after = Preview::of(before, changes, budget)?.after;
+    let after = after()?;
     for resource in annotated {
         budget.check()?;
         let stored = review::mistakes(before, resource);

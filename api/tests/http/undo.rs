@@ -11,7 +11,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::harness::console::{self, PAGE};
-use crate::harness::{Reply, TestServer};
+use crate::harness::{Reply, TestServer, basic_header};
 
 const ADMIN: &str = "demo/admin";
 const ALICE: &str = "demo/alice";
@@ -38,8 +38,12 @@ const PERMIT_EVE: &str =
     "- !permit {role: !user eve, privilege: execute, resource: !variable team/app/a}";
 
 async fn start() -> TestServer {
+    start_at(feature_level::NEWEST).await
+}
+
+async fn start_at(level: u32) -> TestServer {
     let server = TestServer::new();
-    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    server.propose(Actor::Node, Command::RaiseLevel { level });
     server.load_policy("demo", ROOT).await;
     assert_eq!(load(&server, Method::PUT, "team", TEAM).await, None);
     for (id, value) in [("a", "canary-1"), ("a", "canary-2"), ("b", "canary-3")] {
@@ -164,18 +168,155 @@ async fn conflicts_protect_later_rows_without_naming_hidden_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn requires_update_on_the_policy_of_every_restored_permit() {
+async fn grants_of_other_branches_and_accounts_are_skipped_and_left_to_their_policies() {
     let server = start().await;
     load(&server, Method::POST, "root", PERMIT_EVE).await;
+    let foreign = "- !variable x\n- !permit {role: !host {account: demo, id: /team/app/web}, privilege: read, resource: !variable x}";
+    server.load_policy("other", foreign).await;
     let entry = delete_app(&server).await;
     let before = server.state.state_hash().unwrap().hash;
-    for who in [ALICE, "demo/eve", "demo/auditor"] {
+    for who in ["demo/eve", "demo/auditor"] {
         expect(403, &undo(&server, who, entry).await);
         expect(403, &undo(&server, who, format!("{entry}?dryRun=true")).await);
         assert_eq!(get(&server, who, "/trash/demo").await.json()["secrets"], json!([]));
     }
     assert_eq!(server.state.state_hash().unwrap().hash, before);
-    expect(200, &undo(&server, ADMIN, entry).await);
+    assert_eq!(
+        column(&get(&server, ALICE, "/trash/demo").await.json()["secrets"], "id"),
+        json!([A, B])
+    );
+
+    let reply = undo(&server, ALICE, entry).await;
+    let result = expect(200, &reply);
+    assert_eq!(column(&result["skipped"], "reason"), json!(["forbidden"]));
+    assert_eq!(
+        (&result["skipped"][0]["role"], &result["skipped_hidden"]),
+        (&json!("demo:user:eve"), &json!(1))
+    );
+    assert!(!reply.text().contains("other:"));
+    assert_eq!(value(&server, "a").await.text(), "canary-2");
+    let read_by_eve =
+        async || get(&server, "demo/eve", "/secrets/demo/variable/team/app/a").await.status;
+    assert_eq!(read_by_eve().await, 404);
+
+    let is_listed = async |who| {
+        let entries = column(&get(&server, who, "/undo/demo").await.json()["entries"], "index");
+        entries.as_array().unwrap().contains(&json!(entry))
+    };
+    assert_eq!((is_listed(ALICE).await, is_listed(ADMIN).await), (false, true));
+    assert_eq!(
+        column(&expect(200, &undo(&server, ADMIN, entry).await)["rows"], "role"),
+        json!(["demo:user:eve"])
+    );
+    assert_eq!(read_by_eve().await, 200);
+    assert!(!is_listed(ADMIN).await);
+    assert_eq!(
+        expect(409, &undo(&server, ADMIN, entry).await)["conflicts"][0]["reason"],
+        "already-undone"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn later_revocations_are_skipped_and_the_values_are_restored() {
+    let server = start().await;
+    load(&server, Method::POST, "root", PERMIT_EVE).await;
+    let first_key = server.api_key(WEB);
+    let entry = delete_app(&server).await;
+    load(&server, Method::PUT, "team", TEAM).await;
+    load(&server, Method::POST, "root", PERMIT_EVE).await;
+    load(&server, Method::PATCH, "root", &PERMIT_EVE.replace("!permit", "!deny")).await;
+    load(&server, Method::PATCH, "team", "- !delete {record: !host app/web}").await;
+    let result = expect(200, &undo(&server, ADMIN, entry).await);
+    assert_eq!(column(&result["restored"], "id"), json!([A, B]));
+    assert_eq!(column(&result["skipped"], "reason"), json!(vec!["removed"; 4]));
+    expect(404, &get(&server, "demo/eve", "/secrets/demo/variable/team/app/a").await);
+    let login = "/authn/demo/host%2Fteam%2Fapp%2Fweb/authenticate";
+    expect(401, &server.send(&Method::POST, login, &[], first_key).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn undoing_the_reload_first_restores_everything_but_the_tokens() {
+    let server = start().await;
+    load(&server, Method::POST, "root", PERMIT_EVE).await;
+    let (key, token) = (server.api_key(WEB), server.auth_header(WEB).await);
+    let entry = delete_app(&server).await;
+    let reload = load(&server, Method::PUT, "team", TEAM).await.unwrap();
+    let preview = expect(200, &undo(&server, ADMIN, format!("{entry}?dryRun=true")).await);
+    assert_eq!(column(&preview["skipped"], "reason"), json!(["replaced"]));
+    expect(200, &undo(&server, ADMIN, reload).await);
+    assert_eq!(expect(200, &undo(&server, ADMIN, entry).await)["skipped"], json!([]));
+    expect(401, &server.send(&Method::GET, "/whoami", &[("authorization", &token)], "").await);
+    server.api_keys.lock().unwrap().insert(WEB.to_owned(), key);
+    assert_eq!(value(&server, "a").await.text(), "canary-2");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_admin_reverts_its_own_restriction() {
+    for level in [feature_level::REVOCATION - 1, feature_level::NEWEST] {
+        let server = start_at(level).await;
+        load(
+            &server,
+            Method::POST,
+            "root",
+            "- !permit {role: !user eve, privilege: update, resource: !policy root}",
+        )
+        .await;
+        load(&server, Method::PATCH, "root", "- !user {id: admin, restricted_to: [192.0.2.0/24]}")
+            .await;
+        let entry = server.state.applied_index();
+        expect(403, &undo(&server, "demo/eve", entry).await);
+        expect(200, &undo(&server, ADMIN, entry).await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn owner_of_one_branch_learns_nothing_of_another() {
+    let server = start().await;
+    load(&server, Method::POST, "root", "- !policy {id: hidden, owner: !user eve}").await;
+    load(&server, Method::POST, "hidden", "- !variable key").await;
+    server.set_variable("hidden/key", "canary").await;
+    let delete =
+        "- !delete {record: !variable hidden/key}\n- !delete {record: !variable team/app/a}";
+    let entry = load(&server, Method::PATCH, "root", delete).await.unwrap();
+    load(&server, Method::POST, "hidden", "- !variable key").await;
+    server.set_variable("hidden/key", "newer").await;
+    let mut replies = vec![undo(&server, ALICE, format!("{entry}?dryRun=true")).await];
+    for path in [&format!("/undo/demo/{entry}"), "/undo/demo", "/trash/demo"] {
+        replies.push(get(&server, ALICE, path).await);
+    }
+    for reply in replies {
+        expect(200, &reply);
+        assert!(reply.text().contains(A) && !reply.text().contains(":hidden"), "{}", reply.text());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rules_for_new_roles_apply_to_an_undo() {
+    let server = start().await;
+    let entry = delete_app(&server).await;
+    let mut settings = conclave_api::Settings::clone(&server.app.settings());
+    settings.policy_rules.hosts_need_api_key_annotation = true;
+    server.app.change_settings(settings).unwrap();
+    expect(422, &undo(&server, ADMIN, entry).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restored_password_is_named() {
+    let server = start().await;
+    let basic = basic_header("eve", &server.api_key("demo/eve"));
+    let headers = [("authorization", basic.as_str())];
+    expect(
+        204,
+        &server
+            .send(&Method::PUT, "/authn/demo/password", &headers, "Correct-Horse-9-Battery")
+            .await,
+    );
+    let entry =
+        load(&server, Method::PATCH, "root", "- !delete {record: !user eve}").await.unwrap();
+    for request in [format!("{entry}?dryRun=true"), entry.to_string()] {
+        let result = expect(200, &undo(&server, ADMIN, request).await);
+        assert_eq!(column(&result["restored"], "kind"), json!(["api-key", "password"]));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

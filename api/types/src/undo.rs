@@ -45,7 +45,7 @@ pub struct UndoEntry {
     pub resource_count: usize,
     /// Whether the caller may undo the change. The undo can still conflict with later changes.
     pub can_undo: bool,
-    /// The index of the undo that reverted this change, if any.
+    /// The index of the last undo that reverted this change or a part of it, if any.
     pub undone_by: Option<u64>,
     /// The time until which the change can be undone, or null if it is final.
     pub expires_at: Option<String>,
@@ -71,9 +71,15 @@ pub struct UndoResult {
     pub index: Option<u64>,
     /// The rows that the undo adds, changes or removes.
     pub rows: Vec<RowDifference>,
+    /// The rows of the change that the undo leaves out.
+    #[serde(default)]
+    pub skipped: Vec<SkippedRow>,
+    /// The number of further rows that it leaves out, which are in other accounts or not visible to the caller.
+    #[serde(default)]
+    pub skipped_hidden: usize,
     /// The values and credentials that are restored from the trash.
     pub restored: Vec<TrashItem>,
-    /// The values and credentials that are not restored, because they were replaced or may have been exposed.
+    /// The values and credentials that are not restored, because they were replaced, were deleted again, or may have been exposed.
     pub superseded: Vec<TrashItem>,
     /// The secret values that the undo moves to the trash.
     pub trashed: Vec<TrashItem>,
@@ -84,10 +90,22 @@ pub struct UndoResult {
     pub access: Option<serde_json::Value>,
 }
 
+/// A row that an undo leaves out.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SkippedRow {
+    /// What the undo would otherwise have done.
+    #[serde(flatten)]
+    pub row: RowDifference,
+    /// Why it is left out: `forbidden`, `removed`, `replaced` or `missing`.
+    pub reason: String,
+    /// The reason as a sentence.
+    pub message: String,
+}
+
 /// The values or credentials of one resource.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TrashItem {
-    /// The kind of data: `value`, `api-key`, `host-factory-token`, `issuer` or `authenticator`.
+    /// The kind of data: `value`, `api-key`, `password`, `host-factory-token`, `issuer` or `authenticator`.
     pub kind: String,
     /// The ID of the resource, or the name of the issuer. Null for host factory tokens.
     pub id: Option<String>,

@@ -1,6 +1,7 @@
 //! The text form of changes to policy records.
 
 use conclave_api_types::journal::{RowAttributes, RowDifference};
+use conclave_api_types::undo::SkippedRow;
 use conclave_common::text::Text;
 
 use crate::dry_run;
@@ -16,6 +17,14 @@ pub(super) fn table(rows: &[RowDifference]) -> Text {
         ]
     };
     dry_run::table(&["CHANGE", "TYPE", "RESOURCE", "DETAILS"], rows.iter().map(cells).collect())
+}
+
+/// The rows that an undo leaves out.
+pub(super) fn skipped(rows: &[SkippedRow]) -> Text {
+    let cells = |SkippedRow { row, message, .. }: &SkippedRow| {
+        vec![row.kind.clone(), without_account(&row.id).to_owned(), details(row), message.clone()]
+    };
+    dry_run::table(&["TYPE", "RESOURCE", "DETAILS", "REASON"], rows.iter().map(cells).collect())
 }
 
 fn details(row: &RowDifference) -> String {

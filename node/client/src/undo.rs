@@ -134,6 +134,15 @@ fn result_text(result: &UndoResult) -> Text {
     if !result.rows.is_empty() {
         text = text.then("").then(row_differences::table(&result.rows));
     }
+    if !result.skipped.is_empty() {
+        text = text.then("").then("Not reverted:").then(row_differences::skipped(&result.skipped));
+    }
+    if result.skipped_hidden > 0 {
+        text = text.then("").then(format!(
+            "Not reverted because they belong to other branches or accounts: {} more",
+            result.skipped_hidden
+        ));
+    }
     let lists = [
         ("restore", &result.restored),
         ("skip (superseded)", &result.superseded),
@@ -162,6 +171,7 @@ fn item_row(action: &str, item: &TrashItem) -> Vec<String> {
         "value" => format!("{count} version{plural}"),
         "host-factory-token" => format!("{count} host factory token{plural}"),
         "api-key" => "API key".to_owned(),
+        "password" => "password".to_owned(),
         other => format!("{other} configuration"),
     };
     vec![action.to_owned(), item.id.as_deref().map_or("-", without_account).to_owned(), data]

@@ -4,10 +4,12 @@ use std::collections::HashMap;
 
 use conclave_domain::command::LoadMode;
 use conclave_domain::event::Event;
-use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac::Subject;
 use conclave_domain::records::{Fingerprint, NewApiKey, Revision, Sealed, Version};
 use ipnet::IpNet;
+
+use super::error::InvalidRecord;
 
 /// A request to load a policy text.
 #[derive(Debug, Clone, Copy)]
@@ -34,6 +36,27 @@ pub struct PolicyRules {
     pub hosts_need_api_key_annotation: bool,
     /// New and changed dynamic variables must have an existing issuer and valid annotations.
     pub dynamic_secrets: bool,
+}
+
+/// The annotation that [`PolicyRules::hosts_need_api_key_annotation`] requires.
+pub(super) const API_KEY_ANNOTATION: &str = "authn/api-key";
+
+impl PolicyRules {
+    /// Why a record cannot be created.
+    pub(super) fn refusal(
+        self,
+        id: &ResourceId,
+        is_nested: bool,
+        requests_api_key: impl FnOnce() -> bool,
+    ) -> Option<InvalidRecord> {
+        if id.kind() == ResourceKind::User && self.users_in_root_only && is_nested {
+            return Some(InvalidRecord::UserOutsideRoot);
+        }
+        let needs_annotation =
+            id.kind() == ResourceKind::Host && self.hosts_need_api_key_annotation;
+        (needs_annotation && !requests_api_key())
+            .then(|| InvalidRecord::HostWithoutApiKey(id.identifier().to_owned()))
+    }
 }
 
 /// What a load would change.

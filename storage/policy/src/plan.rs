@@ -538,7 +538,7 @@ impl<'a> Planner<'a> {
         for record in &self.desired.records[range] {
             self.check_role(&record.owner, record.owner_location)?;
             self.check_rules(record)?;
-            if record.restricts_admin() && *self.actor.role != record.id {
+            if record.restricts_admin() && !rbac::may_restrict(self.actor.role, &record.id) {
                 let rejection = ResolveRejection::AdminRestriction;
                 return Err(PolicyError::Resolve { rejection, location: Some(record.location) });
             }
@@ -560,22 +560,11 @@ impl<'a> Planner<'a> {
 
     /// Checks a new record against the rules of the operator.
     fn check_rules(&self, record: &DesiredRecord) -> Result<(), PolicyError> {
-        let id = &record.id;
-        let is_user = id.kind() == ResourceKind::User;
-        let is_host = id.kind() == ResourceKind::Host;
-        let object = if is_user && self.rules.users_in_root_only && record.is_nested {
-            InvalidRecord::UserOutsideRoot
-        } else if is_host && self.rules.hosts_need_api_key_annotation && !record.requests_api_key()
-        {
-            InvalidRecord::HostWithoutApiKey(id.identifier().to_owned())
-        } else {
-            return Ok(());
-        };
-        let is_new = self.role(id).is_none();
-        if is_new {
-            Err(PolicyError::Invalid { object, location: Some(record.location) })
-        } else {
-            Ok(())
+        let refusal =
+            self.rules.refusal(&record.id, record.is_nested, || record.requests_api_key());
+        match refusal.filter(|_| self.role(&record.id).is_none()) {
+            Some(object) => Err(PolicyError::Invalid { object, location: Some(record.location) }),
+            None => Ok(()),
         }
     }
 

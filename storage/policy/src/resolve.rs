@@ -12,6 +12,7 @@ use ipnet::IpNet;
 
 use super::error::{ParseRejection, PolicyError, ResolveRejection};
 use super::limits;
+use super::load::API_KEY_ANNOTATION;
 use super::parse::{GrantMember, RecordStatement, Reference, Statement};
 use super::yaml::{YamlNodeId, reject};
 
@@ -57,7 +58,7 @@ impl DesiredRecord {
 
     /// Whether the record has the annotation `authn/api-key: true`.
     pub(super) fn requests_api_key(&self) -> bool {
-        self.annotation("authn/api-key") == Some("true")
+        self.annotation(API_KEY_ANNOTATION) == Some("true")
     }
 }
 

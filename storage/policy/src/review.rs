@@ -14,12 +14,13 @@ use conclave_domain::issuer::{DYNAMIC_PREFIX, ISSUERS_POLICY, issuer_key, issuer
 use conclave_domain::kv::{MountVersion, RESERVED_MOUNTS};
 use conclave_domain::lease::{DatabaseIssuer, InvalidAnnotation, check_deletions};
 use conclave_domain::outcome::reason::Reason;
-use conclave_domain::rbac::Subject;
+use conclave_domain::rbac::{Subject, may_restrict};
 use conclave_domain::records::IssuerKey;
 use conclave_domain::state::{KV_ANNOTATION, State};
 
 use super::dynamic::{self, aws_issuer, issuer_exists, may_use, named_issuer, no_such_issuer};
-use super::error::{InvalidRecord, PolicyError};
+use super::error::{InvalidRecord, PolicyError, ResolveRejection};
+use super::load::{API_KEY_ANNOTATION, PolicyRules};
 use super::resolve::DesiredState;
 
 const ISSUER_ANNOTATION_PREFIX: &str = "issuer/";
@@ -77,7 +78,7 @@ impl<'a> Review<'a> {
     }
 
     /// Whether there is nothing to check, as for most changes.
-    pub fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.variables.is_empty() && self.issuers.is_empty() && self.mounts.is_empty()
     }
 
@@ -91,8 +92,30 @@ impl<'a> Review<'a> {
         preview.map_or(Ok(()), |preview| self.check_result(&preview.after))
     }
 
-    /// Checks the state after a change that its events do not fully describe, such as an undo.
-    pub fn check_result(&self, after: &State) -> Result<(), PolicyError> {
+    /// Checks an undo, which has no text, by the rules of a load. Its events do not fully describe the state after it.
+    pub fn check_undo(&self, after: &State, rules: PolicyRules) -> Result<(), PolicyError> {
+        for change in self.changes {
+            if let Event::RestrictionChanged { role, .. } = change
+                && !may_restrict(self.actor.role, role)
+            {
+                let rejection = ResolveRejection::AdminRestriction;
+                return Err(PolicyError::Resolve { rejection, location: None });
+            }
+            // Hosts that a factory has enrolled have no policy, and the rules do not apply to them.
+            if let Event::ResourceAdded { resource, owner, policy: Some(policy) } = change {
+                let is_nested =
+                    policy.identifier() != "root" || owner.kind() == ResourceKind::Policy;
+                let annotation = after.annotation(resource, API_KEY_ANNOTATION);
+                let requests_api_key = || annotation.is_some_and(|row| row.value == "true");
+                if let Some(object) = rules.refusal(resource, is_nested, requests_api_key) {
+                    return Err(self.locate(resource, object));
+                }
+            }
+        }
+        self.check_result(after)
+    }
+
+    fn check_result(&self, after: &State) -> Result<(), PolicyError> {
         // The log checks this for every change, but a dry run never reaches it.
         if self.desired.is_some()
             && let Err(rejection) = check_deletions(self.before, after)

@@ -66,6 +66,16 @@ fn document(viewer: &Viewer<'_>, conflict: &Conflict) -> UndoConflict {
         Conflict::Changed(key) => {
             ("changed", about(key, "was changed again. Undo the later change first."))
         }
+        Conflict::Removed(key, later) => (
+            "changed",
+            about(
+                key,
+                &format!(
+                    "was affected by a later removal. Undo change {}, or declare again what it removed.",
+                    later.0
+                ),
+            ),
+        ),
         Conflict::Missing(id) => (
             "missing",
             (

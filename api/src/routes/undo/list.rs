@@ -9,11 +9,10 @@ use conclave_api_core::wire::time;
 use conclave_api_types::undo::{UndoDetails, UndoEntry, UndoList};
 use conclave_domain::effect::RowKey;
 use conclave_domain::journal::rows::subject;
-use conclave_domain::journal::{Archive, Delta, Origin, RowChange, Summary};
+use conclave_domain::journal::{Archive, Origin, RowChange, Summary};
 use conclave_domain::time::LogIndex;
 use serde_json::json;
 
-use super::report::listed_changes;
 use super::viewer::{
     PAGE_ITEMS_MAX, PAGE_WORK_MAX, Viewer, parse_index, requested_entry, require_own_account,
 };
@@ -43,7 +42,11 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             if is_listed {
                 let delta = viewer.journal.delta(summary.index).map_err(unreadable)?;
                 work += delta.changes.len();
-                entries.push(entry_document(&viewer, summary, &delta));
+                entries.push(entry_document(
+                    &viewer,
+                    summary,
+                    &viewer.visible_changes(summary, &delta),
+                ));
             }
             Ok(None)
         })?;
@@ -71,30 +74,29 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         let summary =
             summary.filter(|summary| viewer.may_see(summary)).ok_or(ApiError::NOT_FOUND)?;
         let delta = viewer.journal.delta(entry).map_err(unreadable)?;
-        let changes = || listed_changes(&delta.changes, &summary.account);
+        let visible = viewer.visible_changes(&summary, &delta);
+        let changes = || visible.iter().copied().filter(|change| change.is_significant());
         Ok(ApiResponse::json(&UndoDetails {
-            entry: entry_document(&viewer, &summary, &delta),
+            entry: entry_document(&viewer, &summary, &visible),
             rows: changes().skip(offset).take(limit).filter_map(row_document).collect(),
             count: changes().count(),
         }))
     })
 }
 
-fn entry_document(viewer: &Viewer<'_>, summary: &Summary, delta: &Delta) -> UndoEntry {
+fn entry_document(viewer: &Viewer<'_>, summary: &Summary, changes: &[&RowChange]) -> UndoEntry {
     let (origin, policy, undoes) = match &summary.origin {
         Origin::Load(policy) => ("load", Some(policy.to_string()), None),
         Origin::Api => ("api", None, None),
         Origin::Undo(entry) => ("undo", None, Some(entry.0)),
         Origin::System => ("system", None, None),
     };
-    let deleted = delta
-        .changes
+    let deleted = changes
         .iter()
         .filter(|change| matches!(change.key, RowKey::Resource(_)) && change.after.is_none());
     let mut seen = BTreeSet::new();
-    let affected = deleted.chain(&delta.changes).flat_map(RowChange::rows).filter_map(subject);
-    let affected: Vec<_> =
-        affected.filter(|id| *id.account() == summary.account && seen.insert(*id)).collect();
+    let affected = deleted.chain(changes).flat_map(|change| change.rows()).filter_map(subject);
+    let affected: Vec<_> = affected.filter(|id| seen.insert(*id)).collect();
     UndoEntry {
         index: summary.index.0,
         at: time::whole_seconds(summary.at),

@@ -4,5 +4,6 @@ mod conflicts;
 pub(crate) mod list;
 mod report;
 pub(crate) mod revert;
+mod skipped;
 pub(crate) mod trash;
 mod viewer;

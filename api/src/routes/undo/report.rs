@@ -7,15 +7,17 @@ use conclave_api_core::ports::View;
 use conclave_api_types::undo::{TrashItem, UndoResult};
 use conclave_domain::effect::{Effect, Row, RowKey};
 use conclave_domain::event::Event;
-use conclave_domain::id::AccountName;
+use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::journal::rows::{attachment, subject};
 use conclave_domain::journal::undo::Plan;
 use conclave_domain::journal::{Archive, RowChange};
 use conclave_domain::journal_types::Attachment;
-use conclave_domain::records::SecretVersion;
+use conclave_domain::records::{RequestId, SecretVersion};
 use conclave_domain::time::LogIndex;
 use conclave_storage::StorageError;
 
+use super::skipped::Skipped;
+use super::viewer::Viewer;
 use crate::policy_load::audit_events::{events_for_rows, policy_event};
 use crate::routes::journal::row_document;
 
@@ -23,7 +25,7 @@ use crate::routes::journal::row_document;
 const ITEMS_MAX: usize = 1000;
 
 /// Omits implied rows, and those of other accounts that a deletion has cascaded to.
-pub(super) fn listed_changes<'a>(
+fn listed_changes<'a>(
     changes: &'a [RowChange],
     account: &AccountName,
 ) -> impl Iterator<Item = &'a RowChange> {
@@ -35,67 +37,93 @@ pub(super) fn listed_changes<'a>(
 
 /// What an undo will do, or has done.
 pub(super) struct Report {
+    account: AccountName,
     entry: LogIndex,
     /// The entry of the undo itself, once it is committed.
     pub(super) index: Option<LogIndex>,
     changes: Vec<RowChange>,
+    skipped: Skipped,
     restored: BTreeSet<Attachment>,
+    /// The users whose restored credentials include a password.
+    passwords: BTreeSet<RoleId>,
     superseded: BTreeSet<Attachment>,
     trashed: BTreeSet<Attachment>,
 }
 
 impl Report {
-    pub(super) fn planned(plan: Plan) -> Self {
+    pub(super) fn empty(viewer: &Viewer<'_>, entry: LogIndex) -> Self {
+        Self {
+            account: viewer.subject.role.account().clone(),
+            entry,
+            index: None,
+            changes: Vec::new(),
+            skipped: Skipped::default(),
+            restored: BTreeSet::new(),
+            passwords: BTreeSet::new(),
+            superseded: BTreeSet::new(),
+            trashed: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn planned(viewer: &Viewer<'_>, plan: Plan) -> Self {
+        let skipped = Skipped::of(viewer, &plan, ITEMS_MAX);
         let Plan { summary, effects, changes, restored, superseded, .. } = plan;
         let deleted = effects.iter().filter(|effect| matches!(effect, Effect::Delete(_)));
         let trashed = values(deleted.map(Effect::key));
-        Self { entry: summary.index, index: None, changes, restored, superseded, trashed }
+        let passwords = effects.iter().filter_map(|effect| {
+            let Effect::Put(row) = effect else { return None };
+            let Row::Credential(role, credential) = row.as_ref() else { return None };
+            credential.password_hash.as_ref().map(|_| role.clone())
+        });
+        let (passwords, rest) = (passwords.collect(), Self::empty(viewer, summary.index));
+        Self { changes, skipped, restored, passwords, superseded, trashed, ..rest }
     }
 
-    /// `None` if the journal has no undo of the entry.
-    pub(super) fn recorded(view: &View<'_>, entry: LogIndex) -> Result<Option<Self>, StorageError> {
-        let journal = view.journal();
-        let Some(index) = journal.summary(entry)?.and_then(|summary| summary.undone_by) else {
-            return Ok(None);
+    /// Replaces what was planned with what the log has done, which can differ if another change came first.
+    pub(super) fn read_outcome(
+        &mut self,
+        view: &View<'_>,
+        command: &RequestId,
+    ) -> Result<(), StorageError> {
+        let (state, journal) = (view.state, view.journal());
+        let Some(index) = state.stored_reply(command).map(|reply| reply.index) else {
+            return Ok(());
         };
-        let mut delta = journal.delta(index)?;
+        let (mut delta, trash) = (journal.delta(index)?, journal.trash(index)?);
         delta.attached.retain(|attachment| {
             let Attachment::Value(id, version) = attachment else { return true };
-            view.state
-                .secret(id)
-                .and_then(|secret| secret.versions.get(version))
-                .is_none_or(SecretVersion::has_value)
+            let record = state.secret(id).and_then(|secret| secret.versions.get(version));
+            record.is_none_or(SecretVersion::has_value)
         });
-        Ok(Some(Self {
-            entry,
-            index: Some(index),
-            changes: delta.changes,
-            restored: delta.attached,
-            superseded: journal
-                .trash(entry)?
-                .iter()
-                .filter_map(|row| attachment(&row.key()))
-                .collect(),
-            trashed: values(journal.trash(index)?.iter().map(Row::key)),
-        }))
+        let passwords = delta.attached.iter().filter_map(|attachment| {
+            let Attachment::Credential(role) = attachment else { return None };
+            state.credential(role)?.password_hash.as_ref().map(|_| role.clone())
+        });
+        self.passwords = passwords.collect();
+        self.trashed = values(trash.iter().map(Row::key));
+        (self.index, self.changes, self.restored) = (Some(index), delta.changes, delta.attached);
+        Ok(())
     }
 
-    pub(super) fn document(&self, account: &AccountName) -> UndoResult {
-        let mut changes = listed_changes(&self.changes, account);
+    pub(super) fn document(self) -> UndoResult {
+        let mut changes = listed_changes(&self.changes, &self.account);
         let rows = changes.by_ref().take(ITEMS_MAX).filter_map(row_document).collect();
-        let mut is_truncated = changes.next().is_some();
-        let [restored, superseded, trashed] = [&self.restored, &self.superseded, &self.trashed]
-            .map(|attachments| {
-                let mut items = items(attachments);
-                is_truncated |= items.len() > ITEMS_MAX;
-                items.truncate(ITEMS_MAX);
-                items
-            });
-        let index = self.index.map(|index| index.0);
+        let mut is_truncated = changes.next().is_some() || self.skipped.is_truncated;
+        let none = BTreeSet::new();
+        let lists =
+            [(&self.restored, &self.passwords), (&self.superseded, &none), (&self.trashed, &none)];
+        let [restored, superseded, trashed] = lists.map(|(attachments, passwords)| {
+            let mut items = items(attachments, passwords);
+            is_truncated |= items.len() > ITEMS_MAX;
+            items.truncate(ITEMS_MAX);
+            items
+        });
         UndoResult {
             undoes: self.entry.0,
-            index,
+            index: self.index.map(|index| index.0),
             rows,
+            skipped: self.skipped.rows,
+            skipped_hidden: self.skipped.hidden,
             restored,
             superseded,
             trashed,
@@ -111,11 +139,13 @@ impl Report {
         for (operation, verb, moved) in
             [("restore", "restored", &self.restored), ("remove", "removed", &self.trashed)]
         {
-            events.extend(items(moved).into_iter().map(|TrashItem { kind, id, .. }| {
-                let of = id.as_ref().map(|id| format!(" of {id}")).unwrap_or_default();
-                let subject = id.into_iter().map(|id| ("resource".into(), id)).collect();
-                policy_event(operation, user, subject, format!("{user} {verb} {kind}{of}"))
-            }));
+            events.extend(items(moved, &self.passwords).into_iter().map(
+                |TrashItem { kind, id, .. }| {
+                    let of = id.as_ref().map(|id| format!(" of {id}")).unwrap_or_default();
+                    let subject = id.into_iter().map(|id| ("resource".into(), id)).collect();
+                    policy_event(operation, user, subject, format!("{user} {verb} {kind}{of}"))
+                },
+            ));
         }
         events
     }
@@ -139,7 +169,7 @@ fn values(keys: impl Iterator<Item = RowKey>) -> BTreeSet<Attachment> {
 }
 
 /// Sorted by kind, so that values are truncated before credentials.
-fn items(attachments: &BTreeSet<Attachment>) -> Vec<TrashItem> {
+fn items(attachments: &BTreeSet<Attachment>, passwords: &BTreeSet<RoleId>) -> Vec<TrashItem> {
     let mut counts = BTreeMap::new();
     for attachment in attachments {
         let key = match attachment {
@@ -149,6 +179,9 @@ fn items(attachments: &BTreeSet<Attachment>) -> Vec<TrashItem> {
             Attachment::Issuer(key) => ("issuer", Some(key.issuer.clone())),
             Attachment::Authenticator(id) => ("authenticator", Some(id.to_string())),
         };
+        if matches!(attachment, Attachment::Credential(id) if passwords.contains(id)) {
+            counts.insert(("password", key.1.clone()), 1);
+        }
         *counts.entry(key).or_default() += 1;
     }
     counts

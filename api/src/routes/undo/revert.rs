@@ -1,6 +1,8 @@
 //! `POST /undo/{account}/{index}`: reverts a policy change, or previews that. The plan that is made here explains
 //! refusals; the log makes its own.
 
+use std::sync::Arc;
+
 use conclave_api_core::console::login_changes::undo_changes_login;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::budget::off_runtime;
@@ -10,20 +12,21 @@ use conclave_api_types::undo::UndoResult;
 use conclave_domain::access_change::Preview;
 use conclave_domain::budget::Budget;
 use conclave_domain::command::{Actor, Command};
-use conclave_domain::journal::RowChange;
+use conclave_domain::id::ResourceKind;
 use conclave_domain::journal::undo::{self, Plan};
 use conclave_domain::journal_types::JournalCommand;
 use conclave_domain::outcome::Rejection;
 use conclave_domain::rbac;
+use conclave_domain::records::RequestId;
 use conclave_domain::time::LogIndex;
-use conclave_policy::Review;
+use conclave_policy::{PolicyError, ResolveRejection};
 use http::StatusCode;
 use serde_json::json;
 
 use super::conflicts;
 use super::report::Report;
 use super::viewer::{Viewer, requested_entry};
-use crate::policy_load::plan::check_group_depth;
+use crate::policy_load::plan::{PlanError, review_undo};
 use crate::routes::journal::unreadable;
 use crate::routes::policies::dry_run::access_document;
 
@@ -45,7 +48,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let result = if is_dry_run {
         preview(call, entry).await?
     } else {
-        commit(call, entry).await?.document(call.account()?)
+        commit(call, entry).await?.document()
     };
     Ok(ApiResponse::json(&result))
 }
@@ -54,7 +57,7 @@ async fn preview(call: &mut RequestContext, entry: LogIndex) -> Result<UndoResul
     with_plan(call, entry, |viewer, plan, budget| {
         let preview = Preview::of_effects(viewer.state, &plan.effects, budget)?;
         let access = Some(access_document(&preview.access_changes(viewer.subject, budget)?));
-        Ok(UndoResult { access, ..Report::planned(plan).document(viewer.subject.role.account()) })
+        Ok(UndoResult { access, ..Report::planned(viewer, plan).document() })
     })
     .await
 }
@@ -62,17 +65,14 @@ async fn preview(call: &mut RequestContext, entry: LogIndex) -> Result<UndoResul
 async fn commit(call: &mut RequestContext, entry: LogIndex) -> Result<Report, ApiError> {
     let command_id = call.command_id(&[0; 32])?;
     if let Some(Ok(_)) = call.previous_reply(&command_id)? {
-        let _turn = call.scan_turn().await?;
-        if let Some(report) = recorded(call, entry).await? {
-            return Ok(report);
-        }
+        return repeated(call, entry, &command_id).await;
     }
     let needs_proof = call.needs_reauthentication();
-    let planned = with_plan(call, entry, |_, plan, _| {
+    let planned = with_plan(call, entry, |viewer, plan, _| {
         if needs_proof && undo_changes_login(&plan) {
             return Err(ApiError::ReauthenticationRequired);
         }
-        Ok(Report::planned(plan))
+        Ok(Report::planned(viewer, plan))
     });
     let mut planned = planned.await?;
     let actor = Actor::Role(call.caller()?.role.clone());
@@ -85,18 +85,37 @@ async fn commit(call: &mut RequestContext, entry: LogIndex) -> Result<Report, Ap
     }
     // The undo has succeeded, so a node that is slow to apply it reports the plan instead of an error.
     planned.index = Some(LogIndex(call.log_index));
-    let report = recorded(call, entry).await.ok().flatten().unwrap_or(planned);
-    let events = off_runtime(|| report.audit_events(&call.user()));
+    if call.wait_for_index(call.log_index).await.is_ok() {
+        // The view is unauthenticated because the undo may have removed the caller.
+        let _unreadable = off_runtime(|| {
+            call.with_unauthenticated_view(|view| {
+                planned.read_outcome(view, &command_id).map_err(unreadable)
+            })
+        });
+    }
+    let events = off_runtime(|| planned.audit_events(&call.user()));
     call.audit_events.extend(events);
-    Ok(report)
+    Ok(planned)
 }
 
-/// The view is unauthenticated because the undo may have removed the caller.
-async fn recorded(call: &mut RequestContext, entry: LogIndex) -> Result<Option<Report>, ApiError> {
-    call.wait_for_index(call.log_index).await?;
-    off_runtime(|| {
-        call.with_unauthenticated_view(|view| Report::recorded(view, entry).map_err(unreadable))
+/// The report for a request that the log has applied before. A new plan finds what the undo has left out.
+async fn repeated(
+    call: &mut RequestContext,
+    entry: LogIndex,
+    command: &RequestId,
+) -> Result<Report, ApiError> {
+    let now = call.now;
+    call.scan(|view, caller, _| {
+        let viewer = Viewer::new(view, caller, now)?;
+        let plan = undo::plan(view.state, &viewer.journal, entry, Some(viewer.subject), now);
+        let mut report = match plan.map_err(unreadable)? {
+            Ok(plan) => Report::planned(&viewer, plan),
+            Err(_) => Report::empty(&viewer, entry),
+        };
+        report.read_outcome(view, command).map_err(unreadable)?;
+        Ok(report)
     })
+    .await
 }
 
 /// Calls `work` with a plan that is allowed and has no conflicts.
@@ -105,18 +124,21 @@ async fn with_plan<T>(
     entry: LogIndex,
     work: impl FnOnce(&Viewer<'_>, Plan, Budget<'_>) -> Result<T, ApiError>,
 ) -> Result<T, ApiError> {
-    let (now, depth_max) = (call.now, call.services.settings().group_depth_max);
+    let (now, settings) = (call.now, Arc::clone(&call.services.settings()));
     call.scan(|view, caller, budget| {
         let viewer = Viewer::new(view, caller, now)?;
         let plan = undo::plan(view.state, &viewer.journal, entry, Some(viewer.subject), now);
         let plan = match plan.map_err(unreadable)? {
             Err(Rejection::UndoExpired) => return Err(expired(&viewer, entry, budget)?),
+            Err(Rejection::Forbidden { resource, .. }) if resource.kind() == ResourceKind::User => {
+                return Err(only_admin());
+            }
             Err(Rejection::Forbidden { resource, .. }) => {
                 let is_visible = rbac::is_visible(view.state, viewer.subject, &resource);
                 let policy = if is_visible {
                     resource.to_string()
                 } else {
-                    "every policy that it affects".to_owned()
+                    "a policy that it affects".to_owned()
                 };
                 let text =
                     format!("undoing change {} requires the update privilege on {policy}", entry.0);
@@ -125,17 +147,25 @@ async fn with_plan<T>(
             plan => plan?,
         };
         conflicts::check(&viewer, &plan)?;
-        let events: Vec<_> = plan.changes.iter().filter_map(RowChange::to_event).collect();
-        check_group_depth(view.state, &events, depth_max)?;
-        let review = Review::new(view.state, viewer.subject, &events);
-        if !review.is_empty() {
-            review
-                .check_result(&Preview::of_effects(view.state, &plan.effects, budget)?.after)
-                .map_err(|error| ApiError::Unprocessable(error.to_string()))?;
-        }
+        review_undo(view.state, viewer.subject, &plan, &settings, budget).map_err(refusal)?;
         work(&viewer, plan, budget)
     })
     .await
+}
+
+fn refusal(error: PlanError) -> ApiError {
+    match error {
+        PlanError::Policy(PolicyError::Resolve {
+            rejection: ResolveRejection::AdminRestriction,
+            ..
+        }) => only_admin(),
+        PlanError::Policy(error) => ApiError::Unprocessable(error.to_string()),
+        PlanError::Refused(refusal) => refusal,
+    }
+}
+
+fn only_admin() -> ApiError {
+    ApiError::Plain(StatusCode::FORBIDDEN, ResolveRejection::AdminRestriction.to_string())
 }
 
 fn expired(viewer: &Viewer<'_>, entry: LogIndex, budget: Budget<'_>) -> Result<ApiError, ApiError> {

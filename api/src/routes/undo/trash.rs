@@ -33,8 +33,12 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
             let delta = viewer.journal.delta(summary.index).map_err(unreadable)?;
             work += delta.changes.len();
             let skipped = if summary.index == through { first_row } else { 0 };
+            let authority = viewer.authority(summary);
             for (row, change) in delta.changes.iter().enumerate().skip(skipped) {
                 budget.check()?;
+                if !authority.governs(&delta, change) {
+                    continue;
+                }
                 match deleted_secret(&viewer, summary, change)? {
                     Some(_) if secrets.len() == limit => return Ok(Some((summary.index, row))),
                     secret => secrets.extend(secret),
@@ -66,10 +70,7 @@ fn deleted_secret(
     change: &RowChange,
 ) -> Result<Option<DeletedSecret>, ApiError> {
     let Some(Row::Resource(id, _)) = change.before.as_deref() else { return Ok(None) };
-    if id.kind() != ResourceKind::Variable
-        || *id.account() != summary.account
-        || viewer.state.secret(id).is_some()
-    {
+    if id.kind() != ResourceKind::Variable || viewer.state.secret(id).is_some() {
         return Ok(None);
     }
     let rows = viewer.journal.trashed_versions(summary.index, id).map_err(unreadable)?;
@@ -77,7 +78,9 @@ fn deleted_secret(
         .iter()
         .filter(|row| matches!(row, Row::SecretVersion(.., record) if record.has_value()))
         .count();
-    let is_deleted = change.after.is_none() && viewer.state.resource(id).is_none();
+    let is_deleted = change.after.is_none()
+        && viewer.state.resource(id).is_none()
+        && summary.undone_by.is_none();
     Ok((is_deleted || versions > 0).then(|| DeletedSecret {
         id: id.to_string(),
         index: summary.index.0,

@@ -9,7 +9,8 @@ use conclave_api_core::ports::View;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::time;
 use conclave_domain::budget::Budget;
-use conclave_domain::journal::Summary;
+use conclave_domain::journal::rows::subject;
+use conclave_domain::journal::{Authority, Delta, RowChange, Summary};
 use conclave_domain::journal_types::Retention;
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
@@ -69,14 +70,13 @@ impl<'a> Viewer<'a> {
     }
 
     pub(super) fn may_see(&self, summary: &Summary) -> bool {
-        self.is_in_account(summary) && (self.is_auditor || self.governs(summary))
+        self.is_in_account(summary) && (self.is_auditor || self.authority(summary).governs_entry())
     }
 
     pub(super) fn can_undo(&self, summary: &Summary) -> bool {
-        summary.undone_by.is_none()
-            && !summary.is_final(self.state, self.now)
+        !summary.is_final(self.state, self.now)
             && self.is_in_account(summary)
-            && self.governs(summary)
+            && self.authority(summary).governs_remainder()
     }
 
     pub(super) fn expires_at(&self, summary: &Summary) -> Option<String> {
@@ -91,16 +91,24 @@ impl<'a> Viewer<'a> {
             && !self.retention.predates(summary.index, &summary.account)
     }
 
-    /// The root policy stands in for one that has since been deleted, even if its name is in use again.
-    fn governs(&self, summary: &Summary) -> bool {
-        let may_update = |policy: &_| rbac::is_allowed(self.state, self.subject, "update", policy);
-        summary.policies.iter().all(|policy| {
-            if self.state.resource(policy).is_some_and(|row| row.created_at <= summary.at) {
-                may_update(policy)
-            } else {
-                may_update(&rbac::root_policy(policy.account()))
-            }
-        })
+    /// The changes of an entry that the caller may see. A deletion can cascade into other branches and accounts.
+    pub(super) fn visible_changes<'d>(
+        &self,
+        summary: &Summary,
+        delta: &'d Delta,
+    ) -> Vec<&'d RowChange> {
+        let authority = self.authority(summary);
+        let is_own = |change: &RowChange| {
+            change.rows().filter_map(subject).all(|id| *id.account() == summary.account)
+        };
+        let is_visible = |change: &&RowChange| {
+            if self.is_auditor { is_own(change) } else { authority.governs(delta, change) }
+        };
+        delta.changes.iter().filter(is_visible).collect()
+    }
+
+    pub(super) fn authority<'s>(&'s self, summary: &'s Summary) -> Authority<'s> {
+        Authority::new(self.state, summary, Some(self.subject))
     }
 
     /// Visits the summaries in `after < index <= through`, newest first, until `visit` returns a value.
