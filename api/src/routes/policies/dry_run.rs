@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use conclave_api_core::credentials::access_token::VerifiedToken;
 use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::View;
 use conclave_api_core::request::budget::write_array;
 use conclave_api_core::wire::documents::dry_run_item;
 use conclave_api_core::wire::json;
@@ -15,22 +16,25 @@ use conclave_domain::access_change::{AccessChanges, Preview};
 use conclave_domain::budget::Budget;
 use conclave_domain::event::Event;
 use conclave_domain::id::{Id, ResourceId};
+use conclave_domain::journal::check_trash_size;
 use conclave_domain::rbac;
 use conclave_domain::records::{Digest, NewApiKey, Sealed};
 use conclave_domain::state::State;
 use conclave_policy::{Plan, PolicyError};
 use serde_json::{Value, json};
 
+use crate::routes::journal::unreadable;
+
 /// The body of the response to a dry run. `parent_branch` is set if the text belongs in that branch.
 pub(super) fn response(
-    before: &State,
+    view: &View<'_>,
     mut plan: Plan,
     wants_access: bool,
     parent_branch: Option<&str>,
     actor: &VerifiedToken,
     budget: Budget<'_>,
 ) -> Result<Vec<u8>, ApiError> {
-    let warnings = std::mem::take(&mut plan.warnings);
+    let (before, warnings) = (view.state, std::mem::take(&mut plan.warnings));
     // Placeholder keys, since the clone is thrown away.
     let changes = plan
         .into_changes(|_role| NewApiKey { sealed: Sealed(Vec::new()), digest: Digest([0; 32]) });
@@ -43,6 +47,11 @@ pub(super) fn response(
     }
     // Deletes cascade, so more may be gone than the plan names.
     let gone = preview.changed_resources.iter().filter(|id| after.resource(id).is_none());
+    let size = check_trash_size(before, &view.journal(), gone.clone()).map_err(unreadable)?;
+    size.map_err(|rejection| ApiError::InvalidPolicy {
+        message: rejection.to_string(),
+        position: None,
+    })?;
     touched.extend(gone.cloned());
     let mut ids: Vec<&ResourceId> = touched.iter().collect();
     ids.sort_by_key(|id| !id.kind().is_role());

@@ -104,7 +104,7 @@ async fn load(call: &mut RequestContext, mode: LoadMode) -> Result<ApiResponse, 
             let plan = plan(view.state, caller, budget)?;
             let parent = wants_access
                 .then(|| conclave_policy::parent_branch(target.identifier(), text.as_bytes()));
-            dry_run::response(view.state, plan, wants_access, parent.flatten(), caller, budget)
+            dry_run::response(view, plan, wants_access, parent.flatten(), caller, budget)
         });
         let body = body.await?.into();
         return Ok(ApiResponse::json_bytes(call.services.capacity.hold_response(body)?));
