@@ -85,3 +85,20 @@ async fn deleting_metadata_destroys_values_and_keeps_only_declared_variables() {
     assert_eq!(kv.put("mixed", json!({"allowed": "2"})).await, 1);
     assert_eq!(kv.get("mixed").await, json!({"allowed": "2"}));
 }
+
+#[tokio::test]
+async fn deleting_metadata_destroys_the_keys_in_the_trash_or_warns() {
+    let kv = Kv::start().await;
+    for path in ["a", "a/below"] {
+        kv.put(path, json!({"kept": "v", "deleted": "v"})).await;
+    }
+    let policy =
+        "- !delete {record: !variable a/deleted}\n- !delete {record: !variable a/below/deleted}";
+    let deletion = kv.conjur("PATCH /policies/demo/policy/secret", policy).await;
+    let reply = kv.call("writer", "DELETE secret/metadata/a", "").await;
+    assert!([reply.header("warning"), &reply.text()].concat().contains("trash"), "{reply:?}");
+    kv.call("admin", "DELETE secret/metadata/a", "").await.is(204);
+    kv.conjur(&format!("POST /undo/demo/{}", deletion.header("x-conclave-undo")), "").await.is(200);
+    kv.variable("secret/a/deleted").await.is(404);
+    kv.variable("secret/a/below/deleted").await.is(200);
+}

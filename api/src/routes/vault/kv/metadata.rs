@@ -15,6 +15,7 @@ use serde_json::json;
 use super::change::{add_event, authorize, ignore, propose, request_id, take_json};
 use super::json::object;
 use super::target::response;
+use super::trash::destroy_deleted_keys;
 use super::versions::{CustomMetadata, SeenPath};
 use crate::routes::vault::body::refused;
 
@@ -92,6 +93,7 @@ pub(super) async fn purge(
         add_event(call, "destroy", ("destroyed all versions of", "destroy all versions of"), &id);
     }
     propose(call, request_id(call)?, KvCommand::Purge(path.clone())).await??;
+    destroy_deleted_keys(call, path).await?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 

@@ -9,6 +9,7 @@ mod list;
 mod metadata;
 mod read;
 mod target;
+mod trash;
 mod versions;
 mod write;
 

@@ -1,0 +1,83 @@
+//! Destroys the values of a path that a policy change has moved to the trash, from where an undo could restore them.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::View;
+use conclave_api_core::request::context::RequestContext;
+use conclave_domain::budget::Budget;
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::digest::sha256;
+use conclave_domain::effect::Row;
+use conclave_domain::id::ResourceId;
+use conclave_domain::journal_types::JournalCommand;
+use conclave_domain::kv_types::KvPath;
+use conclave_domain::outcome::Rejection;
+use conclave_domain::time::LogIndex;
+
+use super::change::add_event;
+use crate::routes::journal::{require_journal, unreadable};
+
+pub(super) async fn destroy_deleted_keys(
+    call: &mut RequestContext,
+    path: &KvPath,
+) -> Result<(), ApiError> {
+    call.wait_for_index(call.log_index).await?;
+    let deleted = call.scan(|view, _, budget| deleted_keys(view, path, budget)).await?;
+    let mut is_complete = true;
+    for (id, entries) in deleted {
+        let request = call.command_id(&sha256(id.to_text().as_bytes()))?;
+        let actor = Actor::Role(call.caller()?.role.clone());
+        let command = Command::Journal(JournalCommand::DestroyDeleted(id.clone(), entries));
+        match call.propose(request, actor, command).await? {
+            Ok(_) => add_event(
+                call,
+                "destroy",
+                ("destroyed the deleted values of", "destroy the deleted values of"),
+                &id,
+            ),
+            Err(Rejection::NotFound { .. }) => {}
+            Err(Rejection::Forbidden { .. }) => is_complete = false,
+            Err(rejection) => return Err(rejection.into()),
+        }
+    }
+    if !is_complete {
+        call.warn(
+            "a policy change has moved values of this path to the trash, and an undo can still restore them; \
+             a role that can undo that change can destroy them with `conclave variable destroy --deleted`",
+        );
+    }
+    Ok(())
+}
+
+/// The variables of a path that have values in the trash, with the entries that deleted them.
+fn deleted_keys(
+    view: &View<'_>,
+    path: &KvPath,
+    budget: Budget<'_>,
+) -> Result<BTreeMap<ResourceId, Vec<LogIndex>>, ApiError> {
+    let (journal, mut keys) = (view.journal(), BTreeMap::<_, Vec<_>>::new());
+    let scan =
+        journal.summaries(require_journal(view.state)?.trash_after, view.applied, |summary| {
+            if summary.trashed_secrets > 0 {
+                for row in journal.trashed_versions_below(summary.index, &path.0)? {
+                    if let Row::SecretVersion(id, _, version) = row
+                        && version.has_value()
+                        && KvPath::of(&id).is_some_and(|(parent, _)| parent == *path)
+                    {
+                        keys.entry(id).or_default().push(summary.index);
+                    }
+                }
+            }
+            Ok(if budget.check().is_ok() {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            })
+        });
+    scan.map_err(unreadable)?;
+    budget.check()?;
+    keys.values_mut().for_each(Vec::dedup);
+    Ok(keys)
+}
