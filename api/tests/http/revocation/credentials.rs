@@ -1,0 +1,186 @@
+//! The credentials that clients hold: how they get and use each kind, and when it has to end.
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use conclave_domain::derived::{Kind, Source};
+use conclave_domain::id::Id;
+use http::Method;
+use serde_json::json;
+
+use super::model::{Change, Fault, Intent, Model};
+use super::steps::Branch;
+use crate::harness::console::{self, cookie};
+use crate::harness::{TestServer, token_header};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Secret {
+    ApiKey,
+    Derived(Kind),
+}
+
+pub(super) const OBTAINABLE: &[Secret] = &[
+    Secret::ApiKey,
+    Secret::Derived(Kind::AccessToken),
+    Secret::Derived(Kind::VaultToken),
+    Secret::Derived(Kind::ConsoleSession),
+    Secret::Derived(Kind::HostFactoryToken),
+];
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Holder {
+    Eve,
+    Host(Branch),
+}
+
+impl Holder {
+    pub(super) fn role(self) -> Id {
+        let text = match self {
+            Self::Eve => "demo:user:eve".to_owned(),
+            Self::Host(branch) => format!("demo:host:{branch}/h"),
+        };
+        text.parse().unwrap()
+    }
+}
+
+pub(super) fn factory(branch: Branch) -> Id {
+    format!("demo:host_factory:{branch}/f").parse().unwrap()
+}
+
+pub(super) struct Held {
+    pub(super) kind: Secret,
+    pub(super) role: Id,
+    pub(super) text: String,
+    /// The entry that ended it.
+    pub(super) ended_by: Option<u64>,
+}
+
+impl Held {
+    /// `None` if the server refuses. `key` is the holder's API key, and `admin` an access token of `admin`.
+    pub(super) async fn obtain(
+        server: &TestServer,
+        kind: Secret,
+        holder: Holder,
+        key: &str,
+        admin: &str,
+    ) -> Option<Self> {
+        let mut role = holder.role();
+        let login = role.to_login();
+        let post = async |uri: String, headers: &[(&str, &str)], body: String| {
+            Some(server.send(&Method::POST, &uri, headers, body).await)
+                .filter(|reply| reply.status.is_success())
+        };
+        let text = match kind {
+            Secret::ApiKey => key.to_owned(),
+            Secret::Derived(Kind::AccessToken) => {
+                let uri = format!("/authn/demo/{}/authenticate", login.replace('/', "%2F"));
+                token_header(&post(uri, &[], key.to_owned()).await?.body)
+            }
+            Secret::Derived(Kind::VaultToken) => {
+                let body = json!({ "role_id": login, "secret_id": key }).to_string();
+                let reply = post("/v1/auth/approle/login".to_owned(), &[], body).await?;
+                reply.json()["auth"]["client_token"].as_str()?.to_owned()
+            }
+            Secret::Derived(Kind::ConsoleSession) => {
+                let reply =
+                    console::log_in(server, &json!({ "login": login, "password": key })).await;
+                reply.status.is_success().then(|| cookie(&reply))?
+            }
+            Secret::Derived(Kind::HostFactoryToken) => {
+                let Holder::Host(branch) = holder else { return None };
+                role = factory(branch);
+                let uri = format!(
+                    "/host_factory_tokens?host_factory={role}&expiration=2024-01-01T00:00:00Z"
+                );
+                let reply = post(uri, &[("authorization", admin)], String::new()).await?;
+                reply.json()[0]["token"].as_str()?.to_owned()
+            }
+            Secret::Derived(_) => return None,
+        };
+        Some(Self { kind, role, text, ended_by: None })
+    }
+
+    /// Uses the credential without changing anything.
+    async fn works(&self, server: &TestServer) -> bool {
+        let get = async |uri: &str, header: (&str, &str)| {
+            server.send(&Method::GET, uri, &[header], "").await.status.is_success()
+        };
+        let vault =
+            async |token: &str| get("/v1/auth/token/lookup-self", ("x-vault-token", token)).await;
+        match self.kind {
+            Secret::ApiKey => {
+                let pair = format!("{}:{}", self.role.to_login(), self.text);
+                vault(&format!("key.{}", URL_SAFE_NO_PAD.encode(pair))).await
+            }
+            Secret::Derived(Kind::AccessToken) => {
+                get("/whoami", ("authorization", &self.text)).await
+            }
+            Secret::Derived(Kind::VaultToken) => vault(&self.text).await,
+            Secret::Derived(Kind::ConsoleSession) => {
+                console::ask(server, &self.text, "/ui/api/whoami").await.status.is_success()
+            }
+            Secret::Derived(Kind::HostFactoryToken) => {
+                let header = format!("Token token=\"{}\"", self.text);
+                let uri = "/host_factories/hosts?id=conjur/reserved";
+                server.send(&Method::POST, uri, &[("authorization", &header)], "").await.status
+                    != 401
+            }
+            Secret::Derived(kind) => panic!("no {kind:?} is obtained"),
+        }
+    }
+
+    fn ends_with(&self, source: Source) -> bool {
+        match self.kind {
+            Secret::ApiKey => matches!(source, Source::Role | Source::ApiKey),
+            Secret::Derived(kind) => kind.ends_with(source),
+        }
+    }
+
+    /// Tries the credential again if its role has changed.
+    pub(super) async fn check(
+        &mut self,
+        server: &TestServer,
+        change: &Change<'_>,
+        model: &mut Model,
+    ) {
+        let [before, after] = [change.before, change.after].map(|side| {
+            let stored = side.state.credential(&self.role);
+            let (key, password) =
+                stored.map(|row| (row.api_key_digest, &row.password_hash)).unzip();
+            (side.incarnation(&self.role), key, password)
+        });
+        let is_restoration = self.is_restored_by(change);
+        if before == after && !is_restoration {
+            return;
+        }
+        let changed = [
+            (Source::Role, before.0 != after.0),
+            (Source::ApiKey, before.1 != after.1),
+            (Source::Password, before.2 != after.2),
+        ];
+        if changed.iter().any(|(source, has_changed)| *has_changed && self.ends_with(*source)) {
+            self.ended_by.get_or_insert(change.index);
+        }
+        let works = self.works(server).await;
+        // A factory that was declared again is not the one that the token came from.
+        if works && is_restoration && before.0 != after.0 {
+            self.ended_by = None;
+        }
+        let fault = if works { Fault::RevokedCredentialWorks } else { Fault::ValidCredentialFails };
+        model.require(works == self.ended_by.is_none(), fault, || {
+            format!("{:?} of {} at {}", self.kind, self.role, change.index)
+        });
+    }
+
+    /// Whether the request undoes the deletion of this very credential, and says so.
+    fn is_restored_by(&self, change: &Change<'_>) -> bool {
+        let is_listed = change.response["restored"].as_array().into_iter().flatten().any(|item| {
+            match self.kind {
+                Secret::ApiKey => item["kind"] == "api-key" && item["id"] == self.role.to_string(),
+                Secret::Derived(kind) => {
+                    kind == Kind::HostFactoryToken && item["kind"] == "host-factory-token"
+                }
+            }
+        });
+        is_listed && matches!(change.intent, Intent::Undo(entry) if self.ended_by == Some(*entry))
+    }
+}

@@ -1,0 +1,79 @@
+//! A model test of revocation. Random sequences of requests go through the routes, and [`model`] checks after each
+//! that revoked access stays revoked, that nobody gains more than a load gives, and that nothing passes between
+//! accounts or incarnations. At the end, everybody who has deleted a value must be able to get it back.
+//!
+//! To cover a new operation, add a [`steps::Step`] and carry it out in [`world`].
+
+mod credentials;
+mod model;
+mod recovery;
+mod snapshot;
+mod steps;
+mod world;
+
+use std::collections::BTreeSet;
+
+use conclave_domain::feature_level::{NEWEST, REVOCATION};
+use proptest::prelude::*;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::TestRunner;
+use tokio::runtime::{Builder, Runtime};
+
+use self::model::{Fault, Violation};
+use self::steps::{Step, sequence};
+use self::world::World;
+
+const SEQUENCES_MAX: u32 = 500;
+
+fn runtime() -> Runtime {
+    Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
+}
+
+async fn run(level: u32, steps: &[Step]) -> Vec<Violation> {
+    let mut world = World::new(level).await;
+    for step in steps {
+        world.take(step).await;
+    }
+    recovery::try_all_undos(&mut world).await;
+    recovery::recover_values(&mut world).await;
+    world.model.violations
+}
+
+#[test]
+fn revoked_access_stays_revoked_and_deleted_values_come_back() {
+    let config = ProptestConfig { failure_persistence: None, ..ProptestConfig::default() };
+    let runtime = runtime();
+    let outcome = TestRunner::new(config).run(&sequence(), |steps| {
+        let violations = runtime.block_on(run(NEWEST, &steps));
+        prop_assert!(violations.is_empty(), "{violations:#?}");
+        Ok(())
+    });
+    if let Err(failure) = outcome {
+        panic!("{failure}");
+    }
+}
+
+/// The log keeps its earlier rules until all members are upgraded, which shows that the model can find each fault.
+#[test]
+fn model_finds_the_faults_of_the_previous_feature_level() {
+    let mut missing = BTreeSet::from([
+        Fault::RevokedRowIsBack,
+        Fault::RevokedCredentialWorks,
+        Fault::InheritedGrant,
+        Fault::InheritedValue,
+        Fault::InheritedReply,
+        Fault::OtherAccountChanged,
+        Fault::LockedOut,
+    ]);
+    let (runtime, mut runner) = (runtime(), TestRunner::deterministic());
+    for _ in 0..SEQUENCES_MAX {
+        let steps = sequence().new_tree(&mut runner).unwrap().current();
+        for violation in runtime.block_on(run(REVOCATION - 1, &steps)) {
+            missing.remove(&violation.fault);
+        }
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("not found: {missing:?}");
+}

@@ -1,0 +1,60 @@
+//! What the model sees of the state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_domain::effect::{Row, RowKey};
+use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::journal::rows::{grantee, is_grant, subject};
+use conclave_domain::rbac::{is_allowed, root_policy};
+use conclave_domain::state::State;
+use conclave_domain::time::Timestamp;
+
+/// A name with the creation time of its resource.
+pub(super) type Incarnation = (Id, Timestamp);
+/// A variable and the fingerprint of a value. No value is written twice.
+pub(super) type Value = (Id, [u8; 16]);
+
+pub(super) struct Snapshot {
+    pub(super) state: State,
+    /// Resources and grants.
+    pub(super) rows: BTreeMap<RowKey, Row>,
+    pub(super) values: BTreeSet<Value>,
+}
+
+impl Snapshot {
+    pub(super) fn of(state: State) -> Self {
+        let (mut rows, mut values) = (BTreeMap::new(), BTreeSet::new());
+        for row in state.rows() {
+            if let Row::SecretVersion(id, _, version) = &row {
+                values.extend(version.has_value().then(|| (id.clone(), version.fingerprint.0)));
+            } else if is_grant(&row) || matches!(row, Row::Resource(..)) {
+                rows.insert(row.key(), row);
+            }
+        }
+        Self { state, rows, values }
+    }
+
+    pub(super) fn incarnation(&self, id: &Id) -> Option<Incarnation> {
+        Some((id.clone(), self.state.resource(id)?.created_at))
+    }
+
+    /// Who gets access to what by a row. A policy that owns a record stands for its branch, whoever declared it.
+    pub(super) fn parties(&self, row: &Row) -> Vec<Incarnation> {
+        let role = grantee(row).filter(|role| is_grant(row) || role.kind() != ResourceKind::Policy);
+        [subject(row), role].into_iter().flatten().filter_map(|id| self.incarnation(id)).collect()
+    }
+
+    /// The policies whose loads can declare, delete and permit a record.
+    pub(super) fn policies_above(&self, id: &Id) -> Vec<Incarnation> {
+        let branch = id.identifier().split_once('/').map(|(branch, _)| {
+            Id::new(id.account().clone(), ResourceKind::Policy, branch).unwrap()
+        });
+        let policies = branch.into_iter().chain([root_policy(id.account())]);
+        policies.filter_map(|policy| self.incarnation(&policy)).collect()
+    }
+
+    pub(super) fn governs(&self, actor: &Id, policy: &Incarnation) -> bool {
+        self.incarnation(&policy.0).as_ref() == Some(policy)
+            && is_allowed(&self.state, actor, "update", &policy.0)
+    }
+}

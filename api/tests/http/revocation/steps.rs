@@ -1,0 +1,205 @@
+//! The operations of a sequence. There are few names, so that they collide often, and any step may be refused.
+
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use super::credentials::{Holder, OBTAINABLE, Secret};
+
+pub(super) const BRANCHES: [&str; 2] = ["a", "b"];
+pub(super) const OWNERS: [&str; 2] = ["ann", "ben"];
+/// The records of a branch, as tag and name. Only a KV write creates the last.
+pub(super) const RECORDS: [(&str, &str); 6] = [
+    ("variable", "x"),
+    ("variable", "y"),
+    ("host", "h"),
+    ("layer", "l"),
+    ("host-factory", "f"),
+    ("variable", "kv/k"),
+];
+
+pub(super) type Branch = &'static str;
+
+/// Who sends a request about a branch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Who {
+    Owner,
+    /// The one of [`OWNERS`] who does not own the branch.
+    Rival,
+    /// Has `update` on `root`, and nothing else.
+    Ops,
+    Admin,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Grantee {
+    Eve,
+    Host(Branch),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Statement {
+    /// All records of the branch, with grants.
+    Everything,
+    /// Another record, so that a replacing load deletes all of these.
+    Typo,
+    Declare(usize, Option<Grantee>),
+    Delete(usize),
+    Permit(Grantee),
+    Deny(Grantee),
+    Grant(Grantee),
+    Revoke(Grantee),
+    RestrictHost,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Step {
+    /// Declares a branch for an owner, who fills it.
+    Provision(Branch, &'static str),
+    DeleteBranch(Who, Branch),
+    /// Gives the name to the other owner, who deletes a value there. The first owner returns, and asks for it.
+    Lend(Branch),
+    Load {
+        who: Who,
+        branch: Branch,
+        into_root: bool,
+        method: &'static str,
+        statement: Statement,
+    },
+    /// The account `other` gives a privilege to a host of this one, or the ownership of a variable.
+    Foreign {
+        branch: Branch,
+        as_owner: bool,
+    },
+    /// Deletes or declares the user `eve`.
+    ToggleEve,
+    RestrictAdmin,
+    Set(Branch, usize),
+    KvWrite(Branch),
+    KvPurge(Branch),
+    /// Undoes the policy change with this many newer ones. With `deletions`, only deletions count.
+    Undo {
+        who: Who,
+        branch: Branch,
+        age: usize,
+        deletions: bool,
+    },
+    Obtain(Secret, Holder),
+    RotateKey(Holder),
+    ChangePassword,
+    Enroll(Branch),
+    RevokeFactoryToken(Branch),
+    /// Repeats an earlier request with its idempotency key.
+    Repeat(usize),
+    RecreateAccount,
+    SetClockBack,
+}
+
+fn branch() -> impl Strategy<Value = Branch> {
+    select(&["a", "a", "b"][..])
+}
+
+fn who() -> impl Strategy<Value = Who> {
+    select(&[Who::Owner, Who::Owner, Who::Owner, Who::Admin, Who::Admin, Who::Ops, Who::Rival][..])
+}
+
+fn grantee() -> impl Strategy<Value = Grantee> {
+    select(&[Grantee::Eve, Grantee::Eve, Grantee::Host("a"), Grantee::Host("b")][..])
+}
+
+fn holder() -> impl Strategy<Value = Holder> {
+    select(&[Holder::Host("a"), Holder::Host("a"), Holder::Host("b"), Holder::Eve][..])
+}
+
+fn load() -> impl Strategy<Value = Step> {
+    let any_method = || select(&["POST", "PATCH", "PATCH", "PUT"][..]);
+    let patch = |statement| ("PATCH", statement);
+    let declare = (0..4_usize, prop::option::of(grantee()));
+    let text = prop_oneof![
+        4 => (any_method(), Just(Statement::Everything)),
+        2 => Just(("PUT", Statement::Typo)),
+        3 => (any_method(), declare.prop_map(|(record, owner)| Statement::Declare(record, owner))),
+        8 => select(&[0, 0, 1, 2, 2, 3, 4, 5][..]).prop_map(Statement::Delete).prop_map(patch),
+        3 => (any_method(), grantee().prop_map(Statement::Permit)),
+        3 => grantee().prop_map(Statement::Deny).prop_map(patch),
+        1 => (any_method(), grantee().prop_map(Statement::Grant)),
+        1 => grantee().prop_map(Statement::Revoke).prop_map(patch),
+        1 => Just(patch(Statement::RestrictHost)),
+    ];
+    (who(), branch(), any::<bool>(), text).prop_map(|(who, branch, root, (method, statement))| {
+        let into_root = method != "PUT" && (who == Who::Ops || (who == Who::Admin && root));
+        Step::Load { who, branch, into_root, method, statement }
+    })
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let undo = (who(), branch(), 0..4_usize, prop::bool::weighted(0.7));
+    prop_oneof![
+        120 => load(),
+        60 => undo.prop_map(|(who, branch, age, deletions)| Step::Undo { who, branch, age, deletions }),
+        25 => (branch(), select(&OWNERS[..])).prop_map(|(branch, owner)| Step::Provision(branch, owner)),
+        12 => (select(&[Who::Admin, Who::Ops][..]), branch()).prop_map(|(who, branch)| Step::DeleteBranch(who, branch)),
+        3 => branch().prop_map(Step::Lend),
+        10 => (branch(), any::<bool>()).prop_map(|(branch, as_owner)| Step::Foreign { branch, as_owner }),
+        10 => Just(Step::ToggleEve),
+        4 => Just(Step::RestrictAdmin),
+        15 => (branch(), 0..2_usize).prop_map(|(branch, record)| Step::Set(branch, record)),
+        10 => branch().prop_map(Step::KvWrite),
+        5 => branch().prop_map(Step::KvPurge),
+        40 => (select(OBTAINABLE), holder()).prop_map(|(kind, holder)| Step::Obtain(kind, holder)),
+        12 => holder().prop_map(Step::RotateKey),
+        1 => Just(Step::ChangePassword),
+        8 => branch().prop_map(Step::Enroll),
+        4 => branch().prop_map(Step::RevokeFactoryToken),
+        15 => (0..8_usize).prop_map(Step::Repeat),
+        1 => Just(Step::RecreateAccount),
+        4 => Just(Step::SetClockBack),
+    ]
+}
+
+pub(super) fn sequence() -> impl Strategy<Value = Vec<Step>> {
+    prop::collection::vec(step(), 0..30)
+}
+
+impl Grantee {
+    fn reference(self) -> String {
+        match self {
+            Self::Eve => "!user /eve".to_owned(),
+            Self::Host(branch) => format!("!host /{branch}/h"),
+        }
+    }
+}
+
+impl Statement {
+    /// `prefix` is the path from the loaded policy to the branch.
+    pub(super) fn text(self, prefix: &str) -> String {
+        let record = |at: usize| format!("!{} {prefix}{}", RECORDS[at].0, RECORDS[at].1);
+        let permit = |tag: &str, role: &str| {
+            format!("- !{tag} {{role: {role}, privilege: execute, resource: {}}}\n", record(0))
+        };
+        let grant = |tag: &str, member: &str| {
+            format!("- !{tag} {{role: {}, member: {member}}}\n", record(3))
+        };
+        match self {
+            Self::Everything => {
+                let text: String =
+                    (0..4).flat_map(|at| ["- ".into(), record(at), "\n".into()]).collect();
+                let factory = format!("- !host-factory {{id: {prefix}f, layers: {}}}\n", record(3));
+                text + &factory + &permit("permit", &record(3)) + &grant("grant", &record(2))
+            }
+            Self::Typo => format!("- !group {prefix}typo\n"),
+            Self::Declare(at, None) => format!("- {}\n", record(at)),
+            Self::Declare(at, Some(owner)) => {
+                let (tag, name) = RECORDS[at];
+                format!("- !{tag} {{id: {prefix}{name}, owner: {}}}\n", owner.reference())
+            }
+            Self::Delete(at) => format!("- !delete {{record: {}}}\n", record(at)),
+            Self::Permit(role) => permit("permit", &role.reference()),
+            Self::Deny(role) => permit("deny", &role.reference()),
+            Self::Grant(member) => grant("grant", &member.reference()),
+            Self::Revoke(member) => grant("revoke", &member.reference()),
+            Self::RestrictHost => {
+                format!("- !host {{id: {prefix}h, restricted_to: [192.0.2.0/24]}}\n")
+            }
+        }
+    }
+}
