@@ -5,6 +5,8 @@ use std::net::IpAddr;
 use conclave_domain::pki::names::SubjectName;
 use x509_parser::extensions::GeneralName;
 
+use crate::name::Name;
+
 /// Subject alternative names.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AlternativeNames {
@@ -13,6 +15,9 @@ pub struct AlternativeNames {
     /// Descriptions of the names of other types, such as email addresses.
     pub others: Vec<String>,
     pub(crate) email_addresses: Vec<String>,
+    pub(crate) directories: Vec<Name>,
+    /// The types of the names that cannot be compared with a name constraint.
+    pub(crate) opaque_types: Vec<&'static str>,
 }
 
 impl AlternativeNames {
@@ -24,7 +29,10 @@ impl AlternativeNames {
             }
             if let GeneralName::RFC822Name(address) = name {
                 self.email_addresses.push((*address).to_owned());
+            } else if let GeneralName::DirectoryName(directory) = name {
+                self.directories.push(Name::of(directory));
             }
+            self.opaque_types.extend(opaque_type(name));
             self.others.push(name.to_string());
         }
     }
@@ -43,6 +51,22 @@ impl AlternativeNames {
             .iter()
             .filter(|name| !matches!(name, SubjectName::Uri(_)))
             .map(SubjectName::value)
+    }
+}
+
+/// The type of a name, if its structure is not known to this crate.
+pub(crate) fn opaque_type(name: &GeneralName<'_>) -> Option<&'static str> {
+    match name {
+        GeneralName::OtherName(..) => Some("otherName"),
+        GeneralName::X400Address(_) => Some("x400Address"),
+        GeneralName::EDIPartyName(_) => Some("ediPartyName"),
+        GeneralName::RegisteredID(_) => Some("registeredID"),
+        GeneralName::RFC822Name(_)
+        | GeneralName::DNSName(_)
+        | GeneralName::DirectoryName(_)
+        | GeneralName::URI(_)
+        | GeneralName::IPAddress(_)
+        | GeneralName::Invalid(..) => None,
     }
 }
 

@@ -1,19 +1,24 @@
 //! A parsed certificate.
 
+use std::collections::HashSet;
+
 use aws_lc_rs::digest::{SHA256, digest};
 use conclave_domain::ca_policy::profile::CertificateUsage;
 use conclave_domain::pki::records::Serial;
 use conclave_domain::time::Timestamp;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{ParsedExtension, X509Extension};
+use x509_parser::oid_registry::OID_X509_EXT_CRL_DISTRIBUTION_POINTS;
 use x509_parser::prelude::FromDer as _;
 use x509_parser::x509::X509Version;
 
 use crate::alternative_names::AlternativeNames;
 use crate::constraints::NameConstraints;
+use crate::crl_scope::DistributionPoint;
 use crate::extension::Extension;
 use crate::name::Name;
 use crate::pem::{self, ReadError};
+use crate::policies::Policies;
 use crate::public_key::PublicKey;
 use crate::signature::{self, SignatureError, Signed};
 
@@ -52,6 +57,10 @@ pub struct Certificate {
     pub(crate) name_constraints: NameConstraints,
     /// The OID of a critical extension that this crate does not know.
     pub(crate) unknown_critical: Option<String>,
+    /// The OID of an extension that is repeated, or that affects validation and cannot be read.
+    pub(crate) malformed_extension: Option<String>,
+    pub(crate) policies: Policies,
+    pub(crate) distribution_points: Vec<DistributionPoint>,
     pub(crate) is_version_1: bool,
 }
 
@@ -96,6 +105,9 @@ impl Certificate {
             extended_usage: None,
             name_constraints: NameConstraints::default(),
             unknown_critical: None,
+            malformed_extension: malformed_extension(parsed.extensions()),
+            policies: Policies::default(),
+            distribution_points: Vec::new(),
             is_version_1: parsed.version() == X509Version::V1,
         };
         parsed.extensions().iter().for_each(|extension| certificate.add_extension(extension));
@@ -107,6 +119,12 @@ impl Certificate {
         reason = "the other extensions do not affect validation"
     )]
     fn add_extension(&mut self, extension: &X509Extension<'_>) {
+        if extension.oid == OID_X509_EXT_CRL_DISTRIBUTION_POINTS
+            && let Some(points) = DistributionPoint::read_all(extension.value, &self.issuer)
+        {
+            self.distribution_points = points;
+            return;
+        }
         match extension.parsed_extension() {
             ParsedExtension::SubjectAlternativeName(names) => {
                 self.alternative_names.extend(&names.general_names);
@@ -129,6 +147,26 @@ impl Certificate {
             }
             ParsedExtension::NameConstraints(constraints) => {
                 self.name_constraints = NameConstraints::of(constraints);
+            }
+            ParsedExtension::CertificatePolicies(all) => {
+                self.policies.asserted =
+                    all.iter().map(|one| one.policy_id.to_id_string()).collect();
+            }
+            ParsedExtension::PolicyMappings(all) => {
+                let pairs = all.mappings.iter().map(|one| {
+                    (
+                        one.issuer_domain_policy.to_id_string(),
+                        one.subject_domain_policy.to_id_string(),
+                    )
+                });
+                self.policies.mappings = pairs.collect();
+            }
+            ParsedExtension::PolicyConstraints(constraints) => {
+                self.policies.require_explicit = constraints.require_explicit_policy;
+                self.policies.inhibit_mapping = constraints.inhibit_policy_mapping;
+            }
+            ParsedExtension::InhibitAnyPolicy(inhibit) => {
+                self.policies.inhibit_any = Some(inhibit.skip_certs);
             }
             ParsedExtension::UnsupportedExtension { .. } | ParsedExtension::ParseError { .. }
                 if extension.critical =>
@@ -203,6 +241,22 @@ impl Certificate {
         self.verify_issuer(self) != Err(SignatureError::Invalid)
     }
 
+    pub(crate) fn is_self_issued(&self) -> bool {
+        self.subject == self.issuer
+    }
+
+    /// Whether nothing suggests that it was meant to be a CA.
+    pub(crate) fn is_for_end_entity(&self) -> bool {
+        !self.is_ca && self.signs_certificates != Some(true)
+    }
+
+    /// An upper bound for the number of its names to which name constraints apply.
+    pub(crate) fn name_count(&self) -> usize {
+        let (names, subject) = (&self.alternative_names, &self.subject);
+        let in_subject = 1 + subject.common_names().len() + subject.email_addresses().len();
+        names.names.len() + names.others.len() + in_subject
+    }
+
     pub(crate) fn extensions(&self) -> Vec<Extension> {
         let Ok((_, parsed)) = X509Certificate::from_der(&self.der) else { return Vec::new() };
         let copy = |extension: &X509Extension<'_>| Extension {
@@ -212,4 +266,15 @@ impl Certificate {
         };
         parsed.extensions().iter().map(copy).collect()
     }
+}
+
+fn malformed_extension(extensions: &[X509Extension<'_>]) -> Option<String> {
+    let mut seen = HashSet::new();
+    let malformed = extensions.iter().find(|one| {
+        // Key usage, alternative names, basic and name constraints, extended key usage, and policy constraints.
+        let restricts =
+            matches!(one.oid.as_bytes(), [0x55, 0x1d, 15 | 17 | 19 | 30 | 37 | 33 | 36 | 54]);
+        !seen.insert(one.oid.as_bytes()) || restricts && one.parsed_extension().error().is_some()
+    });
+    malformed.map(|extension| extension.oid.to_id_string())
 }

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use conclave_domain::pki::names::{SubjectName, stands_for};
 use x509_parser::extensions::{self, GeneralName, GeneralSubtree};
 
+use crate::alternative_names::opaque_type;
 use crate::name::Name;
 
 /// A name to check.
@@ -34,6 +35,8 @@ enum Subtree {
     /// An address followed by its mask.
     Network(Vec<u8>),
     Directory(Name),
+    /// A type of name that cannot be compared.
+    Opaque(&'static str),
 }
 
 /// The names that a CA and all CAs below it may certify.
@@ -44,7 +47,6 @@ pub(crate) struct NameConstraints {
 }
 
 impl NameConstraints {
-    /// Constraints on other types of names are left out, because this crate never writes such names.
     pub(crate) fn of(extension: &extensions::NameConstraints<'_>) -> Self {
         let convert = |subtrees: &Option<Vec<GeneralSubtree<'_>>>| {
             subtrees.iter().flatten().filter_map(|subtree| Subtree::of(&subtree.base)).collect()
@@ -55,8 +57,13 @@ impl NameConstraints {
         }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.permitted.is_empty() && self.excluded.is_empty()
+    pub(crate) fn count(&self) -> usize {
+        self.permitted.len() + self.excluded.len()
+    }
+
+    pub(crate) fn restricts_opaque(&self, kind: &str) -> bool {
+        let mut all = self.permitted.iter().chain(&self.excluded);
+        all.any(|subtree| matches!(subtree, Subtree::Opaque(own) if *own == kind))
     }
 
     pub(crate) fn allows(&self, name: Candidate<'_>) -> bool {
@@ -79,7 +86,7 @@ impl Subtree {
             | GeneralName::X400Address(_)
             | GeneralName::EDIPartyName(_)
             | GeneralName::RegisteredID(_)
-            | GeneralName::Invalid(..) => None,
+            | GeneralName::Invalid(..) => opaque_type(name).map(Self::Opaque),
         }
     }
 

@@ -9,6 +9,7 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certific
 use zeroize::Zeroizing;
 
 use crate::certificate::Certificate;
+use crate::der::{fields, items};
 use crate::pem::{self, Block, ReadError};
 use crate::private_key::PrivateKey;
 
@@ -260,22 +261,6 @@ fn is_der(bytes: &[u8]) -> bool {
 fn split_item(der: &[u8]) -> Option<(&[u8], &[u8])> {
     let (rest, _) = Any::from_ber(der).ok()?;
     Some(der.split_at(der.len() - rest.len()))
-}
-
-/// The fields of a sequence, parsed and as DER.
-fn fields(der: &[u8]) -> Option<Vec<(Any<'_>, &[u8])>> {
-    let (_, sequence) = Any::from_ber(der).ok()?;
-    items(sequence.data).filter(|_| sequence.tag() == Tag::Sequence)
-}
-
-fn items(mut der: &[u8]) -> Option<Vec<(Any<'_>, &[u8])>> {
-    let mut items = Vec::new();
-    while !der.is_empty() {
-        let (rest, item) = Any::from_ber(der).ok()?;
-        items.push((item, &der[..der.len() - rest.len()]));
-        der = rest;
-    }
-    Some(items)
 }
 
 fn truncated() -> ReadError {

@@ -3,34 +3,42 @@
 //!
 //! This crate performs no I/O, reads no clock, and knows nothing about the cluster's state or its
 //! protocols. A certificate is issued through an [`Issuer`], which validates it against the issuer's
-//! [`Path`] before returning it. The rules for DNS names and SPIFFE IDs are in
+//! [`Path`] before returning it. The certificates of other servers and of clients are validated by a
+//! [`TrustStore`], with the same search and checks. The rules for DNS names and SPIFFE IDs are in
 //! [`conclave_domain::pki::names`], because the log applies them too.
 
 mod alternative_names;
 mod certificate;
 mod constraints;
+mod crl_scope;
 mod csr;
+mod der;
 mod extension;
 pub mod file;
 mod name;
 mod path;
 pub mod pem;
+mod policies;
 mod private_key;
 mod public_key;
+mod revocation;
 mod signature;
 mod tls;
+mod trust_store;
 mod write;
 
 pub use alternative_names::AlternativeNames;
 pub use certificate::{Certificate, to_pem};
 pub use csr::{CSR_BYTES_MAX, Csr, CsrError};
 pub use name::Name;
-pub use path::{Path, PathError, Trust};
+pub use path::{CrlProblem, Path, PathError, Trust};
 pub use pem::ReadError;
 pub use private_key::PrivateKey;
 pub use public_key::{PublicKey, PublicKeyParts};
+pub use revocation::RevocationLists;
 pub use signature::SignatureError;
 pub use tls::{rustls_chain, verify_tls_server};
+pub use trust_store::TrustStore;
 pub use write::{
     Crl, Issuer, Purpose, RevokedEntry, Signer, Template, WriteError, new_serial, write_csr,
 };

@@ -6,6 +6,9 @@ use x509_parser::asn1_rs::Tag;
 use x509_parser::prelude::FromDer as _;
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 use yasna::models::ObjectIdentifier;
+use yasna::tags::TAG_SET;
+
+use crate::der::fields;
 
 const COMMON_NAME: u64 = 3;
 const ORGANIZATION: u64 = 10;
@@ -56,6 +59,23 @@ impl Name {
         Self(name.as_raw().to_vec())
     }
 
+    pub(crate) fn from_der(der: &[u8]) -> Self {
+        Self(der.to_vec())
+    }
+
+    /// The name followed by a relative distinguished name with these attributes, which are in DER.
+    pub(crate) fn with_rdn(&self, attributes: &[u8]) -> Option<Self> {
+        let own = fields(&self.0)?;
+        Some(Self(yasna::construct_der(|writer| {
+            writer.write_sequence(|writer| {
+                for (_, rdn) in &own {
+                    writer.next().write_der(rdn);
+                }
+                writer.next().write_tagged(TAG_SET, |writer| writer.write_der(attributes));
+            });
+        })))
+    }
+
     pub(crate) fn der(&self) -> &[u8] {
         &self.0
     }
@@ -87,16 +107,22 @@ impl Name {
         self.parsed().map_or_else(Vec::new, |name| name.iter_email().map(text).collect())
     }
 
-    /// Whether it lies in the subtree of `base`. Case and string types do not matter.
+    /// Whether it lies in the subtree of `base`. Case, spacing and string types do not matter.
     pub(crate) fn is_within(&self, base: &Self) -> bool {
-        let attributes = |name: &Self| -> Vec<(String, String)> {
-            let normalized = |one: &AttributeTypeAndValue<'_>| {
-                (one.attr_type().to_id_string(), text(one).trim().to_lowercase())
-            };
-            name.parsed()
-                .map_or_else(Vec::new, |name| name.iter_attributes().map(normalized).collect())
+        self.normalized().zip(base.normalized()).is_some_and(|(own, base)| own.starts_with(&base))
+    }
+
+    /// Whether two names differ at most in case, spacing and string types.
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
+        self == other || self.normalized().is_some_and(|own| Some(own) == other.normalized())
+    }
+
+    fn normalized(&self) -> Option<Vec<(String, String)>> {
+        let normalized = |one: &AttributeTypeAndValue<'_>| {
+            let value = text(one).to_lowercase();
+            (one.attr_type().to_id_string(), value.split_whitespace().collect::<Vec<_>>().join(" "))
         };
-        attributes(self).starts_with(&attributes(base))
+        Some(self.parsed()?.iter_attributes().map(normalized).collect())
     }
 
     fn parsed(&self) -> Option<X509Name<'_>> {

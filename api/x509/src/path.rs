@@ -2,7 +2,8 @@
 //!
 //! A path is valid only if OpenSSL and Go would both accept it. Unlike webpki, they apply the validity,
 //! path length and name constraints of the root. They differ on self-issued certificates, which count
-//! towards the path length here as they do in Go. Certificate policies are not evaluated.
+//! towards the path length here as they do in Go. Certificate policies and CRLs apply only to the
+//! certificates of peers; see [`crate::TrustStore`].
 
 use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
 use conclave_domain::pki::names::SubjectName;
@@ -42,6 +43,31 @@ pub enum PathError {
         "the path length of {subject} allows {allowed} CAs below it, and this chain has {needed}"
     )]
     PathLength { subject: Name, allowed: u32, needed: usize },
+    #[error(
+        "the path length of {subject} allows {allowed} CAs below it, and exempting self-issued \
+         certificates from that limit is not supported"
+    )]
+    SelfIssuedPathLength { subject: Name, allowed: u32 },
+    #[error(
+        "{subject} names its issuer with another case, spacing or string type than the CA's \
+         certificate does, which is not supported; have it reissued"
+    )]
+    IssuerEncoding { subject: Name },
+    #[error("{subject} has name constraints of the type {kind}, which are not supported")]
+    UnsupportedConstraint { subject: Name, kind: &'static str },
+    #[error("the extension {oid} of {subject} is malformed or repeated")]
+    MalformedExtension { subject: Name, oid: String },
+    #[error("{subject} does not have a certificate policy that its CAs allow")]
+    Policy { subject: Name },
+    #[error(
+        "{subject} is a CA certificate, which is not supported as a client certificate; use one \
+         with CA:FALSE"
+    )]
+    CaAsClient { subject: Name },
+    #[error("{subject} is revoked")]
+    Revoked { subject: Name },
+    #[error("no CRL covers {subject}: {problem}")]
+    NoCrl { subject: Name, problem: CrlProblem },
     #[error("the name constraints of {subject} do not allow certificates for {name}")]
     NameConstraint { subject: Name, name: String },
     #[error("the extended key usage of {subject} does not allow certificates for TLS {peers}")]
@@ -54,6 +80,31 @@ pub enum PathError {
     Stray { subject: Name },
     #[error("the chain is too long, or has too many certificates with the same name")]
     TooComplex,
+}
+
+/// Why the CRLs of a CA do not show whether a certificate is revoked.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum CrlProblem {
+    #[error("the CRL of its issuer is missing; add it")]
+    Missing,
+    #[error("the CRL expired on {}; provide a current one", date(*.0))]
+    Expired(Timestamp),
+    #[error("the CRL cannot be verified: {0}")]
+    Signature(SignatureError),
+    #[error(
+        "the CRL is not signed by its issuer's key, or that key lacks cRLSign, and a separate key \
+         for CRLs is not supported; add the CRL that this key has signed"
+    )]
+    OtherKey,
+    #[error("the CRLs are limited to other certificates or to some reasons; add the complete CRL")]
+    Partial,
+    #[error("there is only a delta CRL; add the complete CRL that it updates")]
+    OnlyDelta,
+    #[error("indirect CRLs are not supported; provide a CRL that the CA issues only for itself")]
+    Indirect,
+    #[error("the CRL has the critical extension {0}, which is not supported")]
+    CriticalExtension(String),
 }
 
 fn date(at: Timestamp) -> String {
@@ -93,10 +144,10 @@ impl<'a> Trust<'a> {
     /// # Errors
     /// Why clients would reject it.
     pub fn validate_leaf(&self, leaf: &'a Certificate) -> Result<Path, PathError> {
-        let mut search =
-            Search { trust: self, chain: vec![leaf], starts_with_ca: false, signatures: 0 };
-        search.extend()?;
-        Ok(self.path(&search.chain[1..]))
+        let mut chain =
+            self.search(leaf, &|chain| self.check(chain, Start::Leaf(leaf.extended_usage)))?;
+        chain.remove(0);
+        Ok(self.path(chain))
     }
 
     /// Validates a CA that is to issue certificates, and returns its path.
@@ -104,27 +155,45 @@ impl<'a> Trust<'a> {
     /// # Errors
     /// Why clients would reject its certificates.
     pub fn validate_ca(&self, ca: &'a Certificate) -> Result<Path, PathError> {
-        let mut search =
-            Search { trust: self, chain: vec![ca], starts_with_ca: true, signatures: 0 };
         if self.roots.contains(ca) {
-            search.check()?;
-        } else {
-            search.extend()?;
+            return self.check(&[ca], Start::Ca).map(|()| self.path(vec![ca.clone()]));
         }
-        Ok(self.path(&search.chain))
+        Ok(self.path(self.search(ca, &|chain| self.check(chain, Start::Ca))?))
     }
 
-    fn path(&self, chain: &[&Certificate]) -> Path {
-        let certificates = chain.iter().copied().cloned().collect();
+    /// Finds a chain from `first` to a root that has valid signatures and passes `check`.
+    pub(crate) fn search(
+        &self,
+        first: &'a Certificate,
+        check: &dyn Fn(&[&Certificate]) -> Result<(), PathError>,
+    ) -> Result<Vec<Certificate>, PathError> {
+        let mut search = Search { trust: self, chain: vec![first], check, signatures: 0 };
+        search.extend()?;
+        Ok(search.chain.into_iter().cloned().collect())
+    }
+
+    fn check(&self, chain: &[&Certificate], start: Start) -> Result<(), PathError> {
+        check_chain(chain, start, self.now, self.accepts_legacy_roots)
+    }
+
+    fn path(&self, certificates: Vec<Certificate>) -> Path {
         Path { certificates, accepts_legacy_roots: self.accepts_legacy_roots }
     }
+}
+
+/// What a chain starts with.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Start {
+    Ca,
+    /// An end entity, with the extended key usage that its CAs must allow: for servers, and for clients.
+    Leaf(Option<(bool, bool)>),
 }
 
 /// A depth-first search for a valid path.
 struct Search<'a, 'b> {
     trust: &'b Trust<'a>,
     chain: Vec<&'a Certificate>,
-    starts_with_ca: bool,
+    check: &'b dyn Fn(&[&Certificate]) -> Result<(), PathError>,
     signatures: usize,
 }
 
@@ -151,8 +220,23 @@ impl<'a> Search<'a, '_> {
                 Err(_) => {}
             }
         }
+        Err(failure.unwrap_or_else(|| self.missing_issuer(last)))
+    }
+
+    fn missing_issuer(&self, last: &Certificate) -> PathError {
         let (subject, issuer) = (last.subject.clone(), last.issuer.clone());
-        Err(failure.unwrap_or(PathError::UnknownIssuer { subject, issuer }))
+        let mut all = self.trust.roots.iter().chain(self.trust.intermediates);
+        // The key identifier spares most certificates the costly comparison of names.
+        let is_meant = |one: &Certificate| {
+            one.subject_key_id == last.authority_key_id
+                && one.subject != issuer
+                && one.subject.is_equivalent(&issuer)
+        };
+        if all.any(is_meant) {
+            PathError::IssuerEncoding { subject }
+        } else {
+            PathError::UnknownIssuer { subject, issuer }
+        }
     }
 
     fn try_issuer(
@@ -167,20 +251,11 @@ impl<'a> Search<'a, '_> {
         }
         verify_signature(last, issuer)?;
         self.chain.push(issuer);
-        let result = if is_root { self.check() } else { self.extend() };
+        let result = if is_root { (self.check)(&self.chain) } else { self.extend() };
         if result.is_err() {
             self.chain.pop();
         }
         result
-    }
-
-    fn check(&self) -> Result<(), PathError> {
-        check_chain(
-            &self.chain,
-            self.starts_with_ca,
-            self.trust.now,
-            self.trust.accepts_legacy_roots,
-        )
     }
 }
 
@@ -208,13 +283,13 @@ fn verify_signature(certificate: &Certificate, issuer: &Certificate) -> Result<(
 }
 
 /// Checks everything but the signatures of a chain that ends with a root.
-fn check_chain(
+pub(crate) fn check_chain(
     chain: &[&Certificate],
-    starts_with_ca: bool,
+    start: Start,
     now: Timestamp,
     accepts_legacy_roots: bool,
 ) -> Result<(), PathError> {
-    let first_ca = usize::from(!starts_with_ca);
+    let first_ca = usize::from(start != Start::Ca);
     for (position, certificate) in chain.iter().enumerate() {
         check_certificate(certificate, now)?;
         let Some(cas_below) = position.checked_sub(first_ca) else { continue };
@@ -222,18 +297,31 @@ fn check_chain(
         if !(is_root && accepts_legacy_roots) {
             check_ca(certificate, is_root)?;
         }
-        check_path_length(certificate, cas_below)?;
+        check_path_length(certificate, cas_below).map_err(|error| {
+            let counted =
+                chain[first_ca..position].iter().filter(|ca| !ca.is_self_issued()).count();
+            match certificate.path_length {
+                Some(allowed) if counted <= allowed as usize => PathError::SelfIssuedPathLength {
+                    subject: certificate.subject.clone(),
+                    allowed,
+                },
+                Some(_) | None => error,
+            }
+        })?;
         for (at, below) in chain[..position].iter().enumerate() {
             check_names(certificate, below, at < first_ca)?;
         }
-        if !starts_with_ca {
-            check_usage(certificate, chain[0].extended_usage)?;
+        if let Start::Leaf(usage) = start {
+            check_usage(certificate, usage)?;
         }
     }
     Ok(())
 }
 
-fn check_certificate(certificate: &Certificate, now: Timestamp) -> Result<(), PathError> {
+pub(crate) fn check_certificate(
+    certificate: &Certificate,
+    now: Timestamp,
+) -> Result<(), PathError> {
     let subject = || certificate.subject.clone();
     let (not_before, not_after) = (certificate.not_before, certificate.not_after);
     if now.seconds() > not_after.seconds() {
@@ -255,7 +343,7 @@ fn check_certificate(certificate: &Certificate, now: Timestamp) -> Result<(), Pa
 
 fn check_ca(ca: &Certificate, is_root: bool) -> Result<(), PathError> {
     // Version 1 has no extensions, so such a certificate is a CA only by being trusted as one.
-    let is_version_1_root = is_root && ca.is_version_1 && ca.subject == ca.issuer;
+    let is_version_1_root = is_root && ca.is_version_1 && ca.is_self_issued();
     if !ca.is_ca && !is_version_1_root {
         return Err(PathError::NotCa { subject: ca.subject.clone() });
     }
@@ -275,7 +363,7 @@ fn check_path_length(ca: &Certificate, needed: usize) -> Result<(), PathError> {
 }
 
 fn check_names(ca: &Certificate, below: &Certificate, is_leaf: bool) -> Result<(), PathError> {
-    if ca.name_constraints.is_empty() {
+    if ca.name_constraints.count() == 0 {
         return Ok(());
     }
     let names = &below.alternative_names;
@@ -287,13 +375,13 @@ fn check_names(ca: &Certificate, below: &Certificate, is_leaf: bool) -> Result<(
         name.contains('.')
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
     };
-    let common_name =
-        below.subject.common_name().filter(|name| uses_common_name && is_host_name(name));
-    if let Some(name) = common_name
-        && !ca
-            .name_constraints
-            .allows(Candidate::Alternative(&SubjectName::Dns(name.to_ascii_lowercase())))
-    {
+    let is_refused = |name: &String| {
+        let as_dns = SubjectName::Dns(name.to_ascii_lowercase());
+        uses_common_name
+            && is_host_name(name)
+            && !ca.name_constraints.allows(Candidate::Alternative(&as_dns))
+    };
+    if let Some(name) = below.subject.common_names().into_iter().find(is_refused) {
         let name = format!(
             "the common name {name}, which clients treat as a DNS name if there is no other"
         );
@@ -302,10 +390,11 @@ fn check_names(ca: &Certificate, below: &Certificate, is_leaf: bool) -> Result<(
     let in_subject = below.subject.email_addresses();
     let addresses =
         names.email_addresses.iter().chain(&in_subject).map(|address| Candidate::Email(address));
-    let has_own_subject = !below.subject.is_empty() && (is_leaf || below.subject != below.issuer);
+    let has_own_subject = !below.subject.is_empty() && (is_leaf || !below.is_self_issued());
     let subject = has_own_subject.then_some(Candidate::Directory(&below.subject));
+    let directories = names.directories.iter().map(Candidate::Directory).chain(subject);
     let mut candidates =
-        names.names.iter().map(Candidate::Alternative).chain(addresses).chain(subject);
+        names.names.iter().map(Candidate::Alternative).chain(addresses).chain(directories);
     candidates.try_for_each(|name| check_name(ca, name))
 }
 
@@ -317,7 +406,10 @@ fn check_name(ca: &Certificate, name: Candidate<'_>) -> Result<(), PathError> {
 }
 
 /// RFC 5280 does not require this, but clients apply the extended key usage of a CA to its certificates.
-fn check_usage(ca: &Certificate, of_leaf: Option<(bool, bool)>) -> Result<(), PathError> {
+pub(crate) fn check_usage(
+    ca: &Certificate,
+    of_leaf: Option<(bool, bool)>,
+) -> Result<(), PathError> {
     let peers = match (of_leaf, ca.extended_usage) {
         (Some((true, _)), Some((false, _))) => "servers",
         (Some((_, true)), Some((_, false))) => "clients",
@@ -438,6 +530,8 @@ impl Path {
     ) -> Result<(), PathError> {
         let chain: Vec<&Certificate> =
             std::iter::once(certificate).chain(&self.certificates).collect();
-        check_chain(&chain, certificate.is_ca, now, self.accepts_legacy_roots)
+        let start =
+            if certificate.is_ca { Start::Ca } else { Start::Leaf(certificate.extended_usage) };
+        check_chain(&chain, start, now, self.accepts_legacy_roots)
     }
 }

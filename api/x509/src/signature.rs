@@ -13,6 +13,9 @@ use crate::public_key::PublicKey;
 /// The sizes of RSA keys that are supported.
 pub(crate) const RSA_BITS: std::ops::RangeInclusive<u16> = 2048..=8192;
 
+/// The OID of DSA keys, as DER.
+const DSA: &[u8] = b"\x06\x07\x2a\x86\x48\xce\x38\x04\x01";
+
 /// Why a signature is not accepted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SignatureError {
@@ -49,13 +52,15 @@ impl<'a> Signed<'a> {
     }
 }
 
-/// Verifies that `key` has signed a certificate or CSR.
+/// Verifies that `key` has signed a certificate, CSR or CRL.
 pub(crate) fn verify(der: &[u8], key: &PublicKey) -> Result<(), SignatureError> {
     let Signed { message, algorithm, signature } =
         Signed::parse(der).ok_or(SignatureError::Invalid)?;
-    let key_type = key
-        .key_type()
-        .ok_or_else(|| SignatureError::Unsupported("an unknown type of key".to_owned()))?;
+    let key_type = key.key_type().ok_or_else(|| {
+        let kind =
+            if key.algorithm.starts_with(DSA) { "a DSA key" } else { "an unknown type of key" };
+        SignatureError::Unsupported(kind.to_owned())
+    })?;
     let (_, oid) = Oid::from_der(algorithm).map_err(|_| SignatureError::Invalid)?;
     if let Some(legacy) = sha1_algorithm(&oid, key_type) {
         let verified = UnparsedPublicKey::new(legacy, &key.bits).verify(message, &signature.data);

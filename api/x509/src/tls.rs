@@ -1,4 +1,4 @@
-//! Verifies a server's certificate with webpki, the verifier of Conclave's own nodes and command line.
+//! Verifies a server's certificate with webpki, which Conclave's nodes and command line use for its own nodes.
 //!
 //! webpki refuses some paths that are valid, such as those with constraints on URIs or directory names. A
 //! certificate that a node presents must therefore pass this check as well as path validation.
