@@ -8,6 +8,7 @@
 
 pub mod proxy;
 pub mod server_call;
+pub mod server_verifier;
 pub mod system_roots;
 pub mod target;
 
@@ -17,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_x509::{file, rustls_chain};
+use conclave_x509::{Certificate, TrustStore, file, rustls_chain};
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HOST, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body::{Body, Frame};
@@ -25,8 +26,8 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use ipnet::IpNet;
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -34,6 +35,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use zeroize::Zeroizing;
 
+use crate::client::server_verifier::{NameCheck, config_builder, describe};
 use crate::client::system_roots::system_roots;
 use proxy::{OutboundProxy, ProxyRules, ProxyServer};
 pub use target::{BoxedStream, OutboundError, Target, parse_ca_certs};
@@ -52,7 +54,7 @@ pub struct OutboundClient {
     timeout: Duration,
     /// The proxy for HTTP requests.
     proxy_rules: Option<ProxyRules>,
-    cached_system_roots: OnceLock<Arc<RootCertStore>>,
+    cached_system_roots: OnceLock<Arc<TrustStore>>,
 }
 
 impl OutboundClient {
@@ -94,9 +96,10 @@ impl OutboundClient {
             line = hop.tunnel(line, target).await?;
             // A proxy that inspects TLS traffic presents certificates of its own CA.
             if let (None, Some(pem)) = (authorities, hop.authorities) {
-                let mut all = RootCertStore::clone(&roots);
-                all.extend(parse_ca_certs(pem)?.roots);
-                roots = Arc::new(all);
+                let of_proxy = parse_ca_certs(pem)?;
+                let all: Vec<Certificate> =
+                    roots.certificates().chain(of_proxy.certificates()).cloned().collect();
+                roots = Arc::new(TrustStore::new(&all));
             }
         }
         let name = identity.server_name.as_deref().unwrap_or(&target.host);
@@ -304,14 +307,14 @@ impl OutboundClient {
     }
 
     /// The given CA certificates, or those of the system.
-    async fn roots(&self, authorities: Option<&str>) -> Result<Arc<RootCertStore>, OutboundError> {
+    async fn roots(&self, authorities: Option<&str>) -> Result<Arc<TrustStore>, OutboundError> {
         match authorities {
             Some(pem) => Ok(Arc::new(parse_ca_certs(pem)?)),
             None => self.system_roots().await,
         }
     }
 
-    async fn system_roots(&self) -> Result<Arc<RootCertStore>, OutboundError> {
+    async fn system_roots(&self) -> Result<Arc<TrustStore>, OutboundError> {
         if let Some(roots) = self.cached_system_roots.get() {
             return Ok(roots.clone());
         }
@@ -330,7 +333,7 @@ impl OutboundClient {
 }
 
 fn client_config(
-    roots: Arc<RootCertStore>,
+    roots: Arc<TrustStore>,
     protocols: &[&[u8]],
 ) -> Result<ClientConfig, OutboundError> {
     ClientIdentity::default().client_config(roots, protocols)
@@ -348,16 +351,12 @@ struct ClientIdentity {
 impl ClientIdentity {
     fn client_config(
         &self,
-        roots: Arc<RootCertStore>,
+        roots: Arc<TrustStore>,
         protocols: &[&[u8]],
     ) -> Result<ClientConfig, OutboundError> {
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let unusable =
             |error: &dyn std::fmt::Display| OutboundError::Unreachable(error.to_string());
-        let builder = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|error| unusable(&error))?
-            .with_root_certificates(roots);
+        let builder = config_builder(roots, NameCheck::Strict).map_err(|error| unusable(&error))?;
         let mut config = match &self.certificate {
             None => builder.with_no_client_auth(),
             Some((chain, key)) => {
@@ -405,7 +404,7 @@ async fn tls_handshake(
     let name = ServerName::try_from(host.to_owned())
         .map_err(|_| OutboundError::Url("the host is not a valid TLS server name"))?;
     let covered = TlsConnector::from(Arc::new(config)).connect(name, line).await;
-    covered.map_err(|error| OutboundError::Unreachable(format!("TLS: {error}")))
+    covered.map_err(|error| OutboundError::Unreachable(format!("TLS: {}", describe(&error))))
 }
 
 /// Whether an error response means "try again later": AWS also sends that with status 400.

@@ -1,6 +1,6 @@
 //! Loads the CA certificates that the operating system trusts.
 
-use rustls::RootCertStore;
+use conclave_x509::{Certificate, TrustStore};
 
 /// No CA certificates were found.
 #[derive(Debug, thiserror::Error)]
@@ -15,15 +15,14 @@ pub struct NoSystemRoots(String);
 ///
 /// # Errors
 /// [`NoSystemRoots`].
-pub fn system_roots() -> Result<RootCertStore, NoSystemRoots> {
+pub fn system_roots() -> Result<TrustStore, NoSystemRoots> {
     let loaded = rustls_native_certs::load_native_certs();
-    let mut roots = RootCertStore::empty();
-    // Bundles can contain certificates that rustls cannot parse; if one is needed, the handshake
-    // fails.
-    roots.add_parsable_certificates(loaded.certs);
+    // If a certificate that cannot be parsed is needed, the handshake fails.
+    let roots: Vec<Certificate> =
+        loaded.certs.iter().filter_map(|der| Certificate::from_der(der).ok()).collect();
     if roots.is_empty() {
         let reason = loaded.errors.first().map(|error| format!(" ({error})"));
         return Err(NoSystemRoots(reason.unwrap_or_default()));
     }
-    Ok(roots)
+    Ok(TrustStore::new(&roots))
 }

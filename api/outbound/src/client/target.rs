@@ -4,9 +4,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 use std::{fmt, io};
 
-use conclave_x509::{ReadError, file};
+use conclave_x509::{ReadError, TrustStore, file};
 use http::{StatusCode, Uri};
-use rustls::RootCertStore;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 const NOT_HTTPS: &str = "the URL must start with https://";
@@ -138,12 +137,11 @@ impl Target {
 }
 
 /// Parses the CA certificates in a PEM bundle. There must be at least one.
-pub fn parse_ca_certs(pem: &str) -> Result<RootCertStore, OutboundError> {
-    let invalid = || OutboundError::Authorities("ca-cert contains an invalid certificate");
+pub fn parse_ca_certs(pem: &str) -> Result<TrustStore, OutboundError> {
     let certificates = file::certificates(pem.as_bytes()).map_err(|error| {
         let is_damaged = matches!(error, ReadError::Damaged(_));
         if is_damaged {
-            invalid()
+            OutboundError::Authorities("ca-cert contains an invalid certificate")
         } else {
             OutboundError::Authorities("ca-cert contains no certificate")
         }
@@ -151,11 +149,7 @@ pub fn parse_ca_certs(pem: &str) -> Result<RootCertStore, OutboundError> {
     if certificates.len() > AUTHORITIES_MAX {
         return Err(OutboundError::Authorities("ca-cert contains too many certificates"));
     }
-    let mut roots = RootCertStore::empty();
-    for certificate in &certificates {
-        roots.add(certificate.der().into()).map_err(|_| invalid())?;
-    }
-    Ok(roots)
+    Ok(TrustStore::new(&certificates))
 }
 
 #[cfg(test)]

@@ -5,10 +5,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, StdStream};
-use rustls::{CertificateError, ClientConfig};
+use rustls::ClientConfig;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::client::server_verifier::{certificate_error, describe};
 use crate::client::{OutboundClient, OutboundError};
 
 /// Limit of servers for one directory.
@@ -121,13 +122,9 @@ impl DirectoryError {
 impl From<LdapError> for DirectoryError {
     fn from(error: LdapError) -> Self {
         if let LdapError::Io { source } = &error
-            && let Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) =
-                source.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>())
+            && certificate_error(source).is_some()
         {
-            return Self::new(
-                "the server's certificate was issued by an unknown CA (UnknownIssuer); specify \
-                 the certificate of that CA",
-            );
+            return Self::new(describe(source));
         }
         let is_slow = matches!(error, LdapError::Timeout { .. });
         Self { reason: error.to_string(), is_timeout: is_slow }

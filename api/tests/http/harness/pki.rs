@@ -34,6 +34,20 @@ pub(crate) fn create_ca_with(
     CertifiedIssuer::self_signed(params, key).unwrap()
 }
 
+/// A CA below another one, with changes to its certificate.
+pub(crate) fn create_intermediate(
+    issuer: &TestCa,
+    name: &str,
+    change: impl FnOnce(&mut CertificateParams),
+) -> TestCa {
+    let mut params = CertificateParams::new(Vec::new()).unwrap();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    change(&mut params);
+    CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), issuer).unwrap()
+}
+
 /// A certificate with any content and a new key.
 pub(crate) fn issue_certificate(ca: &TestCa, params: &CertificateParams) -> CertificateChain {
     let key = KeyPair::generate().unwrap();
@@ -52,10 +66,17 @@ pub(crate) fn create_ca_and_server(names: &[&str]) -> (TestCa, Certificate, KeyP
 /// A new CA as PEM, and the certificate of a server on this machine with its key.
 pub(crate) fn ca_and_server_certificate() -> (String, Arc<CertifiedKey>) {
     let (ca, certificate, key) = create_ca_and_server(&["localhost", "127.0.0.1", "idp.example"]);
+    (ca.pem(), certified_key(certificate.der(), &key))
+}
+
+/// A certificate with its key, as a server presents it.
+pub(crate) fn certified_key(
+    certificate: &CertificateDer<'static>,
+    key: &KeyPair,
+) -> Arc<CertifiedKey> {
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
     let provider = rustls::crypto::aws_lc_rs::default_provider();
-    let certified = CertifiedKey::from_der(vec![certificate.der().clone()], key, &provider);
-    (ca.pem(), Arc::new(certified.unwrap()))
+    Arc::new(CertifiedKey::from_der(vec![certificate.clone()], key, &provider).unwrap())
 }
 
 pub(crate) fn uri_san(uri: &str) -> SanType {

@@ -15,9 +15,11 @@ use axum::body::Body;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{Request, Response, StatusCode};
+use rustls::sign::CertifiedKey;
 use serde_json::{Value, json};
 
-use super::{HttpsServer, serve_https};
+use super::{HttpsServer, serve_https_with};
+use crate::harness::pki::ca_and_server_certificate;
 
 /// A key that signs tokens.
 pub(crate) struct SigningKey {
@@ -112,6 +114,11 @@ pub(crate) struct MockIssuer {
 
 impl MockIssuer {
     pub(crate) async fn start() -> Self {
+        Self::with_certificate(ca_and_server_certificate()).await
+    }
+
+    /// A server with this certificate, and with the PEM text that its clients are to trust.
+    pub(crate) async fn with_certificate(tls: (String, Arc<CertifiedKey>)) -> Self {
         let responses: Arc<Mutex<HashMap<String, MockResponse>>> = Arc::default();
         let request_counts: Arc<Mutex<HashMap<String, usize>>> = Arc::default();
         let (known, counted) = (responses.clone(), request_counts.clone());
@@ -121,7 +128,7 @@ impl MockIssuer {
             let response = known.lock().unwrap().get(&path).cloned();
             build_response(request, response)
         });
-        let HttpsServer { address, url, ca_pem, stop } = serve_https(router).await;
+        let HttpsServer { address, url, ca_pem, stop } = serve_https_with(router, tls).await;
         Self { address, url, ca_pem, responses, request_counts, _stop: stop }
     }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use conclave_api::{Certificates, ServerTls, serve};
+use rustls::sign::CertifiedKey;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::oneshot;
 
@@ -46,7 +47,13 @@ struct HttpsServer {
 }
 
 async fn serve_https(router: Router) -> HttpsServer {
-    let (ca_pem, certificate) = ca_and_server_certificate();
+    serve_https_with(router, ca_and_server_certificate()).await
+}
+
+async fn serve_https_with(
+    router: Router,
+    (ca_pem, certificate): (String, Arc<CertifiedKey>),
+) -> HttpsServer {
     let served = Certificates { by_name: HashMap::new(), default: Some(certificate) };
     let tls = Arc::new(ServerTls::new(served, None).unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -6,16 +6,16 @@ mod certificate;
 use std::io;
 use std::sync::Arc;
 
+use conclave_outbound::client::server_verifier::{NameCheck, certificate_error, config_builder};
 use conclave_outbound::client::system_roots::system_roots;
-use conclave_x509::{file, rustls_chain};
+use conclave_x509::{TrustStore, file};
 use rustls::ClientConfig;
-use rustls::crypto::aws_lc_rs::default_provider;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use self::certificate::{DatabaseCertVerifier, InvalidServerCertificate};
+use self::certificate::InvalidServerCertificate;
 use crate::error::{DatabaseError, invalid_url};
 
 /// What to do about a server without TLS.
@@ -56,29 +56,23 @@ pub(crate) async fn client_config(
     if mode == TlsMode::Disable {
         return Ok(None);
     }
-    let (roots, pinned) = if let Some(pem) = authorities {
-        let pinned = file::certificates(pem.as_bytes()).map_err(|error| {
+    let (trusted, names) = if let Some(pem) = authorities {
+        let certificates = file::certificates(pem.as_bytes()).map_err(|error| {
             DatabaseError::settings(format_args!(
                 "the variable ca-cert contains no certificate: {error}"
             ))
         })?;
-        let pinned = rustls_chain(&pinned);
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add_parsable_certificates(pinned.iter().cloned());
-        (roots, pinned)
+        // Many guides, including PostgreSQL's own, create certificates that have their name only in the subject.
+        (TrustStore::new(&certificates), NameCheck::CommonName)
     } else {
         let roots = tokio::task::spawn_blocking(system_roots).await;
         let roots = roots.map_err(DatabaseError::settings)?.map_err(|error| {
             DatabaseError::settings(format_args!("{error}; or set the sibling variable ca-cert"))
         })?;
-        (roots, Vec::new())
+        (roots, NameCheck::Strict)
     };
-    let verifier = Arc::new(DatabaseCertVerifier::new(roots, pinned, mode == TlsMode::VerifyFull));
-    let config = ClientConfig::builder_with_provider(default_provider().into())
-        .with_safe_default_protocol_versions()
-        .map_err(DatabaseError::settings)?
-        .dangerous()
-        .with_custom_certificate_verifier(verifier);
+    let names = if mode == TlsMode::VerifyFull { names } else { NameCheck::Skip };
+    let config = config_builder(Arc::new(trusted), names).map_err(DatabaseError::settings)?;
     Ok(Some(config.with_no_client_auth()))
 }
 
@@ -94,6 +88,6 @@ pub(crate) async fn handshake<S: Duplex>(
 
 /// The error of a handshake without the host name, which is the value of a variable.
 fn redact_names(error: io::Error) -> io::Error {
-    let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-    inner.and_then(InvalidServerCertificate::from_rustls).map_or(error, io::Error::other)
+    let invalid = certificate_error(&error).and_then(InvalidServerCertificate::from_rustls);
+    invalid.map_or(error, io::Error::other)
 }

@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_x509::{ReadError, file, rustls_chain};
-use rustls::RootCertStore;
-use rustls::crypto::aws_lc_rs::default_provider;
+use conclave_outbound::client::server_verifier::{NameCheck, config_builder, describe};
+use conclave_x509::{ReadError, TrustStore, file, rustls_chain};
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -113,15 +112,10 @@ fn frame(framing: SyslogFraming, lines: &[String]) -> String {
 /// Certificates and key are read for each connection, so that they can be renewed while the node
 /// runs.
 fn client_config(syslog: &SyslogConfig) -> io::Result<rustls::ClientConfig> {
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(&syslog.ca_file)? {
-        roots.add(certificate).map_err(io::Error::other)?;
-    }
+    let trusted = TrustStore::new(&read_file(&syslog.ca_file, file::certificates)?);
     let key = read_file(&syslog.key_file, file::private_key)?.to_rustls();
-    rustls::ClientConfig::builder_with_provider(default_provider().into())
-        .with_safe_default_protocol_versions()
+    config_builder(Arc::new(trusted), NameCheck::Strict)
         .map_err(io::Error::other)?
-        .with_root_certificates(roots)
         .with_client_auth_cert(certificates(&syslog.certificate_file)?, key)
         .map_err(io::Error::other)
 }
@@ -135,7 +129,8 @@ async fn connect(syslog: &SyslogConfig) -> io::Result<TlsStream<TcpStream>> {
     stream.set_nodelay(true)?;
     let most = u32::try_from(UNACKNOWLEDGED_MAX.as_millis()).map_err(io::Error::other)?;
     rustix::net::sockopt::set_tcp_user_timeout(&stream, most)?;
-    TlsConnector::from(Arc::new(config)).connect(name, stream).await
+    let connected = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
+    connected.map_err(|error| io::Error::new(error.kind(), describe(&error)))
 }
 
 fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
