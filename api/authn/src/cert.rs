@@ -9,16 +9,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_domain::id::{ResourceId, RoleId};
+use conclave_domain::id::{AccountName, ResourceId, RoleId};
 use conclave_domain::pki::records::CertificateId;
 use conclave_domain::time::Timestamp;
 use conclave_outbound::client::parse_ca_certs;
-use conclave_x509::{Certificate, file, rustls_chain};
+use conclave_x509::{Certificate, PathError, RevocationLists, TrustStore, file, rustls_chain};
 use futures::future::BoxFuture;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ClientCertVerifierBuilder, WebPkiClientVerifier};
-use rustls::{CertificateError, RootCertStore};
+use rustls::pki_types::CertificateDer;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -39,6 +36,8 @@ const CERTIFICATE_HEADER: &str = "x-ssl-client-certificate";
 const COMMON_NAME_ANNOTATION: &str = "authn-cert/cn";
 /// Longest certificate chain that is read.
 const CHAIN_MAX: usize = 8;
+/// Longest reason for a refusal, in characters. It contains names that the client has chosen.
+const REASON_CHARS_MAX: usize = 1000;
 
 pub(crate) struct CertAuthenticator {
     key_cache: Arc<KeyCache>,
@@ -86,9 +85,8 @@ struct CertConfig {
 /// Verifies certificate chains by trusted CAs and CRLs.
 struct ClientCertificateVerifier {
     sources: TrustSources,
-    verifiers: Vec<Arc<dyn ClientCertVerifier>>,
-    /// When the first CRL expires, in seconds since 1970.
-    crls_expire_at: Option<i64>,
+    trusted: TrustStore,
+    crls: RevocationLists,
 }
 
 /// The CAs and CRLs that a verifier is built from.
@@ -112,81 +110,91 @@ impl TrustSources {
             && is_same_document(&self.fetched_crls, &other.fetched_crls)
     }
 
-    fn roots(&self) -> Result<RootCertStore, String> {
+    /// The variable that the CAs come from.
+    fn variable(&self) -> &'static str {
+        if self.bundle.is_some() { "bundle-uri" } else { "ca-cert" }
+    }
+
+    fn trusted(&self) -> Result<TrustStore, String> {
         let Some(bundle) = &self.bundle else {
             return parse_ca_certs(&self.authorities).map_err(|error| error.to_string());
         };
-        let mut roots = RootCertStore::empty();
-        let authorities = bundle.certificates().iter().cloned().map(CertificateDer::from);
-        let (taken, _left_out) = roots.add_parsable_certificates(authorities);
-        if taken == 0 {
-            Err("the trust bundle has no CA certificate".to_owned())
-        } else {
-            Ok(roots)
+        let readable =
+            bundle.certificates().iter().filter_map(|der| Certificate::from_der(der).ok());
+        let authorities: Vec<Certificate> = readable.collect();
+        if authorities.is_empty() {
+            return Err("the trust bundle has no CA certificate".to_owned());
         }
+        Ok(TrustStore::new(&authorities))
     }
 
-    fn crls(&self) -> Result<Vec<Vec<u8>>, &'static str> {
+    /// The variable that the CRLs come from; `crl` if there are two.
+    fn crl_variable(&self) -> &'static str {
+        if self.crl.is_some() { "crl" } else { "crl-uri" }
+    }
+
+    fn crls(&self) -> Result<RevocationLists, String> {
         let mut lists = match &self.crl {
             Some(text) => crl::parse_crls(text.as_bytes())?,
             None => Vec::new(),
         };
         lists
             .extend(self.fetched_crls.iter().flat_map(|document| document.certificates()).cloned());
-        Ok(crl::newest_first(lists))
+        RevocationLists::parse(lists).map_err(|error| error.to_string())
     }
 
-    /// A client certificate must be covered by a CRL that has not expired. Intermediate CAs are
-    /// refused only if a CRL lists them, since few CAs publish CRLs for them.
     fn into_verifier(self) -> Result<ClientCertificateVerifier, Denied> {
-        let invalid = |name: &str, reason: &dyn std::fmt::Display| {
-            Denied::new(format!("CONJ00079E '{name}' cannot be used: {reason}"))
-        };
-        let authorities = if self.bundle.is_some() { "bundle-uri" } else { "ca-cert" };
-        let roots = Arc::new(self.roots().map_err(|error| invalid(authorities, &error))?);
-        let lists = self.crls().map_err(|reason| invalid("crl", &reason))?;
-        let lists_end = crl::expires_at(&lists);
-        let lists: Vec<_> = lists.into_iter().map(CertificateRevocationListDer::from).collect();
-        let builder = || {
-            let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-            WebPkiClientVerifier::builder_with_provider(roots.clone(), provider)
-        };
-        let mut builders: Vec<ClientCertVerifierBuilder> = Vec::new();
-        if lists.is_empty() {
-            builders.push(builder());
-        } else {
-            let leaf = builder().with_crls(lists.clone()).only_check_end_entity_revocation();
-            builders.push(leaf.enforce_revocation_expiration());
-            builders.push(builder().with_crls(lists).allow_unknown_revocation_status());
-        }
-        let verifiers: Result<Vec<_>, _> =
-            builders.into_iter().map(ClientCertVerifierBuilder::build).collect();
-        let verifiers = verifiers.map_err(|error| invalid(authorities, &error))?;
-        Ok(ClientCertificateVerifier { sources: self, verifiers, crls_expire_at: lists_end })
+        let trusted = self.trusted().map_err(|error| unusable(self.variable(), &error))?;
+        let crls = self.crls().map_err(|error| unusable(self.crl_variable(), &error))?;
+        Ok(ClientCertificateVerifier { sources: self, trusted, crls })
     }
 }
 
+fn unusable(variable: &str, reason: &dyn std::fmt::Display) -> Denied {
+    Denied::new(format!("CONJ00079E '{variable}' cannot be used: {reason}"))
+}
+
 impl ClientCertificateVerifier {
-    /// Verifies a chain, the client's own certificate first. The outer error is an internal one.
+    /// Runs a check on another thread, because verifying a large CRL or a long chain takes a while.
+    async fn run<T: Send + 'static>(
+        self: &Arc<Self>,
+        check: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> Result<T, Denied> {
+        let verifier = self.clone();
+        let outcome = tokio::task::spawn_blocking(move || check(&verifier)).await;
+        outcome.map_err(|error| ApiError::Internal(error.to_string()).into())
+    }
+
+    /// Verifies a chain, the client's own certificate first, and returns its path to a root. The outer error is
+    /// an internal one.
     async fn verify(
         self: &Arc<Self>,
-        chain: &Arc<[CertificateDer<'static>]>,
+        chain: &Arc<[Certificate]>,
         now: Timestamp,
-    ) -> Result<Result<(), rustls::Error>, Denied> {
-        let now = u64::try_from(now.seconds()).unwrap_or_default();
-        let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(now));
-        let (verifier, chain) = (self.clone(), chain.clone());
-        let verify = move || {
-            let mut verifiers = verifier.verifiers.iter();
-            verifiers
-                .try_for_each(|one| one.verify_client_cert(&chain[0], &chain[1..], now).map(drop))
+    ) -> Result<Result<Vec<Certificate>, PathError>, Denied> {
+        let chain = chain.clone();
+        self.run(move |this| this.trusted.validate_client(&chain[0], &chain[1..], &this.crls, now))
+            .await
+    }
+
+    /// Names a configured certificate or CRL that causes logins to fail.
+    fn check_configuration(&self, now: Timestamp) -> Result<(), Denied> {
+        let check = |one| self.trusted.check_for_clients(one, &self.crls, now);
+        let results: Vec<_> = self.trusted.certificates().map(check).collect();
+        let has_usable = results.iter().any(Result::is_ok);
+        // The next CA is added before it is valid, and only its publisher can clean up a bundle.
+        let is_harmless = |error: &PathError| {
+            has_usable
+                && (self.sources.bundle.is_some() || matches!(error, PathError::NotYetValid { .. }))
         };
-        if self.crls_expire_at.is_none() {
-            return Ok(verify());
+        let mut errors = results.into_iter().filter_map(Result::err);
+        if let Some(error) = errors.find(|error| !is_harmless(error)) {
+            let reason = format!("{error}; replace or remove that certificate");
+            return Err(unusable(self.sources.variable(), &reason));
         }
-        // Each verification checks the signature over the whole CRL, which takes long.
-        let outcome = tokio::task::spawn_blocking(verify).await;
-        outcome.map_err(|error| ApiError::Internal(error.to_string()).into())
+        self.crls.problem(now).map_or(Ok(()), |(issuer, problem)| {
+            Err(unusable(self.sources.crl_variable(), &format!("for {issuer}, {problem}")))
+        })
     }
 }
 
@@ -204,10 +212,14 @@ impl CertAuthenticator {
         {
             self.key_cache.check_provider(webservice, &key_source).await?;
         }
-        let service = self.service(call, webservice).await?;
-        if service.verifier.crls_expire_at.is_some_and(|end| end <= call.now.seconds()) {
-            let reason = "CONJ00079E A CRL has expired; logins fail until it is updated";
-            return Err(Denied::new(reason).into());
+        let (verifier, now) = (self.service(call, webservice).await?.verifier, call.now);
+        verifier.run(move |verifier| verifier.check_configuration(now)).await??;
+        if verifier.sources.bundle.is_none()
+            && let Some(error) =
+                find_revoked(call, webservice.account(), verifier.trusted.certificates())?
+        {
+            let reason = format!("{error}; replace or remove that certificate");
+            return Err(unusable("ca-cert", &reason).into());
         }
         Ok(())
     }
@@ -257,17 +269,18 @@ impl CertAuthenticator {
 
     async fn check(&self, call: &mut RequestContext, attempt: &Attempt) -> Result<RoleId, Denied> {
         let webservice = attempt.webservice()?;
-        let chain: Arc<[CertificateDer<'static>]> = client_certificate_chain(call)?.into();
-        if chain.is_empty() {
-            // Report a configuration error before the missing certificate.
-            self.service(call, &webservice).await?;
-            return Err(Denied::new("CONJ00009E The request has no client certificate"));
-        }
+        let sent = client_certificate_chain(call)?;
+        // A configuration error is reported before a missing certificate.
         let mut service = self.service(call, &webservice).await?;
+        let Some((leaf, others)) = sent.split_first() else {
+            return Err(Denied::new("CONJ00009E The request has no client certificate"));
+        };
+        let own = Certificate::from_der(leaf).map_err(|_| not_trusted(&"it is malformed"))?;
+        let others = others.iter().filter_map(|der| Certificate::from_der(der).ok());
+        let chain: Arc<[Certificate]> = std::iter::once(own).chain(others).collect();
         let mut verified = service.verifier.verify(&chain, call.now).await?;
         // An unknown issuer may be a new CA of the trust bundle: fetch the bundle again.
-        let unknown = rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer);
-        if verified == Err(unknown)
+        if matches!(verified, Err(PathError::UnknownIssuer { .. } | PathError::WrongIssuer { .. }))
             && let Some(known) = service.bundle.clone()
             && let Some(source) = bundle_source(&Variables::read(call, &webservice, &VARIABLES)?)?
             && self.key_cache.fetch_if_changed(&webservice, &source, &known).await?.is_some()
@@ -275,42 +288,40 @@ impl CertAuthenticator {
             service = self.service(call, &webservice).await?;
             verified = service.verifier.verify(&chain, call.now).await?;
         }
-        verified.map_err(|error| not_trusted(&error))?;
-        chain.iter().try_for_each(|certificate| check_revocation(call, attempt, certificate))?;
-        role_from_certificate(call, attempt, &service, &chain[0])
+        let path = verified.map_err(|error| not_trusted(&error))?;
+        if let Some(error) = find_revoked(call, attempt.account()?, path.iter())? {
+            return Err(not_trusted(&error));
+        }
+        role_from_certificate(call, attempt, &service, leaf)
     }
 }
 
-/// Refuses a certificate of the account's own CAs that was revoked. The state says so before any CRL.
-fn check_revocation(
+/// Finds a certificate that one of the account's own CAs has revoked. The state says so before any CRL.
+fn find_revoked<'a>(
     call: &mut RequestContext,
-    attempt: &Attempt,
-    shown: &CertificateDer<'_>,
-) -> Result<(), Denied> {
-    let account = attempt.account()?;
-    let Ok(shown) = Certificate::from_der(shown) else { return Ok(()) };
-    let Some(serial) = shown.serial() else { return Ok(()) };
-    let is_revoked = call.with_unauthenticated_view(|view| {
+    account: &AccountName,
+    certificates: impl Iterator<Item = &'a Certificate>,
+) -> Result<Option<PathError>, Denied> {
+    let shown: Vec<_> = certificates.filter_map(|one| Some((one, one.serial()?))).collect();
+    Ok(call.with_unauthenticated_view(|view| {
         let cas = view.state.service_cas();
-        let ids = cas.cas_in(account).map(|(ca, _)| CertificateId { ca: ca.clone(), serial });
-        for id in ids {
-            let is_revoked = cas.certificate(&id).is_some_and(|found| found.revocation.is_some());
-            if is_revoked {
+        for (ca, _) in cas.cas_in(account) {
+            for (certificate, serial) in &shown {
+                let id = CertificateId { ca: ca.clone(), serial: *serial };
+                if cas.certificate(&id).is_none_or(|found| found.revocation.is_none()) {
+                    continue;
+                }
                 let der = view.certificate_der(&id);
                 let der = der
                     .map_err(|fault| ApiError::Internal(format!("invalid certificate: {fault}")))?;
                 let issued = der.and_then(|der| Certificate::from_der(&der).ok());
-                if issued.is_some_and(|issued| issued.has_same_content(&shown)) {
-                    return Ok(true);
+                if issued.is_some_and(|issued| issued.has_same_content(certificate)) {
+                    return Ok(Some(PathError::Revoked { subject: certificate.subject.clone() }));
                 }
             }
         }
-        Ok(false)
-    })?;
-    if is_revoked {
-        return Err(Denied::new("CONJ00015E The client certificate is revoked"));
-    }
-    Ok(())
+        Ok(None)
+    })?)
 }
 
 /// Where the CA certificates of a trust domain are published.
@@ -327,10 +338,8 @@ fn crl_source(variables: &Variables) -> Result<Option<KeySource>, Denied> {
     Ok(uri.map(|uri| KeySource { uri, kind: SourceKind::Crls, authorities: None }))
 }
 
-fn not_trusted(error: &rustls::Error) -> Denied {
-    let unlisted = rustls::Error::InvalidCertificate(CertificateError::UnknownRevocationStatus);
-    let reason =
-        if *error == unlisted { "no CRL covers its issuer".to_owned() } else { error.to_string() };
+fn not_trusted(reason: &dyn std::fmt::Display) -> Denied {
+    let reason: String = reason.to_string().chars().take(REASON_CHARS_MAX).collect();
     Denied::new(format!("CONJ00015E The client certificate is not trusted: {reason}"))
 }
 

@@ -151,7 +151,7 @@ async fn x509_svids_log_in_while_the_trust_domain_rotates_its_ca() {
         "one that is not published",
         &fixture.authenticate_with_certificate(&svid(&new)).await,
         401,
-        "UnknownIssuer",
+        "is missing: add",
     );
     let elsewhere =
         issue_certificate(&old, &params_with_uri_sans(&["spiffe://other.example/billing/web"]));
@@ -177,7 +177,7 @@ async fn x509_svids_log_in_while_the_trust_domain_rotates_its_ca() {
         "the old CA",
         &fixture.authenticate_with_certificate(&svid(&old)).await,
         401,
-        "UnknownIssuer",
+        "is missing: add",
     );
 
     // With an empty bundle no certificate is trusted.
@@ -230,7 +230,7 @@ async fn ca_removed_from_the_bundle_is_trusted_until_the_next_refresh() {
         "published no more",
         &fixture.authenticate_with_certificate(&svid).await,
         401,
-        "UnknownIssuer",
+        "is missing: add",
     );
 }
 

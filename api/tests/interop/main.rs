@@ -1,4 +1,5 @@
-//! Tests of the HTTP API with a real OpenLDAP server: `authn-ldap` and LDAP Sync.
+//! Tests of the HTTP API with a real OpenLDAP server, for `authn-ldap` and LDAP Sync, and with NIST's certificates,
+//! for `authn-cert`.
 
 #![expect(clippy::unwrap_used, reason = "a failed step fails the test")]
 
@@ -10,5 +11,6 @@ mod ldap_sync;
 #[expect(dead_code, reason = "this tier uses only a part of it")]
 #[path = "../http/mocks/mod.rs"]
 mod mocks;
+mod pkits;
 mod slapd;
 mod tcp_relay;

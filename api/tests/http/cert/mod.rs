@@ -2,6 +2,7 @@
 //! the audit log. That the client has the private key is checked by the TLS listener, which one
 //! test uses.
 
+mod issuers;
 mod refusals;
 mod revocation;
 

@@ -3,14 +3,17 @@
 use http::StatusCode;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationList,
-    CertificateRevocationListParams, CertifiedIssuer, DnType, IsCa, KeyIdMethod, KeyPair,
-    KeyUsagePurpose, RevokedCertParams, date_time_ymd,
+    CertificateRevocationListParams, CertifiedIssuer, CrlDistributionPoint,
+    CrlIssuingDistributionPoint, DnType, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose,
+    RevokedCertParams, date_time_ymd,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use super::{CertFixture, client_certificate_params};
-use crate::harness::pki::{CertificateChain, TestCa, create_ca_with, issue_certificate};
+use crate::harness::pki::{
+    CertificateChain, TestCa, create_ca_with, create_intermediate, issue_certificate,
+};
 use crate::mocks::ClosedPort;
 
 /// A CRL that revokes these serial numbers and expires at the end of the given year.
@@ -24,21 +27,28 @@ fn create_crl_at(
     (year, month): (i32, u8),
     until: i32,
 ) -> CertificateRevocationList {
+    crl_params(serials, (year, month), until).signed_by(ca).unwrap()
+}
+
+fn crl_params(
+    serials: &[u64],
+    (year, month): (i32, u8),
+    until: i32,
+) -> CertificateRevocationListParams {
     let revoked_certs = serials.iter().map(|serial| RevokedCertParams {
         serial_number: (*serial).into(),
         revocation_time: date_time_ymd(2023, 1, 1),
         reason_code: None,
         invalidity_date: None,
     });
-    let params = CertificateRevocationListParams {
+    CertificateRevocationListParams {
         this_update: date_time_ymd(year, month, 1),
         next_update: date_time_ymd(until, 12, 31),
         crl_number: 1.into(),
         issuing_distribution_point: None,
         revoked_certs: revoked_certs.collect(),
         key_identifier_method: KeyIdMethod::Sha256,
-    };
-    params.signed_by(ca).unwrap()
+    }
 }
 
 /// A valid certificate with this serial number.
@@ -87,7 +97,7 @@ async fn certificates_revoked_by_a_crl_are_refused() {
         "taken back",
         &show(&issue_with_serial(&fixture.ca, 7)).await,
         401,
-        "Revoked",
+        "is revoked",
     );
 
     // An intermediate CA is refused if the CRL revokes it. It needs a CRL of its own for the
@@ -100,12 +110,12 @@ async fn certificates_revoked_by_a_crl_are_refused() {
         params.serial_number = Some(serial.into());
         CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &fixture.ca).unwrap()
     };
-    for (serial, status) in [(8, 200), (7, 401)] {
+    for (serial, without_crl, status) in [(8, "no CRL covers", 200), (7, "is revoked", 401)] {
         let between = between(serial);
         let mut chain = issue_with_serial(&between, 1);
         chain.push(between.der().clone());
         let reply = show(&chain).await;
-        fixture.server.assert_refused("of a CA without a CRL", &reply, 401, "no CRL covers");
+        fixture.server.assert_refused("of a CA without a CRL", &reply, 401, without_crl);
         let own = create_crl(&between, &[], 2040).pem().unwrap();
         fixture.set_variable("listed", "crl", &(list.pem().unwrap() + &own)).await;
         assert_eq!(show(&chain).await.status.as_u16(), status);
@@ -116,15 +126,15 @@ async fn certificates_revoked_by_a_crl_are_refused() {
     for text in [list.pem().unwrap() + &newer, newer.clone() + &list.pem().unwrap()] {
         fixture.set_variable("listed", "crl", &text).await;
         let reply = show(&issue_with_serial(&fixture.ca, 8)).await;
-        fixture.server.assert_refused("taken back since", &reply, 401, "Revoked");
+        fixture.server.assert_refused("taken back since", &reply, 401, "is revoked");
     }
 
     let ended = create_crl(&fixture.ca, &[7], 2023).pem().unwrap();
     fixture.set_variable("listed", "crl", &ended).await;
     fixture.server.clock.advance(std::time::Duration::from_hours(90 * 24));
     let reply = show(&issue_with_serial(&fixture.ca, 8)).await;
-    fixture.server.assert_refused("by a list that has ended", &reply, 401, "list expired");
-    assert!(status(&fixture, "listed").await.contains("has expired"));
+    fixture.server.assert_refused("by a list that has ended", &reply, 401, "the CRL expired");
+    assert!(status(&fixture, "listed").await.contains("the CRL expired"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -151,7 +161,7 @@ async fn crl_is_fetched_from_crl_uri() {
         "taken back",
         &show(&issue_with_serial(&fixture.ca, 7)).await,
         401,
-        "Revoked",
+        "is revoked",
     );
     assert_eq!(status(&fixture, "fetched").await, "{\"status\":\"ok\"}");
     let closed = ClosedPort::new();
@@ -164,4 +174,58 @@ async fn crl_is_fetched_from_crl_uri() {
         401,
         "CONJ00011E",
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn configured_intermediate_is_refused_once_its_root_revokes_it() {
+    let fixture = CertFixture::with_crl_service("listed", "crl", "none yet").await;
+    let between = create_intermediate(&fixture.ca, "between", |params| {
+        params.serial_number = Some(7.into());
+    });
+    fixture.set_variable("listed", "ca-cert", &(between.pem() + &fixture.ca.pem())).await;
+    let leaf = issue_with_serial(&between, 1);
+    let log_in = async |revoked: &[u64]| {
+        let lists = [create_crl(&fixture.ca, revoked, 2040), create_crl(&between, &[], 2040)];
+        fixture.set_variable("listed", "crl", &lists.map(|one| one.pem().unwrap()).concat()).await;
+        fixture.authenticate_at("listed", "192.0.2.7", &[], &leaf, None).await
+    };
+    assert_eq!(log_in(&[]).await.status, StatusCode::OK);
+    fixture.server.assert_refused("below it", &log_in(&[7]).await, 401, "CN=between is revoked");
+    let status = status(&fixture, "listed").await;
+    assert!(status.contains("'ca-cert' cannot be used: CN=between is revoked"), "{status}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn crls_are_selected_by_key_and_scope() {
+    let fixture = CertFixture::with_crl_service("listed", "crl", "none yet").await;
+    let (old, renewed) = (&fixture.ca, &create_crl_signing_ca());
+    fixture.set_variable("listed", "ca-cert", &(old.pem() + &renewed.pem())).await;
+    let mut partial = crl_params(&[], (2023, 9), 2040);
+    partial.issuing_distribution_point = Some(CrlIssuingDistributionPoint {
+        distribution_point: CrlDistributionPoint { uris: vec!["http://acme.example/2".to_owned()] },
+        scope: None,
+    });
+    let partial = partial.signed_by(old).unwrap().pem().unwrap();
+    let complete = [create_crl(old, &[7], 2040), create_crl_at(renewed, &[8], (2023, 6), 2040)];
+    let lists = complete.map(|one| one.pem().unwrap()).concat() + &partial;
+    fixture.set_variable("listed", "crl", &lists).await;
+    let log_in = async |ca, serial| {
+        fixture
+            .authenticate_at("listed", "192.0.2.7", &[], &issue_with_serial(ca, serial), None)
+            .await
+    };
+    for (ca, valid, revoked) in [(old, 8, 7), (renewed, 7, 8)] {
+        assert_eq!(log_in(ca, valid).await.status, StatusCode::OK);
+        fixture.server.assert_refused("listed", &log_in(ca, revoked).await, 401, "is revoked");
+    }
+    assert_eq!(status(&fixture, "listed").await, "{\"status\":\"ok\"}");
+
+    fixture.set_variable("listed", "crl", &partial).await;
+    fixture.server.assert_refused(
+        "out of scope",
+        &log_in(old, 8).await,
+        401,
+        "add the complete CRL",
+    );
+    fixture.server.assert_refused("another key", &log_in(renewed, 7).await, 401, "issuer's key");
 }
