@@ -2,7 +2,8 @@
 //!
 //! A token with an unknown key may be the first one after a key rotation, or a forgery: the keys
 //! are fetched again, once for all waiting requests and within a budget. Documents are refreshed in
-//! the background, so that keys which an issuer has withdrawn are soon forgotten.
+//! the background while they are in use. After an idle period, a login waits for the refresh, because the
+//! issuer may have withdrawn a key meanwhile.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -175,24 +176,21 @@ impl KeyCache {
         service: &ResourceId,
         source: &KeySource,
     ) -> Result<Arc<CachedDocument>, Denied> {
-        let slot = self.entry(service, source);
-        // CA certificates that were not used for long may have been replaced since.
-        let is_fresh = |cached: &CachedDocument| {
-            source.kind == SourceKind::OidcProvider
-                || cached.fetched_at.elapsed() < 2 * cached.refresh_after
-                || slot.budget.lock().unwrap_or_else(PoisonError::into_inner).failures > 0
-        };
-        self.document(&slot, "CONJ00011E", is_fresh).await
+        self.document(&self.entry(service, source), "CONJ00011E", |_| true).await
     }
 
-    /// The cached document if it suffices, otherwise a new one, or the cached one again if there is
-    /// no new one. `code` begins the reason when there is neither.
+    /// The cached document if it is recent and has what is needed, otherwise a new one, or the cached one
+    /// again if there is no new one. `code` begins the reason when there is neither.
     async fn document(
         &self,
         slot: &Arc<CacheEntry>,
         code: &str,
-        suffices: impl Fn(&CachedDocument) -> bool,
+        is_complete: impl Fn(&CachedDocument) -> bool,
     ) -> Result<Arc<CachedDocument>, Denied> {
+        let suffices = |cached: &CachedDocument| {
+            let is_recent = cached.fetched_at.elapsed() < 2 * cached.refresh_after;
+            is_complete(cached) && (is_recent || slot.is_failing())
+        };
         let known =
             || slot.cached.load_full().filter(|cached| cached.fetched_at.elapsed() < AGE_MAX);
         if let Some(cached) = known().filter(|cached| suffices(cached)) {
@@ -330,6 +328,13 @@ impl CachedDocument {
 }
 
 impl CacheEntry {
+    /// Whether the source has just failed, so that logins should not wait for it. An older failure says
+    /// nothing about the present.
+    fn is_failing(&self) -> bool {
+        let budget = self.budget.lock().unwrap_or_else(PoisonError::into_inner);
+        budget.last_failure.as_ref().is_some_and(|(_, until)| until.elapsed() < BACKOFF_MAX)
+    }
+
     async fn fetch(&self, outbound: &OutboundClient) -> Result<Arc<CachedDocument>, FetchError> {
         let began = Instant::now();
         self.budget.lock().unwrap_or_else(PoisonError::into_inner).start(began)?;

@@ -4,10 +4,12 @@
 use std::time::Duration;
 
 use http::StatusCode;
+use rcgen::{CertificateParams, IsCa, KeyPair, date_time_ymd};
 use serde_json::{Value, json};
 
 use super::{JwtFixture, claims_with, first_key, service_policy, start_fixture, valid_claims};
 use crate::harness::TestServer;
+use crate::harness::pki::{TestCa, certified_key, create_ca_with, create_intermediate};
 use crate::mocks::issuer::{MockIssuer, MockResponse, keys};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -39,6 +41,67 @@ async fn signing_keys_are_cached_and_fetched_again_for_unknown_key_ids() {
     fixture.assert_logs_in("ci", &foreign.token(&valid_claims())).await;
     let reply = fixture.try_token("ci", &first_key().token(&valid_claims())).await;
     fixture.server.assert_refused("a key of before", &reply, 401, "no key with the token's kid");
+}
+
+async fn stay_idle(time: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+}
+
+#[tokio::test]
+async fn withdrawn_key_is_refused_by_the_first_login_after_an_idle_period() {
+    let (fixture, idle) = (start_fixture().await, Duration::from_mins(11));
+    let token = first_key().token(&valid_claims());
+    fixture.assert_logs_in("ci", &token).await;
+    // The cached keys outlast an outage, which does not exempt later logins from waiting.
+    fixture.issuer.set_response("/keys", MockResponse::Status(503));
+    stay_idle(idle).await;
+    fixture.assert_logs_in("ci", &token).await;
+    fixture.assert_logs_in("ci", &token).await;
+    assert_eq!(fixture.issuer.request_count("/keys"), 2);
+
+    fixture.issuer.publish_keys(&[&keys()[1]]);
+    stay_idle(idle).await;
+    let reply = fixture.try_token("ci", &token).await;
+    fixture.server.assert_refused("a withdrawn key", &reply, 401, "no key with the token's kid");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn key_server_is_trusted_only_below_a_valid_ca_or_with_a_configured_certificate() {
+    let fixture = start_fixture().await;
+    let for_host = |host: &str| CertificateParams::new(vec![host.to_owned()]).unwrap();
+    let create = |change: &dyn Fn(&mut CertificateParams)| {
+        create_ca_with("configured", KeyPair::generate().unwrap(), change)
+    };
+    let below = |ca: &TestCa| {
+        let key = KeyPair::generate().unwrap();
+        certified_key(for_host("localhost").signed_by(&key, ca).unwrap().der(), &key)
+    };
+    let pinned = |own: TestCa| (own.pem(), certified_key(own.der(), own.key()));
+    let expired = create(&|params| params.not_after = date_time_ymd(2020, 1, 1));
+    let no_ca = create(&|params| params.is_ca = IsCa::ExplicitNoCa);
+    let between = create_intermediate(&expired, "between", |_| {});
+    let names = for_host("localhost").subject_alt_names;
+    for (tls, reason) in [
+        (pinned(create(&|params| *params = for_host("localhost"))), None),
+        (pinned(create(&|params| params.subject_alt_names.clone_from(&names))), None),
+        ((between.pem(), below(&between)), None),
+        (pinned(create(&|params| *params = for_host("other.example"))), Some("not valid for name")),
+        ((expired.pem(), below(&expired)), Some("CN=configured expired")),
+        ((between.pem() + &expired.pem(), below(&between)), Some("CN=configured expired")),
+        ((no_ca.pem(), below(&no_ca)), Some("CN=configured is not a CA")),
+    ] {
+        let issuer = MockIssuer::with_certificate(tls).await;
+        issuer.publish_keys(&[first_key()]);
+        fixture.set_variable("ci", "jwks-uri", &format!("{}/keys", issuer.url)).await;
+        fixture.set_variable("ci", "ca-cert", &issuer.ca_pem).await;
+        let reply = fixture.try_token("ci", &first_key().token(&valid_claims())).await;
+        match reason {
+            None => assert_eq!(reply.status, StatusCode::OK, "{}", fixture.server.last_record()),
+            Some(reason) => fixture.server.assert_refused(reason, &reply, 401, reason),
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
