@@ -70,6 +70,7 @@ pub fn jobs(node: &Arc<Node>, service: &Arc<CaService>) -> [Row; 3] {
             node: for_vault.clone(),
             mesh: mesh.clone(),
             failure: failure.clone(),
+            rounds: 0,
         }),
         Row::new(move || Leader {
             node: node.clone(),

@@ -185,7 +185,7 @@ impl CertificateIssuer for CaService {
                 || revocation::revoke(&*node, caller.as_ref(), &id, shown.as_ref(), reason);
             retry(|error| is_transient(&id.ca, error), attempt).await?;
             if id.ca.is_mesh() {
-                self.mesh.revoke_in_vault(&*node, &id.ca, &revocation::stored(&*node, &id)?).await;
+                self.mesh.revoke_in_vault(&*node, &id, &revocation::stored(&*node, &id)?).await?;
             }
             Ok(())
         })

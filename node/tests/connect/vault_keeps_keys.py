@@ -5,6 +5,7 @@ import socket
 import sys
 import urllib.request
 
+from cryptography import x509
 from mesh import DEFAULTS, Mesh, run_all, verify
 from openbao import Bao
 
@@ -91,7 +92,7 @@ def intermediate_of_the_operator_is_replaced_but_not_deleted():
     assert_signs()
 
 
-def own_intermediate_is_deleted_only_after_its_successor_is_active():
+def unused_intermediate_is_deleted_only_after_its_successor_is_active():
     assert configure("first", "mesh").status == 200
     [first] = keys("mesh")
     assert configure("second", "mesh").status == 200
@@ -138,14 +139,35 @@ def revoked_leaf_is_replaced():
     assert mesh.leaf("stolen")["PrivateKeyPEM"] != stolen["PrivateKeyPEM"]
 
 
+def replaced_intermediate_stays_and_lists_its_revoked_leaves():
+    assert configure("root-c", "issuing-c").status == 200
+    issuer = bao.call("GET", "issuing-c/config/issuers")["data"]["default"]
+    serial = mesh.leaf("before-the-change")["SerialNumber"]
+    assert configure("root-d", "issuing-c").status == 200
+    assert bao.call("GET", "issuing-c/config/issuers")["data"]["default"] != issuer
+
+    assert mesh.call("PUT", "/v1/connect/ca/revoke", {"SerialNumber": serial}).status == 200
+    crl = x509.load_pem_x509_crl(bao.call("GET", f"issuing-c/issuer/{issuer}/crl")["data"]["crl"].encode())
+    assert [entry.serial_number for entry in crl] == [int(serial.replace(":", ""), 16)]
+
+
+def revocation_that_reaches_no_crl_is_reported():
+    serial = mesh.leaf("in-the-old-engine")["SerialNumber"]
+    assert configure("root-e", "issuing-e").status == 200
+    response = mesh.call("PUT", "/v1/connect/ca/revoke", {"SerialNumber": serial})
+    assert response.status == 500 and "not on Vault's CRL" in response.text, response.text
+
+
 try:
     run_all([
         engine_with_a_foreign_ca_is_refused_and_unchanged,
         intermediate_of_the_operator_is_replaced_but_not_deleted,
-        own_intermediate_is_deleted_only_after_its_successor_is_active,
+        unused_intermediate_is_deleted_only_after_its_successor_is_active,
         clients_of_the_old_root_connect_after_a_change_of_the_root_path,
         stored_token_is_not_sent_to_another_address,
         revoked_leaf_is_replaced,
+        replaced_intermediate_stays_and_lists_its_revoked_leaves,
+        revocation_that_reaches_no_crl_is_reported,
     ])
 finally:
     bao.stop()

@@ -11,7 +11,9 @@ use conclave_api_core::pki::port::{CaCaller, CaError, ConfigurationOrder};
 use conclave_domain::digest::hex;
 use conclave_domain::pki::command::CaCommand;
 use conclave_domain::pki::names::SpiffeId;
-use conclave_domain::pki::records::{CaConfig, CaId, CrossCertificate, GenerationId};
+use conclave_domain::pki::records::{
+    CaConfig, CaId, CertificateId, CrossCertificate, GenerationId,
+};
 use conclave_domain::time::LogIndex;
 use conclave_storage::seal::Secret;
 use conclave_x509::Certificate;
@@ -22,6 +24,7 @@ use tokio::time::{Instant, sleep};
 
 use super::config::{ConfigCache, MeshConfig};
 use super::rate_limit::RateLimit;
+use super::retired::delete_unused_intermediates;
 use super::root;
 use super::settings::{self, BUILT_IN, CaSettings, RawSettings, VAULT, secret, text};
 use super::vault::{Undo, VaultProvider, is_past_half};
@@ -139,27 +142,53 @@ impl Mesh {
         change.install_key(change.generate_root().await?).await
     }
 
-    /// Also revokes a certificate in the Vault that has signed it, so that the Vault's CRL lists it.
-    pub(crate) async fn revoke_in_vault(&self, node: &Node, ca: &CaId, certificate: &Certificate) {
-        let Ok(present) = self.config(node, ca) else { return };
-        let signer = first_certificate(&present.generation.material.chain_pem());
-        if let Some(vault) = present
-            .vault
-            .as_ref()
-            .filter(|_| signer.is_ok_and(|signer| certificate.names_issuer(&signer)))
-            && let Err(error) = vault.revoke(node.services(), certificate).await
-        {
-            tracing::warn!(%error, "the certificate is revoked in the cluster, but is not on Vault's CRL");
+    /// Also revokes a certificate in the Vault, if one has signed it, so that the Vault's CRL lists it.
+    pub(crate) async fn revoke_in_vault(
+        &self,
+        node: &Node,
+        id: &CertificateId,
+        certificate: &Certificate,
+    ) -> Result<(), CaError> {
+        let is_of_vault = node.state().read(|view| {
+            let cas = view.state.service_cas();
+            let number = cas.certificate(id)?.generation;
+            Some(
+                cas.generation(&GenerationId { ca: id.ca.clone(), number })?.material.provider
+                    == VAULT,
+            )
+        });
+        if is_of_vault != Some(true) {
+            return Ok(());
         }
+        let present = self.config(node, &id.ca)?;
+        let revoked = match &present.vault {
+            Some(vault) => vault.revoke(node.services(), certificate).await,
+            None => Err(failed("the mesh no longer uses that Vault")),
+        };
+        revoked.map_err(|error| {
+            failed(format!(
+                "the certificate {} is revoked in the cluster, but it is not on Vault's CRL: {error}; \
+                 revoke it in the PKI engine that has signed it",
+                id.serial
+            ))
+        })
     }
 
     /// Renews the token of a Vault that signs, and replaces an intermediate CA that is past half of its lifetime.
-    pub(crate) async fn maintain_vault(&self, node: &Node, ca: &CaId) -> Result<(), CaError> {
+    pub(crate) async fn maintain_vault(
+        &self,
+        node: &Node,
+        ca: &CaId,
+        cleans_up: bool,
+    ) -> Result<(), CaError> {
         let _turn = self.changing.lock().await;
         let present = self.config(node, ca)?;
         let Some(vault) = &present.vault else { return Ok(()) };
         let (services, material, now) = (node.services(), &present.generation.material, node.now());
         vault.keep_alive(services).await?;
+        if cleans_up {
+            delete_unused_intermediates(node, &present).await;
+        }
         let is_known = vault.intermediate(services).await? == material.intermediate_pem;
         let is_lost = {
             let mut since = self.lost_since.lock().unwrap_or_else(PoisonError::into_inner);
@@ -319,7 +348,7 @@ impl<'a> Change<'a> {
         let id = self.publish(new).await?;
         self.commit(Some(id)).await?;
         if let Some(present) = self.present {
-            delete_replaced_intermediate(self.node, present).await;
+            delete_unused_intermediates(self.node, present).await;
         }
         Ok(())
     }
@@ -500,7 +529,7 @@ fn classify(error: CaError, conflict: &str) -> Failure {
     }
 }
 
-/// Cleans up the Vault after a change: the replaced intermediate CA goes after a success, and what the change
+/// Cleans up the Vault after a change: unused intermediate CAs go after a success, and what the change
 /// has created goes after a refusal.
 async fn finish_in_vault(
     node: &Node,
@@ -509,7 +538,7 @@ async fn finish_in_vault(
     result: Result<(), Failure>,
 ) -> Result<(), CaError> {
     match (&result, before) {
-        (Ok(()), Some(before)) => delete_replaced_intermediate(node, before).await,
+        (Ok(()), Some(before)) => delete_unused_intermediates(node, before).await,
         (Err(Failure::Refused(_)), _) => {
             if let Some((before, old)) =
                 before.and_then(|before| Some((before, before.vault.as_ref()?)))
@@ -529,15 +558,6 @@ async fn finish_in_vault(
         (Ok(()), None) | (Err(Failure::Uncertain(_)), _) => {}
     }
     Ok(result?)
-}
-
-async fn delete_replaced_intermediate(node: &Node, before: &MeshConfig) {
-    if let Some(vault) = &before.vault {
-        let replaced = &before.generation.material.intermediate_pem;
-        vault
-            .delete_replaced_intermediate(node.services(), replaced, &before.ca.trust_domain)
-            .await;
-    }
 }
 
 fn provider(name: &str) -> Result<&'static str, CaError> {

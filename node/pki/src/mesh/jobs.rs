@@ -20,6 +20,8 @@ const WAKE_PAUSE: Duration = Duration::from_millis(50);
 /// Only a reload can enable the mesh, and that ends every pause.
 const UNTIL_RELOAD: Duration = Duration::from_hours(1);
 const VAULT_EVERY: Duration = Duration::from_secs(10);
+/// One in this many rounds looks for unused intermediates, which takes a request for each issuer.
+const CLEANUP_EVERY_ROUNDS: u32 = 360;
 
 /// The last error of a Vault, with the configuration that it was seen in.
 pub(crate) type VaultFailure = Option<(LogIndex, String)>;
@@ -74,6 +76,7 @@ pub(crate) struct MeshVault {
     pub(crate) node: Arc<Node>,
     pub(crate) mesh: Arc<super::change::Mesh>,
     pub(crate) failure: watch::Sender<VaultFailure>,
+    pub(crate) rounds: u32,
 }
 
 impl Drop for MeshVault {
@@ -98,7 +101,9 @@ impl Job for MeshVault {
         let Some(ca) = mesh_ca(node).filter(|ca| node.cipher().is_some() && exists(ca)) else {
             return Ok(Next::Idle);
         };
-        let error = self.mesh.maintain_vault(node, &ca).await.err();
+        let cleans_up = self.rounds == 0;
+        self.rounds = (self.rounds + 1) % CLEANUP_EVERY_ROUNDS;
+        let error = self.mesh.maintain_vault(node, &ca, cleans_up).await.err();
         let failure = error.as_ref().map(|error| (changes(node, Some(&ca)), error.to_string()));
         self.failure.send_replace(failure);
         error.map_or(Ok(Next::Idle), |_| {

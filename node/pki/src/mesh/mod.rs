@@ -5,6 +5,7 @@ pub(crate) mod change;
 pub(crate) mod config;
 pub(crate) mod jobs;
 mod rate_limit;
+mod retired;
 mod root;
 pub mod settings;
 mod vault;

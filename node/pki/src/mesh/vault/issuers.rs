@@ -1,12 +1,12 @@
 //! The issuers in a PKI engine of a Vault: which of them the cluster may replace, and which it may delete.
 //!
 //! A key that is deleted in Vault cannot be restored. So the cluster deletes only an intermediate that it has
-//! generated itself, and only after the log has recorded its successor.
+//! generated itself, and only after the log has recorded its successor and its certificates have expired.
 
 use conclave_api_core::pki::port::CaError;
 use conclave_api_core::services::Services;
 use conclave_x509::file::stored_certificates;
-use conclave_x509::to_pem;
+use conclave_x509::{Certificate, to_pem};
 use serde_json::{Value, json};
 
 use super::client::VaultClient;
@@ -144,26 +144,28 @@ impl PkiEngine<'_> {
         self.set_default(services, &issuer.id).await
     }
 
-    /// Deletes an issuer with its key, so that issuers do not pile up. It stays if this cluster has not generated it,
-    /// or if it is still the default.
-    pub(super) async fn delete_own_issuer(
+    /// Deletes unused issuers with their keys, so that issuers do not pile up. An issuer stays if this cluster has not
+    /// generated it, or if it is still the default.
+    pub(super) async fn delete_own_issuers(
         &self,
         services: &Services,
-        pem: &str,
         trust_domain: &str,
+        is_unused: &(dyn Fn(&Certificate) -> bool + Sync),
     ) -> Result<(), CaError> {
-        if !is_generated_by(trust_domain, pem) || self.default_issuer(services).await? == pem {
-            return Ok(());
-        }
-        let Some(Issuer { id, key, .. }) = self.find_issuer(services, pem).await? else {
-            return Ok(());
-        };
         let (path, namespace) = (self.path, self.namespace);
-        self.client.delete(services, namespace, &format!("{path}/issuer/{id}")).await?;
-        if let Some(key) = key {
-            self.client.delete(services, namespace, &format!("{path}/key/{key}")).await?;
+        let default = self.default_issuer(services).await?;
+        for Issuer { id, pem, key } in self.issuers(services).await? {
+            let is_obsolete =
+                |ca: Certificate| is_generated_by(trust_domain, &ca) && is_unused(&ca);
+            if pem == default || !first_certificate(&pem).is_ok_and(is_obsolete) {
+                continue;
+            }
+            self.client.delete(services, namespace, &format!("{path}/issuer/{id}")).await?;
+            if let Some(key) = key {
+                self.client.delete(services, namespace, &format!("{path}/key/{key}")).await?;
+            }
+            tracing::info!(path, issuer = id, "deleted the replaced intermediate CA in Vault");
         }
-        tracing::info!(path, issuer = id, "deleted the replaced intermediate CA in Vault");
         Ok(())
     }
 }
@@ -175,14 +177,10 @@ pub(super) fn intermediate_name(trust_domain: &str) -> String {
 }
 
 /// Whether the cluster with this trust domain, which is unique, has generated an intermediate.
-fn is_generated_by(trust_domain: &str, intermediate_pem: &str) -> bool {
-    first_certificate(intermediate_pem).is_ok_and(|certificate| {
-        certificate.subject.common_name() == Some(intermediate_name(trust_domain))
-            && certificate
-                .alternative_names
-                .uris()
-                .any(|uri| uri.strip_prefix("spiffe://") == Some(trust_domain))
-    })
+fn is_generated_by(trust_domain: &str, intermediate: &Certificate) -> bool {
+    let mut uris = intermediate.alternative_names.uris();
+    intermediate.subject.common_name() == Some(intermediate_name(trust_domain))
+        && uris.any(|uri| uri.strip_prefix("spiffe://") == Some(trust_domain))
 }
 
 /// Whether a URI is the SPIFFE ID of a mesh's CA, of Conclave or of Consul.

@@ -380,19 +380,19 @@ impl VaultProvider {
         self.intermediate_engine().default_issuer(services).await
     }
 
-    /// Deletes an intermediate that the cluster no longer uses, if the cluster has generated it.
-    pub(super) async fn delete_replaced_intermediate(
+    /// Deletes the intermediates that the cluster has generated and no longer uses.
+    pub(super) async fn delete_intermediates(
         &self,
         services: &Services,
-        pem: &str,
         trust_domain: &str,
+        is_unused: &(dyn Fn(&Certificate) -> bool + Sync),
     ) {
         let engine = self.intermediate_engine();
         // With a single engine, it has signed its successor.
         if engine.is_same_as(&self.root_engine()) {
             return;
         }
-        if let Err(error) = engine.delete_own_issuer(services, pem, trust_domain).await {
+        if let Err(error) = engine.delete_own_issuers(services, trust_domain, is_unused).await {
             let path = &self.intermediate_path;
             tracing::warn!(%error, path, "cannot delete the replaced intermediate CA in Vault");
         }
