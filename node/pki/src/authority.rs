@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use conclave_api_core::pki::chain::revoked_generations;
 use conclave_api_core::pki::port::CaError;
 use conclave_api_core::timeline;
 use conclave_common::clock::format_time;
@@ -71,6 +72,12 @@ impl Authorities {
             let date = format_time(material.not_after);
             return Err(failed(format!(
                 "{which} expired: certificate expired, expiration date: {date}"
+            )));
+        }
+        if revoked_generations(version.view().state, ca).contains(&number) {
+            return Err(failed(format!(
+                "the certificate of the CA {ca} is revoked, and it has no new key yet; see \
+                 `conclave cert ca list`"
             )));
         }
         let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -52,7 +52,7 @@ def chain_of_a_declared_ca_is_public_and_a_host_gets_certificates():
         assert sans(leaf_in(folder, "api-tls")) == ["api.corp.example"]
         run(revoke.replace("0a:1b:2c", f"{issued.serial_number:032x}"), folder, shop)
         assert "shop.corp.example" in run("conclave cert issued --state Revoked", folder)
-        list_cas, rotate, _, _ = blocks("issuing/cas.md", "sh")
+        list_cas, rotate, _, _, _ = blocks("issuing/cas.md", "sh")
         assert "internal:root" in run(rotate + list_cas, folder)
 
 
@@ -94,7 +94,7 @@ def workload_gets_svids():
 
 def external_ca_signs_a_declared_one():
     admin.load("- !webservice {id: conjur/company/ca, annotations: {ca/signed-by: outside}}")
-    list_cas, _, request, import_chain = blocks("issuing/cas.md", "sh")
+    list_cas, _, _, request, import_chain = blocks("issuing/cas.md", "sh")
     sign = """
         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=Outer -keyout key -out root.pem
         openssl req -x509 -in company.csr -CA root.pem -CAkey key | cat - root.pem > company-chain.pem

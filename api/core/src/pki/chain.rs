@@ -2,12 +2,30 @@
 
 use conclave_api_types::certificates::ChainCertificate;
 use conclave_domain::digest::hex;
-use conclave_domain::pki::records::SigningMaterial;
+use conclave_domain::pki::records::{CaId, Serial, SigningMaterial};
+use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_x509::file::stored_certificates;
 use conclave_x509::{Certificate, to_pem};
 
 use crate::wire::time::whole_seconds;
+
+/// The generations of a CA whose certificates a root of the cluster has revoked.
+pub fn revoked_generations(state: &State, ca: &CaId) -> Vec<u32> {
+    let (cas, roots) = (state.service_cas(), [ca.shared_root(), ca.own_root()]);
+    // A root records the name of the CA as the profile.
+    let of_ca =
+        roots.iter().flat_map(|root| cas.revoked(root)).filter(|(_, one)| one.profile == ca.name);
+    let serials: Vec<Serial> = of_ca.map(|(serial, _)| *serial).collect();
+    if serials.is_empty() {
+        return Vec::new();
+    }
+    let revoked = cas.generations(ca).filter(|(_, generation)| {
+        let own = stored_certificates(&generation.material.intermediate_pem);
+        own.first().and_then(Certificate::serial).is_some_and(|serial| serials.contains(&serial))
+    });
+    revoked.map(|(number, _)| number).collect()
+}
 
 /// The chain of a generation of a CA.
 #[derive(Debug, Clone)]

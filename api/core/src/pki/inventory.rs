@@ -13,8 +13,9 @@ use conclave_domain::rbac::{Subject, is_visible};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 
+use super::chain::revoked_generations;
 use super::fetches::{Consumer, Fetches, key_variable};
-use super::rules::has_privilege;
+use super::rules::{has_privilege, is_guardian};
 use crate::wire::time::whole_seconds;
 
 /// What a caller asks for.
@@ -46,11 +47,12 @@ pub struct Entry<'a> {
     pub record: &'a IssuedCertificate,
 }
 
-/// The states of a certificate, in the words of the cluster's own.
-pub(crate) fn state_of(
+/// The states of a certificate, in the words of the cluster's own. `revoked` are the revoked generations of its CA.
+fn state_of(
     state: &State,
     id: &CertificateId,
     record: &IssuedCertificate,
+    revoked: &[u32],
     now: Timestamp,
 ) -> &'static str {
     let life = record.not_after.0 - record.not_before.0;
@@ -58,6 +60,8 @@ pub(crate) fn state_of(
         "Revoked"
     } else if now >= record.not_after {
         "Expired"
+    } else if revoked.contains(&record.generation) {
+        "Revoked"
     } else if state.service_cas().replacement(id).is_some() || is_of_removed_ca(state, id, record) {
         "Superseded"
     } else if record.not_after.0 - now.0 < life / 6 {
@@ -110,22 +114,15 @@ impl<'a> Sight<'a> {
         }
         let key = (ca.clone(), record.profile.clone());
         let (state, subject) = (self.state, self.subject);
-        *self
-            .known
-            .entry(key)
-            .or_insert_with(|| has_privilege(state, subject, "read", ca, &record.profile))
+        *self.known.entry(key).or_insert_with(|| {
+            has_privilege(state, subject, "read", ca, &record.profile)
+                || is_guardian(state, subject, ca)
+        })
     }
 }
 
 impl Filter {
-    fn matches(
-        &self,
-        state: &State,
-        id: &CertificateId,
-        record: &IssuedCertificate,
-        has_failed: bool,
-        now: Timestamp,
-    ) -> bool {
+    fn matches(&self, record: &IssuedCertificate, state: &str) -> bool {
         let has_name = |wanted: &String| {
             let names = record.names.iter().filter_map(|name| SubjectName::parse(name));
             names.into_iter().any(|name| name.value().contains(wanted.as_str()))
@@ -139,7 +136,7 @@ impl Filter {
         };
         self.name.as_ref().is_none_or(has_name)
             && self.host.as_ref().is_none_or(is_of_host)
-            && self.has_state(if has_failed { "Failed" } else { state_of(state, id, record, now) })
+            && self.has_state(state)
     }
 
     /// Whether a state is among those asked for, which commas separate.
@@ -168,17 +165,24 @@ impl Filter {
             if self.ca.as_ref().is_some_and(|wanted| *wanted != ca.name) {
                 continue;
             }
-            let mut count = 0;
+            let (mut count, revoked) = (0, revoked_generations(state, ca));
             for (end, serial, record) in cas.certificates_by_end(ca, from) {
                 if self.ends_before.is_some_and(|before| end >= before) || count > self.limit {
                     break;
                 }
                 let id = CertificateId { ca: ca.clone(), serial: *serial };
                 let is_next = self.after.is_none_or(|after| (end, *serial) > after);
+                let condition = || {
+                    if failed.contains(&id) {
+                        "Failed"
+                    } else {
+                        state_of(state, &id, record, &revoked, now)
+                    }
+                };
                 if is_next
                     && self.policy.as_deref().is_none_or(|wanted| sight.is_declared_by(&id, wanted))
                     && sight.sees(&id, record)
-                    && self.matches(state, &id, record, failed.contains(&id), now)
+                    && self.matches(record, condition())
                 {
                     count += 1;
                     found.push(Entry { id, record });
@@ -242,7 +246,7 @@ pub fn document(
         protocol: Some(issuance.map_or("connect", |issuance| issuance.protocol.name()).to_owned()),
         not_before: Some(whole_seconds(record.not_before)),
         not_after: Some(whole_seconds(record.not_after)),
-        state: state_of(state, id, record, now).to_owned(),
+        state: state_of(state, id, record, &revoked_generations(state, &id.ca), now).to_owned(),
         replaces: Some(issuance.and_then(|issuance| issuance.replaces).map(serial)),
         replaced_by: Some(state.service_cas().replacement(id).map(serial)),
         revocation_reason: record.revocation.map(|revocation| revocation.reason),

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use conclave_domain::ca_policy::profile::{COMMON_NAME_CHARS_MAX, CaSettings, OWN_NAMES, Profile};
 use conclave_domain::ca_policy::reserved::is_reserved;
+use conclave_domain::ca_policy::trust::guardian_of_removed;
+use conclave_domain::feature_level;
 use conclave_domain::id::{ResourceKind, RoleId};
 use conclave_domain::pki::names::SubjectName;
 use conclave_domain::pki::records::{CaId, CertificateId};
@@ -80,6 +82,12 @@ pub fn has_privilege(
     resources.any(|resource| is_allowed(state, subject, privilege, &resource))
 }
 
+/// Whether a CA has been removed from policy, and a role is in charge of what it has left behind.
+pub fn is_guardian(state: &State, subject: Subject<'_>, ca: &CaId) -> bool {
+    guardian_of_removed(state, ca)
+        .is_some_and(|policy| is_allowed(state, subject, "update", &policy))
+}
+
 /// Refuses to revoke a known certificate unless the caller has requested it or has the privilege.
 pub fn check_revocation(
     state: &State,
@@ -89,6 +97,8 @@ pub fn check_revocation(
     let may = state.service_cas().certificate(id).is_none_or(|record| {
         record.requested_by.as_ref() == Some(subject.role)
             || has_privilege(state, subject, "revoke", &id.ca, &record.profile)
+            || state.feature_level() >= feature_level::REVOCATION
+                && is_guardian(state, subject, &id.ca)
     });
     if may { Ok(()) } else { Err(ApiError::FORBIDDEN) }
 }

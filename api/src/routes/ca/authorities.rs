@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::pki::chain::Chain;
+use conclave_api_core::pki::rules::is_guardian;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::whole_seconds;
@@ -57,7 +58,7 @@ fn document(state: &State, subject: Subject<'_>, id: &CaId, now: Timestamp) -> A
 fn is_visible(state: &State, subject: Subject<'_>, ca: &CaId) -> bool {
     let Ok(webservice) = ca.resource() else { return false };
     if state.resource(&webservice).is_none() {
-        return rbac::is_allowed(state, subject, "update", &rbac::root_policy(&ca.account));
+        return is_guardian(state, subject, ca);
     }
     let prefix = format!("{}/", webservice.identifier());
     let profiles = state.resources_with_prefix(&ca.account, &prefix).map(|(id, _)| id);

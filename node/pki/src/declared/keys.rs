@@ -1,8 +1,9 @@
 //! Keeps the key of each declared CA in line with its policy. A CA gets a key when it is first needed, and
-//! another one when its policy changes.
+//! another one when its policy changes or its certificate is revoked.
 
 use std::sync::Arc;
 
+use conclave_api_core::pki::chain::revoked_generations;
 use conclave_api_core::pki::port::{CaCaller, CaError};
 use conclave_domain::ca_policy::profile::CaSettings;
 use conclave_domain::ca_policy::trust::retention_state;
@@ -39,11 +40,12 @@ impl DeclaredCas {
         let read = || {
             node.state().read(|view| {
                 let spec = CaSpec::read(view.state, ca)?;
-                let has_key = view
-                    .state
-                    .service_cas()
-                    .ca(ca)
-                    .is_some_and(|record| record.config.settings == spec.text);
+                let cas = view.state.service_cas();
+                let is_revoked = cas.active_generation(ca).is_some_and(|(number, _)| {
+                    revoked_generations(view.state, ca).contains(&number)
+                });
+                let has_key = !is_revoked
+                    && cas.ca(ca).is_some_and(|record| record.config.settings == spec.text);
                 Ok::<_, CaError>((spec.settings, has_key))
             })
         };

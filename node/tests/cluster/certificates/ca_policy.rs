@@ -157,6 +157,81 @@ async fn dropped_ca_keeps_its_key_and_the_load_warns() {
 }
 
 #[tokio::test]
+async fn certificates_of_a_dropped_ca_stay_visible_and_reach_its_crl() {
+    let ca = InternalCa::start().await;
+    declare(&ca.admin, "team", "ca/root: own").await;
+    let (chain, root) = issue(&ca, "team").await;
+    replace(&ca.admin, "team", "", "[]").await;
+
+    assert_eq!(ca.inventory_entry(&chain).await["can_revoke"], true);
+    assert_eq!(ca.issued_count().await, 1);
+    let path = format!("/certificates/{ACCOUNT}/{}/revoke", chain.serial());
+    ca.login("host/auditor").await.post(&path).send().await.assert_status(StatusCode::NOT_FOUND);
+    ca.admin.post(&path).send().await.assert_status(StatusCode::NO_CONTENT);
+    let crl = ca.client.get(&format!("/ca/{ACCOUNT}/team/crl")).send().await.body;
+    let verified = Verifier::new(&root).with_crl(&crl).verify_server(&chain, NAME);
+    assert_eq!(verified, Err(Rejected::Revoked));
+}
+
+const CERTIFICATE_LOGIN: &str = "
+- !policy
+  id: conjur/authn-cert/corp
+  body: [!webservice , !webservice status, !variable ca-cert, !variable trust-domain]
+- !permit {role: !host shop, privileges: [authenticate], resource: !webservice conjur/authn-cert/corp}
+";
+
+/// A new certificate of the host `shop` for logins, and a client that sends it without its chain.
+async fn workload(ca: &InternalCa) -> (Chain, Client) {
+    let request = login(ca, "host/shop").await.post("/v1/internal/issue/workload");
+    let response = request.json(&json!({ "uri_sans": "spiffe://corp.example/shop" })).send().await;
+    let data = response.assert_status(StatusCode::OK).json()["data"].take();
+    let [leaf, key] = ["certificate", "private_key"].map(|name| data[name].as_str().unwrap());
+    (
+        Chain::new(leaf, key),
+        Client::with_certificate(ca.client.url(), &ca.cluster.path("root.pem"), Some([leaf, key])),
+    )
+}
+
+#[tokio::test]
+async fn revoked_ca_gets_a_new_key_and_nothing_below_it_logs_in() {
+    let ca = InternalCa::start().await;
+    ca.admin.load_policy(CERTIFICATE_LOGIN).await;
+    ca.admin.set_secret("conjur/authn-cert/corp/trust-domain", "corp.example").await;
+    ca.cluster
+        .admin_cli(&["authenticator", "enable", "-i", "authn-cert/corp"])
+        .await
+        .assert_success();
+    let trust = async |pem: &str| ca.admin.set_secret("conjur/authn-cert/corp/ca-cert", pem).await;
+    let path = format!("/authn-cert/corp/{ACCOUNT}/authenticate");
+    let log_in = async |client: &Client| client.post(&path).send().await.status;
+    let (intermediate, root) = ca.intermediates_and_root().await;
+    let (old, old_client) = workload(&ca).await;
+    trust(&format!("{intermediate}{root}")).await;
+    assert_eq!(log_in(&old_client).await, StatusCode::OK);
+
+    let of_root = ca.admin.get(&format!("/certificates/{ACCOUNT}?issuer=root")).send().await.json();
+    let serial = of_root["certificates"][0]["serial_number"].as_str().unwrap();
+    ca.cluster
+        .admin_cli(&["cert", "revoke", serial, "--reason", "keyCompromise"])
+        .await
+        .assert_success();
+    let (new, new_client) = workload(&ca).await;
+    assert_ne!(new.authority_key_id(), old.authority_key_id());
+    assert_eq!(ca.inventory_entry(&old).await["state"], "Revoked");
+    assert_eq!(ca.inventory_entry(&new).await["state"], "Ready");
+
+    for configured in [format!("{intermediate}{root}"), intermediate] {
+        trust(&configured).await;
+        assert_eq!(log_in(&old_client).await, StatusCode::UNAUTHORIZED);
+        let status = ca.admin.get(&format!("/authn-cert/corp/{ACCOUNT}/status")).send().await;
+        assert!(status.text().contains("'ca-cert' cannot be used"), "{status:?}");
+    }
+    let (intermediate, root) = ca.intermediates_and_root().await;
+    trust(&format!("{intermediate}{root}")).await;
+    assert_eq!(log_in(&new_client).await, StatusCode::OK);
+}
+
+#[tokio::test]
 async fn keys_of_a_dropped_ca_are_deleted_after_their_retention_with_an_audit_record() {
     let ca = InternalCa::start().await;
     declare(&ca.admin, "team", "ca/root: own, ca/keep: PT1S").await;

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::profile::{CaSettings, KEPT};
-use crate::id::AccountName;
+use crate::id::{AccountName, ResourceId};
 use crate::pki::records::{CaId, GenerationId, GenerationStatus};
+use crate::rbac::root_policy;
 use crate::state::State;
 use crate::time::Timestamp;
 
@@ -20,6 +21,12 @@ pub fn declared_cas<'a>(
 ) -> impl Iterator<Item = CaId> + 'a {
     let candidates = state.resources_with_prefix(account, "conjur/");
     candidates.filter_map(|(id, _)| CaId::of_webservice(id)).filter(|ca| !ca.is_reserved())
+}
+
+/// The root policy, if a CA's webservice has been deleted. Whoever may update that policy could declare the CA
+/// again, and therefore sees it and may revoke its certificates.
+pub fn guardian_of_removed(state: &State, ca: &CaId) -> Option<ResourceId> {
+    state.resource(&ca.resource().ok()?).is_none().then(|| root_policy(&ca.account))
 }
 
 /// The root that signs a CA; `None` if the CA is not declared, or is signed outside the cluster.

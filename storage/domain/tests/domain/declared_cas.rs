@@ -301,6 +301,29 @@ fn key_revoked_as_stolen_gets_no_other_certificate() {
 }
 
 #[test]
+fn owner_of_the_root_policy_revokes_for_a_removed_ca_from_its_feature_level() {
+    let mut cluster = Cluster::new();
+    cluster.issue("app/web", 1, |_| {}).unwrap();
+    cluster.add_resource("policy:root");
+    for resource in ["webservice:conjur/internal/ca", PROFILE] {
+        cluster.state.apply(&Effect::Delete(RowKey::Resource(id(resource))));
+    }
+    let revoke = |cluster: &mut Cluster, role: &str| {
+        let command = CaCommand::PublishRevocationList {
+            id: GenerationId { ca: ca(), number: 1 },
+            replaces: 0,
+            list: RevocationList { number: 1, der: vec![0x30, 0], next_update: NOW },
+            revoked: vec![(certificate_id(1).serial, 0)],
+        };
+        cluster.submit(&Actor::Role(id(role)), command)
+    };
+    assert!(matches!(revoke(&mut cluster, "user:admin"), Err(Rejection::NotFound { .. })));
+    cluster.state.apply(&Effect::put(Row::Level(feature_level::REVOCATION)));
+    assert!(matches!(revoke(&mut cluster, "host:app/db"), Err(Rejection::NotFound { .. })));
+    revoke(&mut cluster, "user:admin").unwrap();
+}
+
+#[test]
 fn declaration_needs_the_right_of_a_policy_above_it_and_keeps_versions_equal() {
     let mut cluster = Cluster::new();
     for variable in ["tls.crt", "tls.key"] {

@@ -5,11 +5,13 @@ mod certificates;
 pub(super) mod decision;
 
 use crate::ca_policy::profile::RESERVED_CAS;
+use crate::ca_policy::trust::guardian_of_removed;
 use crate::command::Actor;
 use crate::decide::pki::decision::{
     CERTIFICATE_BYTES_MAX, CaDecision, Events, invalid, outdated, resource, single,
 };
 use crate::event::Event;
+use crate::feature_level;
 use crate::outcome::Rejection;
 use crate::outcome::reason;
 use crate::pki::KEPT_AFTER_END_MS;
@@ -246,7 +248,10 @@ impl CaDecision<'_> {
                 (Actor::Role(role), Some(owner)) => role == owner,
                 _ => false,
             };
-            if !is_own {
+            let is_guardian = self.state.feature_level() >= feature_level::REVOCATION
+                && guardian_of_removed(self.state, &id.ca)
+                    .is_some_and(|policy| (self.authorize)("update", &policy).is_ok());
+            if !is_own && !is_guardian {
                 self.authorize_profile("revoke", &id.ca, &found.profile)?;
             }
         }
