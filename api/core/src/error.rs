@@ -566,7 +566,11 @@ impl From<Rejection> for ApiError {
 impl From<ProposeError> for ApiError {
     fn from(error: ProposeError) -> Self {
         match error {
-            ProposeError::TooLarge => Self::Empty(StatusCode::PAYLOAD_TOO_LARGE),
+            ProposeError::TooLarge => Self::Unprocessable(format!(
+                "the change exceeds the limit of {} MiB for one log entry; split it into several \
+                 smaller changes",
+                crate::ports::COMMAND_BYTES_MAX >> 20
+            )),
             ProposeError::Unreadable(_) => Self::Unprocessable(error.to_string()),
             ProposeError::DiskFull => Self::DiskFull(error.to_string()),
             ProposeError::NoLeader

@@ -12,6 +12,7 @@ pub use conclave_api_types::destroy::ScrubStatus;
 use conclave_domain::id::RoleId;
 use conclave_domain::outcome::Rejection;
 pub use conclave_domain::time::Clock;
+pub use conclave_raft::wire::COMMAND_BYTES_MAX;
 pub use conclave_raft::{Leadership, NodeState as RaftRole};
 use conclave_raft::{NodeRole, ProposalGroup, RaftHandle};
 pub use conclave_storage::seal::{Cipher, Secret};

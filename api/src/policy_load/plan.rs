@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use conclave_api_core::error::ApiError;
+use conclave_api_core::ports::COMMAND_BYTES_MAX;
 use conclave_api_core::settings::Settings;
 use conclave_domain::access_change::Preview;
 use conclave_domain::budget::{Budget, Exhausted};
 use conclave_domain::ca_policy::review;
-use conclave_domain::event::Event;
+use conclave_domain::event::{self, Event};
 use conclave_domain::id::AccountName;
 use conclave_domain::journal::{RowChange, undo};
 use conclave_domain::nesting::deepest_new_membership;
@@ -21,6 +22,8 @@ use conclave_policy::{
 
 /// Rows to compare between two checks of the budget.
 const ROWS_PER_STEP: usize = 200;
+/// The least that a sealed API key and its digest add to a command, besides the ID of the role.
+const CREDENTIAL_BYTES: usize = 112;
 
 /// Why a load cannot be planned.
 #[derive(Debug)]
@@ -60,6 +63,7 @@ pub(crate) fn plan_load(
     loop {
         budget.check()?;
         if let ComparisonStep::Done(mut plan) = comparison.advance(ROWS_PER_STEP)? {
+            check_size(&plan, request.text).map_err(PlanError::Refused)?;
             check_group_depth(state, &plan.changes, group_depth_max).map_err(PlanError::Refused)?;
             let after = || Ok(Preview::of(state, &plan.changes, budget)?.after);
             let warnings =
@@ -83,6 +87,26 @@ pub(crate) fn review_undo(
     let after = Preview::of_effects(state, &plan.effects, budget)?.after;
     Review::new(state, actor, &changes).check_undo(&after, settings.rules_for_policies())?;
     review_certificates(state, &plan.summary.account, &changes, || Ok(after), budget).map(drop)
+}
+
+/// Refuses a load that cannot fit into one log entry. The estimate is a close lower bound; the log has the exact check.
+fn check_size(plan: &Plan, text: &str) -> Result<(), ApiError> {
+    // In a command, the events have no version byte of their own.
+    let changes = plan.changes.iter().map(|change| event::codec::encode(change).len() - 1);
+    let credentials =
+        plan.credentials.iter().map(|(role, _)| CREDENTIAL_BYTES + role.identifier().len());
+    let public_keys = plan.public_keys.iter().map(|(_, value)| value.len());
+    let bytes = text.len() + changes.chain(credentials).chain(public_keys).sum::<usize>();
+    if bytes <= COMMAND_BYTES_MAX {
+        return Ok(());
+    }
+    Err(ApiError::Unprocessable(format!(
+        "the policy and its {} changes require {} MiB, and the limit for one load is {} MiB; \
+         split the policy into several smaller loads",
+        plan.changes.len(),
+        bytes.div_ceil(1 << 20),
+        COMMAND_BYTES_MAX >> 20
+    )))
 }
 
 /// Refuses changes that add a mistake to the annotations of certificates, and returns the warnings about CAs.
