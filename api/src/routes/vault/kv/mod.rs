@@ -8,6 +8,7 @@ mod json;
 mod list;
 mod metadata;
 mod read;
+mod refusal;
 mod target;
 mod trash;
 mod versions;
@@ -35,34 +36,37 @@ async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     call.refuse_ignored_protections()?;
     let is_list =
         call.query.value("list") == Some("1") || call.boolean("list")? || call.method == "LIST";
-    match (target.endpoint, is_list) {
+    let outcome = match (target.endpoint, is_list) {
         (Endpoint::Unversioned | Endpoint::Data, false) => read::show(call, &target).await,
         (Endpoint::Metadata, false) => metadata::show(call, target.path()?).await,
         (Endpoint::Unversioned | Endpoint::Metadata, true) => {
-            list::show(call, &target.prefix).await
+            return list::show(call, &target.prefix).await;
         }
         (Endpoint::Data, true) => {
             Err(unsupported("listing MOUNT/data/PATH", "list MOUNT/metadata/PATH"))
         }
-    }
+    };
+    refusal::record(call, &target, "fetch", outcome)
 }
 
 pub(crate) async fn put(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let target = Target::of(call)?;
-    match target.endpoint {
+    let outcome = match target.endpoint {
         Endpoint::Unversioned => write::replace_unversioned(call, target.path()?).await,
         Endpoint::Data => write::replace(call, target.path()?).await,
         Endpoint::Metadata => metadata::update(call, target.path()?).await,
-    }
+    };
+    refusal::record(call, &target, "update", outcome)
 }
 
 pub(crate) async fn patch(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let target = Target::of(call)?;
-    match target.endpoint {
+    let outcome = match target.endpoint {
         Endpoint::Unversioned => Err(unsupported("patching in a version 1 mount", "use PUT")),
         Endpoint::Data => write::patch(call, target.path()?).await,
         Endpoint::Metadata => Err(unsupported("patching metadata", "use PUT")),
-    }
+    };
+    refusal::record(call, &target, "update", outcome)
 }
 
 pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
@@ -71,8 +75,9 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
     if call.query.has("version") || call.query.has("versions") {
         return Err(unsupported("deleting a specific version", "omit the version"));
     }
-    match target.endpoint {
+    let outcome = match target.endpoint {
         Endpoint::Unversioned | Endpoint::Data => write::delete(call, target.path()?).await,
         Endpoint::Metadata => metadata::purge(call, target.path()?).await,
-    }
+    };
+    refusal::record(call, &target, "delete", outcome)
 }
