@@ -28,7 +28,8 @@ const SCANS_MIN: usize = 4;
 pub struct Client(Option<RoleId>, IpAddr);
 
 impl Client {
-    pub(crate) fn new(role: Option<&RoleId>, address: IpAddr) -> Self {
+    /// The client to which a request from this address counts.
+    pub fn new(role: Option<&RoleId>, address: IpAddr) -> Self {
         Self(role.cloned(), client_network(address))
     }
 }
@@ -84,14 +85,26 @@ impl<K: Eq + Hash> Quota<K> {
     }
 }
 
+/// The kinds of scans. Each has its own places, so that none of them waits for another.
+#[derive(Debug, Clone, Copy)]
+pub enum Lane {
+    /// Lists, searches and the planning of changes, which include revocations.
+    General,
+    /// The work of requests that wait for changes. One change can wake thousands of them.
+    Watchers,
+    /// Searches in the audit trail and the history.
+    Audit,
+}
+
 /// What the requests of one node compete for.
 #[derive(Debug)]
 pub struct Capacity {
     requests: Arc<Semaphore>,
     waiting: Quota<Client>,
     large_bodies: Arc<Semaphore>,
-    /// Requests whose work grows with the stored data.
-    pub(crate) scans: Quota<Client>,
+    scans: Quota<Client>,
+    watcher_scans: Quota<Client>,
+    audit_scans: Quota<Client>,
     /// One policy load per account: concurrent loads would only make each other plan again.
     pub policy_loads: Quota<AccountName>,
 }
@@ -105,7 +118,18 @@ impl Capacity {
             waiting: Quota::new(CONNECTIONS_MAX, settings.waiting_per_client_max),
             large_bodies: Arc::new(Semaphore::new(LARGE_BODIES_MAX)),
             scans: Quota::new(scans, scans / 2),
+            watcher_scans: Quota::new(scans / 2, scans / 4),
+            audit_scans: Quota::new(scans / 2, scans / 4),
             policy_loads: Quota::new(Semaphore::MAX_PERMITS, 1),
+        }
+    }
+
+    /// The places for work that grows with the stored data.
+    pub fn scans(&self, lane: Lane) -> &Quota<Client> {
+        match lane {
+            Lane::General => &self.scans,
+            Lane::Watchers => &self.watcher_scans,
+            Lane::Audit => &self.audit_scans,
         }
     }
 

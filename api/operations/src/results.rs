@@ -369,6 +369,9 @@ pub struct BackupInfo {
 pub struct HistoryPage {
     /// Index of the oldest entry that still exists; none if there is none.
     pub oldest: Option<u64>,
+    /// Whether the requested range starts among entries that have expired.
+    #[serde(default)]
+    pub has_expired: bool,
     /// The matching entries, the oldest first.
     pub entries: Vec<HistoryItem>,
     /// The index to continue from; none at the end.
@@ -392,7 +395,7 @@ pub struct HistoryItem {
     pub role: Option<String>,
     /// The client's address; empty for a node, or for its local operator.
     pub client_ip: String,
-    /// Id of the request.
+    /// ID of the request. If a hidden role of another account sent it, this field and the previous two are empty.
     pub request_id: String,
     /// What happened, in order.
     pub events: Vec<HistoryEvent>,

@@ -9,6 +9,7 @@ use conclave_domain::time::LogIndex;
 use conclave_storage::{StorageError, View};
 
 use super::entry::Entry;
+use super::large_entries::LargeEntries;
 
 /// Why the entries after a position cannot be read.
 #[derive(Debug)]
@@ -47,7 +48,7 @@ pub(crate) fn check_position(view: &View<'_>, after: LogIndex) -> Result<(), Sca
 pub(super) struct Batch {
     pub(super) after: LogIndex,
     pub(super) through: LogIndex,
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<Arc<Entry>>,
     pub(super) events: usize,
 }
 
@@ -57,25 +58,41 @@ impl Batch {
         view: &View<'_>,
         after: LogIndex,
         events_max: usize,
+        large: &LargeEntries,
     ) -> Result<Self, ScanError> {
         check_position(view, after)?;
-        let mut batch = Self { after, through: view.applied, entries: Vec::new(), events: 0 };
+        let mut batch = Self { after, through: after, entries: Vec::new(), events: 0 };
         let journal = view.journal();
-        let read = journal.history(after, |history| {
-            let index = LogIndex(history.index);
-            let entry = Entry::read(journal, history)?;
-            batch.events += entry.history.events.len();
-            batch.entries.push(entry);
-            if batch.events < events_max {
-                return Ok(ControlFlow::Continue(()));
+        while batch.events < events_max {
+            let kept = large.next(view, batch.through);
+            let before = LogIndex(kept.as_ref().map_or(u64::MAX, |entry| entry.history.index));
+            let read = journal.history_between(batch.through, before, |history| {
+                batch.push(view, Arc::new(Entry::read(journal, history)?), large);
+                let is_full = batch.events >= events_max;
+                Ok(if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+            });
+            read.map_err(ScanError::Storage)?;
+            match kept {
+                _ if batch.events >= events_max => {}
+                Some(entry) => batch.push(view, entry, large),
+                None => return Ok(Self { through: view.applied, ..batch }),
             }
-            batch.through = index;
-            Ok(ControlFlow::Break(()))
-        });
-        read.map(|()| batch).map_err(ScanError::Storage)
+        }
+        Ok(batch)
+    }
+
+    fn push(&mut self, view: &View<'_>, entry: Arc<Entry>, large: &LargeEntries) {
+        large.keep(view, &entry);
+        self.through = LogIndex(entry.history.index);
+        self.events += entry.history.events.len();
+        self.entries.push(entry);
     }
 }
 
 /// Entries that have already been decoded. By default there are none.
 #[derive(Default)]
-pub struct Recent(pub(super) Option<Arc<Batch>>);
+pub struct Recent {
+    /// The batch that follows the watcher's position.
+    pub(super) batch: Option<Arc<Batch>>,
+    pub(super) large: Arc<LargeEntries>,
+}

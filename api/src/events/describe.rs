@@ -10,7 +10,7 @@ use conclave_domain::pki::acme::command::AcmeEvent;
 use conclave_domain::pki::certificate_command::CertificateEvent;
 use conclave_domain::pki::command::CaEvent;
 use conclave_domain::pki::records::GenerationId;
-use conclave_domain::records::MembershipKey;
+use conclave_domain::records::{Fingerprint, MembershipKey};
 use conclave_domain::site_types::{SiteCommand, SiteEvent};
 use conclave_operations::results::HistoryEvent;
 
@@ -22,8 +22,23 @@ macro_rules! event_fields {
 }
 
 /// Describes an event without anything secret.
-#[expect(clippy::too_many_lines, reason = "one table of all events")]
 pub fn describe_event(event: &Event) -> HistoryEvent {
+    let (event, fields) = type_and_fields(event);
+    // Leave out empty values.
+    let is_said = |value: &serde_json::Value| {
+        !value.is_null() && value.as_array().is_none_or(|all| !all.is_empty())
+    };
+    let fields = fields.into_iter().filter(|(_, value)| is_said(value));
+    let fields = fields.map(|(name, value)| (name.to_owned(), value)).collect();
+    HistoryEvent { event: event.to_owned(), fields }
+}
+
+pub(super) fn event_type(event: &Event) -> &'static str {
+    type_and_fields(event).0
+}
+
+#[expect(clippy::too_many_lines, reason = "one table of all events")]
+fn type_and_fields(event: &Event) -> (&'static str, Vec<(&'static str, serde_json::Value)>) {
     fn nets<T: ToString>(nets: &[T]) -> Vec<String> {
         nets.iter().map(ToString::to_string).collect()
     }
@@ -36,7 +51,7 @@ pub fn describe_event(event: &Event) -> HistoryEvent {
         }
         (name, fields)
     };
-    let (event, fields) = match event {
+    match event {
         Event::KeyringInstalled { keyring } => {
             event_fields!("keyring-installed", generation = keyring.generation)
         }
@@ -111,11 +126,12 @@ pub fn describe_event(event: &Event) -> HistoryEvent {
             version = *version,
             sha256 = text_sha256.clone(),
         ),
-        Event::SecretVersionAdded { resource, version, .. } => {
+        Event::SecretVersionAdded { resource, version, fingerprint, .. } => {
             event_fields!(
                 "secret-version-added",
                 resource = resource.to_string(),
-                version = version.0
+                version = version.0,
+                removed = (*fingerprint == Fingerprint::REMOVED).then_some(true),
             )
         }
         Event::SecretRotated { resource, version, expires_at, .. } => event_fields!(
@@ -229,14 +245,7 @@ pub fn describe_event(event: &Event) -> HistoryEvent {
         Event::Sites(event) => site_event(event),
         Event::Cluster(event) => cluster_event(event),
         Event::Lease(_) => event_fields!("lease-changed"),
-    };
-    // Leave out empty values.
-    let is_said = |value: &serde_json::Value| {
-        !value.is_null() && value.as_array().is_none_or(|all| !all.is_empty())
-    };
-    let fields = fields.into_iter().filter(|(_, value)| is_said(value));
-    let fields = fields.map(|(name, value)| (name.to_owned(), value)).collect();
-    HistoryEvent { event: event.to_owned(), fields }
+    }
 }
 
 /// Name and fields of a change of certificates that hosts ask for or that policies declare.

@@ -1,6 +1,7 @@
 //! A log entry, decoded into what every watcher needs to know about it.
 
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 
 use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::event::Event;
@@ -9,11 +10,16 @@ use conclave_domain::journal::{Archive as _, Delta, RowChange};
 use conclave_domain::time::LogIndex;
 use conclave_storage::{HistoryEntry, Journal, StorageError};
 
+use super::by_resource::ByResource;
+use super::describe::event_type;
+
 pub(super) struct Entry {
     /// Its events include the removals that a deletion cascaded to.
     pub(super) history: HistoryEntry,
     /// The roles that have gained or lost a membership, a permission or an ownership.
     pub(super) grantees: BTreeSet<RoleId>,
+    by_resource: OnceLock<ByResource>,
+    types: OnceLock<Vec<&'static str>>,
 }
 
 impl Entry {
@@ -21,19 +27,34 @@ impl Entry {
         journal: Journal<'_>,
         mut history: HistoryEntry,
     ) -> Result<Self, StorageError> {
-        if history.events.iter().all(|event| written_variable(event).is_some()) {
-            return Ok(Self { history, grantees: BTreeSet::new() });
+        let mut roles = BTreeSet::new();
+        if history.events.iter().any(|event| written_variable(event).is_none()) {
+            let delta = journal.delta(LogIndex(history.index))?;
+            add_cascaded_removals(&mut history, &delta);
+            roles = grantees(&delta);
         }
-        let delta = journal.delta(LogIndex(history.index))?;
-        let listed: BTreeSet<RowKey> = history.events.iter().filter_map(removed_row).collect();
-        let unlisted = delta
-            .changes
-            .iter()
-            .filter(|change| change.after.is_none() && !listed.contains(&change.key));
-        let cascaded = unlisted.filter_map(RowChange::to_event);
-        history.events.extend(cascaded.filter(|event| removed_row(event).is_some()));
-        Ok(Self { history, grantees: grantees(&delta) })
+        Ok(Self { history, grantees: roles, by_resource: OnceLock::new(), types: OnceLock::new() })
     }
+
+    pub(super) fn by_resource(&self) -> &ByResource {
+        self.by_resource.get_or_init(|| ByResource::new(&self.history.events))
+    }
+
+    /// The type of each event.
+    pub(super) fn types(&self) -> &[&'static str] {
+        self.types.get_or_init(|| self.history.events.iter().map(event_type).collect())
+    }
+}
+
+/// The stored events of a deletion do not list the resources and grants that it removed as a consequence.
+pub(super) fn add_cascaded_removals(history: &mut HistoryEntry, delta: &Delta) {
+    let listed: BTreeSet<RowKey> = history.events.iter().filter_map(removed_row).collect();
+    let unlisted = delta
+        .changes
+        .iter()
+        .filter(|change| change.after.is_none() && !listed.contains(&change.key));
+    let cascaded = unlisted.filter_map(RowChange::to_event);
+    history.events.extend(cascaded.filter(|event| removed_row(event).is_some()));
 }
 
 /// The type of the events for which [`written_variable`] returns a variable.

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_api_core::capacity::Lane;
 use conclave_api_core::credentials::access_token::VerifiedToken;
 use conclave_api_core::error::ApiError;
+use conclave_api_core::request::budget::off_runtime;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::services::Services;
 use conclave_api_core::timeline;
@@ -23,8 +25,8 @@ use super::topic::{self, Topic};
 
 /// The longest time without a message.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// Filtering a larger batch counts as a scan, as does reading from disk.
-const INLINE_EVENTS_MAX: usize = 4_096;
+/// Filtering a larger batch counts as a scan, as does reading from disk. Thousands of watchers may filter it at once.
+const INLINE_EVENTS_MAX: usize = 256;
 
 #[derive(Clone)]
 pub(crate) struct Feed {
@@ -74,9 +76,7 @@ impl Feed {
     }
 
     pub(crate) fn progress(&self, services: &Services) -> Message {
-        let staleness = services.proposer.staleness().unwrap_or_default();
-        let stale_ms = staleness.as_millis().try_into().unwrap_or(u64::MAX);
-        Message::Progress { index: self.position.0, stale_ms }
+        Message::Progress { index: self.position.0, stale_ms: services.stale_ms() }
     }
 
     /// Reads the next page in the request's view. The outer error concerns the request, and the inner one the log.
@@ -90,10 +90,10 @@ impl Feed {
         let last = self.reader.through().max(self.opened_at);
         let until = Some(self.until.map_or(last, |until| until.min(last)));
         let recent = self.reader.recent(self.position);
-        let is_small = recent.0.as_ref().is_some_and(|batch| batch.events <= INLINE_EVENTS_MAX);
+        let is_small = recent.batch.as_ref().is_some_and(|batch| batch.events <= INLINE_EVENTS_MAX);
         let is_cheap = self.interest.is_some() && (is_small || last <= self.position);
         let services = Arc::clone(&call.services);
-        let mut read = |view: &View<'_>, caller: &VerifiedToken| {
+        let read = |view: &View<'_>, caller: &VerifiedToken| {
             if timeline::promotion(view.state) != self.promotion {
                 return Ok(Err(ScanError::Diverged));
             }
@@ -109,10 +109,10 @@ impl Feed {
             Ok(scan(view, &watcher, self.position, &recent, services.state.fail_points()))
         };
         if is_cheap {
-            call.with_view(read)
-        } else {
-            call.scan(|view, caller, _| read(view, caller)).await
+            return call.with_view(read);
         }
+        let _turn = call.turn_in(Lane::Watchers).await?;
+        off_runtime(|| call.with_view(read))
     }
 
     /// Moves past a page, and returns its messages.

@@ -20,11 +20,10 @@ impl Filter {
         self.resources.is_empty() && self.prefix.is_none()
     }
 
-    pub(super) fn selects_resource(&self, id: Option<&ResourceId>) -> bool {
-        let is_below =
-            |id| self.prefix.as_deref().is_some_and(|prefix| prefixes(id).any(|one| one == prefix));
+    pub(super) fn selects_resource(&self, id: &ResourceId) -> bool {
         self.selects_all_resources()
-            || id.is_some_and(|id| self.resources.contains(id) || is_below(id))
+            || self.resources.contains(id)
+            || self.prefix.as_deref().is_some_and(|prefix| prefixes(id).any(|one| one == prefix))
     }
 
     pub(super) fn selects_type(&self, event: &str) -> bool {

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::batch::{Batch, Recent};
+use super::large_entries::LargeEntries;
 use super::topic::{self, Topic};
 use super::wire::timeline_id;
 
@@ -56,7 +57,8 @@ impl Hub {
         let mut running = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
         running.upgrade().unwrap_or_else(|| {
             let through = services.state.read(|view| view.applied);
-            let reader = Arc::new(Reader(Mutex::new(Shared { through, ..Shared::default() })));
+            let shared = Mutex::new(Shared { through, ..Shared::default() });
+            let reader = Arc::new(Reader { shared, large: Arc::default() });
             *running = Arc::downgrade(&reader);
             tokio::spawn(run(Arc::downgrade(&reader), Arc::clone(services)));
             reader
@@ -72,6 +74,7 @@ async fn run(reader: Weak<Reader>, services: Arc<Services>) {
         if services.state.applied_index() > reader.through().0 {
             off_runtime(|| services.state.read(|view| reader.read(view)));
         }
+        reader.large.remove_unused();
         let mut shared = reader.lock();
         shared.batches.retain(|cached| cached.read_at.elapsed() < BATCH_LIFETIME);
         if services.ends_waits() {
@@ -82,7 +85,10 @@ async fn run(reader: Weak<Reader>, services: Arc<Services>) {
     }
 }
 
-pub(super) struct Reader(Mutex<Shared>);
+pub(super) struct Reader {
+    shared: Mutex<Shared>,
+    large: Arc<LargeEntries>,
+}
 
 #[derive(Default)]
 struct Shared {
@@ -140,7 +146,7 @@ impl Shared {
 
 impl Reader {
     fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The last entry that has been read.
@@ -152,12 +158,13 @@ impl Reader {
     pub(super) fn recent(&self, after: LogIndex) -> Recent {
         let shared = self.lock();
         let mut batches = shared.batches.iter().map(|cached| &cached.batch);
-        Recent(batches.rfind(|batch| (batch.after..batch.through).contains(&after)).cloned())
+        let batch = batches.rfind(|batch| (batch.after..batch.through).contains(&after)).cloned();
+        Recent { batch, large: Arc::clone(&self.large) }
     }
 
     fn read(&self, view: &View<'_>) {
         // After an error each watcher reads for itself, and reports what it finds.
-        let batch = Batch::read(view, self.through(), BATCH_EVENTS).ok();
+        let batch = Batch::read(view, self.through(), BATCH_EVENTS, &self.large).ok();
         // Otherwise the view can have grants of which the watchers have not been told yet.
         let complete = batch.as_ref().filter(|batch| batch.through == view.applied);
         let topics = complete.and_then(|batch| topic::of_batch(view.state, batch));

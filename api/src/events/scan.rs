@@ -6,24 +6,26 @@ use conclave_api_core::request::authorize::require_cluster_read;
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::digest::hex;
 use conclave_domain::event::Event;
-use conclave_domain::id::{AccountName, RoleId};
+use conclave_domain::id::{AccountName, ResourceId};
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
-use conclave_operations::results::HistoryEvent;
 use conclave_storage::{FailPoints, HistoryEntry, SeededBug, View};
 
 use super::batch::{Batch, Recent, ScanError, check_position};
-use super::describe::describe_event;
+use super::by_resource::{ByResource, Group};
+use super::disclosure::{describe_to, may_know};
 use super::entry::Entry;
 use super::filter::Filter;
 use super::message::{Change, Message};
-use super::scope::{account_of, grantee_of, resource_of};
+use super::scope::account_of;
 
 /// Most events in a message.
 const MESSAGE_EVENTS_MAX: usize = 1_000;
 /// A page ends after the entry with which it has this many events.
 const PAGE_EVENTS: usize = 512;
+/// Finding a resource in an entry costs about as much as this many permission checks.
+const CHECKS_PER_LOOKUP: usize = 4;
 
 /// Who watches what.
 #[derive(Debug, Clone, Copy)]
@@ -60,9 +62,9 @@ pub fn scan(
     if last <= after {
         return Ok(Page { messages: Vec::new(), through: after });
     }
-    let batch = match &recent.0 {
+    let batch = match &recent.batch {
         Some(batch) => Arc::clone(batch),
-        None => Arc::new(Batch::read(view, after, PAGE_EVENTS)?),
+        None => Arc::new(Batch::read(view, after, PAGE_EVENTS, &recent.large)?),
     };
     let recipient = Recipient::new(view.state, watcher);
     let (mut messages, mut events) = (Vec::new(), 0);
@@ -71,7 +73,7 @@ pub fn scan(
         if index <= after || index > last || recipient.predates_account(index) {
             continue;
         }
-        if let Some(change) = recipient.change(&entry.history) {
+        if let Some(change) = recipient.change(entry) {
             events += change.events.len();
             messages.push(Message::Change(change));
         }
@@ -121,58 +123,81 @@ impl<'a> Recipient<'a> {
 
     /// The current roles suffice: of a chain of memberships that was cut, the subject still holds the beginning.
     fn is_affected_by(&self, entry: &Entry) -> bool {
-        entry.grantees.iter().any(|role| {
-            self.subject.groups.contains(role) || rbac::holds(self.state, self.subject, role)
-        })
+        !entry.grantees.is_empty() && rbac::holds_any(self.state, self.subject, &entry.grantees)
     }
 
-    fn change(&self, entry: &HistoryEntry) -> Option<Change> {
-        let mut selected = entry.events.iter().filter(|event| self.receives(entry, event));
-        let events: Vec<&Event> = selected.by_ref().take(MESSAGE_EVENTS_MAX).collect();
-        if events.is_empty() {
+    fn change(&self, entry: &Entry) -> Option<Change> {
+        let (mut positions, history) = (self.received_events(entry), &entry.history);
+        if positions.is_empty() {
             return None;
         }
         let mut change =
-            Change { index: entry.index, at: whole_seconds(entry.at), ..Change::default() };
-        match selected.count() {
-            0 => change.events = events.into_iter().map(|event| self.describe(event)).collect(),
-            more => (change.count, change.truncated) = (Some(events.len() + more), true),
+            Change { index: history.index, at: whole_seconds(history.at), ..Change::default() };
+        if positions.len() > MESSAGE_EVENTS_MAX {
+            (change.count, change.truncated) = (Some(positions.len()), true);
+        } else {
+            positions.sort_unstable();
+            let describe = |at: usize| describe_to(self.state, self.subject, &history.events[at]);
+            change.events = positions.into_iter().map(describe).collect();
         }
-        if self.is_auditor && entry.role.as_ref().is_none_or(|actor| self.may_know(actor)) {
-            change.role = entry.role.as_ref().map(ToString::to_string);
-            change.client_ip = Some(entry.client_ip.clone());
-            change.request_id = Some(hex(&entry.request_id.0));
+        let may_know = |actor| may_know(self.state, self.subject, actor);
+        if self.is_auditor && history.role.as_ref().is_none_or(may_know) {
+            change.role = history.role.as_ref().map(ToString::to_string);
+            change.client_ip = Some(history.client_ip.clone());
+            change.request_id = Some(hex(&history.request_id.0));
         }
         Some(change)
     }
 
-    fn receives(&self, entry: &HistoryEntry, event: &Event) -> bool {
-        self.filter.selects_resource(resource_of(event))
-            && self.may_see(entry, event)
-            && (self.filter.events.is_empty()
-                || self.filter.selects_type(&describe_event(event).event))
+    /// The positions of the events that the watcher receives, in arbitrary order.
+    fn received_events(&self, entry: &Entry) -> Vec<usize> {
+        let (index, history) = (entry.by_resource(), &entry.history);
+        let groups = self.candidates(index).into_iter();
+        let groups = groups.filter(|group| self.receives_resource(&group.resource));
+        let mut positions: Vec<usize> =
+            groups.flat_map(|group| &group.positions).copied().collect();
+        if self.filter.selects_all_resources() && (self.is_auditor || self.reads_cluster) {
+            let others = index.others.iter();
+            positions
+                .extend(others.filter(|at| self.may_see_other(history, &history.events[**at])));
+        }
+        if !self.filter.events.is_empty() {
+            positions.retain(|at| self.filter.selects_type(entry.types()[*at]));
+        }
+        positions
     }
 
-    fn may_see(&self, entry: &HistoryEntry, event: &Event) -> bool {
+    /// Narrows the resources of an entry down by the filter, and by what the watcher sees if that is little.
+    fn candidates<'e>(&self, index: &'e ByResource) -> Vec<&'e Group> {
+        let prefix = self.filter.prefix.as_deref();
+        let prefix = prefix.or(self.filter.selects_all_resources().then_some(""));
+        let below = prefix.map(|text| index.starting_with(self.account, text)).unwrap_or_default();
+        let count_max = below.len() / CHECKS_PER_LOOKUP;
+        let visible = (count_max > 0 && !self.is_auditor)
+            .then(|| rbac::few_visible_resources(self.state, self.subject, count_max));
+        if let Some(mut visible) = visible.flatten() {
+            visible.sort_unstable();
+            visible.dedup();
+            return visible.into_iter().filter_map(|id| index.find(id)).collect();
+        }
+        let is_below =
+            |id: &ResourceId| prefix.is_some_and(|text| id.identifier().starts_with(text));
+        let named = self.filter.resources.iter().filter(|id| !is_below(id));
+        below.iter().chain(named.filter_map(|id| index.find(id))).collect()
+    }
+
+    fn receives_resource(&self, id: &ResourceId) -> bool {
+        id.account() == self.account
+            && self.filter.selects_resource(id)
+            && (self.is_auditor || rbac::is_visible(self.state, self.subject, id))
+    }
+
+    /// Whether the watcher may see an event that has no resource.
+    fn may_see_other(&self, entry: &HistoryEntry, event: &Event) -> bool {
         let Some(account) = account_of(event, entry.role.as_ref()) else {
             let own = self.state.account(self.account);
             return self.reads_cluster && own.is_some_and(|own| own.created_at <= entry.at);
         };
-        let is_visible = |id| rbac::is_visible(self.state, self.subject, id);
-        account == self.account && (self.is_auditor || resource_of(event).is_some_and(is_visible))
-    }
-
-    fn may_know(&self, role: &RoleId) -> bool {
-        role.account() == self.account || rbac::is_visible(self.state, self.subject, role)
-    }
-
-    fn describe(&self, event: &Event) -> HistoryEvent {
-        let mut described = describe_event(event);
-        let hidden = grantee_of(event).filter(|role| !self.may_know(role)).map(RoleId::to_text);
-        // The digest of a policy text would confirm a guess of that text.
-        described.fields.retain(|name, value| {
-            name != "sha256" && hidden.as_ref().is_none_or(|id| *value != *id)
-        });
-        described
+        account == self.account && self.is_auditor
     }
 }

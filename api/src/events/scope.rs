@@ -11,7 +11,10 @@ use conclave_domain::pki::command::CaEvent;
 
 /// The account that the event changed; `None` if it concerns the cluster or several accounts.
 #[expect(clippy::wildcard_enum_match_arm, reason = "a new event is hidden by default")]
-pub fn account_of<'a>(event: &'a Event, actor: Option<&'a RoleId>) -> Option<&'a AccountName> {
+pub(super) fn account_of<'a>(
+    event: &'a Event,
+    actor: Option<&'a RoleId>,
+) -> Option<&'a AccountName> {
     match event {
         Event::AccountCreated { account, .. }
         | Event::AccountDeleted { account }

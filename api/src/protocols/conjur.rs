@@ -104,16 +104,16 @@ pub(super) static ROUTES: &[Route] = &[
         => routes::accounts::create::create),
     route!(DELETE "/accounts/:account", Token Write, "account" "remove", "accounts.delete"
         => routes::accounts::delete::delete),
-    route!(GET "/audit", Token Scan, "audit" "list", "audit.list" => routes::audit::list::show),
-    route!(GET "/audit/records", Token Scan, "audit" "list", "audit.records"
+    route!(GET "/audit", Token Read, "audit" "list", "audit.list" => routes::audit::list::show),
+    route!(GET "/audit/records", Token Read, "audit" "list", "audit.records"
         => routes::audit::records::show),
-    route!(GET "/history", Token Scan, "audit" "list", "audit.history"
+    route!(GET "/history", Token Read, "audit" "list", "audit.history"
         => routes::audit::history::show),
-    route!(GET "/audit/resources/*id", Token Scan, "audit" "list", "audit.resources"
+    route!(GET "/audit/resources/*id", Token Read, "audit" "list", "audit.resources"
         => routes::audit::list::show),
-    route!(GET "/audit/roles/*id", Token Scan, "audit" "list", "audit.roles"
+    route!(GET "/audit/roles/*id", Token Read, "audit" "list", "audit.roles"
         => routes::audit::list::show),
-    route!(GET "/audit/entities/*id", Token Scan, "audit" "list", "audit.entities"
+    route!(GET "/audit/entities/*id", Token Read, "audit" "list", "audit.entities"
         => routes::audit::list::show),
     route!(POST "/configuration/:account/seed/follower", Token Write, "seed" "issue", "seeds.follower"
         => routes::seeds::follower::create, Seeds),

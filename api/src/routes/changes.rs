@@ -6,6 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use conclave_api_core::audit::StoredRecord;
+use conclave_api_core::capacity::Lane;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize::require_cluster_read;
 use conclave_api_core::request::context::RequestContext;
@@ -117,14 +118,15 @@ async fn has_new_records(
         return Ok(count > 0);
     }
     let (state, account) = (call.services.state.clone(), call.caller()?.account.clone());
-    let read = move || state.audit_records(known + 1, RECORDS_READ_MAX.into(), usize::MAX);
-    let records = tokio::task::spawn_blocking(read).await;
-    let records = records.map_err(|error| ApiError::Internal(error.to_string()))?;
-    let records = records
-        .map_err(|fault| ApiError::Internal(format!("cannot read the audit chain: {fault}")))?;
-    let mut records =
-        records.iter().filter_map(|(_, record)| StoredRecord::from_text(&record.text));
-    Ok(records.any(|record| record.msgid != "audit" && record.concerns(&account)))
+    let is_any_new = call.cancellable_scan(Lane::Watchers, move |_| {
+        let records = state
+            .audit_records(known + 1, RECORDS_READ_MAX.into(), usize::MAX)
+            .map_err(|fault| ApiError::Internal(format!("cannot read the audit chain: {fault}")))?;
+        let mut records =
+            records.iter().filter_map(|(_, record)| StoredRecord::from_text(&record.text));
+        Ok(records.any(|record| record.msgid != "audit" && record.concerns(&account)))
+    });
+    is_any_new.await
 }
 
 fn certificates_revision(state: &State, account: &AccountName) -> u64 {

@@ -69,7 +69,7 @@ pub(crate) async fn serve(
 }
 
 /// Passes an operation of an authorized caller to the node.
-pub(super) async fn operate(
+async fn operate(
     call: &mut RequestContext,
     name: &'static str,
     body: Bytes,

@@ -24,13 +24,54 @@ fn chain_of_groups(last: usize) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn search_is_limited_to_64_distinct_words() {
     let server = TestServer::new();
-    for (words, status) in [(64, StatusCode::OK), (65, StatusCode::UNPROCESSABLE_ENTITY)] {
-        let search: Vec<String> = (0..words).map(|at| format!("w{at}")).collect();
-        let uri = format!("/resources/demo?search={}", search.join("+"));
-        assert_eq!(server.send_as("demo/admin", &Method::GET, &uri, "").await.status, status);
+    server.load_policy("demo", "- !webservice conjur/audit").await;
+    for route in ["/resources/demo?search", "/audit?paged=true&words", "/audit/records?words"] {
+        for (words, status) in [(64, StatusCode::OK), (65, StatusCode::UNPROCESSABLE_ENTITY)] {
+            let search: Vec<String> = (0..words).map(|at| format!("w{at}")).collect();
+            let uri = format!("{route}={}", search.join("+"));
+            assert_eq!(server.send_as("demo/admin", &Method::GET, &uri, "").await.status, status);
+        }
+        let repeated = format!("{route}={}", "w+".repeat(5_000));
+        assert!(
+            server.send_as("demo/admin", &Method::GET, &repeated, "").await.status.is_success()
+        );
     }
-    let repeated = format!("/resources/demo?search={}", "w+".repeat(5_000));
-    assert!(server.send_as("demo/admin", &Method::GET, &repeated, "").await.status.is_success());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_search_leaves_a_small_audit_record() {
+    let server = TestServer::new();
+    server.load_policy("demo", "- !webservice conjur/audit").await;
+    let long = "n".repeat(58_000);
+    for uri in [
+        format!("/resources/demo?search={long}"),
+        format!("/resources/demo?{}", format!("search={}&", &long[..50]).repeat(900)),
+        format!("/roles/demo/user/admin?members&search={long}"),
+        format!("/policies/demo/policy/root?limit={long}&limit=10"),
+        format!("/audit/records?words={long}"),
+    ] {
+        let reply = server.send_as("demo/admin", &Method::GET, &uri, "").await;
+        let bytes = server.last_record().to_string().len();
+        assert!(bytes < 3_000, "{uri:.40}: {} with {bytes} bytes", reply.status);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn load_that_exceeds_a_log_entry_is_refused_like_its_dry_run() {
+    let server = TestServer::with_settings(|settings| {
+        settings.request_time_max = Duration::from_mins(1);
+    });
+    let privileges: Vec<_> = (0..4_500).map(|at| format!("p{at}")).collect();
+    let text = format!(
+        "- !group g\n- &long !variable {}\n- !permit {{role: !group g, privileges: [{}], resource: *long}}",
+        "v".repeat(4_000),
+        privileges.join(", ")
+    );
+    for uri in [ROOT.to_owned(), format!("{ROOT}?dryRun=true")] {
+        let reply = server.send_as("demo/admin", &Method::POST, &uri, text.clone()).await;
+        assert_eq!(reply.status, StatusCode::UNPROCESSABLE_ENTITY, "{uri}");
+        assert!(reply.text().contains("16 MiB"), "{:.300}", reply.text());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

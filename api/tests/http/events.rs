@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use axum::body::Body;
+use conclave_api_core::capacity::{Client, Lane, Share};
 use conclave_api_core::outage::Outage;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level;
 use conclave_domain::site_types::SiteCommand;
+use futures::FutureExt as _;
 use http::{Method, Request};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
@@ -157,6 +159,78 @@ async fn load_is_one_message_which_is_truncated_if_large() {
         json!([true, 5_001, null])
     );
     assert!(changes(&server, WEB, after).await.is_empty());
+}
+
+/// Takes all places of a lane.
+fn occupy(server: &TestServer, lane: Lane) -> Vec<Share> {
+    let quota = server.app.capacity.scans(lane);
+    let clients = (0..).map(|number: u32| Client::new(None, number.to_be_bytes().into()));
+    clients.map_while(|client| quota.acquire(client).now_or_never().flatten()).collect()
+}
+
+#[tokio::test]
+async fn watchers_audit_searches_and_revocations_do_not_wait_for_each_other() {
+    let server = start().await;
+    let after = server.state.applied_index();
+    server.load_policy("demo", &variables("many", 300)).await;
+    let search = |uri| server.send_as(AUDITOR, &Method::GET, uri, "");
+    let searches = ["/audit?paged=true", "/audit/records", "/history"];
+
+    let general = occupy(&server, Lane::General);
+    assert_eq!(changes(&server, AUDITOR, after).await.len(), 1);
+    for uri in searches {
+        assert_eq!(search(uri).await.status, 200, "{uri}");
+    }
+    drop(general);
+
+    let _others = [Lane::Watchers, Lane::Audit].map(|lane| occupy(&server, lane));
+    patch(&server, "- !deny {role: !host web, privilege: execute, resource: !variable app/a}")
+        .await;
+    tokio::time::pause();
+    assert_eq!(poll(&server, AUDITOR, &format!("after={after}")).await.status, 503);
+    for uri in searches {
+        assert_eq!(search(uri).await.status, 503, "{uri}");
+    }
+}
+
+#[tokio::test]
+async fn watchers_that_are_behind_get_their_own_part_of_a_large_entry() {
+    let server = start().await;
+    let _keeps_decoded_entries = Stream::open(&server, WEB, "prefix=nothing").await;
+    let after = server.state.applied_index();
+    server.set_variable("app/a", "before").await;
+    let permits = "
+- !variable many/1/child
+- !webservice many/1
+- !permit {role: !host web, privilege: read, resources: [!variable many/1, !variable many/10]}
+- !permit {role: !group readers, privilege: read, resource: !variable many/1}
+- !grant {role: !group readers, member: !host web}";
+    server.load_policy("demo", &(variables("many", 300) + permits)).await;
+    server.set_variable("app/a", "after").await;
+    let until = server.state.applied_index();
+    let (one, ten, child) = ("variable:many/1", "variable:many/10", "variable:many/1/child");
+    let written = "variable:app/a";
+    for (who, filter, expected) in [
+        (WEB, "event=resource-added&event=secret-version-added", vec![written, written, one, ten]),
+        (WEB, "prefix=many&event=permission-added", vec![one, one, ten]),
+        (WEB, "prefix=many/1", vec![one; 3]),
+        (WEB, "resource=variable:many/2", vec![]),
+        (
+            AUDITOR,
+            "prefix=many/1&resource=variable:many/1&resource=variable:many/10&event=resource-added",
+            vec![one, child, ten, "webservice:many/1"],
+        ),
+    ] {
+        let query = format!("after={after}&until={until}&{filter}");
+        let messages = Stream::open(&server, who, &query).await.rest().await;
+        let events = messages.iter().filter_map(|one| one["data"]["events"].as_array()).flatten();
+        let mut ids: Vec<_> =
+            events.map(|event| &event["resource"].as_str().unwrap()["demo:".len()..]).collect();
+        ids.sort_unstable();
+        assert_eq!(ids, expected, "{who} {filter}");
+        let access_changes = messages.iter().filter(|one| one["event"] == "access-changed");
+        assert_eq!(access_changes.count(), usize::from(who == WEB), "{who} {filter}");
+    }
 }
 
 #[tokio::test]

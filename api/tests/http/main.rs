@@ -25,6 +25,7 @@ mod gcp;
 #[expect(dead_code, reason = "some of it is only for the other tiers")]
 mod harness;
 mod health;
+mod history;
 mod host_factories;
 mod iam;
 mod idempotency;

@@ -59,9 +59,16 @@ pub async fn history(args: HistoryArgs, output: OutputFormat) -> Result<(), Fail
     }
     let filter = HistoryFilter { from, from_event: 0, to, role, about, event, since, until };
     let mut connection = Connection::open(&args.config).await?;
-    let extent =
-        connection.history(&HistoryFilter { from: u64::MAX, ..HistoryFilter::default() }).await?;
-    if let Some(oldest) = extent.oldest.filter(|oldest| args.from.is_some() && from < *oldest) {
+    let extent = connection.history(&HistoryFilter { to: Some(0), ..filter.clone() }).await?;
+    if extent.has_expired {
+        print_note(format_args!(
+            "The results may be incomplete, because the changes before log index {} have expired \
+             (history.retention_days, history.entries_max).",
+            extent.oldest.unwrap_or(extent.last + 1)
+        ));
+    } else if let Some(oldest) =
+        extent.oldest.filter(|oldest| args.from.is_some() && from < *oldest)
+    {
         print_note(format_args!("The retained history starts at log index {oldest}."));
     }
     if limit == 0 {
@@ -120,7 +127,10 @@ fn show(entry: &HistoryItem, output: OutputFormat) -> Result<(), Failure> {
 /// An entry and its events, with a note at the end of the first line.
 pub(super) fn entry_text(entry: &HistoryItem, note: &str) -> Text {
     let mut text = format!("{} {}", entry.index, entry.at);
-    text.extend([" ", entry.role.as_deref().unwrap_or("the cluster or its operator")]);
+    let is_hidden = entry.request_id.is_empty();
+    let unnamed =
+        if is_hidden { "a role in another account" } else { "the cluster or its operator" };
+    text.extend([" ", entry.role.as_deref().unwrap_or(unnamed)]);
     if !entry.client_ip.is_empty() {
         text.extend([" at ", &entry.client_ip]);
     }

@@ -18,6 +18,8 @@ fn constant(module: &str, name: &str) -> u64 {
     let number = |text: &str| text.replace(['_', ')'], "").parse::<u64>().expect(name);
     if let Some((base, shift)) = value.split_once(" << ") {
         number(base) << number(shift)
+    } else if value.contains(" * ") {
+        value.split(" * ").map(number).product()
     } else if let Some(hours) = value.strip_prefix("Duration::from_hours(") {
         number(hours) * 3600
     } else {
@@ -76,6 +78,8 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Requests in progress", vec![defaults.requests_in_flight_max as u64]),
         ("Waiting requests", vec![defaults.waiting_per_client_max as u64, connections]),
         ("Concurrent scans", vec![core("capacity", "SCANS_MIN")]),
+        ("Concurrent audit", vec![]),
+        ("Watchers that read", vec![]),
         ("Memory", vec![core("capacity", "LARGE_BODIES_MAX") * small_body, small_body]),
         ("Time for which", vec![constant("api/src/pipeline/stream", "STALL_SECONDS_MAX")]),
         ("Concurrent policy loads", vec![]),
@@ -99,6 +103,7 @@ fn expected_rows() -> Vec<(&'static str, Vec<u64>)> {
         ("Nesting depth of YAML", vec![policy("DEPTH_MAX")]),
         ("Size of a YAML scalar", vec![policy("SCALAR_BYTES_MAX")]),
         ("Declared records", vec![policy("ROWS_MAX"), policy("RESOLVED_BYTES_MAX")]),
+        ("Policy text and", vec![constant("raft/src/wire/mod", "COMMAND_BYTES_MAX")]),
         ("Resources compared", vec![domain("access_change", "RESOURCES_MAX")]),
         ("Access changes", vec![domain("access_change", "CHANGES_MAX")]),
         ("Encrypted values", vec![domain("journal/record", "TRASH_BYTES_MAX")]),

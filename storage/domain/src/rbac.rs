@@ -10,7 +10,7 @@
 //! An identity provider can put a user into groups for the lifetime of a token. The user then also
 //! holds the roles of these groups ([`Subject`]).
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::records::Resource;
@@ -171,6 +171,25 @@ pub fn visible_resources<'a, 's>(
     Box::new(found.into_iter())
 }
 
+/// The resources that a subject sees, in arbitrary order and with duplicates; `None` if there are more than
+/// `count_max`. The work does not grow with the resources beyond that limit.
+pub fn few_visible_resources<'a>(
+    state: &'a State,
+    subject: Subject<'_>,
+    count_max: usize,
+) -> Option<Vec<&'a ResourceId>> {
+    let Some(roles) = HeldRoles::of(state, subject) else { return Some(Vec::new()) };
+    let mut found = Vec::new();
+    for side in roles.iter().filter_map(|role| state.slot(role).role_data.as_deref()) {
+        if found.len() + side.owned_resources.len() + side.permitted_resources.len() > count_max {
+            return None;
+        }
+        let handles = side.owned_resources.iter().chain(side.permitted_resources.iter());
+        found.extend(handles.filter_map(|handle| Some(state.resource_row(handle)?.0)));
+    }
+    Some(found)
+}
+
 /// Whether any resource is visible to a subject.
 pub fn sees_anything(state: &State, subject: Subject<'_>) -> bool {
     HeldRoles::of(state, subject).is_some_and(|roles| {
@@ -192,6 +211,20 @@ pub fn holds<'a>(state: &State, subject: impl Into<Subject<'a>>, role: &RoleId) 
         [subject.role].into_iter().chain(subject.groups).filter_map(|one| state.find(one));
     let Some(role) = state.find(role) else { return false };
     handles.into_iter().any(|one| state.closure_of(one).contains(role))
+}
+
+/// Whether a subject [`holds`] one of the roles. The work grows with the smaller of the two sets.
+pub fn holds_any(state: &State, subject: Subject<'_>, roles: &BTreeSet<RoleId>) -> bool {
+    let own = || subject.groups.iter().chain([subject.role]);
+    own().any(|role| roles.contains(role))
+        || own().filter_map(|role| state.find(role)).any(|role| {
+            let closure = state.closure_of(role);
+            // Once either side is exhausted, all of its roles have been looked up in the other.
+            closure.iter().zip(roles).any(|(held, wanted)| {
+                roles.contains(&state.slot(held).id)
+                    || state.find(wanted).is_some_and(|wanted| closure.contains(wanted))
+            })
+        })
 }
 
 /// Every role that a role holds, itself included, sorted.

@@ -38,6 +38,20 @@ impl Journal<'_> {
         })
     }
 
+    /// As [`Journal::history`], for the entries in `after < index < before`. It decodes no other entry.
+    pub fn history_between(
+        &self,
+        after: LogIndex,
+        before: LogIndex,
+        mut visit: impl FnMut(HistoryEntry) -> Visited,
+    ) -> Result<(), StorageError> {
+        let [from, to] = [after.0.saturating_add(1), before.0].map(keys::history_key);
+        if from >= to {
+            return Ok(());
+        }
+        self.0.scan(&from, &to, &mut |key, value| visit(decode_history(key, value)?))
+    }
+
     /// Visits the summaries of the entries in `after < index <= through`, newest first.
     pub fn summaries(
         &self,

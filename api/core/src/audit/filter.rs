@@ -2,10 +2,12 @@
 //! Their field names are those of the query parameters. Times are in the format of
 //! [`crate::wire::time::milliseconds`], whose order is that of the text.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 pub use conclave_api_types::audit::{ChainPage, ChainRecord};
 use conclave_domain::audit::AuditRecord;
+use conclave_domain::budget::Budget;
 use conclave_domain::digest::hex;
 use conclave_domain::id::AccountName;
 use conclave_storage::StorageError;
@@ -58,6 +60,7 @@ pub struct AuditFilter {
 
 impl AuditFilter {
     /// Searches the next section of the chain. With an account, only the records that concern it match.
+    /// The page ends early if the budget is exhausted.
     ///
     /// # Errors
     /// When the chain cannot be read.
@@ -65,12 +68,14 @@ impl AuditFilter {
         &self,
         chain: AuditChain<'_>,
         account: Option<&AccountName>,
+        budget: Budget<'_>,
     ) -> Result<ChainPage, StorageError> {
+        let words = self.lowercase_words();
         let (mut records, mut examined, mut bytes) = (Vec::new(), 0, 0);
         let visit = |number, record: AuditRecord| {
             examined += 1;
             bytes += record.text.len();
-            if self.matches(account, &record) {
+            if self.matches(account, &words, &record) {
                 let (node, sequence) = record.origin();
                 records.push(ChainRecord {
                     number,
@@ -81,7 +86,11 @@ impl AuditFilter {
                 });
             }
             let is_full = examined >= PAGE_RECORDS_MAX || bytes >= PAGE_BYTES_MAX;
-            if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if is_full || budget.check().is_err() {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
         };
         let remaining =
             chain.search(&self.query(), self.from..u64::MAX, Order::OldestFirst, visit)?.remaining;
@@ -122,7 +131,12 @@ impl AuditFilter {
         }
     }
 
-    fn matches(&self, account: Option<&AccountName>, record: &AuditRecord) -> bool {
+    fn matches(
+        &self,
+        account: Option<&AccountName>,
+        words: &[String],
+        record: &AuditRecord,
+    ) -> bool {
         if self.node.is_some_and(|node| node != record.origin().0) {
             return false;
         }
@@ -132,14 +146,22 @@ impl AuditFilter {
             return account.is_none()
                 && *self == Self { from, node, hide_page_views, ..Self::default() };
         };
-        account.is_none_or(|account| record.concerns(account)) && self.matches_content(&record)
+        account.is_none_or(|account| record.concerns(account))
+            && self.matches_content(words, &record)
     }
 
-    /// Whether a record matches all fields except `from` and `node`.
-    pub fn matches_content(&self, record: &StoredRecord) -> bool {
-        let has_words = |words: &str| {
+    /// The distinct words to search for.
+    pub fn lowercase_words(&self) -> Vec<String> {
+        let words = self.words.iter().flat_map(|text| text.split_whitespace());
+        Vec::from_iter(words.map(str::to_lowercase).collect::<BTreeSet<_>>())
+    }
+
+    /// Whether a record matches all fields except `from` and `node`. `words` are the [`Self::lowercase_words`].
+    pub fn matches_content(&self, words: &[String], record: &StoredRecord) -> bool {
+        let has_words = || {
             let text = format!("{} {}", record.message, record.client_ip).to_lowercase();
-            words.to_lowercase().split_whitespace().all(|word| text.contains(word))
+            // Preparing the search for a word takes time in proportion to its length.
+            words.iter().all(|word| word.len() <= text.len() && text.contains(word))
         };
         let is_by = |user| record.user.as_deref().is_some_and(|id| matches_id(id, user));
         let is_about = |subject| record.subject.iter().any(|(_, id)| matches_id(id, subject));
@@ -151,7 +173,7 @@ impl AuditFilter {
             && self.result.as_ref().is_none_or(|result| *result == record.result)
             && self.request.as_ref().is_none_or(|request| *request == record.request_id)
             && is_within(&record.at, self.since.as_deref(), self.until.as_deref())
-            && self.words.as_deref().is_none_or(has_words)
+            && (words.is_empty() || has_words())
     }
 }
 

@@ -14,7 +14,7 @@ mod stored_record;
 mod syslog;
 
 pub use job::with_audit;
-pub use record::{Outcome, Record, Severity};
+pub use record::{Outcome, Record, Severity, shortened};
 pub use spool::{Durability, Spool, SpoolError, SpoolStatus};
 pub use spool_reader::{SpoolBatch, SpoolReader};
 pub use stored_record::{syslog_gap_line, syslog_line};

@@ -15,6 +15,8 @@ const TEXT_BYTES_MAX: usize = 6000;
 /// they are kept.
 const FAILURE_NAME_BYTES_MAX: usize = 512;
 const FAILURE_MESSAGE_BYTES_MAX: usize = 1024;
+/// Longest search parameter in the record of a success.
+const PARAMETER_BYTES_MAX: usize = 1024;
 /// Most subjects in the record of a failure.
 const FAILURE_SUBJECTS_MAX: usize = 12;
 /// The subjects whose value is the ID of a role or resource. All others can contain any text.
@@ -105,12 +107,10 @@ impl Record {
         }
     }
 
-    /// Shortens everything that a client can make long. Control characters count as JSON escapes them.
+    /// Shortens everything that a client can make long.
     fn shorten_failure(&mut self) {
         let shorten = |text: &mut String, bytes_max: usize| {
-            let width =
-                |c: char| if c.is_control() { 6 } else { 1 + usize::from(c == '"' || c == '\\') };
-            if let Cow::Owned(short) = truncate_middle(text, bytes_max, width) {
+            if let Cow::Owned(short) = truncate_middle(text, bytes_max, json_width) {
                 *text = short;
             }
         };
@@ -157,6 +157,15 @@ impl Record {
         };
         fields.to_line()
     }
+}
+
+/// A search parameter as it is recorded. Any role can send a long one.
+pub fn shortened(parameter: &str) -> String {
+    truncate_middle(parameter, PARAMETER_BYTES_MAX, json_width).into_owned()
+}
+
+fn json_width(c: char) -> usize {
+    if c.is_control() { 6 } else { 1 + usize::from(c == '"' || c == '\\') }
 }
 
 impl Serialize for Record {

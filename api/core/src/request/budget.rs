@@ -4,8 +4,9 @@ use conclave_domain::budget::Budget;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use crate::blocking::cancellable;
 pub use crate::blocking::off_runtime;
-use crate::capacity::{Client, RESPONSE_BYTES_MAX, Share, response_too_large};
+use crate::capacity::{Client, Lane, RESPONSE_BYTES_MAX, Share, response_too_large};
 use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
 use crate::ports::View;
@@ -36,11 +37,36 @@ impl RequestContext {
         off_runtime(|| self.with_budget(work))
     }
 
+    /// Runs a scan that stops when its request is dropped, which happens when the client of a read disconnects
+    /// or the request times out. The scan keeps its place until it has stopped.
+    pub async fn cancellable_scan<R: Send + 'static>(
+        &mut self,
+        lane: Lane,
+        work: impl FnOnce(Budget<'_>) -> Result<R, ApiError> + Send + 'static,
+    ) -> Result<R, ApiError> {
+        let turn = self.turn_in(lane).await?;
+        let outcome = cancellable(move |budget| {
+            let _turn = turn;
+            budget.check()?;
+            work(budget)
+        });
+        outcome.await.map_err(|error| ApiError::Internal(format!("a scan failed: {error}")))?
+    }
+
     /// Waits until this request is one of the few that may scan.
     pub async fn scan_turn(&mut self) -> Result<Share, ApiError> {
-        let turn = self.services.capacity.scans.acquire(self.client());
+        self.turn_in(Lane::General).await
+    }
+
+    /// As [`RequestContext::scan_turn`], for any kind of scan.
+    pub async fn turn_in(&mut self, lane: Lane) -> Result<Share, ApiError> {
+        let turn = self.services.capacity.scans(lane).acquire(self.client());
         tokio::time::timeout_at(self.deadline, turn).await.ok().flatten().ok_or_else(|| {
-            ApiError::unavailable("too many searches, lists and policy loads are in progress")
+            ApiError::unavailable(match lane {
+                Lane::General => "too many searches, lists and policy loads are in progress",
+                Lane::Watchers => "too many watchers are reading changes",
+                Lane::Audit => "too many audit searches are in progress",
+            })
         })
     }
 

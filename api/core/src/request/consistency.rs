@@ -231,6 +231,11 @@ impl RequestContext {
 }
 
 impl Services {
+    /// The time since this node was last in sync with a leader, in milliseconds, as watchers are told.
+    pub fn stale_ms(&self) -> u64 {
+        self.proposer.staleness().unwrap_or_default().as_millis().try_into().unwrap_or(u64::MAX)
+    }
+
     /// Takes a read barrier within `deadline`, and returns its index. Without a leader, it retries until `give_up`.
     pub async fn barrier(&self, give_up: Instant, deadline: Instant) -> Result<u64, ApiError> {
         loop {

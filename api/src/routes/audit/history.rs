@@ -1,15 +1,16 @@
 //! `GET /history`: the changes in the caller's account, oldest first.
 
+use std::sync::Arc;
+
 use conclave_api_core::audit::event_types::EVENT_TYPES;
 use conclave_api_core::audit::filter::HistoryFilter;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_operations::socket::to_bytes;
-use conclave_operations::{Operation, SearchHistory};
 
 use super::request::{add_audit_event, authorize, number, one_of, text, time};
-use crate::routes::operations::operate;
+use crate::events::read_history;
+use crate::routes::journal::unreadable;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     add_audit_event(call, "the change history");
@@ -25,7 +26,10 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         since: access.since(time(query, "since")?),
         until: time(query, "until")?,
     };
-    let body = to_bytes(&SearchHistory { filter })
-        .map_err(|error| ApiError::Internal(error.to_string()))?;
-    operate(call, SearchHistory::SPEC.name, body, None).await
+    let caller = Arc::clone(call.caller()?);
+    let page = access.search(call, move |view, budget| {
+        let page = read_history(view, Some(caller.as_subject()), &filter, budget);
+        Ok(ApiResponse::json(&page.map_err(unreadable)?))
+    });
+    page.await
 }

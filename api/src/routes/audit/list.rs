@@ -1,7 +1,7 @@
 //! `GET /audit[/resources|/roles|/entities/{full id}]`: searches the audit records of the caller's
 //! account, newest first, within a limit for each request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::time::milliseconds;
 use conclave_api_types::audit::{AuditPage, AuditRecord};
 use conclave_domain::audit::{self, AuditCheckpoint};
+use conclave_domain::budget::Budget;
 use conclave_domain::id::AccountName;
 use conclave_storage::StorageError;
 use conclave_storage::audit::{AuditChain, AuditQuery, IdField, Order};
@@ -41,9 +42,17 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let mut search = Search::from_query(account.clone(), call.route.name, about, &call.query)?;
     let access = request::authorize(call)?;
     search.filter.since = access.since(search.filter.since);
-    let Found { records, from, from_time, is_complete, has_gaps } =
-        access.read_chain(move |chain| search.run(chain)).await?;
-    if call.query.is_true("paged") {
+    let is_paged = call.query.is_true("paged");
+    let page = access.search(call, move |view, budget| {
+        let found = search.run(view.audit_chain(), budget);
+        response(found.map_err(|fault| request::unreadable_chain(&fault))?, is_paged)
+    });
+    page.await
+}
+
+fn response(found: Found, is_paged: bool) -> Result<ApiResponse, ApiError> {
+    let Found { records, from, from_time, is_complete, has_gaps } = found;
+    if is_paged {
         let next = (!is_complete).then_some(from);
         return Ok(ApiResponse::json(&AuditPage {
             has_gaps,
@@ -72,13 +81,13 @@ struct Found {
 struct Search {
     account: AccountName,
     /// Fields and the values that they must have.
-    fields: Vec<(String, String)>,
+    fields: BTreeSet<(String, String)>,
     facility: Option<u8>,
     severity: Option<u8>,
     subject: Option<SubjectFilter>,
     filter: AuditFilter,
     /// Message ids to leave out.
-    except: Vec<String>,
+    except: BTreeSet<String>,
     before: Option<u64>,
     limit: usize,
     offset: usize,
@@ -124,7 +133,7 @@ impl Search {
             severity: number("severity")?.map(small),
             subject: about,
             filter: request::common_filter(query)?,
-            except: query.items("except"),
+            except: query.items("except").into_iter().collect(),
             before: number("before")?,
             limit,
             offset: number("offset")?.map_or(0, size),
@@ -132,13 +141,13 @@ impl Search {
     }
 
     /// Searches from the newest record to the oldest.
-    fn run(&self, chain: AuditChain<'_>) -> Result<Found, StorageError> {
-        let mut found = Found::default();
+    fn run(&self, chain: AuditChain<'_>, budget: Budget<'_>) -> Result<Found, StorageError> {
+        let (mut found, words) = (Found::default(), self.filter.lowercase_words());
         let (mut skip, mut examined) = (self.offset, 0);
         let visit = |number, record: audit::AuditRecord| {
             examined += 1;
             if let Some(stored) = StoredRecord::from_text(&record.text) {
-                match self.matching_document(&stored, record.origin(), number) {
+                match self.matching_document(&words, &stored, record.origin(), number) {
                     Some(_) if skip > 0 => skip -= 1,
                     document => found.records.extend(document),
                 }
@@ -150,7 +159,11 @@ impl Search {
             }
             let is_over =
                 found.is_complete || found.records.len() == self.limit || examined == EXAMINED_MAX;
-            if is_over { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if is_over || budget.check().is_err() {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
         };
         let progress = chain.search(
             &self.query(),
@@ -196,13 +209,14 @@ impl Search {
 
     fn matching_document(
         &self,
+        words: &[String],
         record: &StoredRecord,
         (node, sequence): (u64, u64),
         number: u64,
     ) -> Option<AuditRecord> {
         let matches = record.concerns(&self.account)
             && self.matches_subject(record)
-            && self.filter.matches_content(record)
+            && self.filter.matches_content(words, record)
             && !self.except.contains(&record.msgid);
         matches
             .then(|| document(record, node, sequence, number))

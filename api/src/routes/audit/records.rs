@@ -5,7 +5,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 
-use super::request::{add_audit_event, authorize, common_filter, number, text};
+use super::request::{add_audit_event, authorize, common_filter, number, text, unreadable_chain};
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     add_audit_event(call, "audit records");
@@ -21,6 +21,9 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         ..common
     };
     let account = call.caller()?.account.clone();
-    let page = access.read_chain(move |chain| filter.search(chain, Some(&account))).await?;
-    Ok(ApiResponse::json(&page))
+    let page = access.search(call, move |view, budget| {
+        let page = filter.search(view.audit_chain(), Some(&account), budget);
+        Ok(ApiResponse::json(&page.map_err(|fault| unreadable_chain(&fault))?))
+    });
+    page.await
 }

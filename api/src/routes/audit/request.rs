@@ -5,15 +5,20 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use conclave_api_core::audit::filter::{AuditFilter, RESULTS};
+use conclave_api_core::audit::shortened;
+use conclave_api_core::capacity::Lane;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize::require_privilege;
 use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::query::Query;
 use conclave_api_core::wire::time::{milliseconds, parse_iso8601};
+use conclave_domain::budget::Budget;
 use conclave_domain::rbac::{Permit, audit_resource};
-use conclave_storage::audit::AuditChain;
-use conclave_storage::{StateVersion, StorageError};
+use conclave_storage::{StateVersion, StorageError, View};
 use http::StatusCode;
+
+use crate::routes::resources::words::distinct_words;
 
 /// Records that the caller lists `what`, and with which parameters.
 pub(super) fn add_audit_event(call: &mut RequestContext, what: &str) {
@@ -24,7 +29,7 @@ pub(super) fn add_audit_event(call: &mut RequestContext, what: &str) {
     call.add_audit_event(
         "audit",
         "list",
-        vec![("query".into(), format!("?{}", parameters.join("&")))],
+        vec![("query".into(), shortened(&format!("?{}", parameters.join("&"))))],
         format!("{user} successfully listed {what}"),
         format!("{user} failed to list {what}"),
     );
@@ -43,21 +48,22 @@ impl Access {
         requested.max(Some(self.account_created_at.clone()))
     }
 
-    /// Reads, on a blocking thread, the records that existed when the caller was authorized.
-    pub(super) async fn read_chain<T: Send + 'static>(
+    /// Searches the view in which the caller was authorized.
+    pub(super) async fn search(
         self,
-        read: impl FnOnce(AuditChain<'_>) -> Result<T, StorageError> + Send + 'static,
-    ) -> Result<T, ApiError> {
-        let result =
-            tokio::task::spawn_blocking(move || read(self.version.view().audit_chain())).await;
-        result
-            .map_err(|error| ApiError::Internal(format!("cannot search the audit chain: {error}")))?
-            .map_err(|fault| ApiError::Internal(format!("cannot read the audit chain: {fault}")))
+        call: &mut RequestContext,
+        search: impl FnOnce(&View<'_>, Budget<'_>) -> Result<ApiResponse, ApiError> + Send + 'static,
+    ) -> Result<ApiResponse, ApiError> {
+        call.cancellable_scan(Lane::Audit, move |budget| search(&self.version.view(), budget)).await
     }
 }
 
+pub(super) fn unreadable_chain(fault: &StorageError) -> ApiError {
+    ApiError::Internal(format!("cannot read the audit chain: {fault}"))
+}
+
 pub(super) fn authorize(call: &mut RequestContext) -> Result<Access, ApiError> {
-    let version = call.services.state.current();
+    let version = call.version();
     call.with_view(|view, caller| {
         let webservice = audit_resource(&caller.account);
         let permit = require_privilege(view.state, caller.as_subject(), "read", &webservice)?;
@@ -70,7 +76,7 @@ pub(super) fn authorize(call: &mut RequestContext) -> Result<Access, ApiError> {
 
 /// The filters that all searches for audit records accept.
 pub(super) fn common_filter(query: &Query) -> Result<AuditFilter, ApiError> {
-    Ok(AuditFilter {
+    let filter = AuditFilter {
         user: text(query, "user"),
         result: one_of(query, "result", &RESULTS)?,
         subject: text(query, "subject"),
@@ -80,7 +86,9 @@ pub(super) fn common_filter(query: &Query) -> Result<AuditFilter, ApiError> {
         words: text(query, "words"),
         hide_page_views: query.is_true("hide_page_views"),
         ..AuditFilter::default()
-    })
+    };
+    distinct_words("words", filter.lowercase_words())?;
+    Ok(filter)
 }
 
 pub(super) fn text(query: &Query, name: &str) -> Option<String> {

@@ -13,6 +13,7 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use serde::ser::{Serialize, Serializer};
 
 use super::editable;
+use crate::routes::resources::list::recorded_parameters;
 
 /// The media type of policies.
 const YAML: HeaderValue = HeaderValue::from_static("application/x-yaml");
@@ -25,11 +26,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         ("kind".to_owned(), target.kind().to_string()),
         ("identifier".to_owned(), target.identifier().to_owned()),
     ];
-    parameters.extend(
-        (call.query.iter())
-            .filter(|(name, _)| matches!(*name, "depth" | "limit"))
-            .map(|(name, value)| (name.to_owned(), value.to_owned())),
-    );
+    parameters.extend(recorded_parameters(&call.query, &["depth", "limit"]));
     let shown: Vec<String> =
         parameters.iter().map(|(name, value)| format!(":{name}=>{value:?}")).collect();
     let shown = shown.join(", ");

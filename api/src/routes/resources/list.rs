@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use conclave_api_core::audit::shortened;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize;
 use conclave_api_core::request::budget::write_array;
@@ -255,11 +256,20 @@ fn parameters(call: &RequestContext) -> Vec<(String, String)> {
         "role",
         "acting_as",
     ];
-    let query = call.query.iter().filter(|(name, _)| known.contains(name));
     path.into_iter()
         .filter_map(|(name, value)| Some((name.to_owned(), value?)))
-        .chain(query.map(|(name, value)| (name.to_owned(), value.to_owned())))
+        .chain(recorded_parameters(&call.query, &known))
         .collect()
+}
+
+/// The parameters with these names, shortened for an audit record. A repeated one has its last value.
+pub(crate) fn recorded_parameters(query: &Query, names: &[&str]) -> Vec<(String, String)> {
+    let mut parameters = Vec::new();
+    for (name, value) in query.iter().filter(|(name, _)| names.contains(name)) {
+        parameters.retain(|(earlier, _)| *earlier != name);
+        parameters.push((name, value));
+    }
+    parameters.into_iter().map(|(name, value)| (name.to_owned(), shortened(value))).collect()
 }
 
 /// `{:account=>"a", :limit=>"1"}`, as Conjur's audit records have it.

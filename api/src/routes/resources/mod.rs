@@ -6,4 +6,4 @@ mod order;
 pub(crate) mod permitted_roles;
 pub(crate) mod show;
 mod stem;
-mod words;
+pub(super) mod words;

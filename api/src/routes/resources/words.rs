@@ -30,7 +30,7 @@ impl Words {
 }
 
 /// The words of a search parameter without duplicates, if they are within the limit.
-pub(super) fn distinct_words(
+pub(crate) fn distinct_words(
     parameter: &str,
     mut words: Vec<String>,
 ) -> Result<Vec<String>, ApiError> {

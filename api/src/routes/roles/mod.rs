@@ -15,7 +15,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_domain::id::{Id, RoleId};
 
-use crate::routes::resources::list::format_parameters;
+use crate::routes::resources::list::{format_parameters, recorded_parameters};
 
 /// Adds the audit event of a query about a role, and returns the role in the path.
 pub(super) fn add_audit_event(
@@ -31,8 +31,7 @@ pub(super) fn add_audit_event(
         ("identifier".to_owned(), role.identifier().to_owned()),
     ];
     let known = ["count", "filter", "search", "limit", "offset"];
-    let query = call.query.iter().filter(|(name, _)| known.contains(name));
-    parameters.extend(query.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    parameters.extend(recorded_parameters(&call.query, &known));
     let shown = format_parameters(&parameters);
     let mut subject: Vec<_> =
         parameters.into_iter().map(|(name, value)| (name.into(), value)).collect();

@@ -1,5 +1,6 @@
 //! What each caller can read and list.
 
+use conclave_domain::feature_level::REVOCATION;
 use serde_json::json;
 
 use super::fixture::{Kv, Status as _};
@@ -54,6 +55,41 @@ async fn each_key_is_audited_without_its_value() {
         both("destroy success")
     );
     assert!(!format!("{:?}", kv.audit_records()).contains("canary"));
+}
+
+#[tokio::test]
+async fn refusal_names_the_path_and_the_variables_that_the_caller_cannot_see() {
+    let kv = Kv::start().await;
+    kv.put("mixed", json!({"hidden": "x"})).await;
+    for (request, operation) in [
+        ("GET secret/data/mixed", "fetch"),
+        ("GET secret/metadata/mixed", "show"),
+        ("PUT secret/data/mixed", "update"),
+        ("PATCH secret/data/mixed", "update"),
+        ("DELETE secret/metadata/mixed", "delete"),
+    ] {
+        let body = if request.starts_with('P') { r#"{"data":{"a":"1"}}"# } else { "" };
+        let expected = [format!("{operation} failure secret/mixed/hidden")];
+        assert_eq!(kv.audit("stranger", request, body).await, expected, "{request}");
+    }
+    kv.call("stranger", "GET secret/data/missing", "").await.is(404);
+    let record = kv.last_record();
+    assert_eq!(record["subject"]["kv_path"], "secret/missing");
+    assert!(record["message"].as_str().unwrap().contains("secret/missing"));
+}
+
+#[tokio::test]
+async fn history_marks_the_removal_of_a_key_once_all_members_store_it() {
+    let levels = [(REVOCATION - 1, json!(null)), (REVOCATION, json!(true))];
+    for (level, mark) in levels {
+        let kv = Kv::at_level(level).await;
+        kv.load_policy("demo", "- !webservice conjur/audit").await;
+        kv.put("a", json!({"key": "1"})).await;
+        kv.call("admin", "DELETE secret/data/a", "").await.is(204);
+        let page = kv.conjur("GET /history?event=secret-version-added", "").await.is(200).json();
+        let marks = [0, 1].map(|at| page["entries"][at]["events"][0]["removed"].clone());
+        assert_eq!(marks, [json!(null), mark]);
+    }
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 use conclave_api_core::audit::filter::{PAGE_BYTES_MAX, PAGE_RECORDS_MAX};
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit};
+use conclave_domain::budget::Budget;
 use conclave_domain::time::Clock;
 use conclave_operations::{ReadAudit, SearchAudit};
 
@@ -37,7 +38,8 @@ impl Perform for SearchAudit {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
         let version = call.node.core.state.current();
         let search = move || {
-            self.filter.search(version.view().audit_chain(), None).context(Exit::Fault, UNREADABLE)
+            let page = self.filter.search(version.view().audit_chain(), None, Budget::UNLIMITED);
+            page.context(Exit::Fault, UNREADABLE)
         };
         call.node.core.control.blocking(search).await
     }

@@ -88,6 +88,8 @@ pub fn execute<A: Archive>(
     for event in execution.events.iter_mut().filter(|_| state.retention().is_some()) {
         if let Event::SecretVersionAdded { fingerprint, .. }
         | Event::SecretRotated { fingerprint, .. } = event
+            && (*fingerprint != Fingerprint::REMOVED
+                || state.feature_level() < feature_level::REVOCATION)
         {
             *fingerprint = Fingerprint([0; 16]);
         }
