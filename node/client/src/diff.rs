@@ -24,7 +24,7 @@ pub struct DiffArgs {
     #[arg(long, value_name = "TIME", value_parser = time_arg::moment)]
     to: Option<String>,
     /// Compare only the resources at or below this path, such as app/db.
-    #[arg(long, value_name = "PATH")]
+    #[arg(long, value_name = "PATH", value_parser = crate::ids::path_prefix)]
     prefix: Option<String>,
 }
 

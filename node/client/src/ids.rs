@@ -118,6 +118,18 @@ pub(super) fn resource(account: &str, text: &str) -> Result<Id, Failure> {
     validate(&FullId::parse(account, Some("variable"), text)?.to_string())
 }
 
+/// Parses the value of `--prefix`. An ID with a kind would match nothing.
+pub(super) fn path_prefix(text: &str) -> Result<String, String> {
+    match FullId::parse("", None, text) {
+        Ok(id) if !text.starts_with('/') => Err(format!(
+            "expected a path without an account or kind, such as {:?}; if the colon is part of the \
+             path, start the path with a slash",
+            id.identifier
+        )),
+        _ => Ok(text.to_owned()),
+    }
+}
+
 /// Parses the ID of a role.
 pub(super) fn role(account: &str, kind: Option<&str>, text: &str) -> Result<Id, Failure> {
     let id = validate(&FullId::parse_role(account, kind, text)?.to_string())?;
@@ -168,6 +180,16 @@ mod tests {
 
     fn parsed(kind: Option<&str>, text: &str) -> String {
         FullId::parse("acct", kind, text).map_or_else(|_| "refused".to_owned(), |id| id.to_string())
+    }
+
+    #[test]
+    fn prefix_with_a_kind_is_refused() {
+        for text in ["variable:pay", "acct:policy:pay"] {
+            assert!(path_prefix(text).is_err(), "{text}");
+        }
+        for text in ["pay", "pay/db:5432", "/variable:pay", "/a:variable:pay"] {
+            assert_eq!(path_prefix(text).as_deref(), Ok(text));
+        }
     }
 
     #[test]

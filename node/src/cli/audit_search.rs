@@ -29,6 +29,12 @@ const OPERATIONS: &str = "\
     snapshot, sweep, take-over, test, token, unbind, undo, undrain, update, update-authenticator-configuration, \
     validate, validate-status, validate-token, vote, watch, withdraw";
 
+/// The event types that this version records.
+const EVENT_TYPES: &str = "\
+    account, api-key, audit, authenticators, authn, branch, certificate, check, cluster, connect, fetch, \
+    host-factory, identity-check, issuer, ldap-sync, lease, list, members, membership, memberships, password, \
+    policy, public-keys, resource, role, seed, status, update";
+
 /// Arguments of `audit tail`.
 #[derive(Debug, Args)]
 pub struct TailArgs {
@@ -130,8 +136,9 @@ pub(super) async fn query(args: QueryArgs, output: OutputFormat) -> Result<(), F
         filter.from = next;
     }
     if shown == 0 {
-        // Checked last, so that the operations of other versions can be found too.
+        // Checked last, so that the operations and types of other versions can be found too.
         filter.operation.as_deref().map_or(Ok(()), check_operation)?;
+        filter.msgid.as_deref().map_or(Ok(()), check_event_type)?;
         print_note("No matching audit records.");
         if matches!(connection, Connection::Https(..)) {
             print_note(
@@ -154,6 +161,14 @@ fn check_operation(operation: &str) -> Result<(), Failure> {
     ));
     let known = Vec::from_iter(known).join(", ");
     Err(Failure::with_text(Exit::Usage, &text.then(format_args!("Valid operations: {known}"))))
+}
+
+fn check_event_type(event_type: &str) -> Result<(), Failure> {
+    if EVENT_TYPES.split(", ").any(|known| known == event_type) {
+        return Ok(());
+    }
+    let message = format!("unknown event type {event_type:?}; specify one of: {EVENT_TYPES}");
+    Err(Failure::new(Exit::Usage, message))
 }
 
 /// A number is not looked up, because the records of a removed node remain.

@@ -86,27 +86,31 @@ async fn check_filters(cluster: &DevCluster) {
         assert_eq!(remote(cluster, line).await.assert_success(), "");
     }
     remote(cluster, "audit query --node missing").await.assert_exit_code(2);
-    let unknown = remote(cluster, "audit query --operation fecth").await;
-    unknown.assert_exit_code(2);
-    let valid: Vec<_> = unknown.stderr.split([' ', ',', '\n']).collect();
-    let operations = route_operations();
-    assert!(operations.iter().any(|operation| operation == "fetch"));
-    for operation in operations {
-        assert!(valid.contains(&operation.as_str()), "add {operation} to OPERATIONS");
+    remote(cluster, "diff --from 1h --prefix variable:canary").await.assert_exit_code(2);
+    let (event_types, operations) = route_names();
+    for (option, names) in [("type", event_types), ("operation", operations)] {
+        let unknown = remote(cluster, &format!("audit query --{option} fecth")).await;
+        unknown.assert_exit_code(2);
+        let valid: Vec<_> = unknown.stderr.split([' ', ',', '\n']).collect();
+        assert!(names.iter().any(|name| name == "fetch"));
+        for name in names {
+            assert!(valid.contains(&name.as_str()), "--{option} does not list {name}");
+        }
     }
 }
 
-/// A row of a route table contains `"message ID" "operation"`.
-fn route_operations() -> Vec<String> {
-    let mut operations = Vec::new();
+/// A row of a route table contains `"event type" "operation"`.
+fn route_names() -> (Vec<String>, Vec<String>) {
+    let mut names = (Vec::new(), Vec::new());
     for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../api/src/protocols")).unwrap()
     {
         let source = fs::read_to_string(file.unwrap().path()).unwrap();
-        let rows = source.split("route!(").skip(1);
-        let found = rows.filter_map(|row| row.split_once("\" \"")?.1.split('"').next());
-        operations.extend(found.map(str::to_owned));
+        names.extend(source.split("route!(").skip(1).filter_map(|row| {
+            let (before, after) = row.split_once("\" \"")?;
+            Some((before.rsplit('"').next()?.to_owned(), after.split('"').next()?.to_owned()))
+        }));
     }
-    operations
+    names
 }
 
 async fn check_other_account(cluster: &DevCluster) {

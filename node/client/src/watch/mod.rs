@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
 use clap::Args;
-use clap::builder::NonEmptyStringValueParser;
+use clap::builder::{NonEmptyStringValueParser, TypedValueParser as _};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::id::Id;
 use reqwest::{Method, StatusCode};
@@ -26,7 +26,8 @@ pub struct WatchArgs {
     #[arg(value_name = "ID")]
     ids: Vec<String>,
     /// Watch the resources under this path, such as app/db.
-    #[arg(long, value_name = "PATH", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "PATH")]
+    #[arg(value_parser = NonEmptyStringValueParser::new().try_map(|text| crate::ids::path_prefix(&text)))]
     prefix: Option<String>,
     /// Filter by event type, such as secret-version-added.
     #[arg(long, value_name = "TYPE", value_parser = NonEmptyStringValueParser::new())]
