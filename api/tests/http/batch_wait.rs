@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use conclave_api_core::outage::Outage;
+use conclave_api_core::ports::RaftRole;
 use futures::future::{Either, select};
 use http::Method;
 
@@ -101,4 +102,16 @@ async fn wait_ends_when_the_node_is_fenced() {
     let (server, tag) = start().await;
     let reply = across(&server, &tag, async { server.set_outage(Some(Outage::Fenced)) }).await;
     assert_eq!(reply.header("x-conclave-reason"), Outage::Fenced.reason());
+}
+
+#[tokio::test]
+async fn local_read_reports_how_long_the_node_has_been_out_of_sync() {
+    let (server, tag) = start().await;
+    *server.consensus.age.lock().unwrap() = Some(Duration::from_secs(7));
+    assert_eq!(get(&server, &tag, 0).await.header("x-conclave-stale-ms"), "0");
+    *server.consensus.role.lock().unwrap() = RaftRole::Follower;
+    for (known, status) in [(tag.as_str(), 304), ("\"unknown\"", 200)] {
+        let reply = get(&server, known, 0).await;
+        assert_eq!((reply.status.as_u16(), reply.header("x-conclave-stale-ms")), (status, "7000"));
+    }
 }

@@ -1,6 +1,7 @@
 //! HTTPS client for the public API. It turns error responses into exit codes and messages. `conclave dev`
 //! uses it, too, to load its sample policy.
 
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -14,6 +15,7 @@ use zeroize::Zeroizing;
 use crate::connection::ConnectionError;
 use crate::output::print_note;
 use crate::retry::{self, Backoff, Retry};
+use crate::staleness::is_out_of_sync;
 use crate::tls;
 pub use crate::tls::TrustedRoots;
 
@@ -38,7 +40,9 @@ pub fn escape_segment(text: &str) -> String {
 /// A client for one account on one server.
 #[derive(Clone)]
 pub struct HttpsClient {
-    http: reqwest::Client,
+    /// Shared with all clones, so that none keeps a connection after [`Self::reconnect`].
+    http: Arc<Mutex<reqwest::Client>>,
+    tls: Arc<rustls::ClientConfig>,
     url: String,
     account: String,
     /// How the user specifies the CA certificate of this server.
@@ -206,6 +210,8 @@ pub struct ClientResponse {
     pub(crate) undo_index: Option<u64>,
     /// The newest log index that the response depends on.
     pub(crate) index: Option<u64>,
+    /// The time since the node was last in sync with its leader, if the route reports it.
+    pub(crate) stale_ms: Option<u64>,
     /// The validator for a conditional request.
     pub(crate) etag: Option<String>,
     /// The reason of an error without a body.
@@ -227,6 +233,7 @@ impl ClientResponse {
         let leader = header(LEADER).map(str::to_owned);
         let undo_index = header("x-conclave-undo").and_then(|index| index.parse().ok());
         let index = header("x-conclave-index").and_then(|index| index.parse().ok());
+        let stale_ms = header("x-conclave-stale-ms").and_then(|text| text.parse().ok());
         let etag = header("etag").map(str::to_owned);
         for warning in response
             .headers()
@@ -243,6 +250,7 @@ impl ClientResponse {
             is_base64,
             undo_index,
             index,
+            stale_ms,
             etag,
             reason,
             leader,
@@ -302,22 +310,24 @@ impl HttpsClient {
         tls: rustls::ClientConfig,
     ) -> Result<Self, Failure> {
         check_url(url)?;
-        let http = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls)
-            .https_only(true)
-            .no_proxy()
-            .redirect(reqwest::redirect::Policy::none())
-            .connect_timeout(CONNECT_DEADLINE)
-            .build()
-            .context(Exit::Configuration, "cannot build the HTTPS client")?;
+        let http =
+            connection_pool(&tls).context(Exit::Configuration, "cannot build the HTTPS client")?;
         Ok(Self {
-            http,
+            http: Arc::new(Mutex::new(http)),
+            tls: Arc::new(tls),
             url: url.trim_end_matches('/').to_owned(),
             account: account.to_owned(),
             ca_option: None,
             logs_in_locally: false,
             retry_window: retry::WINDOW,
         })
+    }
+
+    /// Makes later requests open new connections. A load balancer keeps each connection on one node.
+    pub(crate) fn reconnect(&self) {
+        if let Ok(http) = connection_pool(&self.tls) {
+            *self.http.lock().unwrap_or_else(PoisonError::into_inner) = http;
+        }
     }
 
     /// Sets the option that an error suggests when the server's certificate is not trusted.
@@ -437,6 +447,12 @@ impl HttpsClient {
         let mut may_be_applied = false;
         loop {
             let result = self.send_once(caller, ask.clone()).await;
+            if result.as_ref().is_ok_and(|response| {
+                response.status == StatusCode::SERVICE_UNAVAILABLE
+                    || response.stale_ms.is_some_and(is_out_of_sync)
+            }) {
+                self.reconnect();
+            }
             let (pause, is_sent) = match &result {
                 Ok(response) => (response.retry_after, true),
                 Err(error) => (error.is_temporary().then_some(Duration::ZERO), error.may_be_sent()),
@@ -480,7 +496,8 @@ impl HttpsClient {
 
     /// The HTTP request, without a time limit or retries.
     pub(crate) fn build(&self, caller: Caller<'_>, ask: ClientRequest) -> reqwest::RequestBuilder {
-        let mut request = self.http.request(ask.method, format!("{}{}", self.url, ask.target));
+        let http = self.http.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut request = http.request(ask.method, format!("{}{}", self.url, ask.target));
         for (name, value) in ask.headers {
             request = request.header(name, value);
         }
@@ -569,6 +586,16 @@ impl HttpsClient {
     fn secret_path(&self, id: &str) -> String {
         format!("/secrets/{}/variable/{}", escape_segment(&self.account), escape_segment(id))
     }
+}
+
+fn connection_pool(tls: &rustls::ClientConfig) -> reqwest::Result<reqwest::Client> {
+    reqwest::Client::builder()
+        .tls_backend_preconfigured(tls.clone())
+        .https_only(true)
+        .no_proxy()
+        .redirect(reqwest::redirect::Policy::none())
+        .connect_timeout(CONNECT_DEADLINE)
+        .build()
 }
 
 /// Parses the JSON document in a successful response.

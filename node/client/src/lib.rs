@@ -52,6 +52,7 @@ mod row_differences;
 mod run;
 pub mod session;
 pub mod settings;
+mod staleness;
 mod status;
 pub mod time_arg;
 mod tls;

@@ -2,10 +2,14 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use conclave_common::exit::Exit;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::fixture::{ACCOUNT, Client, Daemon, DevCluster, Output, wait_until};
 
@@ -148,4 +152,57 @@ async fn watch_applies_each_change_once_and_outlasts_a_missing_privilege() {
     drop(daemons);
     assert_eq!(logs.map(|log| setup.read(log).matches("got ").count()), [3, 4, 3]);
     assert!(setup.read("out").contains("KEY_A='3'"));
+}
+
+/// Forwards connections to a node like a TCP load balancer. Returns its URL and the number of connections.
+async fn load_balancer(node: &Client) -> (String, Arc<AtomicUsize>) {
+    let (host, port) = node.url().rsplit_once(':').unwrap();
+    let backend = ("127.0.0.1", port.parse::<u16>().unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("{host}:{}", listener.local_addr().unwrap().port());
+    let connections = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&connections);
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            count.fetch_add(1, Ordering::SeqCst);
+            let mut node = TcpStream::connect(backend).await.unwrap();
+            tokio::spawn(async move { copy_bidirectional(&mut client, &mut node).await });
+        }
+    });
+    (url, connections)
+}
+
+#[tokio::test]
+async fn watch_warns_about_an_isolated_follower_and_opens_a_new_connection() {
+    let cluster = DevCluster::builder().voters(1).followers(1).start().await;
+    let (admin, leader) = (cluster.admin().await, cluster.leader().await);
+    admin.load_policy("- !variable db/key").await;
+    admin.set_secret("db/key", "1").await;
+    let follower = admin.at(cluster.follower());
+    follower.wait_for_secret("db/key", "1").await;
+    leader.pause().await;
+    wait_until("the follower is out of sync", async || {
+        follower.get("/health").send().await.json()["lag_ms"].as_u64() > Some(5_000)
+    })
+    .await;
+
+    cluster.write("secrets.yml", "KEY: !var db/key");
+    let (url, connections) = load_balancer(&follower).await;
+    let script = ["sh", "-c", "echo got $KEY; exec cat"];
+    let mut batch = cluster.admin_command(&follower, &["run", "--watch"]);
+    batch.args(script).env("CONJUR_APPLIANCE_URL", url);
+    let mut stream = cluster.admin_command(&follower, &["run", "--watch", "--from", "db"]);
+    stream.args(script);
+    let logs = [cluster.path("batch.log"), cluster.path("stream.log")];
+    let _daemons = [Daemon::spawn(batch, logs[0].clone()), Daemon::spawn(stream, logs[1].clone())];
+    let wait_for = async |text: &str| {
+        let has_text = |log| fs::read_to_string(log).unwrap_or_default().contains(text);
+        wait_until(text, async || logs.iter().all(has_text)).await;
+    };
+    wait_for("out of sync").await;
+    wait_until("a new connection", async || connections.load(Ordering::SeqCst) > 1).await;
+
+    leader.resume();
+    admin.set_secret("db/key", "2").await;
+    wait_for("got 2").await;
 }

@@ -24,7 +24,9 @@ use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::rbac::{self, Permit, Subject};
 use conclave_domain::state::State;
 use http::StatusCode;
-use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, ETAG, HeaderValue, IF_NONE_MATCH};
+use http::header::{
+    ACCEPT_ENCODING, CONTENT_ENCODING, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH,
+};
 use serde::{Serialize, Serializer};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
@@ -41,6 +43,8 @@ const SMALL_BYTES_MAX: usize = 1 << 20;
 /// Most dynamic secrets in one request, since each would be issued for it.
 const DYNAMIC_MAX: usize = 10;
 const WAIT_SECONDS_MAX: u32 = 25;
+/// Without it, a client that waits could not distinguish unchanged secrets from an isolated follower.
+const STALENESS_HEADER: HeaderName = HeaderName::from_static("x-conclave-stale-ms");
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let batch = Batch::parse(call)?;
@@ -68,6 +72,8 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         }
         Some(_) | None => fetch(call, &batch, &permits, &dynamic).await?,
     };
+    let stale_ms = if call.is_view_confirmed() { 0 } else { call.services.stale_ms() };
+    let response = response.header(STALENESS_HEADER, HeaderValue::from(stale_ms));
     Ok(match tag {
         Some(tag) => response.header(ETAG, tag),
         None => response,

@@ -21,6 +21,8 @@ pub(crate) struct Batch {
     /// The position after these messages.
     pub(crate) cursor: String,
     pub(super) index: Option<u64>,
+    /// The time since the node was last in sync with its leader, which only progress reports contain.
+    pub(super) stale_ms: Option<u64>,
 }
 
 /// Why a connection delivers no further batch.
@@ -80,6 +82,7 @@ impl Connection {
         loop {
             let message = self.next_message(api).await?;
             let (cursor, index) = (message.id.clone(), message.data["index"].as_u64());
+            let stale_ms = message.data["stale_ms"].as_u64();
             match message.event.as_str() {
                 "end" => {
                     let reason = message.data["reason"].as_str().unwrap_or_default();
@@ -89,7 +92,7 @@ impl Connection {
                 _ => messages.push(message),
             }
             if let Some(cursor) = cursor {
-                return Ok(Batch { messages, cursor, index });
+                return Ok(Batch { messages, cursor, index, stale_ms });
             }
         }
     }

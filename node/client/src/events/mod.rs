@@ -19,6 +19,7 @@ use crate::api::ClientRequest;
 use crate::output::{print_note, with_hint};
 use crate::retry::{self, Backoff};
 use crate::session::Session;
+use crate::staleness::SyncStatus;
 
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -57,6 +58,7 @@ pub(crate) struct EventStream {
     /// The error that was last reported during the current outage.
     outage: Option<String>,
     has_gap: bool,
+    sync: SyncStatus,
 }
 
 impl EventStream {
@@ -69,6 +71,7 @@ impl EventStream {
             pause: PAUSE_FIRST,
             outage: None,
             has_gap: false,
+            sync: SyncStatus::default(),
         }
     }
 
@@ -105,8 +108,17 @@ impl EventStream {
             None => Connection::open(&mut self.session, self.subscription.request()).await?,
         };
         let batch = connection.next(&self.session.api).await;
-        if connection.opened.elapsed() > PAUSE_MAX {
+        let is_established = connection.opened.elapsed() > PAUSE_MAX;
+        if is_established {
             self.pause = PAUSE_FIRST;
+        }
+        if let Ok(Batch { stale_ms: Some(stale_ms), .. }) = batch {
+            self.sync.observe(self.session.api.url(), stale_ms);
+            // A new connection is kept, because even a node that is out of sync may have changes to deliver.
+            if self.sync.is_out_of_sync && is_established {
+                self.session.api.reconnect();
+                return batch;
+            }
         }
         self.connection = batch.is_ok().then_some(connection);
         batch

@@ -8,20 +8,27 @@ use tokio::sync::Mutex;
 
 use crate::api::{Caller, ClientRequest, ClientResponse, HttpsClient, Token};
 use crate::session::Session;
+use crate::staleness::SyncStatus;
 
 pub(super) struct Server {
     api: HttpsClient,
     session: Mutex<Session>,
     index: AtomicU64,
+    sync: Mutex<SyncStatus>,
 }
 
 impl Server {
     pub(super) fn new(session: Session) -> Self {
-        Self { api: session.api.clone(), session: Mutex::new(session), index: AtomicU64::new(0) }
+        let (index, sync) = Default::default();
+        Self { api: session.api.clone(), session: Mutex::new(session), index, sync }
     }
 
     pub(super) fn account(&self) -> &str {
         self.api.account()
+    }
+
+    pub(super) async fn is_out_of_sync(&self) -> bool {
+        self.sync.lock().await.is_out_of_sync
     }
 
     /// Requires later responses to be at least as recent as this log index.
@@ -59,6 +66,9 @@ impl Server {
         let index = self.index.load(Ordering::Relaxed).to_string();
         let response = self.api.send(caller, request.header("x-conclave-index", &index)).await?;
         self.observe(response.index.unwrap_or(0));
+        if let Some(stale_ms) = response.stale_ms {
+            self.sync.lock().await.observe(self.api.url(), stale_ms);
+        }
         Ok(response)
     }
 

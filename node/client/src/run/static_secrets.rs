@@ -21,6 +21,8 @@ use crate::batch::{self, Secret};
 
 /// Shorter than the time limit of a request.
 const WAIT_SECONDS: u32 = 25;
+/// After a response from a node that is out of sync, the next connection may lead to that node again.
+const STALE_WAIT_SECONDS: u32 = 5;
 /// For servers of earlier releases, which do not support conditional reads.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Limits the request rate if a server responds without waiting.
@@ -72,7 +74,9 @@ impl Batch {
     async fn changed(&mut self, server: &Server) -> Result<(), Failure> {
         loop {
             sleep(if self.etag.is_some() { REQUEST_INTERVAL_MIN } else { POLL_INTERVAL }).await;
-            if self.refresh(server, Some(WAIT_SECONDS)).await? {
+            let wait =
+                if server.is_out_of_sync().await { STALE_WAIT_SECONDS } else { WAIT_SECONDS };
+            if self.refresh(server, Some(wait)).await? {
                 return Ok(());
             }
         }
