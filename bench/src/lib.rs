@@ -18,6 +18,7 @@
 //! | [`layers`] | single layers without network |
 //! | [`scale`] | growth over three decades of secrets and roles |
 //! | [`stalls`] | how long costly reads, dry runs and policy loads delay writes |
+//! | [`revocation`] | how long watchers delay a revocation during a large policy load |
 //! | [`audit`] | size and search time of the audit trail, and what reads at followers cost the leader |
 //! | [`cost`] | instructions for one read, one write and one login |
 //! | [`idle`] | CPU time of nodes without requests |
@@ -52,6 +53,7 @@ pub mod load;
 pub mod measure;
 mod random;
 pub mod report;
+pub mod revocation;
 pub mod scale;
 pub mod scratch;
 pub mod servers;
