@@ -13,7 +13,7 @@ use conclave_domain::cluster_ca::{
     CLUSTER_CERT, CSR_PREFIX, CertificateKey, CertificateOrigin, CertificateRecord, EDGE_PREFIX,
     FOLLOWER_PREFIX, ROOT_CA, RenewalStatus,
 };
-use conclave_domain::digest::hex;
+use conclave_domain::digest::{hex, sha256};
 use conclave_domain::records::ClusterMember;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
@@ -49,8 +49,8 @@ pub struct LoadedCertificates {
     pub certificate: CertificateKey,
     /// Generations of the roots that it trusts.
     pub roots: Vec<u32>,
-    /// Names and generations of all certificates that it can present.
-    pub presentable: Vec<CertificateKey>,
+    /// All certificates that it can present, each with its [`chain_fingerprint`].
+    pub presentable: BTreeMap<CertificateKey, String>,
     /// Hex SHA-256 of its own certificate.
     pub fingerprint: String,
     /// While that can be used.
@@ -69,6 +69,9 @@ pub struct CertificateReport {
     fingerprint: String,
     roots: Vec<u32>,
     presentable: Vec<(String, u32)>,
+    /// The [`chain_fingerprint`] of each imported certificate. Older versions neither send nor relay them.
+    #[serde(default)]
+    imported: Option<Vec<String>>,
     stopgap: bool,
     loaded_at: i64,
     /// The member's clock when it sent the report, in milliseconds.
@@ -81,10 +84,19 @@ impl CertificateReport {
     pub fn with_clock(&self, clock: Timestamp) -> Self {
         Self { clock: clock.0, ..self.clone() }
     }
+
+    fn has_imported(&self, key: &CertificateKey, record: &CertificateRecord) -> bool {
+        let is_it =
+            |(name, generation): &(String, u32)| *name == key.name && *generation == key.generation;
+        self.presentable.iter().any(is_it)
+            && self.imported.as_ref().is_none_or(|all| all.contains(&chain_fingerprint(record)))
+    }
 }
 
 impl From<&LoadedCertificates> for CertificateReport {
     fn from(loaded: &LoadedCertificates) -> Self {
+        let imported =
+            loaded.presentable.iter().filter(|(key, _)| key.name.starts_with(EDGE_PREFIX));
         Self {
             name: loaded.certificate.name.clone(),
             generation: loaded.certificate.generation,
@@ -92,9 +104,10 @@ impl From<&LoadedCertificates> for CertificateReport {
             roots: loaded.roots.clone(),
             presentable: loaded
                 .presentable
-                .iter()
+                .keys()
                 .map(|key| (key.name.clone(), key.generation))
                 .collect(),
+            imported: Some(imported.map(|(_, fingerprint)| fingerprint.clone()).collect()),
             stopgap: loaded.stopgap,
             loaded_at: loaded.loaded_at.0,
             clock: loaded.loaded_at.0,
@@ -220,7 +233,7 @@ fn certificate_info(
     let certificate = &record.certificate;
     let parsed = parse_chain(&certificate.chain_pem)?.swap_remove(0);
     let fingerprint = hex(&parsed.fingerprint());
-    let consumers = consumers(state, key, &fingerprint, reports);
+    let consumers = consumers(state, key, record, &fingerprint, reports);
     let (state_word, reason) = condition_of(state, key, record, &consumers, now);
     Ok(CertificateInfo {
         name: key.name.clone(),
@@ -292,6 +305,7 @@ fn request_info(
 fn consumers(
     state: &State,
     key: &CertificateKey,
+    record: &CertificateRecord,
     fingerprint: &str,
     reports: &ReportSnapshot,
 ) -> Vec<Consumer> {
@@ -308,10 +322,7 @@ fn consumers(
         let loaded = if key.name == ROOT_CA {
             reports.trusts(*id, key)
         } else if !is_leaf {
-            let is_it = |(name, generation): &(String, u32)| {
-                *name == key.name && *generation == key.generation
-            };
-            report.is_some_and(|report| report.presentable.iter().any(is_it))
+            report.is_some_and(|report| report.has_imported(key, record))
         } else {
             report.is_some_and(|report| report.fingerprint == fingerprint)
         };
@@ -417,6 +428,11 @@ fn key_algorithm(certificate: &Certificate) -> String {
     }
 }
 
+/// Hex SHA-256 of a whole chain. It identifies a certificate whose name and generation were reused after a removal.
+pub fn chain_fingerprint(record: &CertificateRecord) -> String {
+    hex(&sha256(record.certificate.chain_pem.as_bytes()))
+}
+
 /// Hex SHA-256 of the first certificate of a chain.
 ///
 /// # Errors
@@ -442,6 +458,7 @@ mod tests {
             fingerprint: "aa".to_owned(),
             roots: vec![1],
             presentable: vec![("edge/shop".to_owned(), 3)],
+            imported: None,
             stopgap: false,
             loaded_at: clock.0,
             clock: clock.0,

@@ -1,6 +1,6 @@
 //! Loads this node's certificates from the state, without a restart or broken connections, and reports them to the leader.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ use tokio::time::Instant;
 
 use crate::cluster::certificates;
 use crate::cluster_ca::inventory::{
-    CertificateReport, LoadedCertificates, ReportSnapshot, fingerprint, list_certificates,
+    CertificateReport, LoadedCertificates, ReportSnapshot, chain_fingerprint, fingerprint,
+    list_certificates,
 };
 use crate::cluster_ca::issuer::{self, ClusterIssuer, validity_of};
 use crate::cluster_ca::report_schedule::ReportSchedule;
@@ -120,7 +121,7 @@ fn is_stale(node: &dyn Member, state: &State, now: Timestamp) -> bool {
     let has_changed =
         |key| is_valid_at(state, key, loaded.loaded_at) != is_valid_at(state, key, now);
     !loaded.validity.contains(now)
-        || loaded.presentable.iter().any(has_changed)
+        || loaded.presentable.keys().any(has_changed)
         || own.is_some_and(|own| own != loaded.certificate)
         || presentable(state) != loaded.presentable
         || roots(state) != loaded.roots
@@ -143,14 +144,12 @@ fn roots(state: &State) -> Vec<u32> {
 }
 
 /// All certificates that may be presented to clients, depending on the server name.
-fn presentable(state: &State) -> Vec<CertificateKey> {
-    let keys = state.certificates().map(|(key, _)| key);
+fn presentable(state: &State) -> BTreeMap<CertificateKey, String> {
     let prefixes = [FOLLOWER_PREFIX, EDGE_PREFIX];
-    keys.filter(|key| {
+    let found = state.certificates().filter(|(key, _)| {
         key.name == CLUSTER_CERT || prefixes.iter().any(|prefix| key.name.starts_with(prefix))
-    })
-    .cloned()
-    .collect()
+    });
+    found.map(|(key, record)| (key.clone(), chain_fingerprint(record))).collect()
 }
 
 /// If the node's own certificate is not valid, because it was down for long or the clocks were wrong, it issues a
@@ -202,8 +201,8 @@ fn other_certificates(
     // Edge certificates come last, so they override others with the same name: the operator
     // imported them.
     let at_edge = |key: &&CertificateKey| key.name.starts_with(EDGE_PREFIX);
-    let inner = presentable.iter().filter(|key| *key != own && !at_edge(key));
-    for key in inner.chain(presentable.iter().filter(at_edge)) {
+    let inner = presentable.keys().filter(|key| *key != own && !at_edge(key));
+    for key in inner.chain(presentable.keys().filter(at_edge)) {
         let Some(record) = state.certificate_by_key(key) else { continue };
         // For its own names, a node prefers its own certificate to others that the cluster has
         // issued.

@@ -6,7 +6,7 @@ use reqwest::StatusCode;
 use serde_json::Value;
 
 use super::company::{Company, permit};
-use crate::fixture::{Client, DevCluster, LOOPBACK_NAMES, Machine, Node, wait_for};
+use crate::fixture::{Client, DevCluster, LOOPBACK_NAMES, Machine, Node, wait_for, wait_until};
 
 const EXIT_NEEDS_ATTENTION: i32 = 2;
 
@@ -63,6 +63,41 @@ async fn node_stops_serving_an_imported_certificate_when_it_expires() {
     for root in [company_root, own_root] {
         Client::new(&url, &root).get("/health/ready").wait_for_status(StatusCode::OK).await;
     }
+}
+
+#[tokio::test]
+async fn certificate_that_is_imported_under_the_name_of_a_removed_one_is_served() {
+    let dev = DevCluster::builder().voters(1).followers(1).start().await;
+    let (voter, follower) = (&dev.nodes()[0], dev.follower());
+    let url = follower.client().url().replace("127.0.0.1", "localhost");
+    let import = async |company: &Company| {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let params = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+        let chain = company.sign(&params.serialize_request(&key).unwrap().pem().unwrap(), |_| {});
+        let file = dev.write("web.pem", chain + &key.serialize_pem());
+        voter
+            .operator_cli(&["cluster", "cert", "import", "web", "--chain", &file])
+            .await
+            .assert_success();
+    };
+    let wait_until_served = async |company: &Company| {
+        let client = Client::new(&url, dev.write("company.pem", company.root.pem()).as_ref());
+        client.get("/health/live").wait_for_status(StatusCode::OK).await;
+    };
+    let is_loaded = async || entry(voter, "edge/web").await["consumers"][1]["loaded"] == true;
+    let (old, new) = (Company::new(), Company::new());
+    import(&old).await;
+    wait_until_served(&old).await;
+    wait_until("the follower has reported it", is_loaded).await;
+
+    // The follower never sees the state without the certificate.
+    follower.pause().await;
+    voter.operator_cli(&["cluster", "cert", "remove", "edge/web"]).await.assert_success();
+    import(&new).await;
+    assert!(!is_loaded().await);
+    follower.resume();
+    wait_until_served(&new).await;
+    wait_until("the follower has reported it", is_loaded).await;
 }
 
 #[tokio::test]
