@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use conclave_api_core::credentials::api_keys::{api_key_digest, seal_api_key};
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level;
+use conclave_domain::id::Id;
+use conclave_domain::outcome::{self, Rejection};
 use http::{Method, StatusCode};
 
 use super::harness::TestServer;
@@ -159,4 +162,53 @@ async fn host_factory_tokens_and_api_keys_are_not_in_the_audit_log() {
     assert_eq!(of_factories.len(), 4, "{of_factories:?}");
     let text = format!("{records:?}");
     assert!(!text.contains(&secret) && !text.contains(&key));
+}
+
+#[tokio::test]
+async fn host_gets_only_the_privileged_annotations_that_its_factory_allows() {
+    let server = TestServer::new();
+    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    server.load_policy("demo", POLICY).await;
+    let plain = token(&server, "").await;
+    let enroll = async |id: &str, name: &str| {
+        let uri = format!("/host_factories/hosts?id=app/{id}&annotations%5B{name}%5D=x");
+        server.send(&Method::POST, &uri, &[("authorization", &header(&plain))], "").await
+    };
+    let container = "kubernetes/authentication-container-name";
+    for name in ["ca/names", "authn-jwt/ci/sub", "authn-k8s/namespace", container] {
+        let reply = enroll("a", name).await;
+        assert_eq!(reply.json()["error"]["code"], "argument_error", "{name}");
+        assert!(reply.text().contains(name), "{}", reply.text());
+    }
+    assert_eq!(enroll("a", "rack").await.status, 201);
+    let again = enroll("a", "ca/names").await;
+    assert_eq!(again.json()["annotations"], serde_json::json!([{"name": "rack", "value": "x"}]));
+
+    // The log checks it too, because a node may have missed a change of the factory.
+    let host: Id = "demo:host:app/b".parse().unwrap();
+    let key = seal_api_key(&server.cipher.load_full().unwrap(), &host, "key").unwrap();
+    let annotations = vec![("ca/names".to_owned(), "x".to_owned())];
+    let command =
+        Command::EnrolHost { token: api_key_digest(plain.as_bytes()), host, key, annotations };
+    let factory = Actor::Role("demo:host_factory:app/hf".parse().unwrap());
+    let reply =
+        outcome::codec::decode(&server.consensus.commit(server.envelope(factory, command)).reply);
+    assert!(
+        matches!(reply, Ok(Err(Rejection::Invalid(reason))) if reason.is("privileged_annotation"))
+    );
+
+    let list =
+        "annotations: {host-factory/allowed-annotations: 'authn-jwt/ci/*, ca/names'}, layers:";
+    let update = POLICY.replace("layers:", list);
+    let updated =
+        server.send_as("demo/admin", &Method::PATCH, "/policies/demo/policy/root", update);
+    assert_eq!(updated.await.status, 201);
+    for (id, name, status) in [
+        ("b", "authn-jwt/ci/sub", 201),
+        ("c", "ca/names", 201),
+        ("d", "authn-jwt/cd/sub", 422),
+        ("d", "ca/names2", 422),
+    ] {
+        assert_eq!(enroll(id, name).await.status, status, "{name}");
+    }
 }

@@ -15,6 +15,14 @@ use crate::state::State;
 /// Most expired tokens that one command deletes.
 pub const SWEEP_TOKENS_MAX: usize = 1000;
 
+/// The annotation of a factory that lists the privileged annotations that its hosts may give themselves. A name that
+/// ends in `*` stands for all that begin like it.
+pub const ALLOWED_ANNOTATIONS: &str = "host-factory/allowed-annotations";
+
+/// The beginnings of the annotations of a host that decide who can log in as it, and which names it gets certificates
+/// for.
+const PRIVILEGED_PREFIXES: [&str; 4] = ["authn-", "authn/", "kubernetes/", "ca/"];
+
 /// Whether an enrolment creates a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EnrolmentKind {
@@ -58,6 +66,33 @@ pub fn validate_enrolment(
         return Err(invalid());
     }
     Ok(EnrolmentKind::New)
+}
+
+/// Checks that the factory allows each privileged annotation of a new host.
+///
+/// # Errors
+/// [`Rejection::Invalid`] with the first one that it does not allow.
+pub fn validate_annotations(
+    state: &State,
+    factory: &RoleId,
+    annotations: &[(String, String)],
+) -> Result<(), Rejection> {
+    let allowed = state.annotation(factory, ALLOWED_ANNOTATIONS).map_or("", |list| &list.value);
+    let is_allowed = |name: &str| {
+        allowed.split(|one: char| one == ',' || one.is_whitespace()).any(|pattern| {
+            pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
+        })
+    };
+    let is_privileged =
+        |name: &str| PRIVILEGED_PREFIXES.iter().any(|start| name.starts_with(start));
+    match annotations.iter().find(|(name, _)| is_privileged(name) && !is_allowed(name)) {
+        Some((name, _)) => Err(Rejection::Invalid(reason::privileged_annotation(
+            name,
+            factory,
+            ALLOWED_ANNOTATIONS,
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Whether the nearest policy above the host's id, if any, is the factory's policy or below it.

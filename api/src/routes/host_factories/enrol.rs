@@ -13,7 +13,7 @@ use conclave_api_core::wire::{documents, json};
 use conclave_authn::UNKNOWN_ROLE;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
-use conclave_domain::host_factory;
+use conclave_domain::host_factory::{self, EnrolmentKind};
 use conclave_domain::id::{Id, ResourceKind, RoleId};
 use conclave_domain::outcome::Rejection;
 use conclave_domain::records::Digest;
@@ -61,13 +61,20 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     }
     let params = call.take_params().await?;
     let host = host_id(&factory, &params, call)?;
+    let annotations = annotations(&params);
     call.with_unauthenticated_view(|view| {
-        host_factory::validate_enrolment(view.state, &factory, &host).map_err(to_api_error)
+        match host_factory::validate_enrolment(view.state, &factory, &host) {
+            Ok(EnrolmentKind::New) => {
+                host_factory::validate_annotations(view.state, &factory, &annotations)
+            }
+            // An existing host keeps its annotations.
+            other => other.map(drop),
+        }
+        .map_err(to_api_error)
     })?;
     let cipher = call.services.cipher()?;
     let fresh = new_api_key()?;
     let key = seal_api_key(&cipher, &host, &fresh)?;
-    let annotations = annotations(&params);
     let id = call.command_id(&request_digest(&token, &params))?;
     let command = Command::EnrolHost { token, host: host.clone(), key, annotations };
     let done = call.propose(id, Actor::Role(factory), command).await?;

@@ -701,6 +701,9 @@ impl DecisionContext<'_> {
                 vec![Event::ApiKeyRotated { role: host.clone(), key: key.clone() }]
             }
             EnrolmentKind::New => {
+                if self.state.feature_level() >= feature_level::REVOCATION {
+                    host_factory::validate_annotations(self.state, factory, annotations)?;
+                }
                 host_factory::enrolment_events(self.state, factory, host, key, annotations)
             }
         };

@@ -157,6 +157,9 @@ reasons! {
         "the tokens would be used up at once";
     token_not_found() => "no such token";
     invalid_host_id(id) => "Invalid id: {id}";
+    privileged_annotation(name, factory, list) =>
+        "a host cannot give itself the annotation {name:?}, because it grants access; omit it, or \
+         ask the owner of {factory} to add it to the factory's annotation {list}";
     trash_is_internal() => "only a node can maintain the trash";
     trash_too_large(max) =>
         "the change deletes more than {max} MiB of secret values; delete them in several steps, \
