@@ -1,7 +1,8 @@
 //! Describes the routes of certificates: Conjur's, Vault's, ACME, SPIFFE and the inventory.
 
 use conclave_api_types::certificates::{
-    AcmeBinding, Certificate, CertificateEntry, Certificates, TrustBundle, WorkloadToken,
+    AcmeAccounts, AcmeBinding, AcmeBindings, Certificate, CertificateEntry, Certificates,
+    TrustBundle, WorkloadToken,
 };
 use conclave_api_types::vault::VaultErrors;
 
@@ -190,6 +191,13 @@ fn acme() -> Vec<Operation> {
             .responds(400, Any, "A problem document")
             .responds(503, Any, "The service is temporarily unavailable")
     };
+    let list = |name, about| {
+        operation(name, about)
+            .query("host", ParameterType::Text, "Filter by host")
+            .query("limit", ParameterType::Number, "The maximum number of entries, from 1 to 1000")
+            .query("after", ParameterType::Text, "The value of `next` from the previous response")
+            .errors([404, 422])
+    };
     vec![
         operation("bindings.create", "Create an ACME external account binding for a host")
             .accepts(Json("Parameters"), "Fields: `host`, `uses`, `ttl`")
@@ -201,6 +209,19 @@ fn acme() -> Vec<Operation> {
         )
         .responds(204, Empty, "Deleted")
         .errors([403, 404, 422]),
+        list("bindings.list", "List ACME bindings").responds(
+            200,
+            json::<AcmeBindings>(),
+            "The bindings",
+        ),
+        list("acme_accounts.list", "List ACME accounts").responds(
+            200,
+            json::<AcmeAccounts>(),
+            "The accounts",
+        ),
+        operation("acme_accounts.deactivate", "Deactivate an ACME account")
+            .responds(204, Empty, "Deactivated")
+            .errors([403, 404, 422]),
         public("acme.directory", "Get the ACME directory").responds(
             200,
             Any,

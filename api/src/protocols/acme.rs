@@ -79,7 +79,12 @@ impl Protocol for Acme {
 
     fn fallback(&self, path: &str, _headers: &HeaderMap) -> Option<(&'static Route, Auth)> {
         let segments = path::split(path);
-        let is_own = segments.first() == Some(&"acme") && segments.get(2) != Some(&"bindings");
+        // Longer paths below `accounts` belong to a CA with that name.
+        let is_management = matches!(
+            *segments,
+            [_, _, "bindings", ..] | [_, _, "accounts"] | [_, _, "accounts", _]
+        );
+        let is_own = segments.first() == Some(&"acme") && !is_management;
         is_own.then_some((&UNKNOWN, Auth::Open))
     }
 }

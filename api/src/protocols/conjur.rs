@@ -245,6 +245,12 @@ pub(super) static ROUTES: &[Route] = &[
         => routes::acme::bindings::create),
     route!(DELETE "/acme/:account/bindings/:login", Token Write, "certificate" "unbind",
         "bindings.delete" => routes::acme::bindings::delete),
+    route!(GET "/acme/:account/bindings", Token Scan, "certificate" "list", "bindings.list"
+        => routes::acme::inventory::list_bindings),
+    route!(GET "/acme/:account/accounts", Token Scan, "certificate" "list", "acme_accounts.list"
+        => routes::acme::inventory::list_accounts),
+    route!(DELETE "/acme/:account/accounts/:login", Token Write, "certificate" "deactivate",
+        "acme_accounts.deactivate" => routes::acme::inventory::deactivate),
     route!(POST "/svid/:account/:issuer/:name/jwt", Token Read, "certificate" "token", "spiffe.token"
         => routes::spiffe::token::create),
     route!(GET "/spiffe/:account/:issuer/bundle", Open Read, "certificate" "show", "spiffe.bundle"

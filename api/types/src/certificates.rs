@@ -17,6 +17,56 @@ pub struct AcmeBinding {
     pub kid: String,
 }
 
+/// A page of the ACME bindings that are visible to the caller.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct AcmeBindings {
+    /// The bindings, sorted by key ID.
+    pub bindings: Vec<AcmeBindingEntry>,
+    /// The value of `after` for the next page, if there is one.
+    pub next: Option<String>,
+}
+
+/// An ACME binding without its HMAC key.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct AcmeBindingEntry {
+    /// Whether it is removed when the host's API key is replaced.
+    pub ends_with_api_key: bool,
+    /// The time after which the binding can no longer be used to register an account.
+    pub expires: String,
+    /// The full ID of the host.
+    pub host: String,
+    /// The key ID.
+    pub kid: String,
+    /// The number of accounts that can still register with it.
+    pub uses_left: u32,
+}
+
+/// A page of the ACME accounts that are visible to the caller.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct AcmeAccounts {
+    /// The accounts, sorted by ID.
+    pub accounts: Vec<AcmeAccountEntry>,
+    /// The value of `after` for the next page, if there is one.
+    pub next: Option<String>,
+}
+
+/// An ACME account.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct AcmeAccountEntry {
+    /// The contact URLs that the client has supplied.
+    pub contacts: Vec<String>,
+    /// The time of its registration.
+    pub created: String,
+    /// Whether it is removed when the host's API key is replaced.
+    pub ends_with_api_key: bool,
+    /// The full ID of the host whose privileges it has.
+    pub host: String,
+    /// The last segment of the account's URL.
+    pub id: String,
+    /// `valid` or `deactivated`.
+    pub status: String,
+}
+
 /// The CAs visible to the caller.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Authorities {

@@ -122,12 +122,21 @@ async fn fetch_by_issuer(
 }
 
 async fn fetch_all(session: &Session, ask: ClientRequest) -> Result<Vec<Value>, Failure> {
+    fetch_pages(session, ask, "certificates").await
+}
+
+/// The entries in a field of all pages of a list.
+pub(crate) async fn fetch_pages(
+    session: &Session,
+    ask: ClientRequest,
+    field: &str,
+) -> Result<Vec<Value>, Failure> {
     let (mut rows, mut next): (Vec<Value>, Option<String>) = (Vec::new(), None);
     loop {
         let ask = ask.clone().query_opt("after", next.take());
         let answer = session.api.send(Caller::Token(&session.token), ask).await?.success()?;
         let mut page: Value = parse_response(&answer)?;
-        rows.append(page["certificates"].as_array_mut().unwrap_or(&mut Vec::new()));
+        rows.append(page[field].as_array_mut().unwrap_or(&mut Vec::new()));
         next = page["next"].as_str().map(str::to_owned);
         if next.is_none() {
             break;

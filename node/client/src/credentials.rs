@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use conclave_api_types::authn::WhoAmI;
 use conclave_common::exit::{Exit, Failure};
+use conclave_domain::derived::{Kind, Source};
 use reqwest::Method;
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -138,12 +139,26 @@ async fn rotate(kind: &str, args: RotateArgs, output: OutputFormat) -> Result<()
         update_saved_key(&settings, &api, &entry.login, &key)?;
     }
     written?;
+    if output == OutputFormat::Text {
+        print_derived_credentials(kind == "host");
+    }
     match &args.key_file {
         Some(file) => output.show(&json!({ "role": target.to_string(), "key_file": file }), || {
             format!("Wrote the new API key of {target} to {}", file.display())
         }),
         None => Ok(()),
     }
+}
+
+/// Tells someone who replaces a leaked key what else they must revoke.
+fn print_derived_credentials(is_host: bool) {
+    let names = |ends: bool| {
+        let kinds = Kind::ALL.into_iter().filter(|kind| is_host || !kind.is_for_hosts());
+        let kinds = kinds.filter(|kind| kind.ends_with(Source::ApiKey) == ends);
+        kinds.map(Kind::plural).collect::<Vec<_>>().join(", ")
+    };
+    output::print_note(format_args!("Revoked with the old key: {}.", names(true)));
+    output::print_note(format_args!("Not revoked: {}.", names(false)));
 }
 
 /// The login of the role itself. A name in a directory can differ from it.

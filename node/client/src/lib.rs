@@ -5,6 +5,7 @@
 //! the HTTPS client, and [`output`] prints results.
 
 mod access;
+pub mod acme;
 pub mod api;
 mod apps;
 mod atomic_directory;

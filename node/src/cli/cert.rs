@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use conclave_client::acme::{self, AcmeCommand};
 use conclave_client::cas::{self, CaArgs, CaImportArgs};
 use conclave_client::certificates::{self, BindingArgs, IssuedArgs, RevokeArgs};
 use conclave_client::follow::{FollowArgs, follow};
@@ -44,6 +45,9 @@ Example:
     Token,
     /// Create external account binding (EAB) credentials for an ACME client.
     AcmeBinding(BindingArgs),
+    /// List and revoke the bindings and accounts of ACME clients.
+    #[command(subcommand)]
+    Acme(AcmeCommand),
     /// Manage the CAs that issue certificates to services.
     #[command(subcommand)]
     Ca(CaCommand),
@@ -138,6 +142,7 @@ pub async fn cert(command: CertCommand, output: OutputFormat) -> Result<ExitCode
         CertCommand::Follow(args) => follow(args).await?,
         CertCommand::Token => print_key_token()?,
         CertCommand::AcmeBinding(args) => certificates::acme_binding(args, output).await?,
+        CertCommand::Acme(command) => acme::run(command, output).await?,
         CertCommand::Ca(CaCommand::List) | CertCommand::CaList => cas::list(output).await?,
         CertCommand::Ca(CaCommand::Rotate(args)) | CertCommand::CaRotate(args) => {
             cas::rotate(args, output).await?;

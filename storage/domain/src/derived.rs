@@ -117,6 +117,25 @@ impl Kind {
         }
     }
 
+    /// Whether only hosts can have them.
+    pub const fn is_for_hosts(self) -> bool {
+        match self {
+            Self::OwnAcmeBinding
+            | Self::OwnAcmeAccount
+            | Self::AssignedAcmeBinding
+            | Self::AssignedAcmeAccount => true,
+            Self::AccessToken
+            | Self::VaultToken
+            | Self::ConsoleSession
+            | Self::HostFactoryToken
+            | Self::Seed
+            | Self::Lease
+            | Self::Certificate
+            | Self::JwtSvid
+            | Self::AwsCredentials => false,
+        }
+    }
+
     /// Its name in the plural, for messages.
     pub const fn plural(self) -> &'static str {
         match self {

@@ -12,6 +12,7 @@
 //! has reached their level, so no member ever sees one that it does not know.
 
 use crate::command::{Actor, Command, Envelope};
+use crate::pki::acme::command::AcmeCommand;
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
@@ -107,6 +108,14 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         (Command::IssueJoinToken { .. }, Actor::Role(_)) => SEED_SERVICE_JOIN_TOKENS,
         (Command::ChainAudit { .. }, _) => COMPRESSED_AUDIT,
         (Command::ForgetHistory { .. }, _) => HISTORY_RETENTION,
+        (Command::ServiceCa(CaCommand::Acme(command)), _)
+            if matches!(
+                **command,
+                AcmeCommand::AddOwnBinding { .. } | AcmeCommand::DeactivateAccount { .. }
+            ) =>
+        {
+            REVOCATION
+        }
         (Command::ServiceCa(CaCommand::Certificate(_) | CaCommand::Acme(_)), _) => {
             CERTIFICATE_SERVICE
         }

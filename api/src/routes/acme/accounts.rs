@@ -134,7 +134,7 @@ pub(crate) async fn create(
         "registered an ACME account with",
     );
     verify_host(call, logins, &host).await?;
-    let id = AcmeId { account: directory.account().clone(), id: random_id()? };
+    let id = AcmeId::new(directory.account().clone(), &random_id()?, binding_id.is_assigned());
     let account = AcmeAccount {
         host: host.clone(),
         jwk: key.stored.jwk.clone(),
@@ -146,7 +146,7 @@ pub(crate) async fn create(
     };
     let command = AcmeCommand::Register {
         id: id.clone(),
-        binding: binding_id,
+        binding: binding_id.id,
         account: account.clone(),
         nonce: request.nonce,
     };
@@ -174,7 +174,7 @@ fn check_binding(
     request: &SignedRequest,
     binding: &Value,
     key: &PublicKey,
-) -> Result<(String, RoleId), ApiError> {
+) -> Result<(AcmeId, RoleId), ApiError> {
     let jws = Jws::from_value(binding)?;
     let kid = jws
         .header
@@ -213,7 +213,7 @@ fn check_binding(
         ))
     })?;
     jws.verify_mac(opened.expose_secret())?;
-    Ok((id.id, found.host))
+    Ok((id, found.host))
 }
 
 #[derive(Deserialize, Default)]

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use conclave_api_core::credentials::access_token::{TokenError, VerifiedToken};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::Secret;
 use conclave_api_core::request::authorize::require_privilege;
 use conclave_api_core::request::context::RequestContext;
+use conclave_api_core::request::credential::REPLACED;
 use conclave_api_core::request::repetition::already_applied;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::base64;
@@ -14,12 +16,13 @@ use conclave_api_types::certificates;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::duration;
 use conclave_domain::event::Event;
+use conclave_domain::feature_level;
 use conclave_domain::id::{Id, ResourceKind, RoleId};
 use conclave_domain::pki::acme::command::{AcmeCommand, AcmeEvent};
 use conclave_domain::pki::acme::records::{AcmeBinding, AcmeId};
 use conclave_domain::pki::command::{CaCommand, CaEvent};
 use conclave_domain::rbac::Subject;
-use conclave_domain::records::RequestId;
+use conclave_domain::records::{Digest, RequestId};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use http::StatusCode;
@@ -31,7 +34,7 @@ const LIFE: Duration = Duration::from_hours(24);
 const LIFE_MAX: Duration = Duration::from_hours(24 * 365);
 
 /// The host that a binding is for: the caller, if none is named.
-fn host(call: &RequestContext, named: Option<&str>) -> Result<RoleId, ApiError> {
+pub(super) fn host(call: &RequestContext, named: Option<&str>) -> Result<RoleId, ApiError> {
     let account = call.account()?.clone();
     let Some(named) = named else { return Ok(call.caller()?.role.clone()) };
     let id = named.strip_prefix("host/").unwrap_or(named);
@@ -41,12 +44,27 @@ fn host(call: &RequestContext, named: Option<&str>) -> Result<RoleId, ApiError> 
     }
 }
 
-/// A host may make bindings for itself, others need `update` on the host.
-fn require_right(state: &State, caller: Subject<'_>, host: &RoleId) -> Result<(), ApiError> {
+/// A host may manage its own bindings and accounts, others need `update` on the host.
+pub(super) fn require_right(
+    state: &State,
+    caller: Subject<'_>,
+    host: &RoleId,
+) -> Result<(), ApiError> {
     if caller.role == host {
         return Ok(());
     }
     require_privilege(state, caller, "update", host).map(drop)
+}
+
+/// The API key with which a host's own binding ends. An access token outlives the key that it was obtained with, so
+/// it could otherwise replace the bindings that a rotation has just removed.
+fn key_of_caller(state: &State, caller: &VerifiedToken) -> Result<Option<Digest>, ApiError> {
+    if state.feature_level() < feature_level::REVOCATION {
+        return Ok(None);
+    }
+    let stored = state.credential(&caller.role).filter(|stored| caller.is_based_on(stored));
+    let refused = || ApiError::credential(TokenError::Invalid.into(), REPLACED);
+    Ok(Some(stored.ok_or_else(refused)?.api_key_digest))
 }
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
@@ -79,8 +97,13 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
             "'ttl' must be a duration of at most one year, such as P1D".to_owned(),
         )
     })?;
-    call.check_write(|view, caller| require_right(view.state, caller.as_subject(), &host)).await?;
-    let id = AcmeId { account: call.account()?.clone(), id: random_id()? };
+    let is_own = call.caller()?.role == host;
+    let checked = call.check_write(|view, caller| {
+        require_right(view.state, caller.as_subject(), &host)?;
+        if is_own { key_of_caller(view.state, caller) } else { Ok(None) }
+    });
+    let own_key = checked.await?;
+    let id = AcmeId::new(call.account()?.clone(), &random_id()?, !is_own);
     let mut key = zeroize::Zeroizing::new([0; 32]);
     fill_random_argument(&mut *key)?;
     let sealed = call.services.cipher()?;
@@ -91,7 +114,11 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let expires_at =
         Timestamp(call.now.0 + i64::try_from(life.as_millis()).unwrap_or(i64::MAX / 2));
     let binding = AcmeBinding { host, key: sealed, uses_left: count, expires_at };
-    let command_id = submit(call, AcmeCommand::AddBinding { id: id.clone(), binding }).await?;
+    let command = match own_key {
+        Some(key) => AcmeCommand::AddOwnBinding { id: id.clone(), binding, api_key_digest: key.0 },
+        None => AcmeCommand::AddBinding { id: id.clone(), binding },
+    };
+    let command_id = submit(call, command).await?;
     if call.has_idempotency_key() {
         call.wait_for_index(call.log_index).await?;
         let created = call.events_of_command(&command_id)?.into_iter().find_map(created_binding);
@@ -161,7 +188,10 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 
-async fn submit(call: &mut RequestContext, command: AcmeCommand) -> Result<RequestId, ApiError> {
+pub(super) async fn submit(
+    call: &mut RequestContext,
+    command: AcmeCommand,
+) -> Result<RequestId, ApiError> {
     let actor = Actor::Role(call.caller()?.role.clone());
     let command = Command::ServiceCa(CaCommand::Acme(Box::new(command)));
     let id = call.command_id(&[0; 32])?;

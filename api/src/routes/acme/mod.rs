@@ -9,6 +9,7 @@ pub(crate) mod directory;
 mod documents;
 pub(crate) mod finalize;
 mod grants;
+pub(crate) mod inventory;
 pub(crate) mod orders;
 pub(crate) mod renewal;
 pub(crate) mod signed;

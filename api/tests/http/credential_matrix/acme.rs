@@ -16,7 +16,7 @@ const ORIGIN: &str = "https://localhost";
 pub(super) struct AcmeClient {
     key: EcdsaKeyPair,
     /// The ID of its account.
-    id: String,
+    pub(super) id: String,
 }
 
 fn new_key() -> EcdsaKeyPair {
@@ -40,19 +40,31 @@ impl AcmeClient {
         let (admin, uri) =
             (format!("{account}/admin"), format!("/acme/{account}/bindings?host=app"));
         let binding = fixture.server.send_as(&admin, &Method::POST, &uri, "").await.json();
+        let mut client = Self::unregistered();
+        let reply = client.register_with(fixture, account, &binding).await;
+        assert_eq!(reply.status, StatusCode::CREATED, "{}", reply.text());
+        client
+    }
+
+    pub(super) async fn register_with(
+        &mut self,
+        fixture: &Fixture<'_>,
+        account: &str,
+        binding: &Value,
+    ) -> Reply {
         let mac_key = URL_SAFE_NO_PAD.decode(binding["hmac_key"].as_str().unwrap()).unwrap();
         let mac_key = hmac::Key::new(hmac::HMAC_SHA256, &mac_key);
-        let mut client = Self::unregistered();
         let path = format!("/acme/{account}/internal/web/new-account");
         let header =
             json!({ "alg": "HS256", "kid": binding["kid"], "url": format!("{ORIGIN}{path}") });
         let sign = |text: &[u8]| hmac::sign(&mac_key, text).as_ref().to_vec();
         let payload =
-            json!({ "externalAccountBinding": jws(&header, &client.jwk().to_string(), sign) });
-        let reply = client.post(fixture, HOME, &path, &payload.to_string()).await;
-        assert_eq!(reply.status, StatusCode::CREATED, "{}", reply.text());
-        reply.header("location").rsplit('/').next().unwrap().clone_into(&mut client.id);
-        client
+            json!({ "externalAccountBinding": jws(&header, &self.jwk().to_string(), sign) });
+        let reply = self.post(fixture, HOME, &path, &payload.to_string()).await;
+        if reply.status == StatusCode::CREATED {
+            reply.header("location").rsplit('/').next().unwrap().clone_into(&mut self.id);
+        }
+        reply
     }
 
     pub(super) fn replace_key(&mut self) {

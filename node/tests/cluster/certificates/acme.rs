@@ -161,6 +161,33 @@ async fn accounts_and_methods_follow_rfc_8555() {
     assert!(refused.json()["algorithms"].as_array().unwrap().contains(&json!("ES256")));
 }
 
+#[tokio::test]
+async fn bindings_and_accounts_are_listed_and_revoked_on_the_command_line() {
+    let ca = InternalCa::start().await;
+    let cli = async |line: &str| ca.cluster.admin_cli(&line.split(' ').collect::<Vec<_>>()).await;
+    let (shop, signer) = (account(&ca, "host/shop").await, account(&ca, "host/signer").await);
+    let unused = binding(&ca, "host/shop").await;
+    let (id, kid) =
+        (shop.account_url().rsplit('/').next().unwrap(), unused["kid"].as_str().unwrap());
+    for (list, revoke, id) in [("accounts", "deactivate", id), ("bindings", "revoke-binding", kid)]
+    {
+        assert!(cli(&format!("cert acme {list}")).await.assert_success().contains(id));
+        assert!(
+            !cli(&format!("cert acme {list} --host signer")).await.assert_success().contains(id)
+        );
+        cli(&format!("cert acme {list} --host typo")).await.assert_exit_code(6);
+        cli(&format!("cert acme {revoke} typo")).await.assert_exit_code(6);
+        cli(&format!("cert acme {revoke} {id}")).await.assert_success();
+    }
+    assert_problem(&shop.order(NAME, None).await, "unauthorized");
+    assert_problem(&unregistered(&ca).await.register(Some(&unused)).await, "unauthorized");
+
+    let rotated = cli("host rotate-api-key signer").await;
+    assert_eq!(rotated.assert_success().lines().count(), 1);
+    assert!(rotated.stderr.contains("ACME accounts"), "{}", rotated.stderr);
+    assert_problem(&signer.order(NAME, None).await, "accountDoesNotExist");
+}
+
 fn bindings_path() -> String {
     format!("/acme/{ACCOUNT}/bindings")
 }
@@ -175,7 +202,7 @@ async fn unregistered(ca: &InternalCa) -> AcmeClient {
 }
 
 /// A client with a new account that is bound to `host`.
-async fn account(ca: &InternalCa, host: &str) -> AcmeClient {
+pub(super) async fn account(ca: &InternalCa, host: &str) -> AcmeClient {
     let mut acme = unregistered(ca).await;
     acme.register(Some(&binding(ca, host).await)).await.assert_status(StatusCode::CREATED);
     acme

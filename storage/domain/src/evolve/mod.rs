@@ -24,6 +24,7 @@ use crate::audit::{self, AuditBlock, AuditHead, AuditTexts};
 use crate::cluster_ca::{Certificate, CertificateRecord, FOLLOWER_PREFIX, ROOT_CA, RenewalStatus};
 use crate::command::{Command, Envelope};
 use crate::decide::decide;
+use crate::derived::Source;
 use crate::effect::{Effect, Row, RowKey};
 use crate::event::Event;
 use crate::evolve::pki::writer::{CaEffect, CaWriter};
@@ -583,6 +584,10 @@ impl EffectWriter<'_> {
             restricted_to: restricted_to.map_or_else(existing, <[_]>::to_vec),
         };
         self.put(Row::Credential(role.clone(), record));
+        if self.state.feature_level() >= feature_level::REVOCATION {
+            let ended = self.state.service_cas().acme().keys_ending_with(role, Source::ApiKey);
+            self.effects.extend(ended.into_iter().map(RowKey::ServiceCa).map(Effect::Delete));
+        }
     }
 
     /// Stores a policy version, unless the load has deleted its own policy.

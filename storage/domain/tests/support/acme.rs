@@ -113,6 +113,12 @@ pub(crate) fn commands() -> Vec<AcmeCommand> {
         },
         AcmeCommand::SpendToken { id: spent(), expires_at: AT },
         AcmeCommand::Sweep { account: account("demo") },
+        AcmeCommand::AddOwnBinding {
+            id: acme_id("kid-1"),
+            binding: binding(),
+            api_key_digest: [7; 32],
+        },
+        AcmeCommand::DeactivateAccount { id: acme_id("account-1") },
     ]
 }
 

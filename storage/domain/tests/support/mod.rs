@@ -126,7 +126,7 @@ variants!(CERTIFICATE_EVENTS, certificate_event_name, CertificateEvent, "Declare
 );
 variants!(ACME_COMMANDS, acme_command_name, AcmeCommand, "Acme":
     AddBinding, RemoveBinding, Register, ChangeAccount, ChangeKey, Order, Authorize, SpendToken,
-    Sweep,
+    Sweep, AddOwnBinding, DeactivateAccount,
 );
 variants!(ACME_EVENTS, acme_event_name, AcmeEvent, "Acme":
     BindingSet, AccountSet, OrderSet, Spent, Swept,

@@ -36,6 +36,22 @@ impl CaDecision<'_> {
         let acme = self.cas().acme();
         match command {
             AcmeCommand::AddBinding { id, binding } => self.add_binding(id, binding),
+            AcmeCommand::AddOwnBinding { id, binding, api_key_digest } => {
+                let stored = self.state.credential(&binding.host);
+                if stored.is_none_or(|stored| stored.api_key_digest.0 != *api_key_digest) {
+                    return Err(Rejection::Unauthenticated);
+                }
+                self.add_binding(id, binding)
+            }
+            AcmeCommand::DeactivateAccount { id } => {
+                let Some(account) = acme.account(id) else { return Ok(Vec::new()) };
+                self.check_binding_right(&account.host)?;
+                if account.is_deactivated {
+                    return Ok(Vec::new());
+                }
+                let account = AcmeAccount { is_deactivated: true, ..account.clone() };
+                Ok(vec![event(AcmeEvent::AccountSet { id: id.clone(), account })])
+            }
             AcmeCommand::RemoveBinding { id } => {
                 let Some(binding) = acme.binding(id) else { return Ok(Vec::new()) };
                 self.check_binding_right(&binding.host)?;
@@ -115,7 +131,7 @@ impl CaDecision<'_> {
         found.cloned().ok_or(Rejection::Unauthenticated)
     }
 
-    /// A host may make bindings for itself, others need `update` on the host.
+    /// A host may manage its own bindings and accounts, others need `update` on the host.
     fn check_binding_right(&self, host: &RoleId) -> Result<(), Rejection> {
         match self.actor {
             Actor::Role(role) if role == host => Ok(()),

@@ -115,6 +115,20 @@ pub enum AcmeCommand {
         /// The account.
         account: AccountName,
     },
+    /// As [`Self::AddBinding`], for a host that acts for itself, unless its API key has been replaced meanwhile.
+    AddOwnBinding {
+        /// Its id.
+        id: AcmeId,
+        /// The binding.
+        binding: AcmeBinding,
+        /// The SHA-256 of the API key that the host had when its request was verified.
+        api_key_digest: [u8; 32],
+    },
+    /// Deactivates an account without its key.
+    DeactivateAccount {
+        /// Its id.
+        id: AcmeId,
+    },
 }
 
 /// A change of ACME.

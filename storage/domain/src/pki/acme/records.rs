@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::derived::Kind;
 use crate::id::{AccountName, RoleId};
 use crate::pki::issuance::KeyDigest;
 use crate::pki::kinds::ChallengeType;
@@ -9,6 +10,10 @@ use crate::pki::names::SubjectName;
 use crate::pki::records::{CaId, Serial};
 use crate::sealed::{self, Sealed};
 use crate::time::Timestamp;
+
+/// Starts the id of a binding that another role has created for a host, and of each account registered with it. The
+/// rows cannot record this, because their format is fixed. Those of earlier releases therefore count as the host's own.
+const ASSIGNED_PREFIX: &str = "assigned-";
 
 /// Identifies a binding, an ACME account or an order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -20,6 +25,26 @@ pub struct AcmeId {
 }
 
 impl AcmeId {
+    /// The id of a new binding or account.
+    pub fn new(account: AccountName, random: &str, is_assigned: bool) -> Self {
+        Self { account, id: [if is_assigned { ASSIGNED_PREFIX } else { "" }, random].concat() }
+    }
+
+    /// Whether a role other than the host has created this binding, or the binding of this account.
+    pub fn is_assigned(&self) -> bool {
+        self.id.starts_with(ASSIGNED_PREFIX)
+    }
+
+    /// The kind of the binding with this id.
+    pub fn binding_kind(&self) -> Kind {
+        if self.is_assigned() { Kind::AssignedAcmeBinding } else { Kind::OwnAcmeBinding }
+    }
+
+    /// The kind of the account with this id.
+    pub fn account_kind(&self) -> Kind {
+        if self.is_assigned() { Kind::AssignedAcmeAccount } else { Kind::OwnAcmeAccount }
+    }
+
     /// The label with which the key of a binding is sealed.
     pub fn binding_label(&self) -> String {
         format!("key of the ACME binding {} in {}", self.id, self.account)

@@ -1,5 +1,8 @@
 //! The rows of ACME in memory, and queries on them.
 
+use std::ops::Bound;
+
+use crate::derived::Source;
 use crate::id::{AccountName, RoleId};
 use crate::persistent::{InlineMap, Map, Set};
 use crate::pki::acme::records::{AcmeAccount, AcmeBinding, AcmeId, AcmeOrder, SpentId};
@@ -37,6 +40,24 @@ impl AcmeState {
     /// A binding.
     pub fn binding(&self, id: &AcmeId) -> Option<&AcmeBinding> {
         self.bindings.get(id)
+    }
+
+    /// The bindings of an account whose ids follow `after`, in order.
+    pub fn bindings_after(
+        &self,
+        account: &AccountName,
+        after: &str,
+    ) -> impl Iterator<Item = (&AcmeId, &AcmeBinding)> {
+        rows_after(&self.bindings, AcmeId { account: account.clone(), id: after.to_owned() })
+    }
+
+    /// The ACME accounts of an account whose ids follow `after`, in order.
+    pub fn accounts_after(
+        &self,
+        account: &AccountName,
+        after: &str,
+    ) -> impl Iterator<Item = (&AcmeId, &AcmeAccount)> {
+        rows_after(&self.accounts, AcmeId { account: account.clone(), id: after.to_owned() })
     }
 
     /// An ACME account.
@@ -77,18 +98,27 @@ impl AcmeState {
             .filter_map(|(_, _, id)| self.orders.get_key_value(id))
     }
 
-    /// The rows that end with a host: another one with the same id must not get its rights.
-    pub(crate) fn keys_of_host(&self, host: &RoleId) -> Vec<CaRowKey> {
+    /// The bindings and accounts of a host that end with a source.
+    pub(crate) fn keys_ending_with(&self, host: &RoleId, source: Source) -> Vec<CaRowKey> {
         let first = AcmeId { account: host.account().clone(), id: String::new() };
         let known = self.of_host.range((host.clone(), first)..).take_while(|(one, _)| one == host);
         let ids = known.map(|(_, id)| id);
         let rows = ids.flat_map(|id| {
-            let account = self.accounts.contains_key(id).then(|| CaRowKey::AcmeAccount(id.clone()));
-            let binding = self.bindings.contains_key(id).then(|| CaRowKey::AcmeBinding(id.clone()));
+            let account = (self.accounts.contains_key(id) && id.account_kind().ends_with(source))
+                .then(|| CaRowKey::AcmeAccount(id.clone()));
+            let binding = (self.bindings.contains_key(id) && id.binding_kind().ends_with(source))
+                .then(|| CaRowKey::AcmeBinding(id.clone()));
             account.into_iter().chain(binding)
         });
+        rows.collect()
+    }
+
+    /// The rows that end with a host: another one with the same id must not get its rights.
+    pub(crate) fn keys_of_host(&self, host: &RoleId) -> Vec<CaRowKey> {
+        let mut keys = self.keys_ending_with(host, Source::Role);
         let orders = self.orders_since(host, Timestamp(i64::MIN));
-        rows.chain(orders.map(|(id, _)| CaRowKey::AcmeOrder(id.clone()))).collect()
+        keys.extend(orders.map(|(id, _)| CaRowKey::AcmeOrder(id.clone())));
+        keys
     }
 
     /// Whether a nonce or token counts no more.
@@ -116,6 +146,15 @@ impl AcmeState {
             spent.take(count).cloned().collect(),
         )
     }
+}
+
+fn rows_after<V: Clone>(
+    rows: &Map<AcmeId, V>,
+    after: AcmeId,
+) -> impl Iterator<Item = (&AcmeId, &V)> {
+    let account = after.account.clone();
+    let following = rows.range((Bound::Excluded(after), Bound::Unbounded));
+    following.take_while(move |(id, _)| id.account == account)
 }
 
 /// Writes.
