@@ -2,8 +2,8 @@
 //!
 //! Each kind only proves who the caller is. The rules that follow are the same for all: the staleness
 //! limit, the [`Conditions`] on the role, and the directory's confirmation. Plain access tokens are
-//! exempt from the staleness limit, key rotation and `restricted_to`, as in Conjur: they were checked
-//! when they were issued, and expire soon.
+//! exempt from key rotation and `restricted_to`, as in Conjur, and have a later staleness limit: they were
+//! checked when they were issued, and expire soon.
 
 use std::sync::Arc;
 
@@ -19,6 +19,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::RaftRole;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::credential::{Basis, Conditions, Credential, REPLACED};
+use conclave_domain::derived::{Kind, Source};
 use conclave_domain::id::{AccountName, Id, ResourceId, RoleId};
 use conclave_domain::pki::acme::records::AcmeId;
 use conclave_domain::rbac::is_allowed;
@@ -57,7 +58,9 @@ impl Verifier {
     ) -> Result<(Arc<VerifiedToken>, Conditions), Denied> {
         let version = call.version();
         let state = version.view().state;
-        if !matches!(credential, Credential::Token { .. }) {
+        if matches!(credential, Credential::Token { .. }) {
+            call.check_token_staleness()?;
+        } else {
             call.check_staleness()?;
         }
         let (mut caller, basis) = match credential {
@@ -119,8 +122,7 @@ impl Verifier {
             return Err(refused("the session's login method is no longer available to the role"));
         }
         let caller = session.caller(state, &role).ok_or_else(|| refused(INVALID_CREDENTIALS))?;
-        let basis = Basis::KeyAndPassword(stored.api_key_digest, stored.password_hash.clone());
-        Ok((Arc::new(caller), basis))
+        Ok((Arc::new(caller), Basis::of(Kind::ConsoleSession, stored)))
     }
 
     /// Whether the role could still sign in to the console as it did for this session.
@@ -250,14 +252,15 @@ fn identify_token(
     if account.is_some_and(|account| *account != token.account) {
         return Err(refused("the token belongs to another account"));
     }
-    if token.audience.is_none() {
-        return Ok((token, Basis::None));
-    }
-    if !accepts_audience {
+    let kind = if token.audience.is_none() { Kind::AccessToken } else { Kind::VaultToken };
+    if kind == Kind::VaultToken && !accepts_audience {
         return Err(refused("the token is only valid for the Vault and Consul APIs"));
     }
+    if !kind.ends_with(Source::ApiKey) {
+        return Ok((token, Basis::None));
+    }
     let stored = state.credential(&token.role).filter(|stored| token.is_based_on(stored));
-    let basis = Basis::ApiKey(stored.ok_or_else(|| refused(REPLACED))?.api_key_digest);
+    let basis = Basis::of(kind, stored.ok_or_else(|| refused(REPLACED))?);
     Ok((token, basis))
 }
 

@@ -143,6 +143,22 @@ async fn follower_refuses_reads_until_it_has_heard_from_a_leader() {
         waiting.send(&Method::GET, "/whoami", &headers, "").await.status
     });
     tokio::task::yield_now().await;
-    *server.consensus.age.lock().unwrap() = Some(std::time::Duration::from_hours(1));
+    *server.consensus.age.lock().unwrap() = Some(std::time::Duration::from_mins(10));
     assert_eq!(reading.await.unwrap(), StatusCode::OK);
+}
+
+#[tokio::test]
+async fn isolated_follower_honors_tokens_for_one_lifetime_beyond_its_staleness_limit() {
+    let seconds = std::time::Duration::from_secs;
+    for (limit, age, status) in [(60, 660, 200), (60, 661, 503), (u64::MAX, u64::MAX, 200)] {
+        let server = TestServer::with_settings(|settings| {
+            settings.staleness_max = seconds(limit);
+            settings.host_token_seconds = 600;
+        });
+        let token = server.auth_header("demo/admin").await;
+        server.become_follower_without_leader();
+        *server.consensus.age.lock().unwrap() = Some(seconds(age));
+        let reply = server.send(&Method::GET, "/whoami", &[("authorization", &token)], "").await;
+        assert_eq!(reply.status, status, "limit {limit}, age {age}");
+    }
 }

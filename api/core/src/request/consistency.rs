@@ -32,6 +32,7 @@ pub const LEASE_WAIT_MAX: Duration = Duration::from_secs(20);
 const LEADERLESS_PAUSE: Duration = Duration::from_millis(50);
 /// A node that was in sync with a leader this recently verifies a writer's access token without a barrier.
 const IN_SYNC_MAX: Duration = Duration::from_secs(1);
+const TOO_STALE: &str = "this node has had no contact with the leader for too long";
 
 impl RequestContext {
     /// Whether the client asked for the local view.
@@ -225,8 +226,22 @@ impl RequestContext {
         if self.is_view_confirmed() || services.proposer.staleness().is_some_and(is_recent) {
             Ok(())
         } else {
-            Err(ApiError::unavailable("this node has had no contact with the leader for too long"))
+            Err(ApiError::unavailable(TOO_STALE))
         }
+    }
+
+    /// Refuses to verify an access token once those from this node's last logins have expired. A token's own expiry is
+    /// no bound, because its signing key may have been stolen and replaced without this node's knowledge.
+    pub fn check_token_staleness(&self) -> Result<(), ApiError> {
+        let settings = self.services.settings();
+        let lifetime = settings.user_token_seconds.max(settings.host_token_seconds);
+        let limit = settings.staleness_max.saturating_add(Duration::from_secs(lifetime.into()));
+        // If the staleness is unknown, the barriers already refuse everything but the status routes.
+        let is_too_stale = || self.services.proposer.staleness().is_some_and(|age| age > limit);
+        if !self.is_view_confirmed() && is_too_stale() {
+            return Err(ApiError::unavailable(TOO_STALE));
+        }
+        Ok(())
     }
 }
 

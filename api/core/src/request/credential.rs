@@ -3,9 +3,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use conclave_domain::derived::{Kind, Source};
 use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::pki::acme::records::AcmeId;
-use conclave_domain::records::Digest;
+use conclave_domain::records::{self, Digest};
 use conclave_domain::state::State;
 use zeroize::Zeroizing;
 
@@ -120,6 +121,19 @@ pub enum Basis {
     KeyAndPassword(Digest, Option<String>),
     /// An ACME account.
     AcmeAccount(AcmeId),
+}
+
+impl Basis {
+    /// What a derived credential depends on, if its role has this API key and password.
+    pub fn of(kind: Kind, stored: &records::Credential) -> Self {
+        if kind.ends_with(Source::Password) {
+            Self::KeyAndPassword(stored.api_key_digest, stored.password_hash.clone())
+        } else if kind.ends_with(Source::ApiKey) {
+            Self::ApiKey(stored.api_key_digest)
+        } else {
+            Self::None
+        }
+    }
 }
 
 /// The conditions under which a verified credential is valid in a view.

@@ -6,6 +6,7 @@ use axum::body::Body;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_api::router::{Auth, Route, is_offered_to_console};
+use conclave_domain::derived::{self, Source};
 use http::{Method, StatusCode};
 use serde_json::json;
 
@@ -99,10 +100,16 @@ impl Kind {
     }
 
     pub(super) fn depends_on_api_key(self) -> bool {
-        matches!(
-            self,
-            Self::Session | Self::VaultToken | Self::KeyToken | Self::Basic | Self::ApiKey
-        )
+        let derived = match self {
+            Self::AccessToken => derived::Kind::AccessToken,
+            Self::Session => derived::Kind::ConsoleSession,
+            Self::VaultToken => derived::Kind::VaultToken,
+            Self::AcmeAccount => derived::Kind::AssignedAcmeAccount,
+            Self::HostFactoryToken => derived::Kind::HostFactoryToken,
+            Self::KeyToken | Self::Basic | Self::ApiKey => return true,
+            Self::Jwt | Self::Oidc | Self::Certificate => return false,
+        };
+        derived.ends_with(Source::ApiKey)
     }
 }
 

@@ -94,11 +94,14 @@ pub(super) enum Case {
     /// It belongs to the role with the same name in another account.
     OtherAccount,
     WrongAddress,
+    /// The node is beyond its staleness limit, but the tokens from its last logins are still valid.
     StaleFollower,
+    /// Those tokens have expired too.
+    IsolatedFollower,
 }
 
 impl Case {
-    pub(super) const ALL: [Self; 13] = [
+    pub(super) const ALL: [Self; 14] = [
         Self::Valid,
         Self::Missing,
         Self::Forged,
@@ -112,6 +115,7 @@ impl Case {
         Self::OtherAccount,
         Self::WrongAddress,
         Self::StaleFollower,
+        Self::IsolatedFollower,
     ];
 }
 
@@ -141,7 +145,7 @@ impl<'a> Fixture<'a> {
         (fixture, presented)
     }
 
-    async fn new(issuer: &'a MockIssuer, console_account: &str) -> Self {
+    pub(super) async fn new(issuer: &'a MockIssuer, console_account: &str) -> Self {
         let demo = AccountName::new("demo").unwrap();
         let server = TestServer::with_outbound_calls(|settings| {
             settings.dynamic_secrets_enabled = true;
@@ -236,9 +240,10 @@ impl<'a> Fixture<'a> {
                 self.update_policy(CALLERS).await;
             }
             Case::WrongAddress => presented.from = ELSEWHERE,
-            Case::StaleFollower => {
+            Case::StaleFollower | Case::IsolatedFollower => {
                 self.server.become_follower_without_leader();
-                *self.server.consensus.age.lock().unwrap() = Some(Duration::from_hours(24 * 30));
+                let seconds = 300 + 480 + u64::from(case == Case::IsolatedFollower);
+                *self.server.consensus.age.lock().unwrap() = Some(Duration::from_secs(seconds));
             }
         }
     }

@@ -2,6 +2,7 @@
 //! routes come from the route table, so a new one is tested as soon as it has an example request.
 
 mod acme;
+mod acme_management;
 mod credentials;
 mod fixture;
 
@@ -72,7 +73,7 @@ fn expected(kind: Kind, case: Case, route: &Route) -> Option<Expected> {
         // A node that is behind would report an earlier destruction as complete.
         Case::StaleFollower if route.name == "secrets.scrub" => Some(Unavailable),
         Case::StaleFollower if is_access_token && route.access != Access::Write => Some(Served),
-        Case::StaleFollower => Some(Unavailable),
+        Case::StaleFollower | Case::IsolatedFollower => Some(Unavailable),
     }
 }
 

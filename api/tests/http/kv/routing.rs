@@ -114,7 +114,7 @@ async fn follower_serves_reads_until_it_is_too_stale_and_then_never_returns_404(
         kv.call_with(&[], &format!("GET sys/health?{query}"), "").await.is(status);
     }
 
-    *kv.consensus.age.lock().unwrap() = Some(Duration::from_hours(24 * 30));
+    *kv.consensus.age.lock().unwrap() = Some(Duration::from_mins(10));
     kv.call_with(&[], "GET sys/health?standbyok=true", "").await.is(503);
     for token in [&kv.token("admin"), header.split('"').nth(1).unwrap()] {
         for request in

@@ -94,7 +94,8 @@ section! {
     /// in sync with the leader. The staleness limits also apply to the voters of a passive site, which always forward
     /// writes.
     ReadsConfig = "reads", Always {
-        /// The staleness, in seconds, above which a follower rejects logins.
+        /// The staleness, in seconds, above which a follower rejects logins. One token lifetime later, it also rejects
+        /// access tokens.
         max_staleness: Duration = "max_staleness_s".default(300).scope(Scope::Node).reloadable(),
             |it| integer(it).map(Duration::from_secs);
 
