@@ -33,6 +33,7 @@ kinds! {
     Admin "admin" "conclave account reset-admin ACCOUNT",
     HostFactoryToken "host-factory-token" "conclave keys revoke host-factory-token --all",
     AcmeBinding "acme-binding" "conclave keys revoke acme-binding --all",
+    AcmeAccount "acme-account" "conclave keys revoke acme-account --all",
     Password "password" "conclave keys revoke password --all",
     UserApiKey "user-api-key" "conclave user rotate-api-key ID",
     HostApiKey "host-api-key" "conclave host rotate-api-key ID",

@@ -6,6 +6,7 @@ use clap::Args;
 use conclave_client::output::{OutputFormat, print_note};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
+use conclave_domain::derived::{Kind, Recovery};
 use conclave_operations::{GetKeys, RemoveMember, RotateAllKeys};
 use conclave_server::admin::client;
 use conclave_server::admin::protocol::{KeysStatus, MemberStatus};
@@ -49,6 +50,11 @@ pub(super) async fn rotate_all(args: RotateAllArgs, output: OutputFormat) -> Res
     let members = kept.iter().map(|member| member.id).collect();
     let mut status = connection.send(&RotateAllKeys { members }).await?;
     print_note("Replaced the root, data, token-signing, session and audit keys.");
+    let ended = Kind::ALL.into_iter().filter(|kind| kind.recovery() == Recovery::Ended);
+    print_note(format_args!(
+        "Revoked: {}.",
+        ended.map(Kind::plural).collect::<Vec<_>>().join(", ")
+    ));
     if args.no_wait {
         print_note(RESUME);
     } else {

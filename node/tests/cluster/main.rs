@@ -8,6 +8,7 @@ mod certificates;
 mod console;
 mod destroy;
 mod everyday;
+mod exposure_marks;
 mod failover;
 mod fixture;
 mod followers;

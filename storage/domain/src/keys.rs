@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::digest::sha256;
 use crate::id::{AccountName, RoleId};
-use crate::records::{SigningKey, WrappedKeyring};
+use crate::records::{Credential, SigningKey, WrappedKeyring};
 use crate::sealed::{self, Sealed};
 use crate::time::{LogIndex, Timestamp};
 
@@ -53,12 +53,25 @@ pub struct Compromise {
     pub at: Timestamp,
     /// The log index of that command.
     pub index: LogIndex,
-    /// The secrets that existed then and whose rows do not record when they were set.
+    /// The secrets that existed then and whose rows have no date, or a later one.
     pub exposed: BTreeSet<Mark>,
     /// The items that the operator has decided not to rotate.
     pub dismissed: BTreeSet<Mark>,
     /// When the last member had a new certificate and the last value was re-encrypted.
     pub completed_at: Option<Timestamp>,
+}
+
+impl Compromise {
+    /// Whether a secret whose row has this date existed before. A clock that was ahead has dated some of them later,
+    /// so those have a mark.
+    pub fn has_exposed(&self, date: Timestamp, mark: impl FnOnce() -> Mark) -> bool {
+        date <= self.at || self.exposed.contains(&mark())
+    }
+
+    /// Whether a role still has the API key that it had before.
+    pub fn has_exposed_api_key(&self, credential: &Credential) -> bool {
+        self.has_exposed(credential.rotated_at, || Mark::of_api_key(credential))
+    }
 }
 
 /// A short digest by which something is recognized later. It is not keyed, so it must not be computed from a
@@ -71,6 +84,11 @@ impl Mark {
     pub fn of(bytes: &[u8]) -> Self {
         let digest = sha256(bytes);
         Self(std::array::from_fn(|index| digest[index]))
+    }
+
+    /// The mark of a role's API key.
+    pub fn of_api_key(credential: &Credential) -> Self {
+        Self::of(&credential.api_key_digest.0)
     }
 }
 

@@ -5,7 +5,7 @@ use super::call::{Call, Outcome, Perform};
 use std::time::Duration;
 
 use conclave_api_core::credentials::signing_keys::new_signing_key;
-use conclave_common::clock::{SystemClock, format_time};
+use conclave_common::clock::format_time;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::cluster_ca::{CLUSTER_CA, CertificateOrigin};
 use conclave_domain::command::Command;
@@ -14,7 +14,6 @@ use conclave_domain::id::AccountName;
 use conclave_domain::keys::KeyCommand;
 use conclave_domain::records::SigningKey;
 use conclave_domain::state::State;
-use conclave_domain::time::Clock;
 use conclave_operations::results::{KeysStatus, RecoveryStatus};
 use conclave_operations::{GetKeys, RotateAllKeys, RotateDataKey, RotateRootKey, RotateTokenKeys};
 use conclave_raft::status::NodeState;
@@ -81,7 +80,7 @@ impl Perform for RotateAllKeys {
         }
         let (root, next) = keys.rotate_root(&state)?;
         let signing_keys = new_signing_keys(&state, &next, None)?;
-        let exposed = block_in_place(|| exposure::marks(&state, &keys, SystemClock.now()))?;
+        let exposed = block_in_place(|| exposure::marks(&state, &keys, node.core.control.now()))?;
         note_keys(call, &next);
         call.commit(Command::Keys(KeyCommand::RotateAll { root, signing_keys, exposed })).await?;
         status(call).await

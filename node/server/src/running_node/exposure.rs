@@ -2,9 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use conclave_common::clock::SystemClock;
 use conclave_common::exit::Failure;
-use conclave_domain::time::Clock;
 use metrics::gauge;
 use tokio::task::block_in_place;
 
@@ -22,7 +20,7 @@ pub(crate) fn scan(
     let (version, keys) = (node.core.state.current(), node.core.keys.current()?);
     let mut count = 0_u32;
     block_in_place(|| {
-        exposure::scan(&version.view(), &keys, SystemClock.now(), filter, |item| {
+        exposure::scan(&version.view(), &keys, node.core.control.now(), filter, |item| {
             count = count.saturating_add(1);
             visit(item);
         })

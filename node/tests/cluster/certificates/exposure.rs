@@ -3,6 +3,7 @@
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
+use super::acme;
 use super::company::Company;
 use super::internal_ca::InternalCa;
 use crate::fixture::{ACCOUNT, DevCluster, Node, Output, conclave, run, wait_for};
@@ -120,6 +121,7 @@ async fn secrets_of_an_account_are_listed_until_they_are_replaced() {
     ] {
         operator.ok(line).await;
     }
+    acme::account(&ca, "host/shop").await;
     assert!(operator.ok("keys rotate-all --yes").await.contains("host-api-key"));
     operator.ok("keys rotate-root").await;
     for (line, code) in [
@@ -170,6 +172,7 @@ async fn secrets_of_an_account_are_listed_until_they_are_replaced() {
     for kind in [
         "host-factory-token",
         "acme-binding",
+        "acme-account",
         "password",
         "user-api-key",
         "host-api-key",

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use super::policy::{DatabaseIssuer, Terms, is_dynamic};
 use super::user_name::UserName;
+use crate::feature_level;
 use crate::id::ResourceId;
 use crate::issuer::issuer_policy;
+use crate::keys::Mark;
 use crate::lease_types::{
     Lease, LeaseCommand, LeaseEvent, LeaseId, LeaseState, Phase, RevocationReason, Step, TokenId,
 };
@@ -30,7 +32,22 @@ pub fn is_entitled(state: &State, lease: &Lease) -> bool {
         && !state.credential(&lease.holder).is_some_and(Credential::is_disabled)
         && DatabaseIssuer::of(state, &lease.issuer_key())
             .is_some_and(|issuer| issuer.roles.contains(&lease.database_role))
-        && state.compromise().is_none_or(|compromise| compromise.at < lease.issued_at)
+        && !is_exposed(state, lease)
+}
+
+/// Whether a lease is older than the latest recovery from a stolen root key.
+pub fn is_exposed(state: &State, lease: &Lease) -> bool {
+    state.compromise().is_some_and(|compromise| {
+        if state.feature_level() < feature_level::REVOCATION {
+            return lease.issued_at <= compromise.at;
+        }
+        compromise.has_exposed(lease.issued_at, || exposure_mark(lease))
+    })
+}
+
+/// The mark by which [`is_exposed`] recognizes a lease that has a wrong date.
+pub fn exposure_mark(lease: &Lease) -> Mark {
+    Mark::of(lease.username.as_bytes())
 }
 
 /// Whether a subject may look up and revoke a lease.

@@ -9,7 +9,9 @@ mod user_name;
 pub use consequences::check_deletions;
 pub(crate) use consequences::{effect_of, effects_of_entry};
 pub(crate) use decide::decide;
-pub use decide::{BATCH_MAX, is_entitled, may_forget, may_manage, step_applies};
+pub use decide::{
+    BATCH_MAX, exposure_mark, is_entitled, is_exposed, may_forget, may_manage, step_applies,
+};
 pub use policy::{
     DatabaseIssuer, Engine, ISSUER_VARIABLES, InvalidAnnotation, ROLES_ANNOTATION, TYPE_ANNOTATION,
     Terms, is_dynamic,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conclave_common::exit::Failure;
 use conclave_control::{Control, Job, Next, Scope, Spec};
-use conclave_domain::lease::is_entitled;
+use conclave_domain::lease::{is_entitled, is_exposed};
 use conclave_domain::lease_types::{LeaseId, LeaseState, Step};
 use conclave_domain::records::Revision;
 use conclave_domain::state::State;
@@ -68,7 +68,6 @@ impl Job for Entitlements {
 }
 
 fn withdrawals(state: &State) -> Vec<(LeaseId, Step)> {
-    let compromised_at = state.compromise().map(|compromise| compromise.at);
     // The replicas of an application hold many leases on the same grounds.
     let mut verdicts = HashMap::new();
     let live = state
@@ -76,14 +75,13 @@ fn withdrawals(state: &State) -> Vec<(LeaseId, Step)> {
         .all()
         .filter(|(_, lease)| matches!(lease.state, LeaseState::Creating | LeaseState::Active));
     live.filter(|(_, lease)| {
-        let is_exposed = Some(lease.issued_at) <= compromised_at;
         let grounds = (
             &lease.holder,
             &lease.groups,
             &lease.variable,
             &lease.issuer,
             &lease.database_role,
-            is_exposed,
+            is_exposed(state, lease),
         );
         !*verdicts.entry(grounds).or_insert_with(|| is_entitled(state, lease))
     })

@@ -1,8 +1,11 @@
 //! Finds exposed API keys and values by the time at which they were set. There can be too many to store a mark
-//! for each.
+//! for each, so only those that a wrong clock has dated in the future get one.
 
 use conclave_domain::id::{ResourceId, ResourceKind};
+use conclave_domain::keys::{Compromise, Mark};
+use conclave_domain::lease;
 use conclave_domain::rbac::admin_role;
+use conclave_domain::records::{SecretVersion, Version};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_storage::StorageError;
@@ -12,22 +15,42 @@ use super::item::Item;
 use crate::admin::exposure::Kind;
 use crate::keys::key_set::KeySet;
 
-pub(super) fn api_keys(state: &State, until: Timestamp) -> impl Iterator<Item = Item> {
+/// The marks of the API keys, values and leases that exist, but have a date after `now`.
+pub(super) fn marks_after(state: &State, now: Timestamp) -> Vec<Mark> {
+    let mut marks = Vec::new();
+    for (id, _) in state.resources(None, None) {
+        marks.extend(state.credential(id).filter(|key| key.rotated_at > now).map(Mark::of_api_key));
+        let versions = state.secret(id).into_iter().flat_map(|secret| secret.versions.iter());
+        let later = versions.filter(|(_, record)| record.created_at > now);
+        marks.extend(later.map(|(version, record)| mark_of_value(id, *version, record)));
+    }
+    let leases = state.leases().all().filter(|(_, lease)| lease.issued_at > now);
+    marks.extend(leases.map(|(_, lease)| lease::exposure_mark(lease)));
+    marks
+}
+
+fn mark_of_value(variable: &ResourceId, version: Version, record: &SecretVersion) -> Mark {
+    Mark::of(format!("{variable}\0{}\0{}", version.0, record.created_at.0).as_bytes())
+}
+
+pub(super) fn api_keys(state: &State, compromise: &Compromise) -> impl Iterator<Item = Item> {
     let kinds = [(ResourceKind::User, Kind::UserApiKey), (ResourceKind::Host, Kind::HostApiKey)];
     kinds.into_iter().flat_map(move |(roles, kind)| {
         state.resources(None, Some(roles)).filter_map(move |(role, _)| {
-            state.credential(role).filter(|credential| credential.rotated_at <= until)?;
+            state
+                .credential(role)
+                .filter(|credential| compromise.has_exposed_api_key(credential))?;
             let kind = if *role == admin_role(role.account()) { Kind::Admin } else { kind };
             Some(Item::new(kind, Some(role.account()), role.identifier()))
         })
     })
 }
 
-/// Visits the variables whose current value equals a retained version from before `until`.
+/// Visits the variables whose current value equals a retained version from before the compromise.
 pub(super) fn variables(
     view: &View<'_>,
     keys: &KeySet,
-    until: Timestamp,
+    compromise: &Compromise,
     mut visit: impl FnMut(Item),
 ) -> Result<(), StorageError> {
     let cipher = keys.cipher();
@@ -35,8 +58,11 @@ pub(super) fn variables(
     for (id, _) in view.state.resources(None, Some(ResourceKind::Variable)) {
         let Some(secret) = view.state.secret(id) else { continue };
         let Some((version, current)) = secret.versions.last_key_value() else { continue };
-        let known = || secret.versions.values().filter(|old| old.created_at <= until);
-        let mut is_exposed = current.created_at <= until;
+        let is_known = |version: &Version, record: &SecretVersion| {
+            compromise.has_exposed(record.created_at, || mark_of_value(id, *version, record))
+        };
+        let known = || secret.versions.iter().filter(|(version, old)| is_known(version, old));
+        let mut is_exposed = is_known(version, current);
         if !is_exposed
             && known().next().is_some()
             && let Some(sealed) = view.secret_value(id, *version)?
@@ -44,7 +70,7 @@ pub(super) fn variables(
             // Old versions have the fingerprints of old root keys. Computing those saves reading each version.
             let value = cipher.open(id, &sealed)?;
             let mut fingerprints = retired.iter().map(|cipher| cipher.fingerprint(id, &value));
-            is_exposed = fingerprints.any(|same| known().any(|old| old.fingerprint == same));
+            is_exposed = fingerprints.any(|same| known().any(|(_, old)| old.fingerprint == same));
         }
         if is_exposed && let Some(item) = item_of(view.state, id) {
             visit(item);

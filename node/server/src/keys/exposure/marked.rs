@@ -7,10 +7,8 @@ use conclave_api_core::wire::json::{SecretJson, to_zeroizing_vec};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::cluster_ca::{CLUSTER_CA, CSR_PREFIX, CertificateOrigin, EDGE_PREFIX};
 use conclave_domain::command::Command;
-use conclave_domain::digest::hex;
 use conclave_domain::id::ResourceKind;
 use conclave_domain::keys::{KeyCommand, Mark};
-use conclave_domain::pki::acme::command::AcmeCommand;
 use conclave_domain::pki::certificate_command::CertificateCommand;
 use conclave_domain::pki::command::CaCommand;
 use conclave_domain::pki::records::{
@@ -26,6 +24,7 @@ use conclave_storage::seal::Cipher;
 use conclave_x509::{Csr, file};
 use serde_json::Value;
 
+use super::derived;
 use super::item::Item;
 use crate::admin::exposure::Kind;
 use crate::cluster_ca::plan;
@@ -39,7 +38,7 @@ pub(super) fn secrets(
     let cipher = keys.retired_ciphers(Timestamp(i64::MIN)).next().unwrap_or_else(|| keys.cipher());
     let mut inventory = Inventory { state, cipher, now, found: Vec::new() };
     inventory.add_passwords();
-    inventory.add_host_factory_tokens();
+    inventory.found.extend(derived::credentials(state, now));
     inventory.add_issuers()?;
     inventory.add_cluster_certificates()?;
     for secret in state.service_cas().secrets() {
@@ -65,17 +64,6 @@ impl Inventory<'_> {
                 let item = Item::new(Kind::Password, Some(user.account()), user.identifier())
                     .revoked_by(Command::Keys(KeyCommand::RemovePassword(user.clone())));
                 self.found.push((Mark::of(hash.as_bytes()), item));
-            }
-        }
-    }
-
-    fn add_host_factory_tokens(&mut self) {
-        for (digest, token) in self.state.all_host_factory_tokens() {
-            if self.now < token.expires_at && !token.is_used_up() {
-                let id = format!("{}@{}", token.factory.identifier(), hex(&digest.0[..6]));
-                let item = Item::new(Kind::HostFactoryToken, Some(token.factory.account()), id)
-                    .revoked_by(Command::RevokeHostFactoryToken { digest: *digest });
-                self.found.push((Mark::of(&digest.0), item));
             }
         }
     }
@@ -154,19 +142,8 @@ impl Inventory<'_> {
                     self.add_key(&request.pem, item.revoked_by(command(discard)))?;
                 }
             }
-            CaSecret::BindingKey(id) => {
-                let is_usable = cas.acme().binding(&id).is_some_and(|binding| {
-                    binding.uses_left > 0
-                        && self.now < binding.expires_at
-                        && self.state.role(&binding.host).is_some()
-                });
-                if is_usable {
-                    let mark = Mark::of(id.id.as_bytes());
-                    let item = Item::new(Kind::AcmeBinding, Some(&id.account), &id.id);
-                    let remove = CaCommand::Acme(Box::new(AcmeCommand::RemoveBinding { id }));
-                    self.found.push((mark, item.revoked_by(Command::ServiceCa(remove))));
-                }
-            }
+            // A derived credential.
+            CaSecret::BindingKey(_) => {}
         }
         Ok(())
     }

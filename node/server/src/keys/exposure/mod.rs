@@ -4,6 +4,7 @@
 //! `keys rotate-all` has stored (`marked`). Neither depends on ciphertext, so re-encryption changes nothing.
 
 mod dated;
+mod derived;
 mod item;
 mod marked;
 
@@ -20,16 +21,18 @@ use super::key_set::KeySet;
 use crate::admin::exposure::{Filter, Kind};
 use crate::cluster_ca::plan;
 
-/// The marks of all current secrets whose rows do not record when they were set.
+/// The marks of all secrets whose rows have no date, or one after `now`. Secrets that seem to have expired are
+/// included, so that a wrong clock hides none.
 ///
 /// # Errors
 /// When a stored secret or certificate is damaged.
 pub fn marks(state: &State, keys: &KeySet, now: Timestamp) -> Result<BTreeSet<Mark>, Failure> {
     let automatic = state.certificates().filter_map(|(_, record)| plan::mark_of(record));
-    Ok(marked::secrets(state, keys, now)?
+    Ok(marked::secrets(state, keys, Timestamp(i64::MIN))?
         .into_iter()
         .map(|(mark, _)| mark)
         .chain(automatic)
+        .chain(dated::marks_after(state, now))
         .collect())
 }
 
@@ -57,9 +60,9 @@ pub fn scan(
             offer(item);
         }
     }
-    dated::api_keys(view.state, compromise.at).for_each(&mut offer);
+    dated::api_keys(view.state, compromise).for_each(&mut offer);
     if wants(Kind::Variable) || wants(Kind::DeclaredCertificate) {
-        dated::variables(view, keys, compromise.at, offer)
+        dated::variables(view, keys, compromise, offer)
             .context(Exit::Fault, "cannot read a variable")?;
     }
     Ok(())
