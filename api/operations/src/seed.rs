@@ -22,7 +22,7 @@ pub struct Seed {
     pub peers: Vec<String>,
     /// Roots of the cluster's authority, PEM.
     pub root_pem: String,
-    /// The node's certificate until it has the state, with its intermediates, PEM.
+    /// The certificate with which the node asks to join, with its intermediates, PEM.
     pub certificate_pem: String,
     /// Its key, PEM.
     pub key_pem: String,

@@ -11,12 +11,14 @@ use conclave_raft::{
     Tls, TlsMaterial, Transport,
 };
 use conclave_server::cluster::join::{JoinResult, join};
+use conclave_server::cluster_ca::CertificateWithKey;
 use conclave_server::cluster_ca::template::peer_name;
 use conclave_server::config::Config;
 use conclave_server::data_dir::NodeDir;
 use conclave_server::membership::members::known_members;
 use conclave_server::membership::seed::Seed;
 use conclave_server::running_node::RunningNode;
+use conclave_server::startup::master_key::master_key_now;
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
@@ -51,14 +53,24 @@ impl Fixture {
         Self { node, seed, joined, config, jobs, _folders: [folder, second] }
     }
 
-    /// Connects with the certificate from the follower's seed and the given node key.
-    async fn connect_as_follower(&self, key: NodeKey, disk: &Path) -> (Quic, RaftHandle) {
+    /// The node key and the certificate that the follower has received.
+    async fn credentials(&self) -> (NodeKey, CertificateWithKey) {
+        let master = master_key_now(&self.config).await.unwrap();
+        let dir = NodeDir::new(&self.config.node.data);
+        (dir.node_key(&master).unwrap(), dir.cluster_certificate(&master).unwrap())
+    }
+
+    async fn connect_as_follower(
+        &self,
+        (key, own): (NodeKey, CertificateWithKey),
+        disk: &Path,
+    ) -> (Quic, RaftHandle) {
         let certificates = |pem: &str| {
             CertificateDer::pem_slice_iter(pem.as_bytes()).map(Result::unwrap).collect()
         };
         let material = TlsMaterial {
-            chain: certificates(&self.seed.certificate_pem),
-            key: PrivateKeyDer::from_pem_slice(self.seed.key_pem.as_bytes()).unwrap(),
+            chain: certificates(&own.certificate_pem),
+            key: PrivateKeyDer::from_pem_slice(own.key_pem.as_bytes()).unwrap(),
             roots: certificates(&self.seed.root_pem),
             names: vec![peer_name(&self.seed.cluster_id)],
         };
@@ -145,7 +157,8 @@ async fn a_stolen_cluster_key_without_a_node_key_is_refused_and_recorded() {
     let scene = Fixture::new().await;
     let disk = tempfile::tempdir().unwrap();
     let (key, _) = NodeKey::generate().unwrap();
-    let (quic, handle) = scene.connect_as_follower(key, disk.path()).await;
+    let (_, certificate) = scene.credentials().await;
+    let (quic, handle) = scene.connect_as_follower((key, certificate), disk.path()).await;
     let is_told = |answer: &Result<Bytes, CallError>| {
         let refused =
             answer.as_ref().map_err(ToString::to_string).expect_err("the peer was accepted");
@@ -163,9 +176,7 @@ async fn a_stolen_cluster_key_without_a_node_key_is_refused_and_recorded() {
 async fn a_follower_that_asks_for_a_vote_or_appends_is_refused_and_recorded() {
     let scene = Fixture::new().await;
     let disk = tempfile::tempdir().unwrap();
-    let master = conclave_server::startup::master_key::master_key_now(&scene.config).await.unwrap();
-    let key = NodeDir::new(&scene.config.node.data).node_key(&master).unwrap();
-    let (quic, handle) = scene.connect_as_follower(key, disk.path()).await;
+    let (quic, handle) = scene.connect_as_follower(scene.credentials().await, disk.path()).await;
     let term = scene.node.core.raft.status().term;
     let me = scene.joined.node_id;
     let since = Instant::now();
@@ -182,6 +193,30 @@ async fn a_follower_that_asks_for_a_vote_or_appends_is_refused_and_recorded() {
     scene.wait_for_refusal_record("append", "certificate cannot vote", since).await;
     let status = scene.node.core.raft.status();
     assert_eq!((status.leader, status.term), (Some(1), term), "the leader was disturbed");
+    handle.shutdown().await;
+    scene.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_with_the_certificate_of_a_seed_is_refused_and_recorded() {
+    let scene = Fixture::new().await;
+    let disk = tempfile::tempdir().unwrap();
+    let of_seed = CertificateWithKey {
+        certificate_pem: scene.seed.certificate_pem.clone(),
+        key_pem: scene.seed.key_pem.clone().into(),
+    };
+    let (key, _) = scene.credentials().await;
+    let (quic, handle) = scene.connect_as_follower((key, of_seed), disk.path()).await;
+    let is_told = |answer: &Result<Bytes, CallError>| {
+        answer
+            .as_ref()
+            .expect_err("the peer was accepted")
+            .to_string()
+            .contains("only permits joining")
+    };
+    let answer = scene.call_until(&quic, vote_request(9, 1), is_told).await;
+    assert!(is_told(&answer), "{answer:?}");
+    scene.wait_for_refusal_record("connect", "only permits joining", Instant::now()).await;
     handle.shutdown().await;
     scene.shutdown().await;
 }

@@ -58,9 +58,11 @@ again.write_text(again.read_text().replace('"f9-again"', '"f9"'))
 refused("a replayed seed", "f9-again", file, "unknown or already used")
 
 short = write(seed("f8", life_s=1), "f8.seed")
-time.sleep(1.1)
+time.sleep(2.1)
 blank("f8")
-refused("an expired seed", "f8", short, "expired")
+late = conclave("cluster", "join", "--seed", short, on="f8")
+assert late.returncode == UNAVAILABLE and "the seed expired" in late.stderr, late
+recorded("an expired seed", "was refused", "expired", '"failure"', "127.0.0.1")
 
 wrong = seed("f7")
 wrong["role"] = "voter"
@@ -74,7 +76,7 @@ refused("a seed of another name", "f5", write(other, "f6.seed"), "issued for the
 
 thief = dict(first, token="00" * 32, name="f4")
 blank("f4")
-refused("a stolen cluster key with a made-up token", "f4", write(thief, "f4.seed"), "unknown or already used")
+refused("a stolen seed certificate with a made-up token", "f4", write(thief, "f4.seed"), "unknown or already used")
 
 # A seed for certain networks is refused from elsewhere, and remains valid for these networks.
 bound = SCRATCH / "f3.seed"

@@ -323,23 +323,25 @@ pub(crate) fn negotiated_version(connection: &Connection) -> Option<u8> {
     name.strip_prefix(ALPN)?.parse().ok()
 }
 
-/// Whether a verified certificate belongs to a follower: its SPIFFE id has a path segment `follower`.
-fn is_follower_certificate(certificate: &CertificateDer<'_>) -> bool {
-    let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return true };
-    let Ok(Some(names)) = parsed.subject_alternative_name() else { return false };
-    names.value.general_names.iter().any(|name| {
+/// Whether the SPIFFE id of the peer's verified certificate has one of these path segments; `None` without a certificate.
+fn has_role(connection: &Connection, roles: &[&str]) -> Option<bool> {
+    let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
+    let (_, parsed) = X509Certificate::from_der(chain.first()?).ok()?;
+    let Ok(Some(names)) = parsed.subject_alternative_name() else { return Some(false) };
+    Some(names.value.general_names.iter().any(|name| {
         let GeneralName::URI(uri) = name else { return false };
-        uri.starts_with("spiffe://") && uri.split('/').any(|segment| segment == "follower")
-    })
+        uri.starts_with("spiffe://") && uri.split('/').any(|segment| roles.contains(&segment))
+    }))
 }
 
-/// Whether the peer has a follower certificate, or none.
+/// Whether the peer has the certificate of a follower or of a seed, or none.
 pub(crate) fn has_follower_certificate(connection: &Connection) -> bool {
-    connection
-        .peer_identity()
-        .and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok())
-        .and_then(|chain| chain.first().map(is_follower_certificate))
-        .unwrap_or(true)
+    has_role(connection, &["follower", "seed"]).unwrap_or(true)
+}
+
+/// Whether the peer has the certificate of a seed.
+pub(crate) fn has_seed_certificate(connection: &Connection) -> bool {
+    has_role(connection, &["seed"]).unwrap_or(false)
 }
 
 /// The exporter value that both ends of a connection sign; see [`super::identity`].

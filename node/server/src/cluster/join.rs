@@ -1,5 +1,5 @@
 //! Joining a cluster. The joining side (`conclave cluster join`) sends its one-use token to any
-//! voter over mutual TLS and receives its id, the root key and the members. The answering side is
+//! voter over mutual TLS and receives its id, the root key, its certificate and the members. The answering side is
 //! [`JoinService`], on every voter: it commits the admission, which uses up the token in the same
 //! log entry. The leader then adds the new member to Raft ([`crate::jobs`]).
 
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use conclave_common::clock::SystemClock;
+use conclave_common::clock::{SystemClock, format_time};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_control::{Change, Control};
@@ -18,10 +18,11 @@ use conclave_domain::command::Command;
 use conclave_domain::digest::{hex, unhex};
 use conclave_domain::outcome::{Outcome, Rejection, reason};
 use conclave_domain::records::{ClusterMember, Digest};
-use conclave_domain::time::Clock;
+use conclave_domain::state::State;
+use conclave_domain::time::{Clock, Timestamp};
 use conclave_raft::transport::Tls;
 use conclave_raft::{Identity, NodeKey, ServiceError, join_call};
-use conclave_storage::seal::{RootKey, Secret};
+use conclave_storage::seal::{Cipher, RootKey, Secret};
 use conclave_storage::{Datadir, FailPoints};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
@@ -30,7 +31,7 @@ use zeroize::{Zeroize, Zeroizing};
 use crate::audit::events::{self, ClusterAuditEvent};
 use crate::cluster_ca::node_names::check_new_member;
 use crate::cluster_ca::tls::peer_material;
-use crate::cluster_ca::{CertificateWithKey, check};
+use crate::cluster_ca::{CertificateWithKey, check, issuer, plan};
 use crate::config::{Config, SettingDifference, SharedSettings};
 use crate::data_dir::{NodeDir, NodeFile};
 use crate::keys::KeyProvider;
@@ -72,6 +73,38 @@ struct JoinResponse {
     /// The settings of the voter; older versions do not send them in this form.
     #[serde(default, rename = "shared_settings")]
     settings: Option<SharedSettings>,
+    /// Older versions do not send it, and the node keeps the certificate of its seed.
+    #[serde(default)]
+    certificate: Option<MemberCertificate>,
+}
+
+/// The certificate that a new member presents until it has the state, and the roots that it trusts: PEM.
+#[derive(Serialize, Deserialize)]
+struct MemberCertificate {
+    roots: String,
+    chain: String,
+    key: String,
+}
+
+impl MemberCertificate {
+    fn of(state: &State, cipher: &Cipher, member: &ClusterMember) -> Result<Self, Failure> {
+        const WHAT: &str = "cannot read the new member's certificate";
+        let presented = plan::presented_by(state, member);
+        let (key, record) = presented.ok_or_else(|| Failure::new(Exit::Fault, WHAT))?;
+        let issued = issuer::open(cipher, key, &record.certificate).context(Exit::Fault, WHAT)?;
+        let key = issued.key_pem.to_string();
+        Ok(Self { roots: plan::roots_pem(state), chain: issued.certificate_pem, key })
+    }
+
+    fn with_key(&self) -> CertificateWithKey {
+        CertificateWithKey { certificate_pem: self.chain.clone(), key_pem: self.key.clone().into() }
+    }
+}
+
+impl Drop for MemberCertificate {
+    fn drop(&mut self) {
+        self.key.zeroize();
+    }
 }
 
 /// The result of `cluster join`.
@@ -138,7 +171,11 @@ pub async fn join(
     let data = &config.node.data;
     let folder = NodeDir::new(data);
     folder.ensure_not_set_up()?;
-    check::verify_chain(&seed.root_pem, &seed.certificate_pem, SystemClock.now())
+    // The voters decide whether the seed has expired, because this machine's clock may be wrong.
+    let chain = check::parse_chain(&seed.certificate_pem).context(Exit::Configuration, "seed")?;
+    let (now, expires_at) = (SystemClock.now(), chain[0].not_after);
+    let last_valid = Timestamp(expires_at.0 - 1000);
+    check::verify_chain(&seed.root_pem, &seed.certificate_pem, now.min(last_valid))
         .context(Exit::Configuration, "seed")?;
     folder.begin_setup()?;
     let _datadir = Datadir::open(data, FailPoints::new()).context(Exit::Fault, "data directory")?;
@@ -162,9 +199,14 @@ pub async fn join(
         level: config.cluster.level_max,
     };
     let body = serde_json::to_vec(&request).context(Exit::Failed, "join request")?;
+    let refused = if now > expires_at {
+        format!("the seed expired at {}, so create a new one", format_time(expires_at))
+    } else {
+        "no voter admitted this node".to_owned()
+    };
     let answer = join_call(&tls, identity, &seed.peers, body, DEADLINE)
         .await
-        .context(Exit::Unavailable, "no voter admitted this node")?;
+        .context(Exit::Unavailable, refused)?;
     let answer = Zeroizing::new(answer);
     let answer: JoinResponse =
         serde_json::from_slice(&answer).context(Exit::Failed, "join response")?;
@@ -183,7 +225,11 @@ pub async fn join(
         RootKey::from_secret(&Secret::new(root_key)).context(Exit::Failed, "join response")?;
 
     folder.write_voter_addresses(&seed.peers)?;
-    folder.write_keys((&master, &sealing), pkcs8, &root_key, &seed.root_pem, &issued)?;
+    let (roots_pem, issued) = match &answer.certificate {
+        Some(own) => (&own.roots, own.with_key()),
+        None => (&seed.root_pem, issued),
+    };
+    folder.write_keys((&master, &sealing), pkcs8, &root_key, roots_pem, &issued)?;
     let node = NodeFile::new(
         seed.cluster_id.clone(),
         answer.node_id,
@@ -364,9 +410,13 @@ impl JoinService {
             .map_err(|error| refuse(error.to_string()))?;
         let keys = self.keys.current().map_err(|failure| refuse(failure.message))?;
         // Checked last, so that a node that was removed meanwhile cannot receive a later key.
-        if !self.control.state().read(|view| view.state.cluster_members().contains_key(&node_id)) {
-            return Err(refuse(format!("node {node_id} was removed while it was joining")));
-        }
+        let certificate = self.control.state().read(|view| {
+            let member = view.state.cluster_members().get(&node_id).ok_or_else(|| {
+                refuse(format!("node {node_id} was removed while it was joining"))
+            })?;
+            MemberCertificate::of(view.state, &keys.cipher(), member)
+                .map_err(|failure| refuse(failure.message))
+        })?;
         let root_key = keys.root.to_secret();
         let answer = JoinResponse {
             version: VERSION,
@@ -374,6 +424,7 @@ impl JoinService {
             root_key: STANDARD.encode(root_key.expose_secret()),
             members: known_members(self.control.raft()),
             settings: self.config.get().map(|config| SharedSettings::of(&config.borrow())),
+            certificate: Some(certificate),
         };
         let bytes = serde_json::to_vec(&answer).map_err(|error| refuse(error.to_string()));
         drop(Zeroizing::new(answer.root_key));

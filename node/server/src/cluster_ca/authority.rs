@@ -12,12 +12,14 @@ use zeroize::Zeroizing;
 
 use super::check::{check_host, parse_chain, path_of_ca};
 use super::error::{CertificateError, unreadable};
-use super::template::{self, LeafNames, Validity};
+use super::template::{self, LeafNames, LeafRole, Validity};
 
 /// A root allows a cross-signed root and an intermediate below it.
 const ROOT: Purpose<'static> = Purpose::Ca { path_length: Some(2), domains: &[] };
 const INTERMEDIATE: Purpose<'static> = Purpose::Ca { path_length: Some(0), domains: &[] };
 const NODE: Purpose<'static> = Purpose::Leaf { usage: Some(CertificateUsage::Both), crl_url: None };
+const CLIENT: Purpose<'static> =
+    Purpose::Leaf { usage: Some(CertificateUsage::Client), crl_url: None };
 
 /// A certificate with its key, as PEM.
 #[derive(Clone)]
@@ -95,11 +97,16 @@ impl Authority {
     ) -> Result<CertificateWithKey, CertificateError> {
         names.all_hosts().try_for_each(|host| check_host(self.path(), host))?;
         let (key, alternative_names) = (generate_key()?, names.alternative_names());
+        // A server with the peer name could collect the tokens of other joining nodes.
+        let is_server = names.role != LeafRole::Seed;
+        let purpose = if is_server { NODE } else { CLIENT };
         let certificate = self
             .issuer
-            .issue(template(names.subject(), &alternative_names, &key, life, NODE)?, self.now)?;
-        verify_tls_server(&certificate, self.path(), self.now)
-            .map_err(CertificateError::Refused)?;
+            .issue(template(names.subject(), &alternative_names, &key, life, purpose)?, self.now)?;
+        if is_server {
+            verify_tls_server(&certificate, self.path(), self.now)
+                .map_err(CertificateError::Refused)?;
+        }
         Ok(CertificateWithKey::new(&certificate, &self.chain_pem, &key))
     }
 }

@@ -4,6 +4,7 @@ use conclave_domain::cluster_ca::{
     CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, Certificate, CertificateKey, CertificateOrigin,
     EDGE_PREFIX, FOLLOWER_PREFIX, ROOT_CA,
 };
+use conclave_domain::feature_level;
 use conclave_domain::records::{FIRST_NODE_ID, MemberRole};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
@@ -409,6 +410,28 @@ impl ClusterIssuer<'_> {
         let (_, authority, life) = self.leaf_signer()?;
         let (cluster_id, role) = (self.cluster_id, LeafRole::Follower);
         authority.make_leaf(&LeafNames { cluster_id, role, hosts: &[], peer_name }, life)
+    }
+
+    /// Issues the certificate of a seed, which has no name that clients use. It is not stored.
+    ///
+    /// # Errors
+    /// As [`Self::next_generation`].
+    pub fn for_seed(
+        &self,
+        role: MemberRole,
+        expires_at: Timestamp,
+    ) -> Result<CertificateWithKey, CertificateError> {
+        let (_, authority, life) = self.leaf_signer()?;
+        if self.state.feature_level() >= feature_level::REVOCATION {
+            let life = Validity { not_after: expires_at, ..life };
+            return self.sign_leaf(&authority, LeafRole::Seed, &[], life);
+        }
+        // A join with an earlier release yields no other certificate, so this one must last until the node has the state.
+        let role = match role {
+            MemberRole::Voter => LeafRole::Voter,
+            MemberRole::Follower => LeafRole::Follower,
+        };
+        self.sign_leaf(&authority, role, &[], life)
     }
 
     /// Creates a new root. All members must trust it before it signs anything.

@@ -29,6 +29,8 @@ pub enum LeafRole {
     Voter,
     /// A follower: it has no vote.
     Follower,
+    /// A node that has a seed, and may only ask to join.
+    Seed,
 }
 
 /// When a certificate is valid, in whole seconds.
@@ -100,6 +102,7 @@ pub fn spiffe_id(cluster_id: &str, role: LeafRole) -> String {
     let role = match role {
         LeafRole::Voter => "voter",
         LeafRole::Follower => "follower",
+        LeafRole::Seed => "seed",
     };
     format!("spiffe://{cluster_id}.conclave/cluster/{role}")
 }

@@ -1,5 +1,5 @@
-//! The seed file, which a node needs to join: versioned JSON, mode 0600. It contains the cluster's
-//! certificate key and a one-use token, so it must be kept secret until it has been used.
+//! The seed file, which a node needs to join: versioned JSON, mode 0600. It contains a private
+//! key and a one-use token, so it must be kept secret until it has been used.
 
 use std::io::Write;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};

@@ -7,7 +7,6 @@ use std::time::Duration;
 use conclave_api_core::ports::{FollowerSeedRequest, SeedError, SeedIssuer};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Change, ChangeError};
-use conclave_domain::cluster_ca::CLUSTER_CERT;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::id::RoleId;
 use conclave_domain::outcome::reason::Reason;
@@ -18,6 +17,7 @@ use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_operations::IssueSeed;
 use conclave_policy::parse_range;
+use conclave_storage::seal::Cipher;
 use futures::future::BoxFuture;
 use ipnet::IpNet;
 use zeroize::Zeroizing;
@@ -25,8 +25,8 @@ use zeroize::Zeroizing;
 use super::call::{Call, Perform};
 use crate::cluster::certificates::install;
 use crate::cluster::join::{new_token, token_digest};
-use crate::cluster_ca::issuer::{self, ClusterIssuer};
-use crate::cluster_ca::{CertificateError, CertificateWithKey, plan};
+use crate::cluster_ca::issuer::ClusterIssuer;
+use crate::cluster_ca::plan;
 use crate::config::validate_node_name;
 use crate::membership::seed::{Seed, SeedRole};
 use crate::running_node::RunningNode;
@@ -80,10 +80,21 @@ pub async fn issue(
             .read(|view| ensure_not_exposed(view.state, caller))
             .map_err(ChangeError::Rejected)?;
     }
-    let (root_pem, issued) = initial_certificate(node, role, &name, group, &names).await?;
+    let cipher = node.core.keys.cipher().ok_or_else(|| {
+        Failure::new(Exit::Unavailable, "this node is sealed: it has no keyring yet")
+    })?;
+    prepare_member_certificate(node, &cipher, role, &name, group, &names).await?;
     let token = new_token()?;
     let life = i64::try_from(life.as_millis()).unwrap_or(i64::MAX);
-    let expires_at = Timestamp(node.core.control.now().0.saturating_add(life));
+    let now = node.core.control.now();
+    let expires_at = Timestamp(now.0.saturating_add(life));
+    let (root_pem, issued) = node.core.state.read(|view| {
+        let cluster_id = &node.identity.cluster_id;
+        let certificate_issuer =
+            ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now };
+        (plan::roots_pem(view.state), certificate_issuer.for_seed(role.into(), expires_at))
+    });
+    let issued = issued.context(Exit::Failed, "cannot issue the seed's certificate")?;
     let grant = JoinToken { name: name.clone(), role: role.into(), expires_at, cidr };
     let digest = token_digest(&token);
     let command = match site {
@@ -123,7 +134,10 @@ pub async fn issue(
 fn ensure_not_exposed(state: &State, caller: &RoleId) -> Result<(), Rejection> {
     let Some(compromise) = state.compromise() else { return Ok(()) };
     for role in [&admin_role(caller.account()), caller] {
-        if state.credential(role).is_some_and(|credential| credential.rotated_at <= compromise.at) {
+        if state
+            .credential(role)
+            .is_some_and(|credential| compromise.has_exposed_api_key(credential))
+        {
             let reason =
                 format!("the API key of {role} was exposed; rotate it before you request a seed");
             return Err(Rejection::Invalid(Reason::from_text(reason)));
@@ -132,18 +146,16 @@ fn ensure_not_exposed(state: &State, caller: &RoleId) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// The certificate of a joining node until it has the state: the cluster certificate, or that of
-/// its group of followers, which is issued if no existing one lists the node.
-async fn initial_certificate(
+/// Makes sure that the state has the certificate that the node receives when it joins. For a follower, it is that of
+/// its group, which must list the node.
+async fn prepare_member_certificate(
     node: &RunningNode,
+    cipher: &Cipher,
     role: SeedRole,
     name: &str,
     group: Option<String>,
     names: &[String],
-) -> Result<(String, CertificateWithKey), Failure> {
-    let cipher = node.core.keys.cipher().ok_or_else(|| {
-        Failure::new(Exit::Unavailable, "this node is sealed: it has no keyring yet")
-    })?;
+) -> Result<(), Failure> {
     if role == SeedRole::Voter && (group.is_some() || !names.is_empty()) {
         return Err(Failure::new(
             Exit::Usage,
@@ -155,27 +167,16 @@ async fn initial_certificate(
         let now = node.core.control.clock().confirm().await?;
         let certificate = node.core.state.read(|view| {
             let cluster_id = &node.identity.cluster_id;
-            let certificate_issuer =
-                ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now };
+            let certificate_issuer = ClusterIssuer { cluster_id, state: view.state, cipher, now };
             certificate_issuer.follower_certificate(name, &group, names)
         });
         if let Some(certificate) =
             certificate.context(Exit::Failed, "cannot issue the follower's certificate")?
         {
-            install(&node.core.control, &cipher, std::slice::from_ref(&certificate)).await?;
-            let roots_pem = node.core.state.read(|view| plan::roots_pem(view.state));
-            return Ok((roots_pem, certificate.issued().clone()));
+            install(&node.core.control, cipher, &[certificate]).await?;
         }
     }
-    let found: Result<_, CertificateError> = node.core.state.read(|view| {
-        let presented = plan::presented_as(view.state, role.into(), name);
-        let (key, record) = presented.ok_or_else(|| {
-            CertificateError::Refused(format!("the cluster has no certificate {CLUSTER_CERT}"))
-        })?;
-        let issued = issuer::open(&cipher, key, &record.certificate)?;
-        Ok((plan::roots_pem(view.state), issued))
-    });
-    found.context(Exit::Fault, "cannot read the stored certificates")
+    Ok(())
 }
 
 /// Issues seeds for followers through the HTTP API.

@@ -14,4 +14,5 @@ mod internal_ca;
 mod mesh;
 mod mesh_root;
 mod pki;
+mod seeds;
 mod vault;

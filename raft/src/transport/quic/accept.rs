@@ -15,7 +15,7 @@ use crate::transport::interface::{AdmissionError, PeerServer};
 use crate::transport::peer::{
     Lane, PeerIdentity, PeerKind, Priority, RefusedOperation, RefusedPeer,
 };
-use crate::transport::tls::{has_follower_certificate, tls_exporter};
+use crate::transport::tls::{has_follower_certificate, has_seed_certificate, tls_exporter};
 use crate::wire::{FRAME_BYTES_MAX, Versions};
 
 /// How long an accepted connection may take to authenticate, and how long a request may make no progress.
@@ -195,6 +195,13 @@ impl QuicEndpoint {
         };
         let who = if proven.lane == Lane::Join {
             PeerKind::Joiner(proven.node_key)
+        } else if has_seed_certificate(connection) {
+            return Err(Rejection {
+                reason: "the certificate of a seed only permits joining".to_owned(),
+                member: Some(proven.from),
+                maybe_outdated: false,
+                severity: Severity::Suspicious,
+            });
         } else {
             let admitted = node.server.admit(proven.from, proven.disk_state.clone()).await;
             admitted.map_err(|error| Rejection {
