@@ -37,6 +37,7 @@ const BOUND_COMMAND: &str = "IssueBoundJoinToken";
 const BOUND_EVENT: &str = "BoundJoinTokenIssued";
 const LIMITED_COMMAND: &str = "CreateLimitedHostFactoryTokens";
 const LIMITED_EVENT: &str = "LimitedHostFactoryTokensIssued";
+const INCARNATION_COMMAND: &str = "AsIncarnation";
 const CA_RESEAL: &str = "ResealServiceCa";
 /// Unlike the command `Sites`, the event has no variants inside.
 const SITES_EVENT: &str = "SitesChanged";
@@ -104,6 +105,8 @@ fn golden_command_name(body: &Command) -> &'static str {
         BOUND_COMMAND
     } else if matches!(body, Command::CreateHostFactoryTokens { uses: Some(_), .. }) {
         LIMITED_COMMAND
+    } else if matches!(body, Command::AsMember { incarnation: Some(_), .. }) {
+        INCARNATION_COMMAND
     } else if let Command::ServiceCa(CaCommand::Certificate(command)) = body {
         certificate_command_name(command)
     } else if let Command::ServiceCa(CaCommand::Acme(command)) = body {
@@ -176,7 +179,11 @@ fn command_format() -> GoldenFormat<command::Envelope> {
     GoldenFormat {
         what: "command",
         version: command::codec::VERSION,
-        names: names(COMMANDS, &nested_commands(), &[BOUND_COMMAND, LIMITED_COMMAND, CA_RESEAL]),
+        names: names(
+            COMMANDS,
+            &nested_commands(),
+            &[BOUND_COMMAND, LIMITED_COMMAND, INCARNATION_COMMAND, CA_RESEAL],
+        ),
         samples: envelopes().into_iter().map(|one| (golden_command_name(&one.body), one)).collect(),
         encode: command::codec::encode,
         decode: command::codec::decode,
