@@ -15,8 +15,8 @@ use conclave_domain::time::Timestamp;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::acme::AcmeClient;
 use super::fixture::{FACTORY_TOKEN, Fixture, HOME};
+use crate::harness::acme::AcmeClient;
 use crate::harness::{Reply, TestServer};
 use crate::mocks::issuer::MockIssuer;
 
@@ -42,13 +42,14 @@ impl Fixture<'_> {
     async fn client_of_web(&self, creator: &str) -> (Value, AcmeClient) {
         let binding = self.ask(creator, Method::POST, BIND).await.json();
         let mut client = AcmeClient::unregistered();
-        assert_eq!(client.register_with(self, "demo", &binding).await.status, 201);
+        assert_eq!(client.register_with(&self.server, "demo", &binding).await.status, 201);
         (binding, client)
     }
 
     /// The type of the error with which an account is refused, if it is.
     async fn refusal_of(&self, client: &AcmeClient) -> Option<String> {
-        let reply = client.send_example(self, HOME, "", "/acme/demo/internal/web/account/1").await;
+        let reply =
+            client.send_example(&self.server, HOME, "", "/acme/demo/internal/web/account/1").await;
         let kind = |reply: Reply| reply.json()["type"].as_str().unwrap().to_owned();
         (reply.status != StatusCode::OK)
             .then(|| kind(reply).replace("urn:ietf:params:acme:error:", ""))
@@ -74,11 +75,11 @@ async fn new_api_key_ends_only_the_acme_access_that_the_host_gave_itself() {
         }
 
         assert_eq!(fixture.refusal_of(&own).await.as_deref(), Some("accountDoesNotExist"));
-        assert_eq!(own.register_with(&fixture, "demo", &binding).await.status, 403);
+        assert_eq!(own.register_with(&fixture.server, "demo", &binding).await.status, 403);
         let headers = [("authorization", old_token.as_str())];
         assert_eq!(fixture.server.send(&Method::POST, BIND, &headers, "").await.status, 401);
         assert_eq!(fixture.refusal_of(&assigned).await, None);
-        assert_eq!(own.register_with(&fixture, "demo", &assigned_binding).await.status, 201);
+        assert_eq!(own.register_with(&fixture.server, "demo", &assigned_binding).await.status, 201);
     }
 }
 
@@ -131,7 +132,7 @@ async fn acme_bindings_and_accounts_are_listed_and_deactivated() {
     fixture.server.load_policy("demo", policy).await;
     let ((binding, own), (_, assigned)) =
         (fixture.client_of_web(WEB).await, fixture.client_of_web(ADMIN).await);
-    AcmeClient::register(&fixture, "demo").await;
+    AcmeClient::register(&fixture.server, "demo").await;
     let list =
         async |who, path: &str| fixture.ask(who, Method::GET, &format!("/acme/demo/{path}")).await;
     let entries = async |who, path: &str| {

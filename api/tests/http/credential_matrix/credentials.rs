@@ -10,9 +10,9 @@ use conclave_domain::derived::{self, Source};
 use http::{Method, StatusCode};
 use serde_json::json;
 
-use super::acme::AcmeClient;
 use super::fixture::{FACTORY_TOKEN, Fixture, HOME};
 use crate::cert::params_with_uri_sans;
+use crate::harness::acme::AcmeClient;
 use crate::harness::console::{PAGE, cookie};
 use crate::harness::pki::{CertificateChain, create_ca, issue_certificate};
 use crate::harness::{NOW, Reply, basic_header, token_header};
@@ -155,7 +155,7 @@ impl Presented {
             Kind::KeyToken => key_of("host/app"),
             Kind::Basic | Kind::ApiKey => key_of("alice"),
             Kind::AcmeAccount => {
-                found.acme = Some(AcmeClient::register(fixture, account).await);
+                found.acme = Some(AcmeClient::register(&fixture.server, account).await);
                 String::new()
             }
             Kind::HostFactoryToken => FACTORY_TOKEN.to_owned(),
@@ -217,7 +217,7 @@ impl Presented {
                 let (uri, token) = ("/v1/auth/token/revoke-self", ("x-vault-token", &*self.secret));
                 fixture.send(HOME, &Method::POST, uri, &[token], "").await
             }
-            Kind::AcmeAccount => self.acme.as_ref().unwrap().deactivate(fixture).await,
+            Kind::AcmeAccount => self.acme.as_ref().unwrap().deactivate(&fixture.server).await,
             Kind::HostFactoryToken => {
                 let uri = format!("/host_factory_tokens/{FACTORY_TOKEN}");
                 fixture.server.send_as("demo/admin", &Method::DELETE, &uri, "").await
@@ -237,7 +237,7 @@ impl Presented {
     pub(super) async fn send(&self, fixture: &Fixture<'_>, route: &Route) -> Reply {
         let (uri, body) = request_of(route.name);
         if let Some(client) = &self.acme {
-            return client.send_example(fixture, self.from, route.name, uri).await;
+            return client.send_example(&fixture.server, self.from, route.name, uri).await;
         }
         let accept = ("accept", "application/x.secretsmgr.v2beta+json".to_owned());
         let headers = if route.protocol_name() == "conjur-v2" { vec![accept] } else { vec![] };

@@ -1,7 +1,6 @@
 //! Every route, with every kind of credential that it accepts, in every state of that credential. The
 //! routes come from the route table, so a new one is tested as soon as it has an example request.
 
-mod acme;
 mod acme_management;
 mod credentials;
 mod fixture;

@@ -1,6 +1,7 @@
 //! The test server: the HTTP API over an in-memory state store. Consensus is a counter and a lock;
 //! tests can make the node a follower, take its leader away or lose its replies.
 
+pub(crate) mod acme;
 pub(crate) mod authenticators;
 mod consensus;
 pub(crate) mod console;

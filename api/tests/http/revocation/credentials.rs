@@ -2,15 +2,21 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use conclave_domain::command::{Actor, Command};
 use conclave_domain::derived::{Kind, Source};
 use conclave_domain::id::Id;
+use conclave_domain::lease_types::{LeaseCommand, LeaseState, Phase, Step};
+use conclave_domain::time::Clock;
 use http::Method;
 use serde_json::json;
 
 use super::model::{Change, Fault, Intent, Model};
 use super::steps::Branch;
+use crate::harness::acme::AcmeClient;
 use crate::harness::console::{self, cookie};
 use crate::harness::{TestServer, token_header};
+
+pub(super) const DYNAMIC_VARIABLE: &str = "data/dynamic/db";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Secret {
@@ -18,13 +24,11 @@ pub(super) enum Secret {
     Derived(Kind),
 }
 
-pub(super) const OBTAINABLE: &[Secret] = &[
-    Secret::ApiKey,
-    Secret::Derived(Kind::AccessToken),
-    Secret::Derived(Kind::VaultToken),
-    Secret::Derived(Kind::ConsoleSession),
-    Secret::Derived(Kind::HostFactoryToken),
-];
+/// The kinds that end with anything. The others are verified elsewhere, and only expire.
+pub(super) fn revocable() -> Vec<Secret> {
+    let ends = |kind: &Kind| Source::ALL.iter().any(|source| kind.ends_with(*source));
+    Kind::ALL.into_iter().filter(ends).map(Secret::Derived).chain([Secret::ApiKey]).collect()
+}
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Holder {
@@ -50,6 +54,7 @@ pub(super) struct Held {
     pub(super) kind: Secret,
     pub(super) role: Id,
     pub(super) text: String,
+    acme: Option<AcmeClient>,
     /// The entry that ended it.
     pub(super) ended_by: Option<u64>,
 }
@@ -69,12 +74,14 @@ impl Held {
             Some(server.send(&Method::POST, &uri, headers, body).await)
                 .filter(|reply| reply.status.is_success())
         };
+        let log_in = async || {
+            let uri = format!("/authn/demo/{}/authenticate", login.replace('/', "%2F"));
+            Some(token_header(&post(uri, &[], key.to_owned()).await?.body))
+        };
+        let mut acme = None;
         let text = match kind {
             Secret::ApiKey => key.to_owned(),
-            Secret::Derived(Kind::AccessToken) => {
-                let uri = format!("/authn/demo/{}/authenticate", login.replace('/', "%2F"));
-                token_header(&post(uri, &[], key.to_owned()).await?.body)
-            }
+            Secret::Derived(Kind::AccessToken) => log_in().await?,
             Secret::Derived(Kind::VaultToken) => {
                 let body = json!({ "role_id": login, "secret_id": key }).to_string();
                 let reply = post("/v1/auth/approle/login".to_owned(), &[], body).await?;
@@ -94,12 +101,37 @@ impl Held {
                 let reply = post(uri, &[("authorization", admin)], String::new()).await?;
                 reply.json()[0]["token"].as_str()?.to_owned()
             }
-            Secret::Derived(_) => return None,
+            Secret::Derived(
+                kind @ (Kind::OwnAcmeBinding
+                | Kind::OwnAcmeAccount
+                | Kind::AssignedAcmeBinding
+                | Kind::AssignedAcmeAccount),
+            ) => {
+                let Holder::Host(branch) = holder else { return None };
+                let is_own = matches!(kind, Kind::OwnAcmeBinding | Kind::OwnAcmeAccount);
+                let creator = if is_own { log_in().await? } else { admin.to_owned() };
+                let uri = format!("/acme/demo/bindings?host={branch}/h&uses=50");
+                let binding = post(uri, &[("authorization", &creator)], String::new()).await?;
+                if matches!(kind, Kind::OwnAcmeAccount | Kind::AssignedAcmeAccount) {
+                    let client = acme.insert(AcmeClient::unregistered());
+                    assert_eq!(
+                        client.register_with(server, "demo", &binding.json()).await.status,
+                        201
+                    );
+                }
+                binding.text()
+            }
+            Secret::Derived(Kind::Lease) => take_lease(server, &log_in().await?).await?,
+            Secret::Derived(
+                Kind::Seed | Kind::Certificate | Kind::JwtSvid | Kind::AwsCredentials,
+            ) => {
+                panic!("the model cannot check {kind:?}")
+            }
         };
-        Some(Self { kind, role, text, ended_by: None })
+        Some(Self { kind, role, text, acme, ended_by: None })
     }
 
-    /// Uses the credential without changing anything.
+    /// Uses the credential without changing the policy.
     async fn works(&self, server: &TestServer) -> bool {
         let get = async |uri: &str, header: (&str, &str)| {
             server.send(&Method::GET, uri, &[header], "").await.status.is_success()
@@ -124,7 +156,23 @@ impl Held {
                 server.send(&Method::POST, uri, &[("authorization", &header)], "").await.status
                     != 401
             }
-            Secret::Derived(kind) => panic!("no {kind:?} is obtained"),
+            Secret::Derived(Kind::Lease) => server.state.read(|view| {
+                let mut leases = view.state.leases().all();
+                leases.any(|(id, lease)| {
+                    format!("{id:?}") == self.text && lease.state == LeaseState::Active
+                })
+            }),
+            Secret::Derived(_) => {
+                let reply = if let Some(client) = &self.acme {
+                    client
+                        .send_example(server, "192.0.2.7", "", "/acme/demo/internal/web/account/1")
+                        .await
+                } else {
+                    let binding = serde_json::from_str(&self.text).unwrap();
+                    AcmeClient::unregistered().register_with(server, "demo", &binding).await
+                };
+                reply.status.is_success()
+            }
         }
     }
 
@@ -183,4 +231,31 @@ impl Held {
         });
         is_listed && matches!(change.intent, Intent::Undo(entry) if self.ended_by == Some(*entry))
     }
+}
+
+/// Takes the leader's step, and returns the ID of the lease.
+async fn take_lease(server: &TestServer, token: &str) -> Option<String> {
+    let mut taken = None;
+    let leader = async {
+        let mut applied = server.consensus.applied.subscribe();
+        loop {
+            let new = server.state.read(|view| {
+                let mut leases = view.state.leases().all();
+                leases.find(|(_, lease)| lease.due().0 == Phase::Creating).map(|(id, _)| id)
+            });
+            if let Some(id) = new {
+                let command = LeaseCommand::Advance(vec![(id, Step::Activate)]);
+                server.propose(Actor::Node, Command::Lease { now: server.clock.now(), command });
+                taken = Some(format!("{id:?}"));
+            }
+            applied.changed().await.unwrap();
+        }
+    };
+    let (uri, headers) =
+        (format!("/secrets/demo/variable/{DYNAMIC_VARIABLE}"), [("authorization", token)]);
+    let reply = tokio::select! {
+        reply = server.send(&Method::GET, &uri, &headers, "") => reply,
+        never = leader => never,
+    };
+    taken.filter(|_| reply.status.is_success())
 }

@@ -13,14 +13,16 @@ mod world;
 
 use std::collections::BTreeSet;
 
+use conclave_domain::derived::Kind;
 use conclave_domain::feature_level::{NEWEST, REVOCATION};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 use tokio::runtime::{Builder, Runtime};
 
+use self::credentials::{Holder, Secret, revocable};
 use self::model::{Fault, Violation};
-use self::steps::{Step, sequence};
+use self::steps::{Step, Who, sequence};
 use self::world::World;
 
 const SEQUENCES_MAX: u32 = 500;
@@ -51,6 +53,29 @@ fn revoked_access_stays_revoked_and_deleted_values_come_back() {
     if let Err(failure) = outcome {
         panic!("{failure}");
     }
+}
+
+/// A step that is always refused would check nothing.
+#[test]
+fn every_kind_of_credential_can_be_obtained_and_ends_with_its_sources() {
+    runtime().block_on(async {
+        let mut world = World::new(NEWEST).await;
+        for kind in revocable() {
+            let holder = if kind == Secret::Derived(Kind::ConsoleSession) {
+                Holder::Eve
+            } else {
+                Holder::Host("a")
+            };
+            world.take(&Step::Obtain(kind, holder)).await;
+        }
+        assert_eq!(world.held.iter().map(|held| held.kind).collect::<Vec<_>>(), revocable());
+        let deletion = Step::DeleteBranch(Who::Admin, "a");
+        for step in [Step::RotateKey(Holder::Host("a")), Step::ChangePassword, deletion] {
+            world.take(&step).await;
+        }
+        assert!(world.held.iter().all(|held| held.ended_by.is_some()));
+        assert!(world.model.violations.is_empty(), "{:#?}", world.model.violations);
+    });
 }
 
 /// The log keeps its earlier rules until all members are upgraded, which shows that the model can find each fault.

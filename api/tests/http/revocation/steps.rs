@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use super::credentials::{Holder, OBTAINABLE, Secret};
+use super::credentials::{Holder, Secret, revocable};
 
 pub(super) const BRANCHES: [&str; 2] = ["a", "b"];
 pub(super) const OWNERS: [&str; 2] = ["ann", "ben"];
@@ -145,7 +145,7 @@ fn step() -> impl Strategy<Value = Step> {
         15 => (branch(), 0..2_usize).prop_map(|(branch, record)| Step::Set(branch, record)),
         10 => branch().prop_map(Step::KvWrite),
         5 => branch().prop_map(Step::KvPurge),
-        40 => (select(OBTAINABLE), holder()).prop_map(|(kind, holder)| Step::Obtain(kind, holder)),
+        55 => (select(revocable()), holder()).prop_map(|(kind, holder)| Step::Obtain(kind, holder)),
         12 => holder().prop_map(Step::RotateKey),
         1 => Just(Step::ChangePassword),
         8 => branch().prop_map(Step::Enroll),
@@ -198,7 +198,7 @@ impl Statement {
             Self::Grant(member) => grant("grant", &member.reference()),
             Self::Revoke(member) => grant("revoke", &member.reference()),
             Self::RestrictHost => {
-                format!("- !host {{id: {prefix}h, restricted_to: [192.0.2.0/24]}}\n")
+                format!("- !host {{id: {prefix}h, restricted_to: [192.0.2.0/24, 10.1.0.0/16]}}\n")
             }
         }
     }

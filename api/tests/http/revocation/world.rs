@@ -10,7 +10,7 @@ use conclave_domain::id::{AccountName, Id};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::credentials::{Held, Holder, Secret, factory};
+use super::credentials::{DYNAMIC_VARIABLE, Held, Holder, Secret, factory};
 use super::model::{Change, Fault, Intent, Model};
 use super::snapshot::{Incarnation, Snapshot};
 use super::steps::{Branch, OWNERS, RECORDS, Statement, Step, Who};
@@ -19,6 +19,9 @@ use crate::harness::{Reply, TestServer, basic_header, token_header};
 const ROOT: &str = "
 - [!user ann, !user ben, !user ops, !user eve]
 - !permit {role: !user ops, privileges: [create, update], resource: !policy root}
+- [!webservice conjur/internal/ca, !webservice conjur/internal/ca/web]
+- !policy {id: conjur/issuers/shop, annotations: {issuer/type: postgresql, issuer/roles: rw}}
+- !variable {id: data/dynamic/db, annotations: {dynamic/issuer: shop, dynamic/role: rw}}
 ";
 
 pub(super) fn id(text: &str) -> Id {
@@ -54,7 +57,7 @@ pub(super) struct World {
     server: TestServer,
     pub(super) model: Model,
     pub(super) now: Snapshot,
-    held: Vec<Held>,
+    pub(super) held: Vec<Held>,
     sent: Vec<Sent>,
     tokens: HashMap<Incarnation, String>,
     /// Makes values and idempotency keys unique.
@@ -255,6 +258,15 @@ impl World {
 
     async fn obtain(&mut self, kind: Secret, holder: Holder) {
         let Some(key) = self.api_key(&holder.role()) else { return };
+        if kind == Secret::Derived(Kind::Lease) {
+            let role = holder.role();
+            let text = format!(
+                "- !permit {{role: !{} {}, privilege: execute, resource: !variable {DYNAMIC_VARIABLE}}}",
+                role.kind(),
+                role.identifier()
+            );
+            self.load(&user("admin"), "POST", "root", &text).await;
+        }
         let admin = self.token(&user("admin")).await;
         self.held.extend(Held::obtain(&self.server, kind, holder, &key, &admin).await);
     }

@@ -1,5 +1,7 @@
 //! A minimal ACME client: it registers an account and signs requests.
 
+use std::sync::Arc;
+
 use aws_lc_rs::hmac;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
@@ -8,15 +10,16 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::fixture::{Fixture, HOME};
-use crate::harness::Reply;
+use super::{Reply, TestServer};
 
+/// The address that clients register from.
+const HOME: &str = "10.1.0.1";
 const ORIGIN: &str = "https://localhost";
 
-pub(super) struct AcmeClient {
+pub(crate) struct AcmeClient {
     key: EcdsaKeyPair,
     /// The ID of its account.
-    pub(super) id: String,
+    pub(crate) id: String,
 }
 
 fn new_key() -> EcdsaKeyPair {
@@ -31,24 +34,24 @@ fn jws(header: &Value, payload: &str, sign: impl Fn(&[u8]) -> Vec<u8>) -> Value 
 }
 
 impl AcmeClient {
-    pub(super) fn unregistered() -> Self {
+    pub(crate) fn unregistered() -> Self {
         Self { key: new_key(), id: "unknown".to_owned() }
     }
 
     /// Registers for the host `app` of an account.
-    pub(super) async fn register(fixture: &Fixture<'_>, account: &str) -> Self {
+    pub(crate) async fn register(server: &TestServer, account: &str) -> Self {
         let (admin, uri) =
             (format!("{account}/admin"), format!("/acme/{account}/bindings?host=app"));
-        let binding = fixture.server.send_as(&admin, &Method::POST, &uri, "").await.json();
+        let binding = server.send_as(&admin, &Method::POST, &uri, "").await.json();
         let mut client = Self::unregistered();
-        let reply = client.register_with(fixture, account, &binding).await;
+        let reply = client.register_with(server, account, &binding).await;
         assert_eq!(reply.status, StatusCode::CREATED, "{}", reply.text());
         client
     }
 
-    pub(super) async fn register_with(
+    pub(crate) async fn register_with(
         &mut self,
-        fixture: &Fixture<'_>,
+        server: &TestServer,
         account: &str,
         binding: &Value,
     ) -> Reply {
@@ -60,25 +63,25 @@ impl AcmeClient {
         let sign = |text: &[u8]| hmac::sign(&mac_key, text).as_ref().to_vec();
         let payload =
             json!({ "externalAccountBinding": jws(&header, &self.jwk().to_string(), sign) });
-        let reply = self.post(fixture, HOME, &path, &payload.to_string()).await;
+        let reply = self.post(server, HOME, &path, &payload.to_string()).await;
         if reply.status == StatusCode::CREATED {
             reply.header("location").rsplit('/').next().unwrap().clone_into(&mut self.id);
         }
         reply
     }
 
-    pub(super) fn replace_key(&mut self) {
+    pub(crate) fn replace_key(&mut self) {
         self.key = new_key();
     }
 
-    pub(super) async fn deactivate(&self, fixture: &Fixture<'_>) -> Reply {
+    pub(crate) async fn deactivate(&self, server: &TestServer) -> Reply {
         let path = format!("/acme/demo/internal/web/account/{}", self.id);
-        self.post(fixture, HOME, &path, r#"{"status": "deactivated"}"#).await
+        self.post(server, HOME, &path, r#"{"status": "deactivated"}"#).await
     }
 
-    pub(super) async fn send_example(
+    pub(crate) async fn send_example(
         &self,
-        fixture: &Fixture<'_>,
+        server: &TestServer,
         from: &str,
         route: &str,
         path: &str,
@@ -86,7 +89,7 @@ impl AcmeClient {
         let path = path.replace("/account/1", &format!("/account/{}", self.id));
         let payload =
             if route == "acme.new_account" { r#"{"onlyReturnExisting": true}"# } else { "" };
-        self.post(fixture, from, &path, payload).await
+        self.post(server, from, &path, payload).await
     }
 
     fn jwk(&self) -> Value {
@@ -95,9 +98,10 @@ impl AcmeClient {
         json!({ "kty": "EC", "crv": "P-256", "x": x, "y": y })
     }
 
-    async fn post(&self, fixture: &Fixture<'_>, from: &str, path: &str, payload: &str) -> Reply {
+    async fn post(&self, server: &TestServer, from: &str, path: &str, payload: &str) -> Reply {
         let base = path.split_inclusive('/').take(5).collect::<String>();
-        let nonce = fixture.send(from, &Method::GET, &format!("{base}new-nonce"), &[], "").await;
+        let uri = format!("{base}new-nonce");
+        let nonce = server.send_unlisted(from, Arc::default(), &Method::GET, &uri, &[], "").await;
         let mut header = json!({
             "alg": "ES256", "nonce": nonce.header("replay-nonce"), "url": format!("{ORIGIN}{path}"),
         });
@@ -110,6 +114,6 @@ impl AcmeClient {
             |text: &[u8]| self.key.sign(&SystemRandom::new(), text).unwrap().as_ref().to_vec();
         let headers = [("content-type", "application/jose+json")];
         let body = jws(&header, payload, sign).to_string();
-        fixture.send(from, &Method::POST, path, &headers, body).await
+        server.send_unlisted(from, Arc::default(), &Method::POST, path, &headers, body).await
     }
 }
