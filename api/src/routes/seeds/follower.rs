@@ -44,11 +44,11 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     if *caller.account() != account || !call.services.settings().seed_accounts.contains(&account) {
         return Err(ApiError::not_found(&service));
     }
-    let permit = call
-        .check_write(|view, caller| {
-            authorize::require_privilege(view.state, caller.as_subject(), "execute", &service)
-        })
-        .await?;
+    // The node's command does not name the caller's incarnation, so the log cannot check it.
+    call.linearizable_barrier().await?;
+    let permit = call.with_view(|view, caller| {
+        authorize::require_privilege(view.state, caller.as_subject(), "execute", &service)
+    })?;
     if group.is_empty() {
         return Err(ApiError::InvalidArgument("follower_hostname".to_owned()));
     }
