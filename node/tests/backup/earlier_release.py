@@ -163,6 +163,19 @@ def check_earlier_operator_commands(machine, other):
     assert removal.returncode == 6, removal
 
 
+def check_earlier_program_joins(upgraded, host):
+    follower = Machine("f1")
+    seed = upgraded.seed(follower, "follower")
+    machines.CONCLAVE = EARLIER
+    follower.run("cluster", "join", "--seed", seed)
+    follower.start()
+    machines.CONCLAVE = TODAY
+    until("the follower's certificate", lambda: b"certificates.loaded" in (follower.home / "server.log").read_bytes())
+    assert host.read(follower.url) == b"second"
+    follower.end()
+    upgraded.run("cluster", "remove", follower.name)
+
+
 def knows_setting(program, name):
     with open(program, "rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as content:
         return content.find(name) >= 0
@@ -204,6 +217,8 @@ def main():
             lead(leader)
             load.wait_for_progress()
             assert issue(admin, host, leader)[1] == roots
+        if machine is n3:
+            check_earlier_program_joins(machine, host)
         if machine is n2 and not had_journal:
             check_journal_is_unavailable(admin, machine)
             load.running.clear()
