@@ -192,7 +192,8 @@ impl ClientCertificateVerifier {
             let reason = format!("{error}; replace or remove that certificate");
             return Err(unusable(self.sources.variable(), &reason));
         }
-        self.crls.problem(now).map_or(Ok(()), |(issuer, problem)| {
+        let trusted: Vec<&Certificate> = self.trusted.certificates().collect();
+        self.crls.problem(&trusted, now).map_or(Ok(()), |(issuer, problem)| {
             Err(unusable(self.sources.crl_variable(), &format!("for {issuer}, {problem}")))
         })
     }

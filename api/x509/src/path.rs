@@ -68,6 +68,8 @@ pub enum PathError {
     Revoked { subject: Name },
     #[error("no CRL covers {subject}: {problem}")]
     NoCrl { subject: Name, problem: CrlProblem },
+    #[error("for {subject}, {problem}")]
+    UnverifiedCrl { subject: Name, problem: CrlProblem },
     #[error("the name constraints of {subject} do not allow certificates for {name}")]
     NameConstraint { subject: Name, name: String },
     #[error("the extended key usage of {subject} does not allow certificates for TLS {peers}")]
@@ -97,6 +99,16 @@ pub enum CrlProblem {
          for CRLs is not supported; add the CRL that this key has signed"
     )]
     OtherKey,
+    #[error(
+        "a CRL names this CA but is not signed by any of its trusted keys; remove the CRL, or add \
+         the CA certificate whose key has signed it"
+    )]
+    UnknownKey,
+    #[error(
+        "the CRL cannot be verified because the certificate of this CA is missing; add the \
+         certificate, or remove the CRL"
+    )]
+    UnknownIssuer,
     #[error("the CRLs are limited to other certificates or to some reasons; add the complete CRL")]
     Partial,
     #[error("there is only a delta CRL; add the complete CRL that it updates")]

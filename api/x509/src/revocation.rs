@@ -59,9 +59,17 @@ impl RevocationLists {
         lists.map(Self).ok_or_else(|| ReadError::Damaged("it contains a malformed CRL".to_owned()))
     }
 
-    /// The issuer and the problem of a CRL that is the newest of its kind, but covers no certificate.
-    pub fn problem(&self, now: Timestamp) -> Option<(&Name, CrlProblem)> {
+    /// The issuer and the problem of a CRL that the trusted certificates cannot verify although it concerns them, or
+    /// that is the newest of its kind but covers no certificate.
+    pub fn problem(&self, trusted: &[&Certificate], now: Timestamp) -> Option<(&Name, CrlProblem)> {
         self.0.iter().find_map(|list| {
+            if trusted.iter().any(|ca| list.issuer.is_equivalent(&ca.subject)) {
+                if let Err(problem) = list.verify_by_any(trusted) {
+                    return Some((&list.issuer, problem));
+                }
+            } else if trusted.iter().any(|one| list.issuer.is_equivalent(&one.issuer)) {
+                return Some((&list.issuer, CrlProblem::UnknownIssuer));
+            }
             let mut own =
                 self.0.iter().filter(|one| one.issuer == list.issuer && one.key_id == list.key_id);
             let problem = if list.base.is_some() {
@@ -82,10 +90,32 @@ impl RevocationLists {
         for (at, certificate) in chain.iter().enumerate() {
             let serial = significant(&certificate.raw_serial);
             for signer in signers(&chain[at..]) {
-                if is_listed(&self.newest_of(signer), serial, now) {
+                if is_listed(&self.newest_of(signer), Some(&signer.public_key), serial, now) {
                     return Err(PathError::Revoked { subject: certificate.subject.clone() });
                 }
             }
+        }
+        // The chain has no key for the CRLs above it, so they are taken at their word.
+        let top = chain[chain.len() - 1];
+        let above: Vec<&List> = self.named(&top.issuer).collect();
+        if is_listed(&above, None, significant(&top.raw_serial), now) && !top.is_self_signed() {
+            return Err(PathError::Revoked { subject: top.subject.clone() });
+        }
+        Ok(())
+    }
+
+    /// Checks the signature of every CRL that names a trusted CA of a chain. A damaged one may have listed the chain.
+    pub(crate) fn check_signed(
+        &self,
+        chain: &[&Certificate],
+        trusted: &[&Certificate],
+    ) -> Result<(), PathError> {
+        let known = [trusted, &chain[1..]].concat();
+        for ca in chain[1..].iter().filter(|ca| trusted.iter().any(|one| one.subject == ca.subject))
+        {
+            self.named(&ca.subject).try_for_each(|list| list.verify_by_any(&known)).map_err(
+                |problem| PathError::UnverifiedCrl { subject: ca.subject.clone(), problem },
+            )?;
         }
         Ok(())
     }
@@ -161,8 +191,9 @@ fn may_sign_crls(ca: &Certificate) -> bool {
     ca.signs_crls != Some(false)
 }
 
-/// Whether the CRLs of one key list a serial number, after their delta CRLs are applied.
-fn is_listed(lists: &[&List], serial: &[u8], now: Timestamp) -> bool {
+/// Whether the CRLs of one key list a serial number, after their delta CRLs are applied. Only a CRL that `key` verifies
+/// can lift a hold.
+fn is_listed(lists: &[&List], key: Option<&PublicKey>, serial: &[u8], now: Timestamp) -> bool {
     let lifts_hold = |delta: &List, list: &List| {
         delta.entries.get(serial) == Some(&ReasonCode::RemoveFromCRL)
             && delta.scope == list.scope
@@ -170,6 +201,7 @@ fn is_listed(lists: &[&List], serial: &[u8], now: Timestamp) -> bool {
             && delta.base.is_some()
             && delta.base <= list.number
             && list.number < delta.number
+            && key.is_some_and(|key| delta.verify(key).is_ok())
     };
     lists.iter().any(|list| match list.entries.get(serial).copied() {
         None | Some(ReasonCode::RemoveFromCRL) => false,
@@ -242,6 +274,18 @@ impl List {
         verified.truncate(VERIFIED_MAX - 1);
         verified.push((key.clone(), result.clone()));
         result
+    }
+
+    fn verify_by_any(&self, cas: &[&Certificate]) -> Result<(), CrlProblem> {
+        let mut problem = CrlProblem::UnknownKey;
+        for ca in cas.iter().filter(|ca| self.issuer.is_equivalent(&ca.subject)) {
+            match self.verify(&ca.public_key) {
+                Ok(()) => return Ok(()),
+                Err(SignatureError::Invalid) => {}
+                Err(error) => problem = CrlProblem::Signature(error),
+            }
+        }
+        Err(problem)
     }
 
     fn replaces(&self, other: &Self) -> bool {

@@ -3,6 +3,8 @@
 //! Being configured does not exempt a certificate from validation. A path continues through a configured
 //! intermediate CA to its root if that is configured too, so the root's constraints and CRL apply.
 
+use std::collections::BTreeSet;
+
 use conclave_domain::time::Timestamp;
 
 use crate::certificate::Certificate;
@@ -23,7 +25,7 @@ enum Peer {
 /// The certificates of a setting such as `ca-cert`.
 #[derive(Debug)]
 pub struct TrustStore {
-    /// Those that are self-signed, or whose issuer is not configured.
+    /// Those that are self-signed, whose issuer is not configured, or that only certify each other.
     roots: Vec<Certificate>,
     intermediates: Vec<Certificate>,
 }
@@ -31,11 +33,12 @@ pub struct TrustStore {
 impl TrustStore {
     /// A store of these certificates, in any order.
     pub fn new(certificates: &[Certificate]) -> Self {
-        let is_root = |one: &Certificate| {
-            !certificates.iter().any(|other| other != one && one.names_issuer(other))
-                || one.is_self_signed()
-        };
-        let (roots, intermediates) = certificates.iter().cloned().partition(is_root);
+        let above = ancestors(certificates);
+        let (mut roots, mut intermediates) = (Vec::new(), Vec::new());
+        for (at, certificate) in certificates.iter().enumerate() {
+            let is_root = above[at].iter().all(|other| above[*other].contains(&at));
+            if is_root { &mut roots } else { &mut intermediates }.push(certificate.clone());
+        }
         Self { roots, intermediates }
     }
 
@@ -76,9 +79,11 @@ impl TrustStore {
         if leaf.is_ca {
             return Err(PathError::CaAsClient { subject: leaf.subject.clone() });
         }
+        let trusted: Vec<&Certificate> = self.certificates().collect();
         let check_crls = |chain: &[&Certificate]| {
             crls.check_unlisted(chain, now)?;
-            crls.check_covered(chain, now)
+            crls.check_covered(chain, now)?;
+            crls.check_signed(chain, &trusted)
         };
         if self.roots.contains(leaf) && leaf.is_self_signed() {
             check_pinned(leaf, Peer::Client, now)?;
@@ -91,6 +96,7 @@ impl TrustStore {
     }
 
     /// Checks that a configured certificate can authenticate any client, as its CA or as its own certificate.
+    /// Only its extended key usage tells the latter from a CA that lacks basic constraints.
     ///
     /// # Errors
     /// Why it cannot.
@@ -100,8 +106,13 @@ impl TrustStore {
         crls: &RevocationLists,
         now: Timestamp,
     ) -> Result<(), PathError> {
-        if configured.is_for_end_entity() && configured.is_self_signed() {
-            return check_pinned(configured, Peer::Client, now);
+        if configured.is_self_signed() {
+            crls.check_unlisted(&[configured, configured], now)?;
+            if configured.is_for_end_entity()
+                && matches!(configured.extended_usage, Some((_, true)))
+            {
+                return check_pinned(configured, Peer::Client, now);
+            }
         }
         let check = |chain: &[&Certificate]| {
             check_chain(chain, Start::Ca, now, false)?;
@@ -133,6 +144,27 @@ impl Peer {
     fn usage(self) -> (bool, bool) {
         (self == Self::Server, self == Self::Client)
     }
+}
+
+/// For each certificate, the positions of its issuers, of theirs, and so on.
+fn ancestors(certificates: &[Certificate]) -> Vec<BTreeSet<usize>> {
+    let issuers_of = |one: &Certificate| {
+        let is_issuer =
+            |at: &usize| certificates[*at] != *one && one.names_issuer(&certificates[*at]);
+        let named: Vec<usize> = (0..certificates.len()).filter(is_issuer).collect();
+        if named.is_empty() || one.is_self_signed() { Vec::new() } else { named }
+    };
+    let issuers: Vec<Vec<usize>> = certificates.iter().map(issuers_of).collect();
+    let reachable = |first: &Vec<usize>| {
+        let (mut found, mut next) = (BTreeSet::new(), first.clone());
+        while let Some(at) = next.pop() {
+            if found.insert(at) {
+                next.extend(&issuers[at]);
+            }
+        }
+        found
+    };
+    issuers.iter().map(reachable).collect()
 }
 
 fn check_pinned(leaf: &Certificate, peer: Peer, now: Timestamp) -> Result<(), PathError> {

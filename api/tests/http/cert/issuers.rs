@@ -110,3 +110,31 @@ async fn configured_self_signed_certificate_logs_in_only_itself() {
     let reply = fixture.authenticate(&signed, None).await;
     fixture.server.assert_refused("signed by it", &reply, 401, "is not a CA");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn self_signed_certificate_that_is_neither_ca_nor_client_is_named_by_the_status() {
+    let fixture = CertFixture::new().await;
+    let root = create_ca_with("root", KeyPair::generate().unwrap(), |params| {
+        (params.is_ca, params.key_usages) = (IsCa::NoCa, Vec::new());
+    });
+    fixture.set_variable("mesh", "ca-cert", &root.pem()).await;
+    let status = fixture.server.authenticator_status("authn-cert/mesh").await.text();
+    assert!(status.contains("CN=root is not a CA"), "{status}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cas_that_only_certify_each_other_are_roots() {
+    let fixture = CertFixture::new().await;
+    let [(a, of_a), (b, of_b)] = ["a", "b"].map(|name| {
+        let mut params = CertificateParams::default();
+        let ca = create_ca_with(name, KeyPair::generate().unwrap(), |own| params = own.clone());
+        (ca, params)
+    });
+    let crossed = [of_a.signed_by(a.key(), &b), of_b.signed_by(b.key(), &a)];
+    fixture.set_variable("mesh", "ca-cert", &crossed.map(|one| one.unwrap().pem()).concat()).await;
+    for ca in [&a, &b] {
+        let chain = issue_certificate(ca, &client_certificate_params());
+        assert_eq!(fixture.authenticate(&chain, None).await.status, StatusCode::OK);
+    }
+    assert_eq!(fixture.server.authenticator_status("authn-cert/mesh").await.status, StatusCode::OK);
+}

@@ -1,5 +1,6 @@
 //! Revoked certificates: lists in a variable, and lists that are fetched.
 
+use conclave_x509::{file, rustls_chain};
 use http::StatusCode;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationList,
@@ -228,4 +229,61 @@ async fn crls_are_selected_by_key_and_scope() {
         "add the complete CRL",
     );
     fixture.server.assert_refused("another key", &log_in(renewed, 7).await, 401, "issuer's key");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn crl_that_no_key_of_its_ca_has_signed_stops_the_logins_below_it() {
+    let fixture = CertFixture::with_crl_service("listed", "crl", "none yet").await;
+    let between = create_intermediate(&fixture.ca, "between", |_| {});
+    let lists = [create_crl(&create_crl_signing_ca(), &[], 2040), create_crl(&between, &[], 2040)];
+    fixture.set_variable("listed", "crl", &lists.map(|one| one.pem().unwrap()).concat()).await;
+    let mut chain = issue_with_serial(&between, 1);
+    chain.push(between.der().clone());
+    let reply = fixture.authenticate_at("listed", "192.0.2.7", &[], &chain, None).await;
+    let reason = "not signed by any of its trusted keys";
+    fixture.server.assert_refused("below it", &reply, 401, reason);
+    let status = status(&fixture, "listed").await;
+    assert!(status.contains("'crl' cannot be used") && status.contains(reason), "{status}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn crl_of_a_root_that_is_not_configured_is_reported_and_still_revokes() {
+    let fixture = CertFixture::with_crl_service("listed", "crl", "none yet").await;
+    let between = create_intermediate(&fixture.ca, "between", |params| {
+        params.serial_number = Some(7.into());
+    });
+    fixture.set_variable("listed", "ca-cert", &between.pem()).await;
+    let leaf = issue_with_serial(&between, 1);
+    for (serial, code, reason) in
+        [(8, 200, "the certificate of this CA is missing"), (7, 401, "CN=between is revoked")]
+    {
+        let lists = [create_crl(&fixture.ca, &[serial], 2040), create_crl(&between, &[], 2040)];
+        fixture.set_variable("listed", "crl", &lists.map(|one| one.pem().unwrap()).concat()).await;
+        let reply = fixture.authenticate_at("listed", "192.0.2.7", &[], &leaf, None).await;
+        assert_eq!(reply.status.as_u16(), code);
+        let status = status(&fixture, "listed").await;
+        assert!(status.contains(reason), "{status}");
+    }
+}
+
+/// A root, its CRL that puts the serial number 7 on hold, and a delta CRL that lifts the hold.
+const HOLD: [&str; 3] = [
+    include_str!("hold/root.pem"),
+    include_str!("hold/complete.crl"),
+    include_str!("hold/delta.crl"),
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_verified_delta_crl_lifts_a_hold() {
+    let [root, complete, delta] = HOLD;
+    let fixture = CertFixture::with_crl_service("listed", "crl", &[complete, delta].concat()).await;
+    fixture.set_variable("listed", "ca-cert", root).await;
+    let leaf = file::certificates(include_bytes!("hold/leaf.pem")).unwrap();
+    let leaf = rustls_chain(&leaf);
+    let log_in = async || fixture.authenticate_at("listed", "192.0.2.7", &[], &leaf, None).await;
+    assert_eq!(log_in().await.status, StatusCode::OK);
+    // The same delta CRL, signed by another key with SHA-224, which cannot be checked.
+    let forged = include_str!("hold/forged.crl");
+    fixture.set_variable("listed", "crl", &[complete, forged].concat()).await;
+    fixture.server.assert_refused("on hold", &log_in().await, 401, "is revoked");
 }
