@@ -320,7 +320,14 @@ impl Leader {
             return Ok(());
         }
         let is_over = match ca.owner() {
-            Some(owner) => !self.exists(&owner) && !self.is_declared(&owner),
+            // Deleting a root would erase its revocations.
+            Some(owner) => {
+                !self.exists(&owner)
+                    && !self.is_declared(&owner)
+                    && self.read(|state| {
+                        schedule::revoking_generations(state, ca, self.retention_time).count() == 0
+                    })
+            }
             None => self
                 .read(|state| deletion_time(state, ca))
                 .is_some_and(|at| self.retention_time >= at),

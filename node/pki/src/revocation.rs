@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use conclave_api_core::pki::port::{CaCaller, CaError};
+use conclave_domain::feature_level;
 use conclave_domain::pki::certificate_command::CertificateCommand;
 use conclave_domain::pki::command::CaCommand;
 use conclave_domain::pki::issuance::Protocol;
@@ -46,6 +47,7 @@ pub(super) async fn revoke(
             )));
         }
     };
+    let number = node.state().read(|view| recording_generation(view.state, id, number))?;
     let generation = GenerationId { ca: id.ca.clone(), number };
     publish(node, caller, &generation, Some((id.serial, reason))).await?;
     let same = node.state().read(|view| generations_with_same_key(view.state, &generation));
@@ -53,6 +55,24 @@ pub(super) async fn revoke(
         publish_crl(node, &GenerationId { ca: id.ca.clone(), number }).await?;
     }
     Ok(())
+}
+
+/// The generation with whose next CRL a revocation is recorded: the active one if the signer has been removed.
+fn recording_generation(state: &State, id: &CertificateId, signer: u32) -> Result<u32, CaError> {
+    let cas = state.service_cas();
+    if cas.generation(&GenerationId { ca: id.ca.clone(), number: signer }).is_some() {
+        return Ok(signer);
+    }
+    let active = cas
+        .active_generation(&id.ca)
+        .filter(|_| state.feature_level() >= feature_level::REVOCATION);
+    active.map(|(number, _)| number).ok_or_else(|| {
+        CaError::BadRequest(format!(
+            "the key that signed the certificate {} has been removed; upgrade all members of the \
+             cluster to revoke it",
+            id.serial
+        ))
+    })
 }
 
 /// A certificate in the inventory.
@@ -114,15 +134,20 @@ async fn publish(
         let cas = view.state.service_cas();
         let covered = generations_with_same_key(view.state, id);
         let revoked = cas.revoked(&id.ca).filter(|(_, one)| covered.contains(&one.generation));
-        let revoked: Vec<RevokedEntry> = revoked
+        let mut revoked: Vec<RevokedEntry> = revoked
             .filter_map(|(serial, one)| one.revocation.map(|why| (*serial, why.at, why.reason)))
             .collect();
+        let is_covered = |(serial, _): &(Serial, u8)| {
+            let found = cas.certificate(&CertificateId { ca: id.ca.clone(), serial: *serial });
+            found.is_none_or(|found| covered.contains(&found.generation))
+        };
+        revoked.extend(new.filter(is_covered).map(|(serial, reason)| (serial, now, reason)));
         let number = cas.revocation_list(id).map_or(0, |list| list.number);
         Some((cas.generation(id)?.material.clone(), number, revoked))
     });
-    let (material, replaces, mut revoked) =
-        found.ok_or_else(|| failed("the root of this certificate has been removed"))?;
-    revoked.extend(new.map(|(serial, reason)| (serial, now, reason)));
+    let (material, replaces, revoked) = found.ok_or_else(|| {
+        CaError::Unavailable(format!("generation {} of {} was just removed", id.number, id.ca))
+    })?;
     // The number is the time in milliseconds, which revocations cannot outrun, so it also grows after a restore.
     let number = (replaces + 1).max(u64::try_from(now.0).unwrap_or_default());
     let next_update = now.after(CRL_LIFETIME);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_domain::ca_policy::trust::{retention, retention_state, root_of};
+use conclave_domain::ca_policy::trust::{is_unused_root, retention, retention_state, root_of};
 use conclave_domain::pki::records::{CaGeneration, CaId, GenerationId, GenerationStatus};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
@@ -88,6 +88,16 @@ pub(crate) fn has_crl(generation: &CaGeneration, now: Timestamp) -> bool {
         && now < material.not_after
 }
 
+/// The generation of each revoked certificate of a CA that has not expired.
+pub(crate) fn revoking_generations<'a>(
+    state: &'a State,
+    ca: &'a CaId,
+    at: Timestamp,
+) -> impl Iterator<Item = u32> + 'a {
+    let unexpired = state.service_cas().revoked(ca).filter(move |(_, one)| at <= one.not_after);
+    unexpired.map(|(_, one)| one.generation)
+}
+
 fn is_obsolete(
     state: &State,
     id: &GenerationId,
@@ -104,10 +114,8 @@ fn is_obsolete(
             !ca.is_root() && now > generation.signs_since.after(UNUSED_MAX)
         }
         GenerationStatus::Retired { .. } if ca.is_root() => {
-            let mut others = cas.cas_in(&ca.account).filter(|(other, _)| *other != ca);
-            let is_below =
-                |one: &CaGeneration| one.material.root_pem == generation.material.root_pem;
-            !others.any(|(other, _)| cas.generations(other).any(|(_, one)| is_below(one)))
+            is_unused_root(state, ca, generation)
+                && !revoking_generations(state, ca, retention_time).any(|one| one == id.number)
         }
         GenerationStatus::Retired { since } => {
             let kept_for = match mesh {

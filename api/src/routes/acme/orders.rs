@@ -138,7 +138,7 @@ fn find_replaced(
                 "the order has no name in common with the certificate that it replaces",
             ));
         }
-        Ok(is_own.then(|| (id.serial, window(&record, now).0 <= now)))
+        Ok(is_own.then(|| (id.serial, window(view.state, &id.ca, &record, now).0 <= now)))
     })
 }
 

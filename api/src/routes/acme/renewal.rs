@@ -2,12 +2,14 @@
 //! that signed it, and its serial number.
 
 use conclave_api_core::error::ApiError;
+use conclave_api_core::pki::chain::revoked_generations;
 use conclave_api_core::ports::View;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::base64;
 use conclave_api_core::wire::time::whole_seconds;
 use conclave_domain::pki::records::{CaId, CertificateId, IssuedCertificate, Serial};
+use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_x509::Certificate;
 use http::header::{HeaderValue, RETRY_AFTER};
@@ -45,10 +47,16 @@ pub(super) fn find_by_text(
     Ok(is_same.then(|| (id, record.clone())))
 }
 
-/// When a certificate is to be renewed: in the last third of its life, or at once if it is revoked.
-pub(super) fn window(record: &IssuedCertificate, now: Timestamp) -> (Timestamp, Timestamp) {
-    if let Some(revocation) = record.revocation {
-        let end = revocation.at.0.min(now.0) - 1000;
+/// When a certificate is to be renewed: in the last third of its life, or at once if it or its CA is revoked.
+pub(super) fn window(
+    state: &State,
+    ca: &CaId,
+    record: &IssuedCertificate,
+    now: Timestamp,
+) -> (Timestamp, Timestamp) {
+    let with_ca = || revoked_generations(state, ca).contains(&record.generation).then_some(now);
+    if let Some(revoked_at) = record.revocation.map(|revocation| revocation.at).or_else(with_ca) {
+        let end = revoked_at.0.min(now.0) - 1000;
         return (Timestamp(end - 60_000), Timestamp(end));
     }
     let life = record.not_after.0 - record.not_before.0;
@@ -60,9 +68,10 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let directory = Directory::of(call)?;
     let text = call.params.login.clone().unwrap_or_default();
     let now = call.now;
-    let found = call.with_unauthenticated_view(|view| find_by_text(view, &directory.ca, &text))?;
-    let (_, record) = found.ok_or(ApiError::NOT_FOUND)?;
-    let (start, end) = window(&record, now);
+    let (start, end) = call.with_unauthenticated_view(|view| {
+        let (id, record) = find_by_text(view, &directory.ca, &text)?.ok_or(ApiError::NOT_FOUND)?;
+        Ok(window(view.state, &id.ca, &record, now))
+    })?;
     let shown =
         json!({ "suggestedWindow": { "start": whole_seconds(start), "end": whole_seconds(end) } });
     Ok(document(&shown).header(RETRY_AFTER, ASK_AGAIN))

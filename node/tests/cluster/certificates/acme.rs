@@ -62,6 +62,19 @@ async fn certificate_is_revoked_with_its_own_key_but_not_by_another_host() {
 }
 
 #[tokio::test]
+async fn renewal_is_due_at_once_when_the_ca_is_revoked() {
+    let ca = InternalCa::start().await;
+    let acme = account(&ca, "host/shop").await;
+    let order = ready_order(&acme.order(NAME, None).await);
+    let chain = acme.complete(&order, &Csr::new(&[NAME])).await;
+    let of_root = ca.admin.get(&format!("/certificates/{ACCOUNT}?issuer=root")).send().await.json();
+    let serial = of_root["certificates"][0]["serial_number"].as_str().unwrap();
+    let revoke = ca.admin.post(&format!("/certificates/{ACCOUNT}/{serial}/revoke"));
+    revoke.send().await.assert_status(StatusCode::NO_CONTENT);
+    assert!(acme.renewal_time(&chain).await < OffsetDateTime::now_utc());
+}
+
+#[tokio::test]
 async fn account_needs_a_valid_and_unused_external_binding() {
     let ca = InternalCa::start().await;
     let mut acme = unregistered(&ca).await;

@@ -248,6 +248,81 @@ async fn keys_of_a_dropped_ca_are_deleted_after_their_retention_with_an_audit_re
     .await;
 }
 
+/// The serial numbers and states of the certificates that the root of `team` has signed.
+async fn intermediates(admin: &Client) -> Vec<[String; 2]> {
+    let list = admin.get(&format!("/certificates/{ACCOUNT}?issuer=team:root")).send().await.json();
+    let entries = list["certificates"].as_array().unwrap().iter();
+    entries
+        .map(|one| ["serial_number", "state"].map(|name| one[name].as_str().unwrap().to_owned()))
+        .collect()
+}
+
+async fn revoke(admin: &Client, serial: &str) {
+    let request = admin.post(&format!("/certificates/{ACCOUNT}/{serial}/revoke"));
+    request.send().await.assert_status(StatusCode::NO_CONTENT);
+}
+
+/// Waits until `team` has only this generation.
+async fn wait_for_only(admin: &Client, number: u32) -> Value {
+    wait_for_ca(admin, "team", |entry| {
+        entry["generations"][0]["generation"] == number
+            && entry["generations"][0]["status"] == "active"
+    })
+    .await
+}
+
+/// Waits until the leader has looked at all CAs again, by having it create and delete one.
+async fn wait_for_rounds(admin: &Client) {
+    declare(admin, "witness", "ca/root: own, ca/keep: PT1S").await;
+    wait_for_ca(admin, "witness", |entry| entry["generations"][0]["status"] == "active").await;
+    replace(admin, "witness", "", "[]").await;
+    wait_for_ca(admin, "witness:root", Value::is_null).await;
+}
+
+#[tokio::test]
+async fn root_of_a_dropped_ca_keeps_its_revocations() {
+    let ca = InternalCa::start().await;
+    declare(&ca.admin, "team", "ca/root: own, ca/keep: PT1S").await;
+    wait_for_only(&ca.admin, 1).await;
+    let [serial, _] = intermediates(&ca.admin).await.remove(0);
+    revoke(&ca.admin, &serial).await;
+    replace(&ca.admin, "team", "", "[]").await;
+    wait_for_ca(&ca.admin, "team", Value::is_null).await;
+    wait_for_rounds(&ca.admin).await;
+    assert!(intermediates(&ca.admin).await.contains(&[serial, "Revoked".to_owned()]));
+}
+
+#[tokio::test]
+async fn retired_root_is_kept_only_for_its_crl_and_is_not_needed_to_revoke() {
+    let ca = InternalCa::start().await;
+    declare(&ca.admin, "team", "ca/root: own").await;
+    // Without SPIFFE ids, a new root does not wait for other trust domains.
+    replace(&ca.admin, "team", "", "[!webservice {annotations: {ca/root: own}}]").await;
+    wait_for_only(&ca.admin, 1).await;
+    let rotate = ca.admin.post(&format!("/ca/{ACCOUNT}/team:root/rotate"));
+    let crl = |number: u32| ca.client.get(&format!("/ca/{ACCOUNT}/team:root/crl/{number}"));
+    let [first, _] = intermediates(&ca.admin).await.remove(0);
+    rotate.send().await.assert_status(StatusCode::NO_CONTENT);
+    wait_for_only(&ca.admin, 2).await;
+    crl(1).wait_for_status(StatusCode::NOT_FOUND).await;
+    revoke(&ca.admin, &first).await;
+    let all = intermediates(&ca.admin).await;
+    assert!(all.contains(&[first.clone(), "Revoked".to_owned()]));
+
+    revoke(&ca.admin, &all.iter().find(|[serial, _]| *serial != first).unwrap()[0]).await;
+    wait_for_only(&ca.admin, 3).await;
+    rotate.send().await.assert_status(StatusCode::NO_CONTENT);
+    let team = wait_for_only(&ca.admin, 4).await;
+    wait_for_rounds(&ca.admin).await;
+    let list = crl(2).send().await.body;
+    let (_, list) = CertificateRevocationList::from_der(&list).unwrap();
+    assert_eq!(list.iter_revoked_certificates().count(), 1);
+    for name in ["team", "team:root"] {
+        let roots = wait_for_ca(&ca.admin, name, Value::is_object).await["roots"].take();
+        assert_eq!(roots, json!([team["generations"][0]["chain"][0]["pem"]]));
+    }
+}
+
 #[tokio::test]
 async fn imported_chain_is_validated_before_it_replaces_a_working_one() {
     let (ca, company) = (InternalCa::start().await, Company::new());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::profile::{CaSettings, KEPT};
 use crate::id::{AccountName, ResourceId};
-use crate::pki::records::{CaId, GenerationId, GenerationStatus};
+use crate::pki::records::{CaGeneration, CaId, GenerationId, GenerationStatus};
 use crate::rbac::root_policy;
 use crate::state::State;
 use crate::time::Timestamp;
@@ -43,13 +43,26 @@ pub fn trusted_roots(state: &State, ca: &CaId, now: Timestamp) -> Vec<String> {
     let own = cas.generations(ca).filter(|(number, generation)| {
         let last_end = || cas.last_end(&GenerationId { ca: ca.clone(), number: *number });
         !matches!(generation.status, GenerationStatus::Retired { .. })
-            || last_end().is_some_and(|end| now < end)
+            || last_end().is_some_and(|end| now < end) && !is_unused_root(state, ca, generation)
     });
-    let all = root.iter().flat_map(|root| cas.generations(root)).chain(own);
+    let above = root.iter().flat_map(|root| {
+        cas.generations(root).filter(move |(_, one)| !is_unused_root(state, root, one))
+    });
+    let all = above.chain(own);
     let mut seen = BTreeSet::new();
     all.map(|(_, one)| one.material.root_pem.clone())
         .filter(|root| seen.insert(root.clone()))
         .collect()
+}
+
+/// Whether a generation is a retired root below which no CA has a key. It may be kept for its CRL, but is not trusted.
+pub fn is_unused_root(state: &State, ca: &CaId, generation: &CaGeneration) -> bool {
+    let cas = state.service_cas();
+    let mut others = cas.cas_in(&ca.account).filter(|(other, _)| *other != ca);
+    let is_below = |one: &CaGeneration| one.material.root_pem == generation.material.root_pem;
+    ca.is_root()
+        && matches!(generation.status, GenerationStatus::Retired { .. })
+        && !others.any(|(other, _)| cas.generations(other).any(|(_, one)| is_below(one)))
 }
 
 /// The `provider_state` of a declared CA. It records `ca/keep`, which is needed when the annotation is gone.

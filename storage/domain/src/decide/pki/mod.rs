@@ -234,7 +234,14 @@ impl CaDecision<'_> {
         for (serial, reason) in revoked {
             let certificate_id = CertificateId { ca: id.ca.clone(), serial: *serial };
             let found = self.cas().certificate(&certificate_id);
-            let Some(found) = found.filter(|found| found.generation == id.number) else {
+            // A removed generation has no list, so its revocations are recorded with that of another one.
+            let is_removed = |number: u32| {
+                self.state.feature_level() >= feature_level::REVOCATION
+                    && self.cas().generation(&GenerationId { ca: id.ca.clone(), number }).is_none()
+            };
+            let Some(found) =
+                found.filter(|found| found.generation == id.number || is_removed(found.generation))
+            else {
                 return invalid(reason::unknown_certificate(serial));
             };
             if found.revocation.is_some() {
