@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use conclave_api_core::audit::AuditEvent;
-use conclave_api_core::credentials::access_token::TokenRestrictions;
+use conclave_api_core::credentials::access_token::{Provenance, TokenRestrictions};
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::services::Services;
@@ -136,8 +136,8 @@ async fn create_local_token(
         .read(|view| view.state.account(account).map(|found| found.signing_key.clone()))
         .ok_or_else(|| LocalTokenError::InvalidRequest(format!("account {account} not found")))?;
     let cipher = services.cipher()?;
-    let incarnation = services.state.read(|view| view.state.incarnation(role));
-    let bounds = TokenRestrictions { incarnation, cidr: &cidr, ..TokenRestrictions::default() };
+    let provenance = services.state.read(|view| Provenance::of(view.state, role));
+    let bounds = TokenRestrictions { provenance, cidr: &cidr, ..TokenRestrictions::default() };
     let life = (now, expires_at);
     let token = services.tokens.mint_restricted(&cipher, role, &key, life, &bounds).await?;
     Ok(token.envelope)

@@ -7,6 +7,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_api_core::console::session::Session;
+use conclave_api_core::credentials::access_token::Provenance;
 use conclave_api_core::credentials::resealing::reseal_value;
 use conclave_api_core::credentials::token_service::TokenService;
 use conclave_common::clock::SystemClock;
@@ -66,7 +67,7 @@ impl StolenCopy {
             .mint(
                 &cipher,
                 &admin,
-                state.incarnation(&admin),
+                Provenance::of(&state, &admin),
                 &account.signing_key,
                 now,
                 TOKEN_SECONDS,

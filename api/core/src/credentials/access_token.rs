@@ -8,7 +8,7 @@
 //!  signature = RS256 over protected "." payload
 //! ```
 //! A child token also has `"parents":["<hex revocation id>",…]`. Releases that cannot check these refuse it.
-//! The same holds for `"inc":N`, the incarnation of the role, which tokens have once all members know it.
+//! The same holds for `"inc":N,"key":N`, the [`Provenance`], which tokens have once all members know it.
 //!
 //! Both texts are padded with spaces to a multiple of three bytes, so that base64 needs no padding
 //! and the envelope's signature is also valid for the compact JWT. The payload contains no byte
@@ -37,8 +37,8 @@ use crate::error::ApiError;
 use crate::wire::base64;
 
 /// Claims that a token may have.
-const CLAIMS: [&str; 10] =
-    ["inc", "iat", "exp", "sub", "cidr", "groups", "iss", "aud", "jti", "parents"];
+const CLAIMS: [&str; 11] =
+    ["inc", "key", "iat", "exp", "sub", "cidr", "groups", "iss", "aud", "jti", "parents"];
 /// Lifetime in seconds of a token without `exp`.
 const LIFE_WITHOUT_EXPIRY: i64 = 480;
 /// Length of an RSA-2048 signature, in bytes.
@@ -85,6 +85,8 @@ pub struct VerifiedToken {
     pub subject: String,
     /// The incarnation of the role that it was issued to.
     pub incarnation: Option<Timestamp>,
+    /// When the API key that the role had at the login was created.
+    pub(crate) key_created_at: Option<Timestamp>,
     /// The key that signed it.
     pub(crate) key_id: String,
     /// When it was issued, in seconds.
@@ -122,6 +124,7 @@ impl VerifiedToken {
             role_text: role.to_string(),
             subject: role.to_login(),
             incarnation: state.incarnation(role),
+            key_created_at: None,
             key_id: state.account(role.account())?.signing_key.id.clone(),
             issued_at: 0,
             expires_at: i64::MAX,
@@ -162,8 +165,11 @@ impl VerifiedToken {
     pub fn is_based_on(&self, credential: &Credential) -> bool {
         match self.id.as_deref().and_then(|id| Some((id, id.split_once('.')?.0))) {
             Some((id, random)) => id == token_id(random, credential),
-            // Earlier releases issue ids without a digest.
-            None => self.issued_at >= credential.rotated_at.seconds(),
+            None => match self.key_created_at {
+                Some(created_at) => created_at == credential.rotated_at,
+                // Tokens of earlier releases have neither.
+                None => self.issued_at >= credential.rotated_at.seconds(),
+            },
         }
     }
 
@@ -305,11 +311,26 @@ pub struct IssuedToken {
     pub compact: String,
 }
 
+/// The incarnations of a role and of its API key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Provenance {
+    incarnation: Timestamp,
+    key_created_at: Timestamp,
+}
+
+impl Provenance {
+    /// `None` if [`State::incarnation`] is.
+    pub fn of(state: &State, role: &RoleId) -> Option<Self> {
+        let key_created_at = state.credential(role).map(|key| key.rotated_at).unwrap_or_default();
+        Some(Self { incarnation: state.incarnation(role)?, key_created_at })
+    }
+}
+
 /// Optional restrictions and groups of a token.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TokenRestrictions<'a> {
-    /// The result of [`State::incarnation`] for its role.
-    pub incarnation: Option<Timestamp>,
+    /// What it is issued to.
+    pub provenance: Option<Provenance>,
     /// Addresses it may come from; empty means any.
     pub cidr: &'a [IpNet],
     /// Groups that its role belongs to while it lives.
@@ -332,8 +353,9 @@ pub fn header_and_payload(
     let mut payload = format!("{{\"iat\":{issued_at},\"sub\":\"");
     escape(login, &mut payload);
     let _infallible = write!(payload, "\",\"exp\":{expires_at}");
-    if let Some(Timestamp(incarnation)) = bounds.incarnation {
-        let _infallible = write!(payload, ",\"inc\":{incarnation}");
+    if let Some(Provenance { incarnation, key_created_at }) = bounds.provenance {
+        let _infallible =
+            write!(payload, ",\"inc\":{},\"key\":{}", incarnation.0, key_created_at.0);
     }
     if let Some((audience, id)) = bounds.audience {
         payload.push_str(",\"aud\":\"");
@@ -436,9 +458,12 @@ pub fn parse_claims(
     let groups = parse_list(claims.get("groups"), group)?.unwrap_or_default();
     let parent = |id: &str| Some(SpentId { account: account.clone(), value: unhex(id)? });
     let parents = parse_list(claims.get("parents"), parent)?;
-    let incarnation = claims.get("inc").map(|value| value.as_i64().ok_or(TokenError::Invalid));
+    let time = |name| {
+        claims.get(name).map(|value| value.as_i64().map(Timestamp).ok_or(TokenError::Invalid))
+    };
     Ok(VerifiedToken {
-        incarnation: incarnation.transpose()?.map(Timestamp),
+        incarnation: time("inc").transpose()?,
+        key_created_at: time("key").transpose()?,
         role_text: role.to_string(),
         account,
         role,

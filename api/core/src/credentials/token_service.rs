@@ -19,8 +19,8 @@ use conclave_domain::time::Timestamp;
 use tokio::sync::{OnceCell, oneshot};
 
 use crate::credentials::access_token::{
-    IssuedToken, PresentedToken, TokenError, TokenParts, TokenRestrictions, VerifiedToken,
-    header_and_payload, parse_authorization, parse_claims, sign,
+    IssuedToken, PresentedToken, Provenance, TokenError, TokenParts, TokenRestrictions,
+    VerifiedToken, header_and_payload, parse_authorization, parse_claims, sign,
 };
 use crate::credentials::seal_labels::signing_key_label;
 use crate::credentials::work_queue::QueueSlot;
@@ -55,8 +55,8 @@ type Signed = OnceCell<Arc<IssuedToken>>;
 #[derive(Default)]
 struct IssuedThisSecond {
     second: i64,
-    /// By role: its incarnation, the id of the signing key, and the token once it is signed.
-    tokens: HashMap<RoleId, (Option<Timestamp>, String, Arc<Signed>)>,
+    /// By role: its provenance, the id of the signing key, and the token once it is signed.
+    tokens: HashMap<RoleId, (Option<Provenance>, String, Arc<Signed>)>,
 }
 
 /// A token to sign, and the channel for the result.
@@ -176,18 +176,18 @@ impl TokenService {
         &self,
         cipher: &Cipher,
         role: &RoleId,
-        incarnation: Option<Timestamp>,
+        provenance: Option<Provenance>,
         key: &SigningKey,
         now: Timestamp,
         life: u32,
     ) -> Result<Arc<IssuedToken>, ApiError> {
         let second = now.seconds();
-        let cell = self.cached_token(role, incarnation, &key.id, second);
+        let cell = self.cached_token(role, provenance, &key.id, second);
         let token = cell.get_or_try_init(|| async {
             let signer = self.signing_key(cipher, role.account(), key)?;
             let expires_at = second + i64::from(life);
             let life = (second, expires_at);
-            let bounds = TokenRestrictions { incarnation, ..TokenRestrictions::default() };
+            let bounds = TokenRestrictions { provenance, ..TokenRestrictions::default() };
             let (protected, payload) = header_and_payload(&key.id, &role.to_login(), life, &bounds);
             self.sign(signer, protected, payload).await.map(Arc::new)
         });
@@ -212,7 +212,7 @@ impl TokenService {
     fn cached_token(
         &self,
         role: &RoleId,
-        incarnation: Option<Timestamp>,
+        provenance: Option<Provenance>,
         key_id: &str,
         second: i64,
     ) -> Arc<Signed> {
@@ -223,10 +223,10 @@ impl TokenService {
             minted.tokens.clear();
         }
         match minted.tokens.get(role) {
-            Some((of, id, cell)) if *of == incarnation && id == key_id => cell.clone(),
+            Some((of, id, cell)) if *of == provenance && id == key_id => cell.clone(),
             _ => {
                 let cell = Arc::new(OnceCell::new());
-                minted.tokens.insert(role.clone(), (incarnation, key_id.to_owned(), cell.clone()));
+                minted.tokens.insert(role.clone(), (provenance, key_id.to_owned(), cell.clone()));
                 cell
             }
         }

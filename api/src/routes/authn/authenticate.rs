@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use conclave_api_core::audit::AuditEvent;
-use conclave_api_core::credentials::access_token::{IssuedToken, TokenRestrictions};
+use conclave_api_core::credentials::access_token::{IssuedToken, Provenance, TokenRestrictions};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
@@ -135,7 +135,7 @@ async fn issue_token(
     let version = call.version();
     let state = version.view().state;
     let key = &state.account(role.account()).ok_or(ApiError::UNAUTHENTICATED)?.signing_key;
-    let (cipher, incarnation) = (call.services.cipher()?, state.incarnation(role));
+    let (cipher, provenance) = (call.services.cipher()?, Provenance::of(state, role));
     let usual = if role.kind() == ResourceKind::User {
         call.services.settings().user_token_seconds
     } else {
@@ -147,7 +147,7 @@ async fn issue_token(
         let now = call.now.seconds();
         let life = (now, now + i64::from(life));
         let bounds =
-            TokenRestrictions { incarnation, groups: &call.token_groups, ..Default::default() };
+            TokenRestrictions { provenance, groups: &call.token_groups, ..Default::default() };
         return call
             .services
             .tokens
@@ -155,7 +155,7 @@ async fn issue_token(
             .await
             .map(Arc::new);
     }
-    call.services.tokens.mint(&cipher, role, incarnation, key, call.now, life).await
+    call.services.tokens.mint(&cipher, role, provenance, key, call.now, life).await
 }
 
 /// The token as the client accepts it: JSON, JSON in base64, or a compact JWT.

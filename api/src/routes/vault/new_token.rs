@@ -1,6 +1,6 @@
 //! Issues the tokens of Vault's API, and describes them to clients.
 
-use conclave_api_core::credentials::access_token::{TokenRestrictions, token_id};
+use conclave_api_core::credentials::access_token::{Provenance, TokenRestrictions, token_id};
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
@@ -34,8 +34,8 @@ pub(super) async fn issue(
     let mut random = [0; 16];
     fill_random(&mut random)?;
     let id = token_id(&hex(&random), credential);
-    let (incarnation, audience) = (state.incarnation(role), Some((AUDIENCE, id.as_str())));
-    let restrictions = TokenRestrictions { incarnation, audience, ..restrictions };
+    let (provenance, audience) = (Provenance::of(state, role), Some((AUDIENCE, id.as_str())));
+    let restrictions = TokenRestrictions { provenance, audience, ..restrictions };
     let (cipher, key) = (call.services.cipher()?, &account.signing_key);
     let life = (call.now.seconds(), call.now.seconds() + seconds);
     let token =
