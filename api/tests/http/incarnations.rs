@@ -85,3 +85,40 @@ async fn change_that_waits_for_a_leader_has_the_time_of_its_last_attempt() {
     let proposal = command::codec::decode(&server.consensus.last_proposal.lock().unwrap()).unwrap();
     assert_eq!(proposal.at, server.clock.now());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn token_from_the_second_of_a_rotation_cannot_create_an_acme_binding() {
+    let server = start(NEWEST).await;
+    let bind = async |token: &str| {
+        let (uri, headers) = ("/acme/demo/bindings?host=app", [("authorization", token)]);
+        server.send(&Method::POST, uri, &headers, "").await.status
+    };
+    let old = server.auth_header(APP).await;
+    server.clock.advance(Duration::from_millis(1));
+    let key =
+        server.send_as("demo/admin", &Method::PUT, "/authn/demo/api_key?role=host:app", "").await;
+    server.api_keys.lock().unwrap().insert(APP.to_owned(), key.text());
+    assert_eq!(bind(&old).await, 401);
+    assert_eq!(bind(&server.auth_header(APP).await).await, 201);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn load_that_cannot_disable_or_enable_a_role_says_so() {
+    let server = start(NEWEST).await;
+    server.load_policy("demo", "[!policy team, !host team/web]").await;
+    let is_ignored = async |method, (policy, id), range| {
+        let (uri, text) = (
+            format!("/policies/demo/policy/{policy}"),
+            format!("- !host {{id: {id}, restricted_to: {range}}}"),
+        );
+        server.send_as("demo/admin", &method, &uri, text).await.json().get("warnings").is_some()
+    };
+    let (app, open, nowhere) = (("root", "app"), "192.0.2.0/24", "0.0.0.0/32");
+    assert!(is_ignored(Method::PATCH, ("team", "web"), nowhere).await);
+    assert!(!is_ignored(Method::POST, app, open).await);
+    assert!(is_ignored(Method::POST, app, nowhere).await);
+    let token = server.auth_header(APP).await;
+    assert!(!is_ignored(Method::PATCH, app, nowhere).await);
+    assert!(is_ignored(Method::POST, app, open).await);
+    assert_eq!(write(&server, &token).await, 401);
+}

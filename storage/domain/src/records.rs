@@ -189,12 +189,16 @@ impl Credential {
     /// Whether a role is disabled: LDAP Sync disables people by allowing no address at all. Logins and
     /// tokens without an address check of their own must check this too.
     pub fn is_disabled(&self) -> bool {
-        let ranges = &self.restricted_to;
-        let is_nowhere = |range: &IpNet| {
-            range.addr().is_unspecified() && range.prefix_len() == range.max_prefix_len()
-        };
-        !ranges.is_empty() && ranges.iter().all(is_nowhere)
+        allows_no_address(&self.restricted_to)
     }
+}
+
+/// Whether this value of `restricted_to` disables a role.
+pub fn allows_no_address(ranges: &[IpNet]) -> bool {
+    let is_nowhere = |range: &IpNet| {
+        range.addr().is_unspecified() && range.prefix_len() == range.max_prefix_len()
+    };
+    !ranges.is_empty() && ranges.iter().all(is_nowhere)
 }
 
 /// A new API key, sealed for storage and hashed for comparison.

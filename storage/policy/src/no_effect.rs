@@ -44,6 +44,16 @@ impl NoEffectWarnings {
         });
     }
 
+    pub(super) fn ignored_restriction(&mut self, role: &ResourceId) {
+        self.add(|| {
+            format!(
+                "The change to restricted_to of {role} is ignored. To apply it, run `conclave policy \
+                 update` on the branch that declared the role. A host from a host factory cannot be \
+                 restricted or disabled; delete it instead."
+            )
+        });
+    }
+
     fn add(&mut self, warning: impl FnOnce() -> String) {
         if self.listed.len() < LISTED_MAX {
             self.listed.push(warning());

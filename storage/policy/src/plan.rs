@@ -23,6 +23,7 @@ use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::records::{
     Annotation, Membership, MembershipKey, PermissionKey, Resource, Revision, Role,
+    allows_no_address,
 };
 use conclave_domain::state::State;
 use conclave_domain::text::SourceLocation;
@@ -617,7 +618,7 @@ impl<'a> Planner<'a> {
                         let current = self.state.credential(id).map(|one| &one.restricted_to);
                         let is_new = |net| current.is_none_or(|current| !current.contains(net));
                         if record.restricted_to.iter().any(is_new) {
-                            self.note_ignored(|| IgnoredChange::Restriction(id.clone()));
+                            self.ignore_restriction(id);
                         }
                     }
                 }
@@ -677,6 +678,14 @@ impl<'a> Planner<'a> {
         let Some(credential) = self.state.credential(&record.id) else { return };
         let current = &credential.restricted_to;
         let restricted_to: Vec<IpNet> = match self.mode {
+            // Extending the list would enable a disabled role, or fail to disable a restricted one.
+            LoadMode::Append
+                if !current.is_empty()
+                    && !record.restricted_to.is_empty()
+                    && credential.is_disabled() != allows_no_address(&record.restricted_to) =>
+            {
+                return self.ignore_restriction(&record.id);
+            }
             LoadMode::Append => {
                 let new = record.restricted_to.iter().filter(|net| !current.contains(net));
                 current.iter().chain(new).copied().collect()
@@ -687,6 +696,14 @@ impl<'a> Planner<'a> {
             let role = record.id.clone();
             self.progress.plan.changes.push(Event::RestrictionChanged { role, restricted_to });
         }
+    }
+
+    fn ignore_restriction(&mut self, role: &RoleId) {
+        // For a hidden role, a warning would let the caller test guesses of the value.
+        if rbac::is_visible(self.state, self.actor, role) {
+            self.progress.no_effect.ignored_restriction(role);
+        }
+        self.note_ignored(|| IgnoredChange::Restriction(role.clone()));
     }
 
     /// The ownership membership follows from the event; see [`conclave_domain::evolve`].
