@@ -291,6 +291,42 @@ async fn owner_of_one_branch_learns_nothing_of_another() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn branch_that_was_declared_for_another_owner_inherits_nothing() {
+    for body in ["- !policy app", TEAM] {
+        let server = start().await;
+        let delete = "[!delete {record: !variable team/app/a}, !delete {record: !host team/app/web}, !delete {record: !user auditor}]";
+        let entry = load(&server, Method::PATCH, "root", delete).await.unwrap();
+        load(&server, Method::PATCH, "root", "- !delete {record: !policy team}").await;
+        load(&server, Method::POST, "root", "- !policy {id: team, owner: !user eve}").await;
+        load(&server, Method::POST, "team", body).await;
+        let result = expect(200, &undo(&server, ADMIN, entry).await);
+        assert_eq!(column(&result["restored"], "id"), json!(["demo:user:auditor"]));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn owner_restores_users_and_branches_that_root_declared() {
+    let server = start().await;
+    let text = "- !policy {id: shop, owner: !user alice, body: [!user erin, !variable {id: v, owner: !user erin}, !policy {id: sub, body: [!variable k]}]}";
+    server.load_policy("demo", text).await;
+    let token = server.auth_header(ALICE).await;
+    let headers =
+        [("authorization", token.as_str()), ("accept", "application/x.secretsmgr.v2beta+json")];
+    for (variable, method, uri, body) in [
+        ("shop/v", Method::PATCH, "/policies/demo/policy/shop", "- !delete {record: !user erin}"),
+        ("shop/sub/k", Method::DELETE, "/branches/demo/shop/sub", ""),
+    ] {
+        server.set_variable(variable, "canary").await;
+        assert!(server.send(&method, uri, &headers, body).await.status.is_success());
+        expect(200, &undo(&server, ALICE, server.state.applied_index()).await);
+        assert_eq!(
+            get(&server, ALICE, &format!("/secrets/demo/variable/{variable}")).await.text(),
+            "canary"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rules_for_new_roles_apply_to_an_undo() {
     let server = start().await;
     let entry = delete_app(&server).await;

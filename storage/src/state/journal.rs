@@ -4,11 +4,12 @@
     reason = "every method fails if the database is unreadable or damaged"
 )]
 
+use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
 
 use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::id::ResourceId;
-use conclave_domain::journal::{Archive, Delta, Origin, Summary};
+use conclave_domain::journal::{Archive, Delta, Excerpt, Summary};
 use conclave_domain::records::{Sealed, Version};
 use conclave_domain::time::LogIndex;
 
@@ -146,14 +147,25 @@ impl Archive for Journal<'_> {
         self.0.get(&entry_key(Table::Summary, entry))?.as_deref().map(decode_summary).transpose()
     }
 
-    fn entries_after(
+    fn changes_after(
         &self,
         entry: LogIndex,
         is_wanted: &dyn Fn(&Summary) -> bool,
-    ) -> Result<Vec<(LogIndex, Origin)>, StorageError> {
-        let mut entries = Vec::new();
+        keys: &BTreeSet<RowKey>,
+    ) -> Result<Vec<Excerpt>, StorageError> {
+        let encoded = keys.iter().map(|key| {
+            let mut bytes = Vec::new();
+            keys::put_key(&mut bytes, key);
+            bytes
+        });
+        let (encoded, mut entries) = (encoded.collect::<HashSet<_>>(), Vec::new());
         self.summaries(entry, LogIndex(u64::MAX), |summary| {
-            entries.extend(is_wanted(&summary).then_some((summary.index, summary.origin)));
+            if is_wanted(&summary)
+                && let Some(value) = self.0.get(&entry_key(Table::Delta, summary.index))?
+            {
+                let delta = decode_delta(&value, |key| encoded.contains(key))?;
+                entries.push((summary.index, summary.origin, delta.changes));
+            }
             Ok(ControlFlow::Continue(()))
         })?;
         entries.reverse();

@@ -5,6 +5,7 @@ use conclave_api_types::undo::UndoConflict;
 use conclave_domain::effect::RowKey;
 use conclave_domain::id::Id;
 use conclave_domain::journal::undo::{Conflict, Plan};
+use conclave_domain::journal_types::Attachment;
 use conclave_domain::rbac;
 use conclave_domain::state::State;
 
@@ -28,6 +29,13 @@ pub(super) fn check(viewer: &Viewer<'_>, plan: &Plan) -> Result<(), ApiError> {
         return Ok(());
     }
     let entry = plan.summary.index.0;
+    let has_values = plan.superseded.iter().any(|item| matches!(item, Attachment::Value(..)));
+    if let Some(first) = conflicts.first_mut().filter(|_| has_values && plan.effects.is_empty()) {
+        first.message.push_str(
+            " Its deleted values are still in the trash. To restore them, delete any variable that \
+             has their ID, declare it again without a value, and repeat the undo.",
+        );
+    }
     let omitted = all
         .next()
         .map(|_| format!("; only the first {CONFLICTS_MAX} conflicts are listed"))

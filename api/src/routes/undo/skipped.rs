@@ -47,10 +47,8 @@ impl Skipped {
 fn document(change: &RowChange, reason: &SkipReason) -> Option<SkippedRow> {
     let (reason, message) = match reason {
         SkipReason::Forbidden => match change.rows().find_map(declaring_policy) {
-            Some(policy) => {
-                ("forbidden", format!("A role with update on {policy} can repeat the undo."))
-            }
-            None => ("forbidden", "The account's admin can repeat the undo.".to_owned()),
+            Some(policy) => ("forbidden", format!("It requires the update privilege on {policy}.")),
+            None => ("forbidden", "It requires the privileges of admin.".to_owned()),
         },
         SkipReason::Removed(entry) => ("removed", format!("Change {} removed it later.", entry.0)),
         SkipReason::Replaced(id) => ("replaced", format!("{id} was deleted and declared again.")),

@@ -74,14 +74,14 @@ impl Held {
             Some(server.send(&Method::POST, &uri, headers, body).await)
                 .filter(|reply| reply.status.is_success())
         };
-        let log_in = async || {
+        let access_token = async || {
             let uri = format!("/authn/demo/{}/authenticate", login.replace('/', "%2F"));
             Some(token_header(&post(uri, &[], key.to_owned()).await?.body))
         };
         let mut acme = None;
         let text = match kind {
             Secret::ApiKey => key.to_owned(),
-            Secret::Derived(Kind::AccessToken) => log_in().await?,
+            Secret::Derived(Kind::AccessToken) => access_token().await?,
             Secret::Derived(Kind::VaultToken) => {
                 let body = json!({ "role_id": login, "secret_id": key }).to_string();
                 let reply = post("/v1/auth/approle/login".to_owned(), &[], body).await?;
@@ -109,7 +109,7 @@ impl Held {
             ) => {
                 let Holder::Host(branch) = holder else { return None };
                 let is_own = matches!(kind, Kind::OwnAcmeBinding | Kind::OwnAcmeAccount);
-                let creator = if is_own { log_in().await? } else { admin.to_owned() };
+                let creator = if is_own { access_token().await? } else { admin.to_owned() };
                 let uri = format!("/acme/demo/bindings?host={branch}/h&uses=50");
                 let binding = post(uri, &[("authorization", &creator)], String::new()).await?;
                 if matches!(kind, Kind::OwnAcmeAccount | Kind::AssignedAcmeAccount) {
@@ -121,7 +121,7 @@ impl Held {
                 }
                 binding.text()
             }
-            Secret::Derived(Kind::Lease) => take_lease(server, &log_in().await?).await?,
+            Secret::Derived(Kind::Lease) => take_lease(server, &access_token().await?).await?,
             Secret::Derived(
                 Kind::Seed | Kind::Certificate | Kind::JwtSvid | Kind::AwsCredentials,
             ) => {
@@ -235,7 +235,7 @@ impl Held {
 
 /// Takes the leader's step, and returns the ID of the lease.
 async fn take_lease(server: &TestServer, token: &str) -> Option<String> {
-    let mut taken = None;
+    let mut granted = None;
     let leader = async {
         let mut applied = server.consensus.applied.subscribe();
         loop {
@@ -246,7 +246,7 @@ async fn take_lease(server: &TestServer, token: &str) -> Option<String> {
             if let Some(id) = new {
                 let command = LeaseCommand::Advance(vec![(id, Step::Activate)]);
                 server.propose(Actor::Node, Command::Lease { now: server.clock.now(), command });
-                taken = Some(format!("{id:?}"));
+                granted = Some(format!("{id:?}"));
             }
             applied.changed().await.unwrap();
         }
@@ -257,5 +257,5 @@ async fn take_lease(server: &TestServer, token: &str) -> Option<String> {
         reply = server.send(&Method::GET, &uri, &headers, "") => reply,
         never = leader => never,
     };
-    taken.filter(|_| reply.status.is_success())
+    granted.filter(|_| reply.status.is_success())
 }

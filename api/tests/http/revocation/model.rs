@@ -77,6 +77,7 @@ pub(super) struct Deletion {
     /// The policy that was loaded.
     pub(super) target: Option<Incarnation>,
     governors: Vec<Incarnation>,
+    branch_owner: Option<Id>,
 }
 
 #[derive(Default)]
@@ -190,7 +191,13 @@ impl Model {
             let governors = before.policies_above(&value.0);
             self.trash.insert(
                 value.clone(),
-                Deletion { entry: index, actor: actor.clone(), target, governors },
+                Deletion {
+                    entry: index,
+                    actor: actor.clone(),
+                    target,
+                    governors,
+                    branch_owner: before.branch_owner(&value.0),
+                },
             );
             has_moved = true;
         }
@@ -203,7 +210,13 @@ impl Model {
             self.require(!self.destroyed.contains(value), Fault::DestroyedValueIsBack, detail);
             if let Some(deletion) = self.trash.remove(value) {
                 let governs = deletion.governors.iter().any(|one| before.governs(actor, one));
-                self.require(governs, Fault::InheritedValue, detail);
+                let is_same_branch = deletion.governors == after.policies_above(&value.0);
+                let is_taken_over = !is_same_branch
+                    && deletion
+                        .branch_owner
+                        .zip(after.branch_owner(&value.0))
+                        .is_some_and(|(old, new)| old != new && new != admin_role(new.account()));
+                self.require(governs && !is_taken_over, Fault::InheritedValue, detail);
                 has_moved = true;
             }
         }

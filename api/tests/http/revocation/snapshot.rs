@@ -53,6 +53,13 @@ impl Snapshot {
         policies.filter_map(|policy| self.incarnation(&policy)).collect()
     }
 
+    /// The role that owns a record through its branch.
+    pub(super) fn branch_owner(&self, id: &Id) -> Option<Id> {
+        let branch = Some(&self.state.resource(id)?.owner)
+            .filter(|owner| owner.kind() == ResourceKind::Policy)?;
+        Some(self.state.resource(branch)?.owner.clone())
+    }
+
     pub(super) fn governs(&self, actor: &Id, policy: &Incarnation) -> bool {
         self.incarnation(&policy.0).as_ref() == Some(policy)
             && is_allowed(&self.state, actor, "update", &policy.0)

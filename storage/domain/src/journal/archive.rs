@@ -1,6 +1,8 @@
 //! The interface between the journal and the disk.
 
-use super::delta::{Delta, Origin, Summary};
+use std::collections::BTreeSet;
+
+use super::delta::{Delta, Origin, RowChange, Summary};
 use crate::effect::{Effect, Row, RowKey};
 use crate::event::Event;
 use crate::id::ResourceId;
@@ -20,12 +22,13 @@ pub trait Archive {
     /// The summary of an entry; `None` if it changed no policy or has expired.
     fn summary(&self, entry: LogIndex) -> Result<Option<Summary>, Self::Error>;
 
-    /// The entries after this one whose summaries are wanted, oldest first.
-    fn entries_after(
+    /// The entries after this one whose summaries are wanted, oldest first, with their changes of these rows.
+    fn changes_after(
         &self,
         entry: LogIndex,
         is_wanted: &dyn Fn(&Summary) -> bool,
-    ) -> Result<Vec<(LogIndex, Origin)>, Self::Error>;
+        keys: &BTreeSet<RowKey>,
+    ) -> Result<Vec<Excerpt>, Self::Error>;
 
     /// The delta of an entry; empty if it has no summary.
     fn delta(&self, entry: LogIndex) -> Result<Delta, Self::Error>;
@@ -39,6 +42,9 @@ pub trait Archive {
     /// The [`Row::SecretVersion`] rows of one variable in the trash of an entry.
     fn trashed_versions(&self, entry: LogIndex, id: &ResourceId) -> Result<Vec<Row>, Self::Error>;
 }
+
+/// An entry with some of its changes.
+pub type Excerpt = (LogIndex, Origin, Vec<RowChange>);
 
 /// A change of the archive.
 #[derive(Debug, Clone, PartialEq, Eq)]

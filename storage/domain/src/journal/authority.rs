@@ -3,11 +3,11 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::delta::{Delta, Origin, RowChange, Summary};
+use super::delta::{Delta, RowChange, Summary};
 use super::rows::{declaring_policy, is_grant, subject};
 use crate::effect::{Row, RowKey};
 use crate::feature_level::REVOCATION;
-use crate::id::ResourceId;
+use crate::id::{ResourceId, ResourceKind};
 use crate::rbac::{Subject, is_allowed, may_restrict, root_policy};
 use crate::state::State;
 
@@ -33,7 +33,10 @@ impl<'a> Authority<'a> {
             return policies.all(|policy| self.governs_policy(policy));
         }
         let is_own = |policy: &&ResourceId| *policy.account() == self.summary.account;
-        policies.filter(is_own).chain(self.branch()).any(|policy| self.governs_policy(policy))
+        policies
+            .filter(is_own)
+            .chain(self.summary.scope.branch.as_ref())
+            .any(|policy| self.governs_policy(policy))
     }
 
     /// Whether the actor governs rows that no undo has reverted yet.
@@ -112,18 +115,12 @@ impl<'a> Authority<'a> {
         row: &Row,
     ) -> impl Iterator<Item = ResourceId> + use<> {
         let is_declared_grant = is_grant(row) && declaring_policy(row).is_some();
-        let branch = self.branch().filter(|branch| {
+        let branch = self.summary.scope.branch.as_ref().filter(|branch| {
             change.after.is_none()
                 && !is_declared_grant
                 && subject(row).is_some_and(|id| is_on_path(id, branch))
         });
         delta.governor(self.state, row).into_iter().chain(branch.cloned())
-    }
-
-    /// The policy that the entry has loaded.
-    fn branch(&self) -> Option<&'a ResourceId> {
-        let Origin::Load(policy) = &self.summary.origin else { return None };
-        self.summary.scope.lineage.contains_key(policy).then_some(policy)
     }
 
     fn governs_policy(&self, policy: &ResourceId) -> bool {
@@ -138,8 +135,14 @@ impl<'a> Authority<'a> {
     }
 }
 
+/// The ID of a user has the path after an `@`, with hyphens for slashes.
 fn is_on_path(id: &ResourceId, policy: &ResourceId) -> bool {
-    let rest = id.identifier().strip_prefix(policy.identifier());
-    id.account() == policy.account()
-        && (policy.identifier() == "root" || rest.is_some_and(|rest| rest.starts_with('/')))
+    let (name, branch) = (id.identifier(), policy.identifier());
+    let is_below = match name.rsplit_once('@').filter(|_| id.kind() == ResourceKind::User) {
+        Some((_, path)) => path
+            .strip_prefix(&branch.replace('/', "-"))
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('-')),
+        None => name.strip_prefix(branch).is_some_and(|rest| rest.starts_with('/')),
+    };
+    id.account() == policy.account() && (branch == "root" || is_below)
 }

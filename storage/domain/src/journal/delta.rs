@@ -64,7 +64,9 @@ pub struct Summary {
 /// Who governs an entry. It is empty below [`crate::feature_level::REVOCATION`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scope {
-    /// The policies that the summary names, and those that declared them.
+    /// The policy on whose path the actor was allowed to delete any record.
+    pub branch: Option<ResourceId>,
+    /// That policy, the ones that the summary names, and those that declared them.
     pub lineage: BTreeMap<ResourceId, Incarnation>,
     /// The policies with rows that the last undo has skipped, and that another one may still restore.
     pub remaining: BTreeSet<ResourceId>,
@@ -80,8 +82,13 @@ pub struct Incarnation {
 }
 
 impl Scope {
-    pub(super) fn of<'a>(state: &'a State, policies: impl Iterator<Item = &'a ResourceId>) -> Self {
-        let (mut scope, mut pending) = (Self::default(), policies.collect::<Vec<_>>());
+    pub(super) fn of<'a>(
+        state: &'a State,
+        policies: &'a BTreeSet<ResourceId>,
+        branch: Option<&'a ResourceId>,
+    ) -> Self {
+        let mut scope = Self { branch: branch.cloned(), ..Self::default() };
+        let mut pending: Vec<_> = policies.iter().chain(branch).collect();
         while let Some(id) = pending.pop() {
             let Some(policy) = state.resource(id) else { continue };
             let (created_at, declared_by) = (policy.created_at, policy.policy.clone());

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::archive::Archive;
 use super::delta::{Delta, Origin, RowChange, Summary};
-use super::rows::{created_at, grantee, subject};
-use crate::effect::RowKey;
+use super::rows::{grantee, subject};
+use crate::effect::{Row, RowKey};
 use crate::id::Id;
-use crate::time::{LogIndex, Timestamp};
+use crate::records::Resource;
+use crate::state::State;
+use crate::time::LogIndex;
 
 /// The later removals and undos that concern one entry. The state alone cannot tell a row that the entry removed
 /// from one that was added back and then revoked.
@@ -15,33 +17,34 @@ use crate::time::{LogIndex, Timestamp};
 pub(super) struct Later {
     removals: BTreeMap<RowKey, Vec<LogIndex>>,
     reverted: BTreeSet<RowKey>,
-    /// For each record that a later entry has deleted, its incarnation before the first such entry.
-    incarnations: BTreeMap<Id, Timestamp>,
+    /// For each record that a later entry has deleted, its row before the first such entry.
+    records: BTreeMap<Id, Resource>,
 }
 
 impl Later {
     pub(super) fn read<A: Archive>(
+        state: &State,
         archive: &A,
         entry: LogIndex,
         delta: &Delta,
     ) -> Result<Self, A::Error> {
+        let mut keys: BTreeSet<_> = delta.changes.iter().map(|change| change.key.clone()).collect();
         let rows = delta.changes.iter().flat_map(RowChange::rows);
-        let ids: BTreeSet<&Id> =
-            rows.flat_map(|row| [subject(row), grantee(row)]).flatten().collect();
+        let mut seen = BTreeSet::new();
+        for id in rows.flat_map(|row| [subject(row), grantee(row)]).flatten() {
+            let owners = std::iter::successors(Some(id), |id| Some(&state.resource(id)?.owner));
+            keys.extend(owners.take_while(|id| seen.insert(*id)).cloned().map(RowKey::Resource));
+        }
         let is_wanted = |one: &Summary| one.removed > 0 || matches!(one.origin, Origin::Undo(_));
         let (mut later, mut undos) = (Self::default(), BTreeSet::new());
-        for (index, origin) in archive.entries_after(entry, &is_wanted)? {
+        for (index, origin, changes) in archive.changes_after(entry, &is_wanted, &keys)? {
             let undone = if let Origin::Undo(undone) = origin { Some(undone) } else { None };
             undos.extend(undone.map(|_| index));
             // Taking back a later addition revokes nothing that the entry had.
             let is_rollback = undone.is_some_and(|one| one > entry && !undos.contains(&one));
-            for RowChange { key, before, after } in archive.delta(index)?.changes {
-                let record = if let RowKey::Resource(id) = &key { ids.get(id) } else { None };
-                if record.is_none() && delta.find(&key).is_none() {
-                    continue;
-                }
-                if let Some((id, old)) = record.zip(before.as_deref().and_then(created_at)) {
-                    later.incarnations.entry((*id).clone()).or_insert(old);
+            for RowChange { key, before, after } in changes {
+                if let Some(Row::Resource(id, old)) = before.as_deref() {
+                    later.records.entry(id.clone()).or_insert_with(|| old.clone());
                 }
                 if undone == Some(entry) {
                     later.reverted.insert(key);
@@ -65,8 +68,8 @@ impl Later {
         self.reverted.contains(key)
     }
 
-    /// The incarnation that the entry referred to, if that may no longer be the current one.
-    pub(super) fn incarnation(&self, id: &Id) -> Option<Timestamp> {
-        self.incarnations.get(id).copied()
+    /// The record that the entry referred to, if that may no longer be the current one.
+    pub(super) fn record(&self, id: &Id) -> Option<&Resource> {
+        self.records.get(id)
     }
 }

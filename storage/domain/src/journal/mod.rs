@@ -16,7 +16,7 @@ pub mod rows;
 mod selection;
 pub mod undo;
 
-pub use self::archive::{Archive, Write};
+pub use self::archive::{Archive, Excerpt, Write};
 pub use self::authority::Authority;
 pub use self::delta::{Delta, Incarnation, Origin, RowChange, Scope, Summary};
 pub use self::execute::{execute, reads_archive};

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use super::archive::{Archive, Decision, Write};
 use super::delta::{Delta, Origin, RowChange, Scope, Summary};
 use super::rows::{attached_row, attachment, is_policy_row, policy_row, subject};
-use crate::command::{Actor, Envelope};
+use crate::command::{Actor, Command, Envelope};
 use crate::effect::{Effect, Row, RowKey};
 use crate::feature_level::REVOCATION;
-use crate::id::{ResourceId, RoleId};
+use crate::id::{ResourceId, ResourceKind, RoleId};
 use crate::outcome::Rejection;
 use crate::outcome::reason;
 use crate::state::State;
@@ -132,6 +132,23 @@ impl Applied<'_> {
         context
     }
 
+    /// The policy that was loaded, or the one that owned a deleted branch.
+    fn branch(&self) -> Option<&ResourceId> {
+        if let Origin::Load(policy) = &self.origin {
+            return Some(policy);
+        }
+        let Command::ChangeAccount { required_privileges, .. } = self.envelope.unwrapped().1 else {
+            return None;
+        };
+        let deleted = &required_privileges.first()?.resource;
+        let owner = &self
+            .before
+            .resource(deleted)
+            .filter(|_| self.after.resource(deleted).is_none())?
+            .owner;
+        (owner.kind() == ResourceKind::Policy).then_some(owner)
+    }
+
     /// `None` if no row of the policy has changed.
     fn summary(&self, delta: &Delta) -> Option<Summary> {
         let rows = || delta.changes.iter().flat_map(RowChange::rows);
@@ -157,8 +174,7 @@ impl Applied<'_> {
         };
         let (policies, scope) = if self.after.feature_level() >= REVOCATION {
             let policies = delta.governors(self.after);
-            let loaded = matches!(self.origin, Origin::Load(_)).then_some(target);
-            let scope = Scope::of(self.after, policies.iter().chain(loaded));
+            let scope = Scope::of(self.after, &policies, self.branch());
             (policies, scope)
         } else {
             (delta.governing_policies(self.after, self.envelope.at), Scope::default())

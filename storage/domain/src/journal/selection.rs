@@ -1,6 +1,6 @@
 //! Selects the rows of an entry that an undo reverts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::authority::Authority;
 use super::delta::{Delta, RowChange};
@@ -13,7 +13,7 @@ use crate::id::{Id, ResourceKind};
 use crate::rbac::default_owner;
 use crate::records::Resource;
 use crate::state::State;
-use crate::time::{LogIndex, Timestamp};
+use crate::time::LogIndex;
 
 /// Why an undo leaves a row as it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,8 +88,10 @@ impl<'a> Selection<'a> {
             selection.records.insert(id, verdict);
         }
         while let Some((id, row)) = pending.pop() {
-            // A policy that is declared again takes over its branch.
-            let owner = grantee(row).filter(|owner| owner.kind() != ResourceKind::Policy);
+            // A policy that was declared again for the same owner continues its branch.
+            let owner = grantee(row).filter(|owner| {
+                owner.kind() != ResourceKind::Policy || selection.is_taken_over(owner)
+            });
             let missing = selection.find_missing([grantee(row), declaring_policy(row)]);
             if let Some(reason) = missing.or_else(|| selection.find_replaced([owner])) {
                 selection.records.insert(id, Verdict::Skip(reason));
@@ -186,18 +188,38 @@ impl<'a> Selection<'a> {
     }
 
     fn find_replaced<const N: usize>(&self, ids: [Option<&Id>; N]) -> Option<SkipReason> {
-        let id = ids.into_iter().flatten().find(|id| {
-            let current = self.state.resource(id).map(|record| record.created_at);
-            self.records.get(id) != Some(&Verdict::Revert)
-                && self.incarnation_then(id).is_some_and(|then| Some(then) != current)
-        })?;
+        let id = ids.into_iter().flatten().find(|id| self.replacement(id).is_some())?;
         Some(SkipReason::Replaced(id.clone()))
     }
 
-    fn incarnation_then(&self, id: &Id) -> Option<Timestamp> {
-        match self.delta.find(&RowKey::Resource(id.clone())) {
-            Some(change) => change.rows().find_map(created_at),
-            None => self.later.incarnation(id),
+    /// Whether an owner is a policy that was declared again for somebody else, or belongs to one.
+    pub(super) fn is_taken_over(&self, owner: &Id) -> bool {
+        let (mut policy, mut seen) = (owner, BTreeSet::new());
+        while policy.kind() == ResourceKind::Policy
+            && seen.insert(policy)
+            && let Some((old, Some(new))) = self.replacement(policy)
+        {
+            if !may_inherit(policy, old, new) {
+                return true;
+            }
+            policy = &new.owner;
         }
+        false
+    }
+
+    /// The record that the entry referred to and the one after the undo, if they are different incarnations.
+    fn replacement(&self, id: &Id) -> Option<(&Resource, Option<&Resource>)> {
+        let old = match self
+            .delta
+            .find(&RowKey::Resource(id.clone()))
+            .and_then(|change| change.rows().next())
+        {
+            Some(Row::Resource(_, old)) => old,
+            _ => self.later.record(id)?,
+        };
+        let new = self.state.resource(id);
+        let is_same = self.records.get(id) == Some(&Verdict::Revert)
+            || new.is_some_and(|new| new.created_at == old.created_at);
+        (!is_same).then_some((old, new))
     }
 }

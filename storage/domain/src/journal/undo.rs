@@ -88,7 +88,7 @@ pub fn plan<A: Archive>(
         if !delta.changes.iter().any(|change| authority.governs(&delta, change)) {
             return Ok(refusal(state, &summary, &authority, actor));
         }
-        let later = Later::read(archive, entry, &delta)?;
+        let later = Later::read(state, archive, entry, &delta)?;
         selection = Some(Selection::new(state, &delta, &authority, later));
     }
     let mut planner = Planner::new(state, &delta, &authority, selection, summary.clone());
@@ -391,7 +391,9 @@ impl<'a> Planner<'a> {
             Some(Row::Resource(_, old)) if matches!(row, Row::HostFactoryToken(..)) => {
                 new.created_at == old.created_at
             }
-            Some(Row::Resource(_, old)) => may_inherit(&id, old, new),
+            Some(Row::Resource(_, old)) => {
+                may_inherit(&id, old, new) && !selection.is_taken_over(&new.owner)
+            }
             _ => true,
         };
         fits && !matches!(selection.of_record(&id), Some(Verdict::Skip(_)))
@@ -439,10 +441,8 @@ impl<'a> Planner<'a> {
         authorize(self.current, actor, self.policies)?;
         let mut plan = self.plan;
         if plan.effects.is_empty() && plan.conflicts.is_empty() {
-            plan.conflicts = match plan.summary.undone_by {
-                Some(undo) => [Conflict::AlreadyUndone(undo)].into(),
-                None => plan.skipped.iter().filter_map(skip_as_conflict).collect(),
-            };
+            plan.conflicts.extend(plan.summary.undone_by.map(Conflict::AlreadyUndone));
+            plan.conflicts.extend(plan.skipped.iter().filter_map(skip_as_conflict));
             if plan.conflicts.is_empty() {
                 plan.conflicts.insert(Conflict::NothingToUndo);
             }
