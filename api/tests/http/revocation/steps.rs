@@ -72,6 +72,7 @@ pub(super) enum Step {
     },
     /// Deletes or declares the user `eve`.
     ToggleEve,
+    /// `admin` changes its `restricted_to`, and `ops` tries to undo that.
     RestrictAdmin,
     Set(Branch, usize),
     KvWrite(Branch),

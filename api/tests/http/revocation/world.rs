@@ -112,6 +112,7 @@ impl World {
                     8 + self.counter % 8
                 );
                 self.load(&admin, "PATCH", "root", &text).await;
+                self.undo(&user("ops"), self.server.state.applied_index()).await;
             }
             Step::Set(branch, record) => {
                 self.set(&admin, &id(&format!("variable:{branch}/{}", RECORDS[record].1))).await;
