@@ -181,6 +181,7 @@ async fn host_gets_only_the_privileged_annotations_that_its_factory_allows() {
         assert!(reply.text().contains(name), "{}", reply.text());
     }
     assert_eq!(enroll("a", "rack").await.status, 201);
+    assert_eq!(enroll("with-key", "authn/api-key").await.status, 201);
     let again = enroll("a", "ca/names").await;
     assert_eq!(again.json()["annotations"], serde_json::json!([{"name": "rack", "value": "x"}]));
 

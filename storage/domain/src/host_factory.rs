@@ -23,6 +23,9 @@ pub const ALLOWED_ANNOTATIONS: &str = "host-factory/allowed-annotations";
 /// for.
 const PRIVILEGED_PREFIXES: [&str; 4] = ["authn-", "authn/", "kubernetes/", "ca/"];
 
+/// Conjur's clients send it to ask for an API key, which every enrolled host gets.
+const API_KEY_REQUEST: &str = "authn/api-key";
+
 /// Whether an enrolment creates a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EnrolmentKind {
@@ -83,8 +86,9 @@ pub fn validate_annotations(
             pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
         })
     };
-    let is_privileged =
-        |name: &str| PRIVILEGED_PREFIXES.iter().any(|start| name.starts_with(start));
+    let is_privileged = |name: &str| {
+        name != API_KEY_REQUEST && PRIVILEGED_PREFIXES.iter().any(|start| name.starts_with(start))
+    };
     match annotations.iter().find(|(name, _)| is_privileged(name) && !is_allowed(name)) {
         Some((name, _)) => Err(Rejection::Invalid(reason::privileged_annotation(
             name,
