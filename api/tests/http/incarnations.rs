@@ -122,3 +122,30 @@ async fn load_that_cannot_disable_or_enable_a_role_says_so() {
     assert!(is_ignored(Method::POST, app, open).await);
     assert_eq!(write(&server, &token).await, 401);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn role_of_another_account_can_undo_only_its_own_changes() {
+    let server = start(NEWEST).await;
+    let ask = async |method: Method, uri: &str, body: &'static str| {
+        server.send_as("other/admin", &method, uri, body).await
+    };
+    assert_eq!(ask(Method::GET, "/undo/demo", "").await.status, 403);
+    let permit = "- !permit {role: !user {account: other, id: admin}, privilege: update, resource: !policy root}";
+    server.load_policy("demo", permit).await;
+    assert_eq!(write(&server, &server.auth_header(APP).await).await, 201);
+    replace_host(&server).await;
+    let of_admin = server.state.applied_index();
+    let deletion = "- !delete {record: !variable x}";
+    assert_eq!(ask(Method::PATCH, "/policies/demo/policy/root", deletion).await.status, 201);
+    let own = server.state.applied_index();
+
+    let listed = ask(Method::GET, "/undo/demo?all=true", "").await.json()["entries"].take();
+    assert_eq!((listed.as_array().unwrap().len(), listed[0]["index"].as_u64()), (1, Some(own)));
+    for uri in [format!("/undo/demo/{of_admin}"), format!("/undo/other/{own}")] {
+        assert_eq!(ask(Method::POST, &uri, "").await.status, 422, "{uri}");
+    }
+    assert_eq!(ask(Method::POST, &format!("/undo/demo/{own}"), "").await.status, 200);
+    assert_eq!(server.send_as(APP, &Method::POST, SECRET, "next").await.status, 201);
+    let old = server.send_as("demo/admin", &Method::GET, &format!("{SECRET}?version=1"), "").await;
+    assert_eq!(old.text(), "value");
+}

@@ -14,21 +14,21 @@ use conclave_domain::time::LogIndex;
 use serde_json::json;
 
 use super::viewer::{
-    PAGE_ITEMS_MAX, PAGE_WORK_MAX, Viewer, parse_index, requested_entry, require_own_account,
+    PAGE_ITEMS_MAX, PAGE_WORK_MAX, Viewer, parse_index, requested_account, requested_entry,
 };
 use crate::routes::journal::{row_document, unreadable};
 
 const RESOURCES_NAMED: usize = 3;
 
 pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    require_own_account(call)?;
+    let account = requested_account(call)?;
     let limit = call.number("limit", 1..=PAGE_ITEMS_MAX)?.unwrap_or(20) as usize;
     let before =
         call.query.non_blank("before").map(|text| parse_index("before", text)).transpose()?;
     let through = LogIndex(before.map_or(u64::MAX, |before| before.0.saturating_sub(1)));
     let (wants_all, now) = (call.boolean("all")?, call.now);
     call.with_budget(|view, caller, budget| {
-        let viewer = Viewer::new(view, caller, now)?;
+        let viewer = Viewer::new(view, caller, &account, now)?;
         let retention = viewer.retention;
         let after = if wants_all { retention.deltas_after } else { retention.trash_after };
         let (mut entries, mut work) = (Vec::new(), 0);
@@ -55,11 +55,11 @@ pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 }
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    let (entry, now) = (requested_entry(call)?, call.now);
+    let (account, entry, now) = (requested_account(call)?, requested_entry(call)?, call.now);
     let limit = call.number("limit", 1..=PAGE_ITEMS_MAX)?.unwrap_or(100) as usize;
     let offset = call.number("offset", 0..=u32::MAX)?.unwrap_or(0) as usize;
     call.with_view(|view, caller| {
-        let viewer = Viewer::new(view, caller, now)?;
+        let viewer = Viewer::new(view, caller, &account, now)?;
         let oldest = viewer.retention.deltas_after.0 + 1;
         if entry.0 < oldest {
             return Err(ApiError::Gone {

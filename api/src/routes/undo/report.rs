@@ -53,7 +53,7 @@ pub(super) struct Report {
 impl Report {
     pub(super) fn empty(viewer: &Viewer<'_>, entry: LogIndex) -> Self {
         Self {
-            account: viewer.subject.role.account().clone(),
+            account: viewer.account.clone(),
             entry,
             index: None,
             changes: Vec::new(),

@@ -13,7 +13,7 @@ use conclave_domain::access_change::Preview;
 use conclave_domain::budget::Budget;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::id::ResourceKind;
-use conclave_domain::journal::undo::{self, Plan};
+use conclave_domain::journal::undo::Plan;
 use conclave_domain::journal_types::JournalCommand;
 use conclave_domain::outcome::Rejection;
 use conclave_domain::rbac;
@@ -25,12 +25,13 @@ use serde_json::json;
 
 use super::conflicts;
 use super::report::Report;
-use super::viewer::{Viewer, requested_entry};
+use super::viewer::{Viewer, requested_account, requested_entry};
 use crate::policy_load::plan::{PlanError, review_undo};
 use crate::routes::journal::unreadable;
 use crate::routes::policies::dry_run::access_document;
 
 pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    requested_account(call)?;
     let (entry, is_dry_run, user) = (requested_entry(call)?, call.boolean("dryRun")?, call.user());
     let (operation, did, to_do) = if is_dry_run {
         ("validate", "previewed the undo of", "preview the undo of")
@@ -104,11 +105,10 @@ async fn repeated(
     entry: LogIndex,
     command: &RequestId,
 ) -> Result<Report, ApiError> {
-    let now = call.now;
+    let (account, now) = (call.account()?.clone(), call.now);
     call.scan(|view, caller, _| {
-        let viewer = Viewer::new(view, caller, now)?;
-        let plan = undo::plan(view.state, &viewer.journal, entry, Some(viewer.subject), now);
-        let mut report = match plan.map_err(unreadable)? {
+        let viewer = Viewer::new(view, caller, &account, now)?;
+        let mut report = match viewer.plan(entry)? {
             Ok(plan) => Report::planned(&viewer, plan),
             Err(_) => Report::empty(&viewer, entry),
         };
@@ -125,10 +125,10 @@ async fn with_plan<T>(
     work: impl FnOnce(&Viewer<'_>, Plan, Budget<'_>) -> Result<T, ApiError>,
 ) -> Result<T, ApiError> {
     let (now, settings) = (call.now, Arc::clone(&call.services.settings()));
+    let account = call.account()?.clone();
     call.scan(|view, caller, budget| {
-        let viewer = Viewer::new(view, caller, now)?;
-        let plan = undo::plan(view.state, &viewer.journal, entry, Some(viewer.subject), now);
-        let plan = match plan.map_err(unreadable)? {
+        let viewer = Viewer::new(view, caller, &account, now)?;
+        let plan = match viewer.plan(entry)? {
             Err(Rejection::UndoExpired) => return Err(expired(&viewer, entry, budget)?),
             Err(Rejection::Forbidden { resource, .. }) if resource.kind() == ResourceKind::User => {
                 return Err(only_admin());

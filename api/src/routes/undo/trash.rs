@@ -10,17 +10,17 @@ use conclave_domain::id::ResourceKind;
 use conclave_domain::journal::{Archive, RowChange, Summary};
 use conclave_domain::time::LogIndex;
 
-use super::viewer::{PAGE_ITEMS_MAX, PAGE_WORK_MAX, Viewer, require_own_account};
+use super::viewer::{PAGE_ITEMS_MAX, PAGE_WORK_MAX, Viewer, requested_account};
 use crate::routes::journal::unreadable;
 
 pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
-    require_own_account(call)?;
+    let account = requested_account(call)?;
     let limit = call.number("limit", 1..=PAGE_ITEMS_MAX)?.unwrap_or(100) as usize;
     let cursor = call.query.non_blank("cursor").map(parse_cursor).transpose()?;
     let (through, first_row) = cursor.unwrap_or((LogIndex(u64::MAX), 0));
     let now = call.now;
     call.with_budget(|view, caller, budget| {
-        let viewer = Viewer::new(view, caller, now)?;
+        let viewer = Viewer::new(view, caller, &account, now)?;
         let (mut secrets, mut work) = (Vec::new(), 0);
         let next = viewer.scan(viewer.retention.trash_after, through, budget, |summary| {
             work += 1;

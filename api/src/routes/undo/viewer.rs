@@ -9,9 +9,12 @@ use conclave_api_core::ports::View;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::time;
 use conclave_domain::budget::Budget;
+use conclave_domain::id::AccountName;
 use conclave_domain::journal::rows::subject;
+use conclave_domain::journal::undo::{self, Plan};
 use conclave_domain::journal::{Authority, Delta, RowChange, Summary};
 use conclave_domain::journal_types::Retention;
+use conclave_domain::outcome::{Rejection, reason};
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
 use conclave_domain::time::{LogIndex, Timestamp};
@@ -23,9 +26,15 @@ use crate::routes::journal::{require_journal, unreadable};
 pub(super) const PAGE_WORK_MAX: usize = 20_000;
 pub(super) const PAGE_ITEMS_MAX: u32 = 1000;
 
-/// Refuses a path with another account than the caller's.
-pub(super) fn require_own_account(call: &RequestContext) -> Result<(), ApiError> {
-    if call.account()? == call.caller()?.role.account() { Ok(()) } else { Err(ApiError::FORBIDDEN) }
+/// The account in the path. A role of another account must have a privilege in it.
+pub(super) fn requested_account(call: &mut RequestContext) -> Result<AccountName, ApiError> {
+    let account = call.account()?.clone();
+    let is_admitted = call.with_view(|view, caller| {
+        let visible =
+            || rbac::visible_resources(view.state, caller.as_subject(), Some(&account), None);
+        Ok(caller.account == account || visible().next().is_some())
+    })?;
+    if is_admitted { Ok(account) } else { Err(ApiError::FORBIDDEN) }
 }
 
 pub(super) fn parse_index(name: &str, text: &str) -> Result<LogIndex, ApiError> {
@@ -36,7 +45,6 @@ pub(super) fn parse_index(name: &str, text: &str) -> Result<LogIndex, ApiError> 
 
 /// The entry in the path.
 pub(super) fn requested_entry(call: &RequestContext) -> Result<LogIndex, ApiError> {
-    require_own_account(call)?;
     parse_index("index", call.params.name.as_deref().unwrap_or_default())
 }
 
@@ -46,6 +54,7 @@ pub(super) struct Viewer<'a> {
     pub(super) journal: Journal<'a>,
     pub(super) retention: &'a Retention,
     pub(super) subject: Subject<'a>,
+    pub(super) account: &'a AccountName,
     pub(super) now: Timestamp,
     is_auditor: bool,
 }
@@ -54,18 +63,31 @@ impl<'a> Viewer<'a> {
     pub(super) fn new(
         view: &'a View<'_>,
         caller: &'a VerifiedToken,
+        account: &'a AccountName,
         now: Timestamp,
     ) -> Result<Self, ApiError> {
         let (state, subject) = (view.state, caller.as_subject());
-        let is_auditor =
-            rbac::is_allowed(state, subject, "read", &rbac::audit_resource(subject.role.account()));
+        let is_auditor = caller.account == *account
+            && rbac::is_allowed(state, subject, "read", &rbac::audit_resource(account));
         Ok(Self {
             state,
             journal: view.journal(),
             retention: require_journal(state)?,
             subject,
+            account,
             now,
             is_auditor,
+        })
+    }
+
+    /// Plans the undo of an entry of this account.
+    pub(super) fn plan(&self, entry: LogIndex) -> Result<Result<Plan, Rejection>, ApiError> {
+        let plan = undo::plan(self.state, &self.journal, entry, Some(self.subject), self.now);
+        Ok(match plan.map_err(unreadable)? {
+            Ok(plan) if plan.summary.account != *self.account => {
+                Err(Rejection::Invalid(reason::not_a_change(entry.0)))
+            }
+            plan => plan,
         })
     }
 
@@ -87,7 +109,8 @@ impl<'a> Viewer<'a> {
     }
 
     fn is_in_account(&self, summary: &Summary) -> bool {
-        summary.account == *self.subject.role.account()
+        summary.account == *self.account
+            && summary.is_open_to(self.state, self.subject.role)
             && !self.retention.predates(summary.index, &summary.account)
     }
 

@@ -70,6 +70,8 @@ pub(super) enum Step {
         branch: Branch,
         as_owner: bool,
     },
+    /// The `admin` of the account `other` gets `update` on a branch, and deletes a record there.
+    PartnerDeletes(Branch, usize),
     /// Deletes or declares the user `eve`.
     ToggleEve,
     /// `admin` changes its `restricted_to`, and `ops` tries to undo that.
@@ -141,6 +143,7 @@ fn step() -> impl Strategy<Value = Step> {
         12 => (select(&[Who::Admin, Who::Ops][..]), branch()).prop_map(|(who, branch)| Step::DeleteBranch(who, branch)),
         3 => branch().prop_map(Step::Lend),
         10 => (branch(), any::<bool>()).prop_map(|(branch, as_owner)| Step::Foreign { branch, as_owner }),
+        6 => (branch(), 0..3_usize).prop_map(|(branch, record)| Step::PartnerDeletes(branch, record)),
         10 => Just(Step::ToggleEve),
         4 => Just(Step::RestrictAdmin),
         15 => (branch(), 0..2_usize).prop_map(|(branch, record)| Step::Set(branch, record)),

@@ -101,6 +101,15 @@ impl World {
                 self.load(&self.who(who, branch), method, policy, &statement.text(&prefix)).await;
             }
             Step::Foreign { branch, as_owner } => self.load_elsewhere(branch, as_owner).await,
+            Step::PartnerDeletes(branch, record) => {
+                let partner = "!user {account: other, id: admin}";
+                let text = format!(
+                    "- !permit {{role: {partner}, privileges: [create, update], resource: !policy {branch}}}"
+                );
+                self.load(&admin, "POST", "root", &text).await;
+                let text = Statement::Delete(record).text("");
+                self.load(&id("other:user:admin"), "PATCH", branch, &text).await;
+            }
             Step::ToggleEve => {
                 let exists = self.now.incarnation(&user("eve")).is_some();
                 let text = if exists { "- !delete {record: !user eve}" } else { "- !user eve" };
@@ -164,13 +173,18 @@ impl World {
     }
 
     pub(super) async fn load(&mut self, actor: &Id, method: &str, policy: &str, text: &str) {
-        let request = self.load_request(actor, method, policy, text);
+        let request = self.load_request(actor, method, id(&format!("policy:{policy}")), text);
         self.send(request).await;
     }
 
     pub(super) async fn undo(&mut self, actor: &Id, entry: u64) -> Reply {
         let request = self.request(actor, "POST", format!("/undo/demo/{entry}"), "");
-        self.send(Request { intent: Intent::Undo(entry), ..request }).await
+        self.send(Request {
+            intent: Intent::Undo(entry),
+            account: user("admin").account().clone(),
+            ..request
+        })
+        .await
     }
 
     pub(super) async fn delete_branch(&mut self, actor: &Id, branch: Branch) {
@@ -217,12 +231,13 @@ impl World {
             )
         };
         self.set(&admin, &id("other:variable:v")).await;
-        self.load(&admin, "PATCH", "root", &text).await;
+        self.send(self.load_request(&admin, "PATCH", id("other:policy:root"), &text)).await;
     }
 
     async fn recreate_account(&mut self) {
         let (admin, root) = (id("other:user:admin"), id("!:user:admin"));
-        let bootstrap = self.load_request(&admin, "POST", "root", "- !variable bootstrap");
+        let bootstrap =
+            self.load_request(&admin, "POST", id("other:policy:root"), "- !variable bootstrap");
         self.send(bootstrap.clone()).await;
         for (method, uri) in [("DELETE", "/accounts/other"), ("POST", "/accounts?id=other")] {
             let request = self.request(&root, method, uri.to_owned(), "");
@@ -351,11 +366,10 @@ impl World {
         self.tokens[&incarnation].clone()
     }
 
-    fn load_request(&self, actor: &Id, method: &str, policy: &str, text: &str) -> Request {
-        let account = actor.account();
-        let request =
-            self.request(actor, method, format!("/policies/{account}/policy/{policy}"), text);
-        Request { intent: Intent::Load(id(&format!("{account}:policy:{policy}"))), ..request }
+    fn load_request(&self, actor: &Id, method: &str, policy: Id, text: &str) -> Request {
+        let account = policy.account().clone();
+        let uri = format!("/policies/{account}/policy/{}", policy.identifier());
+        Request { intent: Intent::Load(policy), account, ..self.request(actor, method, uri, text) }
     }
 
     fn request(&self, actor: &Id, method: &str, uri: String, body: &str) -> Request {

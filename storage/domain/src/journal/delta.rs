@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::rows::{created_at, declaring_policy, is_equivalent, is_grant, subject};
 use crate::effect::{Row, RowKey};
 use crate::event::Event;
+use crate::feature_level::REVOCATION;
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::journal_types::Attachment;
 use crate::rbac::root_policy;
@@ -101,6 +102,12 @@ impl Scope {
 }
 
 impl Summary {
+    /// Whether the entry exists for a role. In another account than its own, only its own changes do.
+    pub fn is_open_to(&self, state: &State, role: &RoleId) -> bool {
+        *role.account() == self.account
+            || (self.actor.as_ref() == Some(role) && state.feature_level() >= REVOCATION)
+    }
+
     /// The time from which the period for an undo is measured.
     pub fn undo_period_start(&self, state: &State) -> Timestamp {
         state.retention_time().map_or(self.at, |row| row.earliest_time_of(self.index, self.at))

@@ -131,7 +131,7 @@ fn check_entry(
     let retention = state.retention().filter(|retention| entry > retention.trash_after);
     let retention = retention.ok_or(Rejection::UndoExpired)?;
     let summary = summary
-        .filter(|summary| actor.is_none_or(|actor| *actor.role.account() == summary.account))
+        .filter(|summary| actor.is_none_or(|actor| summary.is_open_to(state, actor.role)))
         .filter(|summary| !retention.predates(entry, &summary.account))
         .ok_or_else(|| Rejection::Invalid(reason::not_a_change(entry.0)))?;
     if summary.is_final(state, now) { Err(Rejection::UndoExpired) } else { Ok(summary) }
