@@ -179,6 +179,27 @@ async fn search_for_an_id_of_another_account_is_not_shown_to_that_account() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn account_that_is_created_again_under_a_slow_clock_sees_no_earlier_records() {
+    let server = TestServer::new();
+    server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+    server.load_policy("other", POLICY).await;
+    let root = async |method, uri| server.send_as("!/admin", &method, uri, "").await;
+    assert!(root(Method::DELETE, "/accounts/other").await.status.is_success());
+    server.clock.set_back(Duration::from_secs(30));
+    let created = root(Method::POST, "/accounts?id=other").await.json();
+    let key = created["api_key"].as_str().unwrap().to_owned();
+    server.api_keys.lock().unwrap().insert("other/admin".to_owned(), key);
+    server.load_policy("other", &POLICY.replace("bob", "carol")).await;
+    let records: Vec<_> = server.audit_records().iter().map(Value::to_string).collect();
+    server.append_audit_records(&records);
+
+    for path in ["/audit", "/audit/records"] {
+        let text = server.send_as("other/alice", &Method::GET, path, "").await.text();
+        assert!(text.contains("other:user:carol") && !text.contains("other:user:bob"), "{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn audit_search_is_bounded_and_reports_where_it_stopped() {
     let mut records = vec![audit_record("demo:user:alice", "demo:variable:x", 1)];
     records.extend((2..=20_500).map(|at| audit_record("demo:user:bob", "demo:variable:x", at)));

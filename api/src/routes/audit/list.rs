@@ -21,6 +21,7 @@ use conclave_storage::audit::{AuditChain, AuditQuery, IdField, Order};
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 
+use super::predecessor::first_own_record;
 use super::request;
 
 /// Number of the oldest record searched. To continue, send it as `before`.
@@ -44,7 +45,8 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     search.filter.since = access.since(search.filter.since);
     let is_paged = call.query.is_true("paged");
     let page = access.search(call, move |view, budget| {
-        let found = search.run(view.audit_chain(), budget);
+        let found =
+            search.run(view.audit_chain(), first_own_record(view, &account, budget)?, budget);
         response(found.map_err(|fault| request::unreadable_chain(&fault))?, is_paged)
     });
     page.await
@@ -140,8 +142,13 @@ impl Search {
         })
     }
 
-    /// Searches from the newest record to the oldest.
-    fn run(&self, chain: AuditChain<'_>, budget: Budget<'_>) -> Result<Found, StorageError> {
+    /// Searches from the newest record back to the number `first`.
+    fn run(
+        &self,
+        chain: AuditChain<'_>,
+        first: u64,
+        budget: Budget<'_>,
+    ) -> Result<Found, StorageError> {
         let (mut found, words) = (Found::default(), self.filter.lowercase_words());
         let (mut skip, mut examined) = (self.offset, 0);
         let visit = |number, record: audit::AuditRecord| {
@@ -167,7 +174,7 @@ impl Search {
         };
         let progress = chain.search(
             &self.query(),
-            0..self.before.unwrap_or(u64::MAX),
+            first..self.before.unwrap_or(u64::MAX).max(first),
             Order::NewestFirst,
             visit,
         )?;

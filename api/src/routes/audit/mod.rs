@@ -2,5 +2,6 @@
 
 pub(crate) mod history;
 pub(crate) mod list;
+mod predecessor;
 pub(crate) mod records;
 mod request;

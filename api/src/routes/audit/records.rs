@@ -5,6 +5,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 
+use super::predecessor::first_own_record;
 use super::request::{add_audit_event, authorize, common_filter, number, text, unreadable_chain};
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
@@ -12,7 +13,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let access = authorize(call)?;
     let query = &call.query;
     let common = common_filter(query)?;
-    let filter = AuditFilter {
+    let mut filter = AuditFilter {
         from: number(query, "from")?.unwrap_or(0),
         node: number(query, "node")?,
         operation: text(query, "operation"),
@@ -22,6 +23,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     };
     let account = call.caller()?.account.clone();
     let page = access.search(call, move |view, budget| {
+        filter.from = filter.from.max(first_own_record(view, &account, budget)?);
         let page = filter.search(view.audit_chain(), Some(&account), budget);
         Ok(ApiResponse::json(&page.map_err(|fault| unreadable_chain(&fault))?))
     });

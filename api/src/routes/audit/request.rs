@@ -43,7 +43,8 @@ pub(super) struct Access {
 }
 
 impl Access {
-    /// The start of a search. Records name their account, so older ones belong to a deleted one of the same name.
+    /// The start of a search. Records name their account, so older ones belong to a deleted one of the same name,
+    /// even if they reach the chain after its deletion.
     pub(super) fn since(&self, requested: Option<String>) -> Option<String> {
         requested.max(Some(self.account_created_at.clone()))
     }
