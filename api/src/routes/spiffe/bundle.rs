@@ -9,7 +9,7 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::base64;
 use conclave_api_types::certificates::TrustBundle;
 use conclave_domain::ca_policy::profile::REFRESH_HINT;
-use conclave_domain::ca_policy::trust::{root_of, trusted_roots};
+use conclave_domain::ca_policy::trust::{trust_sequence, trusted_roots};
 use conclave_x509::PublicKeyParts;
 use conclave_x509::file::stored_certificates;
 use http::header::HeaderValue;
@@ -44,11 +44,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let now = call.now;
     let found = call.with_unauthenticated_view(|view| {
         let cas = view.state.service_cas();
-        let record = cas.ca(&ca).ok_or(ApiError::NOT_FOUND)?;
-        let root = root_of(view.state, &ca)
-            .and_then(|root| cas.ca(&root))
-            .map_or(0, |root| root.generations_modified.0);
-        let sequence = record.generations_modified.0.max(root);
+        let sequence = trust_sequence(view.state, &ca, now).ok_or(ApiError::NOT_FOUND)?;
         let mut keys: Vec<Value> =
             trusted_roots(view.state, &ca, now).iter().filter_map(|root| of_root(root)).collect();
         keys.extend(cas.jwt_keys(&ca).map(|(_, key)| {

@@ -55,6 +55,18 @@ pub fn trusted_roots(state: &State, ca: &CaId, now: Timestamp) -> Vec<String> {
         .collect()
 }
 
+/// A number that grows with each change of [`trusted_roots`]; `None` if the CA has no keys.
+pub fn trust_sequence(state: &State, ca: &CaId, now: Timestamp) -> Option<u64> {
+    let (cas, root) = (state.service_cas(), root_of(state, ca));
+    let of_root = root.as_ref().and_then(|root| cas.ca(root)).map(|one| one.generations_modified.0);
+    let modified = cas.ca(ca)?.generations_modified.0.max(of_root.unwrap_or_default());
+    // A retired root is withdrawn before its generation is removed.
+    let trusted = trusted_roots(state, ca, now);
+    let generations = root.iter().chain([ca]).flat_map(|one| cas.generations(one));
+    let withdrawn = generations.filter(|(_, one)| !trusted.contains(&one.material.root_pem));
+    Some(modified + withdrawn.count() as u64)
+}
+
 /// Whether a generation is a retired root below which no CA has a key. It may be kept for its CRL, but is not trusted.
 pub fn is_unused_root(state: &State, ca: &CaId, generation: &CaGeneration) -> bool {
     let cas = state.service_cas();

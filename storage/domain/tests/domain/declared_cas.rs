@@ -3,6 +3,7 @@
 
 use conclave_domain::ca_policy::profile::{CertificateUsage, Profile};
 use conclave_domain::ca_policy::review;
+use conclave_domain::ca_policy::trust::{trust_sequence, trusted_roots};
 use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
 use conclave_domain::effect::{Effect, Row, RowKey};
 use conclave_domain::event::Event;
@@ -18,8 +19,9 @@ use conclave_domain::pki::certificate_command::{
 use conclave_domain::pki::command::CaCommand;
 use conclave_domain::pki::issuance::{Issuance, KeyDigest, Protocol, SignedCertificate};
 use conclave_domain::pki::records::{
-    CaConfig, CaId, CertificateId, GenerationId, RevocationList, Serial,
+    CaConfig, CaId, CertificateId, GenerationId, GenerationStatus, RevocationList, Serial,
 };
+use conclave_domain::pki::rows::{CaRow, CaRowKey};
 use conclave_domain::records::{
     Annotation, Fingerprint, Permission, PermissionKey, RequestId, Resource, Role, Sealed,
     SecretVersion, Version,
@@ -431,4 +433,26 @@ fn new_roots_do_not_copy_a_key_that_was_destroyed_after_it_was_read() {
             is_accepted
         );
     }
+}
+
+#[test]
+fn sequence_grows_when_another_ca_was_the_last_below_a_retired_root() {
+    let mut state = Cluster::new().state;
+    let first = |ca: &CaId| GenerationId { ca: ca.clone(), number: 1 };
+    let record = state.service_cas().ca(&ca()).unwrap().clone();
+    let mut old = state.service_cas().generation(&first(&ca())).unwrap().clone();
+    (old.material.root_pem, old.status) = ("old".into(), GenerationStatus::Retired { since: NOW });
+    let other = CaId { name: "team".to_owned(), ..ca() };
+    for one in [ca().shared_root(), other.clone()] {
+        let generation = CaRow::Generation(first(&one), old.clone());
+        for row in [CaRow::Ca(one, record.clone()), generation] {
+            state.apply(&Effect::put(Row::ServiceCa(row)));
+        }
+    }
+    let bundle = |state: &State| {
+        (trusted_roots(state, &ca(), NOW).len(), trust_sequence(state, &ca(), NOW).unwrap())
+    };
+    let (roots, sequence) = bundle(&state);
+    state.apply(&Effect::Delete(RowKey::ServiceCa(CaRowKey::Generation(first(&other)))));
+    assert_eq!(bundle(&state), (roots - 1, sequence + 1));
 }
