@@ -49,7 +49,7 @@ pub struct LoadedCertificates {
     pub certificate: CertificateKey,
     /// Generations of the roots that it trusts.
     pub roots: Vec<u32>,
-    /// All certificates that it can present, each with its [`chain_fingerprint`].
+    /// All certificates that it can present, each with its chain as PEM.
     pub presentable: BTreeMap<CertificateKey, String>,
     /// Hex SHA-256 of its own certificate.
     pub fingerprint: String,
@@ -89,7 +89,10 @@ impl CertificateReport {
         let is_it =
             |(name, generation): &(String, u32)| *name == key.name && *generation == key.generation;
         self.presentable.iter().any(is_it)
-            && self.imported.as_ref().is_none_or(|all| all.contains(&chain_fingerprint(record)))
+            && self
+                .imported
+                .as_ref()
+                .is_none_or(|all| all.contains(&chain_fingerprint(&record.certificate.chain_pem)))
     }
 }
 
@@ -107,7 +110,7 @@ impl From<&LoadedCertificates> for CertificateReport {
                 .keys()
                 .map(|key| (key.name.clone(), key.generation))
                 .collect(),
-            imported: Some(imported.map(|(_, fingerprint)| fingerprint.clone()).collect()),
+            imported: Some(imported.map(|(_, chain)| chain_fingerprint(chain)).collect()),
             stopgap: loaded.stopgap,
             loaded_at: loaded.loaded_at.0,
             clock: loaded.loaded_at.0,
@@ -429,8 +432,8 @@ fn key_algorithm(certificate: &Certificate) -> String {
 }
 
 /// Hex SHA-256 of a whole chain. It identifies a certificate whose name and generation were reused after a removal.
-pub fn chain_fingerprint(record: &CertificateRecord) -> String {
-    hex(&sha256(record.certificate.chain_pem.as_bytes()))
+fn chain_fingerprint(chain_pem: &str) -> String {
+    hex(&sha256(chain_pem.as_bytes()))
 }
 
 /// Hex SHA-256 of the first certificate of a chain.

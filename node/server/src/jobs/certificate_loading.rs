@@ -17,8 +17,7 @@ use tokio::time::Instant;
 
 use crate::cluster::certificates;
 use crate::cluster_ca::inventory::{
-    CertificateReport, LoadedCertificates, ReportSnapshot, chain_fingerprint, fingerprint,
-    list_certificates,
+    CertificateReport, LoadedCertificates, ReportSnapshot, fingerprint, list_certificates,
 };
 use crate::cluster_ca::issuer::{self, ClusterIssuer, validity_of};
 use crate::cluster_ca::report_schedule::ReportSchedule;
@@ -149,7 +148,7 @@ fn presentable(state: &State) -> BTreeMap<CertificateKey, String> {
     let found = state.certificates().filter(|(key, _)| {
         key.name == CLUSTER_CERT || prefixes.iter().any(|prefix| key.name.starts_with(prefix))
     });
-    found.map(|(key, record)| (key.clone(), chain_fingerprint(record))).collect()
+    found.map(|(key, record)| (key.clone(), record.certificate.chain_pem.clone())).collect()
 }
 
 /// If the node's own certificate is not valid, because it was down for long or the clocks were wrong, it issues a
