@@ -1,12 +1,15 @@
 """Tests PyPI `conjur` 7.1.0, the Python command line of Conjur, against the leader and a standby, and reading commands
 against a follower. Runs inside `conclave dev --run`."""
 
+import importlib
 import json
+import multiprocessing
 import os
 import pathlib
-import subprocess
+import runpy
 import sys
 import tempfile
+import warnings
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "support"))
 from cases import Case, run_all  # noqa: E402
@@ -21,6 +24,35 @@ NODES = json.loads((FOLDER / "nodes.json").read_text())
 STANDBY = next(n["url"] for n in NODES if n["role"] == "voter" and n["url"] != LEADER)
 FOLLOWER = next(n["url"] for n in NODES if n["role"] == "follower")
 
+# Importing these takes most of the time of a command, so each command runs in a fork of this process. The client's
+# own modules read the home directory when they are imported, so they are not among them.
+for library in ("aiohttp", "keyring", "OpenSSL", "urllib3", "yaml"):
+    importlib.import_module(library)
+
+
+def become_cli(args, environment, outputs):
+    os.environ.clear()
+    os.environ.update(environment)
+    for descriptor, file in enumerate(outputs, start=1):
+        os.dup2(file.fileno(), descriptor)
+    warnings.simplefilter("ignore")
+    sys.argv = [CLI, *args]
+    runpy.run_path(CLI, run_name="__main__")
+
+
+def run_cli(args, environment):
+    """Returns the exit code, the output and the error output of one command."""
+    with tempfile.TemporaryFile("w+") as stdout, tempfile.TemporaryFile("w+") as stderr:
+        process = multiprocessing.get_context("fork").Process(
+            target=become_cli, args=(args, environment, (stdout, stderr)), daemon=True
+        )
+        process.start()
+        process.join(60)
+        assert process.exitcode is not None, f"conjur {' '.join(args)} did not exit"
+        stdout.seek(0)
+        stderr.seek(0)
+        return process.exitcode, stdout.read(), stderr.read()
+
 
 class Person:
     """A user with a home directory."""
@@ -33,17 +65,13 @@ class Person:
             "HOME": self.home,
             # No keyring service runs here: logins go to ~/.netrc.
             "PYTHON_KEYRING_BACKEND": "keyring.backends.null.Keyring",
-            "PYTHONWARNINGS": "ignore",
         }
         self("init", "-u", url, "-a", "dev", "-c", CERT)
 
     def __call__(self, *args, fails=False):
-        done = subprocess.run(
-            [CLI, *args], env=self.env, capture_output=True, text=True, timeout=60, check=False
-        )
-        said = f"conjur {' '.join(args)}: {done.returncode}\n{done.stdout}\n{done.stderr}"
-        assert (done.returncode != 0) == fails, said
-        return done.stderr + done.stdout if fails else done.stdout
+        code, stdout, stderr = run_cli(args, self.env)
+        assert (code != 0) == fails, f"conjur {' '.join(args)}: {code}\n{stdout}\n{stderr}"
+        return stderr + stdout if fails else stdout
 
     def file(self, name, text):
         path = pathlib.Path(self.home, name)
