@@ -9,6 +9,7 @@ use conclave_domain::time::Clock;
 use conclave_storage::StateStore;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::leaderless::Leaderless;
 use crate::outage::Outage;
 use crate::ports::{ProposeError, Proposer};
 use crate::timeline::promotion;
@@ -52,6 +53,9 @@ pub enum CommitError {
     /// This node must not use its state.
     #[error("{}", .0.reason())]
     OutOfService(Outage),
+    /// This node's site has lost its leader. The command was not applied.
+    #[error("{}", .0.reason())]
+    Leaderless(Leaderless),
     /// See [`Sender::Client`].
     #[error("the client disconnected while there was no leader")]
     Abandoned,
@@ -88,6 +92,15 @@ pub async fn commit(
         {
             return Err(CommitError::OutOfService(outage));
         }
+        if let Some(leaderless) = Leaderless::of(proposer, state)
+            && (matches!(sender, Sender::Client { .. }) || has_lost_contact(proposer))
+        {
+            return Err(if is_in_doubt {
+                ProposeError::OutcomeUnknown.into()
+            } else {
+                CommitError::Leaderless(leaderless)
+            });
+        }
         let leadership = proposer.leadership();
         let at = if let Sender::Client { clock, .. } = sender { clock.now() } else { envelope.at };
         let bytes = command::codec::encode_at(envelope, at);
@@ -121,6 +134,11 @@ pub async fn commit(
             return Err(ProposeError::OutcomeUnknown.into());
         }
     }
+}
+
+/// A node that is only starting or catching up can still forward its own commands.
+fn has_lost_contact(proposer: &dyn Proposer) -> bool {
+    proposer.staleness().is_some() && proposer.status().leader.is_none()
 }
 
 fn is_temporary(error: &ProposeError, sender: Sender<'_>) -> bool {

@@ -14,6 +14,7 @@ use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
 
+use crate::leaderless::Leaderless;
 use crate::ports::{ProposeError, ReadError, Refusal};
 use crate::wire::json;
 
@@ -203,8 +204,10 @@ pub enum ApiError {
     /// Temporarily unavailable: sealed, overloaded, without a leader, or the outcome of a write is
     /// unknown.
     Unavailable {
-        /// Why, for the log and the header `X-Conclave-Reason`.
+        /// Why, for the log, the body and the header `X-Conclave-Reason`.
         reason: Cow<'static, str>,
+        /// Whether it lasts until an operator acts. The response then has no `Retry-After`.
+        needs_operator: bool,
     },
     /// Disks are nearly full: writes are refused, reads still work.
     DiskFull(String),
@@ -253,7 +256,7 @@ impl ApiError {
 
     /// Temporarily unavailable; clients may retry.
     pub fn unavailable(reason: impl Into<Cow<'static, str>>) -> Self {
-        Self::Unavailable { reason: reason.into() }
+        Self::Unavailable { reason: reason.into(), needs_operator: false }
     }
 
     /// The status.
@@ -354,7 +357,7 @@ impl ApiError {
             )
             .into(),
             Self::TooManyFailures { .. } => "too many failed attempts".into(),
-            Self::Unavailable { reason } | Self::Credential { reason, .. } => {
+            Self::Unavailable { reason, .. } | Self::Credential { reason, .. } => {
                 reason.as_ref().into()
             }
             Self::Internal(_) => "internal error".into(),
@@ -371,8 +374,8 @@ impl ApiError {
             | Self::Plain(..)
             | Self::BodyTooLarge { .. }
             | Self::TooManyFailures { .. }
-            | Self::Unavailable { .. }
             | Self::Internal(_) => return None,
+            Self::Unavailable { .. } => plain("unavailable"),
             Self::BadRequest(_) => plain("bad_request"),
             Self::ReauthenticationRequired => plain("reauthentication_required"),
             Self::IssuerMissing { id } => json!({"error": {
@@ -463,7 +466,8 @@ impl ApiError {
         } else if let Self::TooManyFailures { retry_after } = self {
             Some(retry_after.as_secs().max(1))
         } else {
-            matches!(self, Self::Unavailable { .. } | Self::LeaseLimit(_)).then_some(1)
+            matches!(self, Self::Unavailable { needs_operator: false, .. } | Self::LeaseLimit(_))
+                .then_some(1)
         }
     }
 
@@ -488,7 +492,7 @@ impl ApiError {
         if let Some(seconds) = self.retry_after() {
             headers.insert(RETRY_AFTER, HeaderValue::from(seconds));
         }
-        let reason = if let Self::Unavailable { reason } = &self {
+        let reason = if let Self::Unavailable { reason, .. } = &self {
             Some(&**reason)
         } else if let Self::DiskFull(reason) = &self {
             Some(reason.as_str())
@@ -580,6 +584,12 @@ impl From<ProposeError> for ApiError {
             | ProposeError::OutcomeUnknown
             | ProposeError::Stopped => Self::unavailable(error.to_string()),
         }
+    }
+}
+
+impl From<Leaderless> for ApiError {
+    fn from(leaderless: Leaderless) -> Self {
+        Self::Unavailable { reason: leaderless.reason().into(), needs_operator: true }
     }
 }
 

@@ -10,8 +10,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::disk_space::StorageStatus;
+use crate::leaderless::Leaderless;
 use crate::outage::Outage;
-use crate::ports::{ClusterStatus, NodeHealth, RaftRole};
+use crate::ports::{ClusterStatus, NodeHealth, ProposeError, RaftRole};
 use crate::services::Services;
 
 /// A leader without a majority stays ready for this long; by then the others elect a new one. They
@@ -32,6 +33,7 @@ pub struct HealthReport {
     audit_waiting: u64,
     draining: bool,
     outage: Option<Outage>,
+    leaderless: Option<Leaderless>,
     stuck: Option<&'static str>,
     has_invalid_certificate: bool,
     has_wrong_clock: bool,
@@ -61,6 +63,7 @@ impl HealthReport {
         Self {
             has_recent_leader,
             outage: services.proposer.outage(),
+            leaderless: Leaderless::of(&*services.proposer, &services.state),
             stuck: services.stuck_reason(),
             has_invalid_certificate: services.has_invalid_certificate(),
             has_wrong_clock: services.has_wrong_clock(),
@@ -133,8 +136,12 @@ impl HealthReport {
         let age_ms =
             self.status.staleness.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
         let running = if self.not_ready_reason().is_none() { "running" } else { "starting" };
-        let writes_refused =
-            self.status.site_write_refusal().or_else(|| self.storage.writes_refused.clone());
+        let suspended = self.status.are_writes_suspended.then_some(ProposeError::WritesSuspended);
+        let writes_refused = self
+            .leaderless
+            .map(|leaderless| leaderless.reason().to_owned())
+            .or_else(|| suspended.map(|error| error.to_string()))
+            .or_else(|| self.storage.writes_refused.clone());
         json!({
             "ok": ok,
             "alive": true,

@@ -16,6 +16,7 @@ pub mod disk_space;
 pub mod error;
 pub mod health;
 pub mod http;
+pub mod leaderless;
 pub mod leases;
 pub mod metrics;
 pub mod outage;

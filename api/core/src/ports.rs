@@ -30,8 +30,6 @@ use crate::outage::Outage;
 const SILENT_AFTER: Duration = Duration::from_secs(3);
 /// How long to wait for another member's health.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
-/// Long enough for the active site to elect another leader.
-const ACTIVE_SITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A command that is committed and applied on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -129,18 +127,6 @@ pub struct ClusterStatus {
 }
 
 impl ClusterStatus {
-    /// Why the state of the sites keeps this node from accepting writes, if it does.
-    pub fn site_write_refusal(&self) -> Option<String> {
-        if self.role == RaftRole::Passive
-            && self.staleness.is_none_or(|age| age > ACTIVE_SITE_TIMEOUT)
-        {
-            let reason = "this node cannot accept writes because it is out of sync with the active \
-                          site; check `conclave site status`";
-            return Some(reason.to_owned());
-        }
-        self.are_writes_suspended.then(|| ProposeError::WritesSuspended.to_string())
-    }
-
     /// Entries that are committed but not yet applied here.
     pub const fn lag_entries(&self) -> u64 {
         self.committed.saturating_sub(self.applied)

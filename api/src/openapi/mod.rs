@@ -86,7 +86,7 @@ fn common_responses(route: &Route, has_body: bool) -> Vec<(u16, BodyType, &'stat
         } else {
             BodyType::Json("Error")
         };
-        answers.push((400, refusal, status_description(400)));
+        answers.extend([400, 503].map(|status| (status, refusal, status_description(status))));
         if route.access == Access::Scan {
             answers.push((422, refusal, status_description(422)));
         }

@@ -32,10 +32,7 @@ impl Protocol for ConjurV2 {
         }
         let status = error.status();
         let says_nothing = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
-            || matches!(
-                error,
-                ApiError::Empty(_) | ApiError::Unavailable { .. } | ApiError::Internal(_)
-            );
+            || matches!(error, ApiError::Empty(_) | ApiError::Internal(_));
         let message = error.reason().into_owned();
         let mut response = error.into_response();
         let headers = response.headers_mut();

@@ -4,11 +4,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_api::router::ROUTES;
+use conclave_api_core::leaderless::Leaderless;
 use conclave_api_core::outage::Outage;
 use conclave_api_core::ports::RaftRole;
+use conclave_api_core::request::route_info::Access;
+use conclave_api_core::settings::ConnectSettings;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level;
 use conclave_domain::id::AccountName;
+use conclave_domain::site_types::SiteCommand;
 use http::Method;
 use serde_json::json;
 
@@ -23,6 +27,10 @@ async fn start() -> TestServer {
     let server = TestServer::with_settings(|settings| {
         settings.request_time_max = Duration::from_mins(1);
         settings.vault_account = AccountName::new("demo").ok();
+        let (account, datacenter) = (AccountName::new("demo").unwrap(), "dc1".to_owned());
+        settings.seed_accounts = vec![account.clone()];
+        settings.connect = Some(ConnectSettings { account, datacenter, allows_by_default: false });
+        settings.dynamic_secrets_enabled = true;
         settings.health_ok_for.follower = false;
         settings.health_ok_for.standby = false;
     });
@@ -83,6 +91,53 @@ async fn passive_voter_forwards_writes_and_serves_without_a_leader_until_it_is_s
         server.send(&Method::POST, "/authn/demo/admin/authenticate", &[], server.api_key(ADMIN));
     assert_eq!(login.await.status, 503);
     assert_eq!(get(&server, "/health/ready").await.status, 503);
+}
+
+#[tokio::test]
+async fn leaderless_site_refuses_every_write_without_waiting_and_says_why() {
+    let server = start().await;
+    server.propose(Actor::Node, Command::Sites(SiteCommand::Name("a".into())));
+    let token = server.auth_header(ADMIN).await;
+    let headers = [("authorization", token.as_str()), ("x-vault-token", "any")];
+    let is_leaderless_operation = |pattern| {
+        let mut specs = conclave_operations::TABLE.iter().map(|entry| &entry.spec);
+        specs.any(|spec| spec.works_without_leader && spec.route.unwrap().path == pattern)
+    };
+    // ACME and the console refuse a request without their own credentials before it needs a leader.
+    let routes = ROUTES.iter().filter(|route| {
+        (route.access == Access::Write || route.message_id == "lease")
+            && !["acme", "console"].contains(&route.protocol_name())
+            && !is_leaderless_operation(route.pattern)
+    });
+    *server.consensus.read_barrier_fails.lock().unwrap() = true;
+    *server.consensus.age.lock().unwrap() = Some(Duration::from_secs(11));
+    for (role, leaderless) in [
+        (RaftRole::Passive, Leaderless::PassiveSite),
+        (RaftRole::Candidate, Leaderless::ActiveSite),
+    ] {
+        *server.consensus.role.lock().unwrap() = role;
+        let mut wrong = Vec::new();
+        for route in routes.clone() {
+            let reply = server.send(&route.method, request_of(route.name).0, &headers, "").await;
+            let is_final = reply.status == 503 && !reply.headers.contains_key("retry-after");
+            if !is_final || !reply.text().contains(leaderless.reason()) {
+                wrong.push(format!("{}: {} {}", route.name, reply.status, reply.text()));
+            }
+        }
+        assert!(wrong.is_empty(), "{wrong:#?}");
+        assert_eq!(get(&server, "/health").await.json()["writes"]["message"], leaderless.reason());
+    }
+}
+
+#[tokio::test]
+async fn write_stops_waiting_when_its_site_turns_out_to_be_leaderless() {
+    let server = start().await;
+    let reply = write_across(&server, || {
+        *server.consensus.role.lock().unwrap() = RaftRole::Passive;
+        *server.consensus.age.lock().unwrap() = Some(Duration::from_secs(11));
+    });
+    assert_eq!(reply.await.json()["error"]["message"], Leaderless::PassiveSite.reason());
+    assert_eq!(read(&server).await, "kept");
 }
 
 #[tokio::test]
@@ -167,6 +222,7 @@ async fn suspended_write_is_refused_without_retries_while_reads_and_logins_conti
     let reply = tokio::time::timeout(Duration::from_secs(30), write).await.unwrap();
     assert_eq!(reply.status, 503);
     assert!(reply.header(REASON).starts_with("writes are suspended"));
+    assert_eq!(reply.json()["error"]["message"], reply.header(REASON));
     assert_eq!(read(&server).await, "kept");
     let health = get(&server, "/health").await.json();
     assert_eq!(json!([health["ok"], health["writes"]["ok"]]), json!([true, false]));

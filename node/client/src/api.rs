@@ -25,8 +25,6 @@ const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'
 const DEADLINE: Duration = Duration::from_secs(30);
 /// The encoding in which the server can send binary values in a JSON document.
 const BASE64: &str = "base64";
-/// The header with the reason of an error response that has no body.
-const REASON: &str = "x-conclave-reason";
 /// The header with the leader's URL, which a follower adds when it rejects a write.
 const LEADER: &str = "x-conclave-leader";
 /// Time limit for opening a connection.
@@ -214,7 +212,7 @@ pub struct ClientResponse {
     pub(crate) stale_ms: Option<u64>,
     /// The validator for a conditional request.
     pub(crate) etag: Option<String>,
-    /// The reason of an error without a body.
+    /// Why the node is unavailable. Earlier releases send no body with it.
     reason: Option<String>,
     /// The leader's URL, if a follower rejected a write.
     leader: Option<String>,
@@ -229,7 +227,7 @@ impl ClientResponse {
         let retry_after = retry::pause_after(status, response.headers());
         let header = |name: &str| response.headers().get(name)?.to_str().ok();
         let is_base64 = header(CONTENT_ENCODING.as_str()) == Some(BASE64);
-        let reason = header(REASON).map(str::to_owned);
+        let reason = header(retry::REASON).map(str::to_owned);
         let leader = header(LEADER).map(str::to_owned);
         let undo_index = header("x-conclave-undo").and_then(|index| index.parse().ok());
         let index = header("x-conclave-index").and_then(|index| index.parse().ok());
@@ -459,9 +457,10 @@ impl HttpsClient {
             };
             let is_rejected =
                 result.as_ref().is_ok_and(|response| response.status.is_client_error());
+            let reason = result.as_ref().ok().and_then(|response| response.reason.as_deref());
             if let Some(pause) = pause
                 && ask.retry.allows(is_sent)
-                && backoff.wait(&self.url, pause).await
+                && backoff.wait(&self.url, reason, pause).await
             {
                 may_be_applied |= ask.retry == Retry::WithIdempotencyKey && is_sent && !is_rejected;
                 continue;
@@ -663,8 +662,8 @@ fn failure_from_response(status: StatusCode, body: &str, leader: Option<&str>) -
     let document = serde_json::from_str::<serde_json::Value>(body).ok();
     let error = document.as_ref().and_then(|document| document.get("error"));
     let mut text = status.to_string();
-    // The second form is that of Vault's API.
-    let message = ["/error/message", "/errors/0"]
+    // The other forms are those of Vault's API and of Conjur's v2 API.
+    let message = ["/error/message", "/errors/0", "/message"]
         .iter()
         .find_map(|field| document.as_ref()?.pointer(field)?.as_str());
     match message {

@@ -15,6 +15,8 @@ use crate::output::print_note;
 pub(crate) const WINDOW: Duration = Duration::from_secs(10);
 /// The window for imports, which run unattended.
 pub(crate) const IMPORT_WINDOW: Duration = Duration::from_secs(30);
+/// The header in which a node says why it is unavailable.
+pub(crate) const REASON: &str = "x-conclave-reason";
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -51,7 +53,9 @@ pub(crate) fn idempotency_key() -> Result<String, Failure> {
 pub(crate) fn pause_after(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
     let seconds = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
     let is_temporary = match status {
-        StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => true,
+        // A node that gives a reason but no pause needs an operator. A load balancer gives neither.
+        StatusCode::SERVICE_UNAVAILABLE => seconds.is_some() || !headers.contains_key(REASON),
+        StatusCode::TOO_MANY_REQUESTS => true,
         // From a load balancer, these mean that it lost a node. From a node, they report an LDAP or OIDC error.
         StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => {
             !headers.contains_key("x-request-id")
@@ -81,7 +85,12 @@ impl Backoff {
     }
 
     /// Waits for the next attempt, or returns `false` if it would start after the window.
-    pub(crate) async fn wait(&mut self, url: &str, at_least: Duration) -> bool {
+    pub(crate) async fn wait(
+        &mut self,
+        url: &str,
+        reason: Option<&str>,
+        at_least: Duration,
+    ) -> bool {
         let is_first = self.first_failure.is_none();
         let elapsed = self.first_failure.get_or_insert_with(Instant::now).elapsed();
         let pause = self.pause.max(at_least);
@@ -90,7 +99,10 @@ impl Backoff {
         }
         if is_first && io::stderr().is_terminal() {
             let seconds = self.window.as_secs();
-            print_note(format!("{url} is unavailable; retrying for up to {seconds} seconds"));
+            let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
+            print_note(format!(
+                "{url} is unavailable{reason}; retrying for up to {seconds} seconds"
+            ));
         }
         sleep(pause).await;
         self.pause = (self.pause * 2).min(PAUSE_MAX);

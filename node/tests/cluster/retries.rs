@@ -56,6 +56,7 @@ async fn unsafe_and_hopeless_requests_are_sent_once() {
         ("cert ca rotate internal", &[LOST, "200 OK"]),
         ("cert ca rotate internal", &[UNAVAILABLE, "200 OK"]),
         ("whoami", &["429 Too Many Requests\r\nretry-after: 60", "200 OK"]),
+        ("whoami", &["503 Service Unavailable\r\nx-conclave-reason: site is lost", "200 OK"]),
         ("whoami", &["502 Bad Gateway\r\nx-request-id: 1", "200 OK"]),
     ] {
         let (output, keys) = against_mock(line, responses).await;

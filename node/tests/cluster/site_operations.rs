@@ -6,7 +6,7 @@ use conclave_common::exit::Exit;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use crate::fixture::{DevCluster, Node, wait_for, wait_until};
+use crate::fixture::{self, DevCluster, Node, wait_for, wait_until};
 
 const SECRET: &str = "app/db/password";
 
@@ -163,7 +163,15 @@ async fn passive_voter_refuses_writes_once_the_active_site_is_lost() {
     let response =
         admin.secret_request(Method::POST, SECRET).body("refused").send_once().await.unwrap();
     response.assert_status(StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(writes().await["message"], response.header("x-conclave-reason"));
+    let reason = response.header("x-conclave-reason");
+    assert_eq!(writes().await["message"], reason);
+    assert_eq!(response.json()["error"]["message"], reason);
+    let set = cluster.admin_command(&admin, &["secret", "set", SECRET, "-v", "refused"]);
+    let operate = b[0].operator_cli(&["site", "lease", "0"]);
+    for output in <[_; 2]>::from(tokio::join!(fixture::run(set), operate)) {
+        output.assert_exit_code(Exit::Unavailable as i32);
+        assert!(output.stderr.contains(&*reason), "{}", output.stderr);
+    }
     assert_eq!(admin.secret(SECRET).await, "kept");
 }
 

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::credentials::access_token::VerifiedToken;
 use crate::error::ApiError;
+use crate::leaderless::Leaderless;
 use crate::ports::{RaftRole, ReadError, StateVersion, View};
 use crate::request::context::RequestContext;
 use crate::request::run_to_end::Cancellation;
@@ -84,9 +85,20 @@ impl RequestContext {
         self.barrier_until(self.deadline.min(Instant::now() + LEADERLESS_TIME_MAX)).await
     }
 
-    /// As [`RequestContext::linearizable_barrier`], but waits for a leader for as long as a write does.
+    /// As [`RequestContext::linearizable_barrier`], but waits for a leader for as long as a write does,
+    /// which is not at all at a site that has lost its leader.
     pub async fn barrier_across_election(&mut self) -> Result<(), ApiError> {
-        self.barrier_until(self.deadline).await
+        let (services, deadline) = (self.services.clone(), self.deadline);
+        if services.proposer.role() == RaftRole::Passive {
+            // A voter that has just started cannot know yet whether the active site is lost.
+            let _synced = self.wait_for_first_sync().await;
+            services.check_in_service()?;
+        }
+        tokio::select! {
+            biased;
+            leaderless = Leaderless::wait(&*services.proposer, &services.state) => Err(leaderless.into()),
+            confirmed = self.barrier_until(deadline) => confirmed,
+        }
     }
 
     /// The barrier of a request that takes or manages a lease, which must never miss a new lease.
@@ -103,13 +115,6 @@ impl RequestContext {
 
     /// The barrier before a write.
     pub async fn write_barrier(&mut self) -> Result<(), ApiError> {
-        // The loss of the active site lasts until an operator acts, so waiting for a leader would not help.
-        if self.services.proposer.role() == RaftRole::Passive {
-            self.wait_for_first_sync().await?;
-            if let Some(reason) = self.services.proposer.status().site_write_refusal() {
-                return Err(ApiError::unavailable(reason));
-            }
-        }
         self.barrier_across_election().await?;
         self.check_client_waits()
     }

@@ -159,6 +159,7 @@ impl Services {
         commit(&*self.proposer, &self.state, envelope, sender, deadline).await.map_err(|error| {
             match error {
                 CommitError::Propose(error) => error.into(),
+                CommitError::Leaderless(leaderless) => leaderless.into(),
                 CommitError::UnreadableReply(_) => ApiError::Internal(error.to_string()),
                 CommitError::FeatureLevel { .. }
                 | CommitError::OutOfService(_)

@@ -154,7 +154,9 @@ impl EventStream {
     async fn wait_to_retry(&mut self, failure: Failure) -> Result<(), Failure> {
         if let Some(backoff) = &mut self.startup {
             let is_retried = failure.exit == Exit::Unavailable
-                && backoff.wait(self.session.api.url(), Duration::ZERO).await;
+                && backoff
+                    .wait(self.session.api.url(), Some(&failure.message), Duration::ZERO)
+                    .await;
             return if is_retried { Ok(()) } else { Err(failure) };
         }
         if !retry::may_pass(&failure) {
