@@ -282,7 +282,11 @@ operations! {
     }
 
     /// Wait until a node's site accepts writes after its promotion
-    AwaitPromotion {} -> Done {
+    AwaitPromotion {
+        /// The number of the timeline that the promotion has started. The request fails if another promotion prevails.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        timeline: Option<u64>,
+    } -> Done {
         Spec::new("await-promotion")
             .https(Operate, "/cluster/sites/await-promotion")
             .deadline(after_completion(*SITE_LEASE_S.end()))

@@ -129,7 +129,7 @@ async fn promote(args: &PromoteArgs, output: OutputFormat) -> Result<(), Failure
     if *lease_wait_s > 0 {
         print_note(format!("Waiting about {lease_wait_s} s for the site lease to expire."));
     }
-    connection.send(&AwaitPromotion {}).await?;
+    connection.send(&AwaitPromotion { timeline: promotion.timeline }).await?;
     output.show(&promotion, || {
         Text::line(format_args!("Site {site} is active and accepts writes."))
             .then(format_args!("All writes up to index {kept_index} were kept."))

@@ -3,6 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use conclave_common::exit::Exit;
+use conclave_operations::AwaitPromotion;
+use conclave_server::admin::client::send;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
@@ -115,7 +118,10 @@ async fn returning_site_reports_its_lost_changes_and_adopts_the_keys_and_audit_c
 
     // The new timeline reuses the generations of the lost data key and certificate.
     let _server_b = b.start();
-    json(&b, &["site", "promote", "--confirm", cluster_id.as_str().unwrap()]).await;
+    let promotion = json(&b, &["site", "promote", "--confirm", cluster_id.as_str().unwrap()]).await;
+    // A concurrent command that has won an earlier election asks for a lower number.
+    let rival = AwaitPromotion { timeline: Some(promotion["timeline"].as_u64().unwrap() - 1) };
+    assert_eq!(send(&b.path("data"), &rival).await.unwrap_err().exit, Exit::Refused);
     let promoted = login(&b).await;
     write_idempotently(&promoted).await;
     json(&b, &["keys", "rotate-root"]).await;

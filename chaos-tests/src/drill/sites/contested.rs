@@ -58,6 +58,9 @@ pub(super) async fn concurrent(trial: &mut Trial<'_>) -> Result<(), HarnessError
     let attempts: [_; 2] = tokio::join!(one.try_promote(), other.try_promote()).into();
     let promotions: Vec<_> = attempts.into_iter().flatten().flatten().collect();
     trial.count("successful commands", promotions.len());
+    if promotions.len() > 1 {
+        trial.violation("E6 one timeline", format_args!("both commands succeeded: {promotions:?}"));
+    }
     complete(trial, opened, promotions).await
 }
 

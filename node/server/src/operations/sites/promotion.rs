@@ -1,5 +1,6 @@
 //! Promotes this node's site after the loss of the other one. The protocol is in [`conclave_raft::sites`].
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 use conclave_common::clock::{SystemClock, format_time};
@@ -91,7 +92,13 @@ impl Perform for AwaitPromotion {
             }
             // A barrier succeeds only after the leader has committed an entry of its own.
             if raft.read_barrier().await.is_ok() && !raft.is_passive() {
-                return Ok(Done {});
+                // Concurrent promotions can each win their election, but only the highest number gets a leader.
+                let number = raft.timeline_report().timeline.id.number;
+                match self.timeline.map_or(Ordering::Equal, |own| own.cmp(&number)) {
+                    Ordering::Equal => return Ok(Done {}),
+                    Ordering::Less => return Err(superseded(call, number)),
+                    Ordering::Greater => {}
+                }
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -99,6 +106,17 @@ impl Perform for AwaitPromotion {
                    `conclave site status`, and start any voter of this site that is unreachable";
         Err(Failure::new(Exit::Unavailable, message))
     }
+}
+
+/// The audit trail already has a record of this promotion, which needs a correction.
+fn superseded(call: &mut Call<'_>, number: u64) -> Failure {
+    let action = "tried to complete a promotion that another one has superseded".to_owned();
+    call.audit_as(Description { operation: "promote-site", action, subject: Vec::new() });
+    let message = format!(
+        "a concurrent promotion has superseded this one, and has activated the site in timeline \
+         {number}; check `conclave site status`, and use the index that the other command printed"
+    );
+    Failure::new(Exit::Refused, message)
 }
 
 /// The candidate, and what its promotion would keep.
