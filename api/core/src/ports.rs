@@ -133,6 +133,15 @@ impl ClusterStatus {
     }
 }
 
+/// The start of a timeline by the promotion of a site.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Fork {
+    /// The random part of the timeline's ID.
+    pub timeline: [u8; 16],
+    /// Up to this index, it has every committed entry of the previous timeline.
+    pub kept_index: u64,
+}
+
 /// Consensus, as far as the API needs it.
 pub trait Proposer: Send + Sync + 'static {
     /// Proposes an encoded envelope, and returns when the leader has applied it.
@@ -163,6 +172,9 @@ pub trait Proposer: Send + Sync + 'static {
 
     /// Everything that `/health` and `/info` report.
     fn status(&self) -> ClusterStatus;
+
+    /// The promotions that have led to this node's timeline, oldest first.
+    fn forks(&self) -> Vec<Fork>;
 
     /// Asks another member, by name, for its health.
     ///
@@ -444,6 +456,14 @@ impl Proposer for RaftProposer {
 
     fn outage(&self) -> Option<Outage> {
         Outage::of(&self.handle)
+    }
+
+    fn forks(&self) -> Vec<Fork> {
+        let timeline = self.handle.timeline_report().timeline;
+        timeline
+            .promotions()
+            .map(|(id, kept_index)| Fork { timeline: id.random, kept_index })
+            .collect()
     }
 
     fn status(&self) -> ClusterStatus {

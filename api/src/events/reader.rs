@@ -40,6 +40,11 @@ impl Hub {
         timeline_id(&timeline::id(&self.cluster_id, view.state))
     }
 
+    /// See [`timeline::common_index`].
+    pub(crate) fn common_index(&self, services: &Services, earlier: &str) -> Option<u64> {
+        timeline::common_index(&self.cluster_id, &services.proposer.forks(), earlier)
+    }
+
     /// Waits for an entry after `after` that may have changed one of the variables, or access to it.
     pub(crate) async fn wait_for_variables(
         &self,

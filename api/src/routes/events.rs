@@ -6,7 +6,9 @@ use conclave_api_core::audit::event_types::EVENT_TYPES;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::timeline;
 use conclave_domain::id::Id;
+use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
@@ -155,8 +157,20 @@ fn refusal(call: &mut RequestContext, hub: &Hub, error: ScanError) -> ApiError {
             (EndReason::Compacted, "the events after the cursor are no longer retained")
         }
     };
-    ApiError::Gone {
-        message: format!("{problem}; the oldest valid cursor is {oldest}"),
-        fields: json!({"reason": reason, "oldest": oldest}),
+    let mut fields = json!({"reason": reason, "oldest": oldest});
+    if let Some(index) = common_index(call, hub, view.state) {
+        fields["common_index"] = index.into();
+    }
+    ApiError::Gone { message: format!("{problem}; the oldest valid cursor is {oldest}"), fields }
+}
+
+/// The last entry that the cursor's timeline is known to share with this one, if a promotion has replaced it.
+fn common_index(call: &RequestContext, hub: &Hub, state: &State) -> Option<u64> {
+    match parse_cursor(requested_cursor(call)?)? {
+        (Some(earlier), _) => hub.common_index(&call.services, earlier),
+        (None, index) if timeline::has_skipped(state, index) => {
+            call.services.proposer.forks().last().map(|fork| fork.kept_index)
+        }
+        (None, _) => None,
     }
 }

@@ -437,11 +437,17 @@ async fn promotion_ends_streams_and_invalidates_the_cursors_of_the_old_timeline(
     server.install_snapshot_of(&promoted);
     stream.expect_end("diverged").await;
     let oldest = format!("abababab.{}", common + 1);
-    for after in [cursor(common), cursor(common + 1), common.to_string(), (common + 2).to_string()]
-    {
+    for (after, common_index) in [
+        (cursor(common), Some(common)),
+        (cursor(common + 1), Some(common)),
+        (common.to_string(), None),
+        ((common + 2).to_string(), Some(common)),
+        (format!("ffffffff.{common}"), None),
+    ] {
         let reply = poll(&server, WEB, &format!("after={after}")).await;
         assert_eq!(reply.status, 410, "{after}");
         assert!(reply.text().contains("diverged") && reply.text().contains(&oldest));
+        assert_eq!(reply.json()["common_index"].as_u64(), common_index, "{after}");
     }
     let messages = poll(&server, WEB, &format!("after={oldest}")).await.json();
     assert_eq!(messages[0]["event"], "change");

@@ -123,6 +123,12 @@ async fn returning_site_reports_its_lost_changes_and_adopts_the_keys_and_audit_c
     let rival = AwaitPromotion { timeline: Some(promotion["timeline"].as_u64().unwrap() - 1) };
     assert_eq!(send(&b.path("data"), &rival).await.unwrap_err().exit, Exit::Refused);
     let promoted = login(&b).await;
+    let old_cursor = format!("/events?after={:.8}.1", cluster_id.as_str().unwrap());
+    let gone = promoted.get(&old_cursor).send().await;
+    assert_eq!(
+        gone.assert_status(StatusCode::GONE).json()["common_index"],
+        promotion["kept_index"]
+    );
     write_idempotently(&promoted).await;
     json(&b, &["keys", "rotate-root"]).await;
     json(&b, &["cluster", "cert", "renew"]).await;

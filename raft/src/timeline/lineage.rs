@@ -86,6 +86,11 @@ impl Timeline {
         self.forks.last().map(|fork| fork.committed)
     }
 
+    /// Its ancestors after the first timeline, and then itself, each with its [kept index](Self::kept_index).
+    pub fn promotions(&self) -> impl Iterator<Item = (TimelineId, u64)> {
+        self.forks.iter().map(|fork| (fork.timeline, fork.committed))
+    }
+
     pub(crate) fn replaces(&self, other: TimelineId) -> bool {
         self.id.number > other.number && (other.is_first() || self.replaced.contains(&other))
     }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use conclave_api_core::outage::Outage;
 use conclave_api_core::ports::{
-    Clock, ClusterStatus, Committed, FollowerSeedRequest, HealthError, Leadership, NodeHealth,
-    ProposeError, Proposer, RaftRole, ReadError, SeedError, SeedIssuer, StateStore,
+    Clock, ClusterStatus, Committed, FollowerSeedRequest, Fork, HealthError, Leadership,
+    NodeHealth, ProposeError, Proposer, RaftRole, ReadError, SeedError, SeedIssuer, StateStore,
 };
 use conclave_domain::command::{self, Actor, Command, Envelope};
 use conclave_domain::records::{JoinToken, MemberRole, RequestId};
@@ -183,6 +183,14 @@ impl Proposer for SingleNodeConsensus {
 
     fn outage(&self) -> Option<Outage> {
         *self.outage.lock().unwrap()
+    }
+
+    fn forks(&self) -> Vec<Fork> {
+        let promotion = self.state.sites().and_then(|sites| sites.promotion);
+        promotion
+            .iter()
+            .map(|one| Fork { timeline: one.timeline, kept_index: one.index.0 - 1 })
+            .collect()
     }
 
     fn status(&self) -> ClusterStatus {
