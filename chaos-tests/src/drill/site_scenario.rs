@@ -15,6 +15,9 @@ pub enum Scenario {
     Partition,
     /// Promote during a partition with a site lease of 5 seconds.
     Lease,
+    /// Promote, remove the voters of the lost site, and start them again. Two trials cover both orders of their start
+    /// and the link's return.
+    RemovedVoters,
     /// Promote during a partition with a site lease of 25 seconds, which delays the promotion.
     LongLease,
     /// Kill the leader during a switch. Four trials cover all steps.
@@ -28,7 +31,8 @@ pub enum Scenario {
 }
 
 impl Scenario {
-    const DEFAULT: &[Self] = &[Self::Switch, Self::SiteLoss, Self::Partition, Self::Lease];
+    const DEFAULT: &[Self] =
+        &[Self::Switch, Self::SiteLoss, Self::Partition, Self::Lease, Self::RemovedVoters];
 
     pub(super) fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()

@@ -141,6 +141,11 @@ impl Cluster {
         if self.config.shared_machine { usual.max(SHARED_MACHINE_TIMEOUT) } else { usual }
     }
 
+    /// Whether other work competes for the machine.
+    pub(crate) fn is_on_shared_machine(&self) -> bool {
+        self.config.shared_machine
+    }
+
     fn node_spec(&self, number: u8, role: SeedRole) -> NodeSpec {
         let name = format!("n{number}");
         let folder = self.folder.path().join(&name);

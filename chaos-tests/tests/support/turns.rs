@@ -10,7 +10,7 @@ use crate::drill::drill;
 use crate::require_root;
 
 /// The name of each turn, its drill, and the arguments.
-const TURNS: [(&str, &str, &str); 16] = [
+const TURNS: [(&str, &str, &str); 18] = [
     ("revocation", "revocation", "--trials 20"),
     ("hand-over", "hand-over", "--trials 2 --rate 20"),
     ("passive-site", "passive-site", "--trials 1"),
@@ -21,6 +21,9 @@ const TURNS: [(&str, &str, &str); 16] = [
     ("long-lease", "sites", "--scenarios long-lease --trials 1"),
     ("refused-promotion", "sites", "--scenarios refused-promotion --trials 1"),
     ("concurrent-promotion", "sites", "--scenarios concurrent-promotion --trials 1"),
+    // The seed selects whether the link is up when the voters start.
+    ("removed-voters", "sites", "--scenarios removed-voters --trials 1 --seed 0"),
+    ("removed-voters-cut-off", "sites", "--scenarios removed-voters --trials 1 --seed 1"),
     // The seed selects the first step that is interrupted.
     ("interrupted-switch-early", "sites", "--scenarios interrupted-switch --trials 2 --seed 0"),
     ("interrupted-switch-late", "sites", "--scenarios interrupted-switch --trials 2 --seed 2"),

@@ -2,7 +2,7 @@
 //!
 //! - `testbed` has the cluster, `operator` runs `conclave site`, and `traffic` records the clients' requests.
 //! - `trial` has the steps that every scenario shares, and `ledger` accounts for each write.
-//! - `switch`, `promotion` and `contested` are the scenarios of the drill `sites`.
+//! - `switch`, `promotion`, `contested` and `removal` are the scenarios of the drill `sites`.
 //! - `passive` and `witness` are drills with other layouts.
 
 mod contested;
@@ -10,6 +10,7 @@ mod ledger;
 mod operator;
 pub(super) mod passive;
 mod promotion;
+mod removal;
 mod switch;
 mod testbed;
 mod traffic;
@@ -52,6 +53,7 @@ async fn run_trials(
             Scenario::Partition => promotion::after_partition(trial).await,
             Scenario::Lease => promotion::with_lease(trial, 5).await,
             Scenario::LongLease => promotion::with_lease(trial, 25).await,
+            Scenario::RemovedVoters => removal::removed_voters_return(trial, round).await,
             Scenario::InterruptedSwitch => switch::interrupted(trial, round).await,
             Scenario::RefusedPromotion => contested::refused(trial).await,
             Scenario::ConcurrentPromotion => contested::concurrent(trial).await,

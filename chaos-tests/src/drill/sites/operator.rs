@@ -1,10 +1,12 @@
 //! Runs an operator's commands on one node.
 
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use conclave_common::exit::Exit;
+use conclave_operations::health::Severity;
 use conclave_server::admin::lost::LostReport;
+use conclave_server::admin::protocol::AdminStatus;
 use conclave_server::admin::sites::{SitePromotion, SiteSurvey};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::time::{Instant, sleep};
@@ -16,6 +18,8 @@ use crate::process::poll::poll_until;
 use crate::process::wan::Location;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// That of `cluster status --check`.
+const EXIT_CRITICAL: i32 = 10;
 
 /// The output of a command, or the reason why it was refused without changing anything.
 pub(super) type Attempt<T> = Result<T, String>;
@@ -51,6 +55,19 @@ impl Operator {
         self.query(&["site", "lost"]).await
     }
 
+    /// The messages of the problems for which `cluster status --check` reports a critical state.
+    pub(super) async fn critical_problems(&self) -> Result<Vec<String>, HarnessError> {
+        let output = self.run(&["cluster", "status", "--check"]).await?;
+        if output.status.code() != Some(EXIT_CRITICAL) {
+            return Ok(Vec::new());
+        }
+        let status: AdminStatus = serde_json::from_slice(&output.stdout)
+            .map_err(|error| HarnessError(format!("invalid status: {error}")))?;
+        let problems = status.health.into_iter().flat_map(|health| health.problems);
+        let critical = problems.filter(|problem| problem.severity == Severity::Critical);
+        Ok(critical.map(|problem| problem.message).collect())
+    }
+
     pub(super) async fn change(&self, args: &[&str]) -> Result<(), HarnessError> {
         self.until_accepted::<IgnoredAny>(args).await.map(drop)
     }
@@ -83,13 +100,17 @@ impl Operator {
         }
     }
 
+    async fn run(&self, args: &[&str]) -> Result<Output, HarnessError> {
+        let mut command = self.node.command(&Program::this()?, &["--output", "json"]);
+        command.args(args).arg("--config").arg(self.node.config()).stdin(Stdio::null());
+        Ok(command.output().await?)
+    }
+
     async fn attempt<T: DeserializeOwned>(
         &self,
         args: &[&str],
     ) -> Result<Attempt<T>, HarnessError> {
-        let mut command = self.node.command(&Program::this()?, &["--output", "json"]);
-        command.args(args).arg("--config").arg(self.node.config()).stdin(Stdio::null());
-        let output = command.output().await?;
+        let output = self.run(args).await?;
         let context = format!("`conclave {}` on {}", args.join(" "), self.node.name);
         if output.status.success() {
             let invalid = |error| HarnessError(format!("{context}: invalid output: {error}"));

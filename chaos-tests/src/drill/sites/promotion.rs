@@ -19,8 +19,8 @@ use crate::process::wan::{Location, ROUND_TRIP};
 /// `site promote` is refused until the site has been without a leader for this long.
 const LEADERLESS_MIN: Duration = Duration::from_secs(10);
 const FIRST_WRITE_TARGET: Duration = Duration::from_secs(10);
-const FENCE_TARGET: Duration = Duration::from_secs(2);
-const FENCED: &str = "E8 the old site is fenced";
+pub(super) const FENCE_TARGET: Duration = Duration::from_secs(2);
+pub(super) const FENCED: &str = "E8 the old site is fenced";
 
 pub(super) async fn after_site_loss(trial: &mut Trial<'_>) -> Result<(), HarnessError> {
     let opened = lose_active_site(trial).await?;
@@ -165,7 +165,7 @@ async fn reconnect(trial: &mut Trial<'_>) -> Result<Instant, HarnessError> {
 }
 
 /// Sets the marker to a value that only the new timeline has, and waits until the follower returns it.
-async fn mark_new_timeline(trial: &mut Trial<'_>) -> Result<(), HarnessError> {
+pub(super) async fn mark_new_timeline(trial: &mut Trial<'_>) -> Result<(), HarnessError> {
     let request = trial.testbed.cluster.admin.write_request(MARKER, trial.label.clone());
     expect_status(&trial.any_client(trial.new)?, request, &[StatusCode::CREATED]).await?;
     watch(trial, Location::Elsewhere).await.map(drop)

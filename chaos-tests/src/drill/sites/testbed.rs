@@ -106,9 +106,33 @@ impl Testbed {
     }
 
     pub(super) async fn join(&mut self, positions: &[usize]) -> Result<(), HarnessError> {
+        self.join_through(positions, 0).await
+    }
+
+    /// Empties stopped voters that were removed, and adds them to the site of their location again.
+    pub(super) async fn join_again(
+        &mut self,
+        positions: &[usize],
+        member: usize,
+    ) -> Result<(), HarnessError> {
+        for at in positions {
+            let spec = &mut self.cluster.nodes[*at].spec;
+            spec.site = Some(self.locations[*at].name());
+            std::fs::remove_dir_all(spec.data())?;
+            // The first voter of the cluster had no seed.
+            std::fs::remove_file(spec.folder.join("seed")).ok();
+        }
+        self.join_through(positions, member).await
+    }
+
+    async fn join_through(
+        &mut self,
+        positions: &[usize],
+        member: usize,
+    ) -> Result<(), HarnessError> {
         let (program, nodes) = (Program::this()?, &self.cluster.nodes);
-        let founder = nodes[0].spec.data();
-        try_join_all(positions.iter().map(|at| join_cluster(&nodes[*at].spec, &program, &founder)))
+        let member = nodes[member].spec.data();
+        try_join_all(positions.iter().map(|at| join_cluster(&nodes[*at].spec, &program, &member)))
             .await?;
         self.start(positions)?;
         self.cluster.wait_healthy().await.map(drop)
