@@ -92,9 +92,11 @@ pub async fn commit(
         {
             return Err(CommitError::OutOfService(outage));
         }
-        if let Some(leaderless) = Leaderless::of(proposer, state)
-            && (matches!(sender, Sender::Client { .. }) || has_lost_contact(proposer))
-        {
+        let leaderless = match sender {
+            Sender::Client { .. } => Leaderless::of(proposer, state),
+            Sender::Node => Leaderless::without_contact(proposer, state),
+        };
+        if let Some(leaderless) = leaderless {
             return Err(if is_in_doubt {
                 ProposeError::OutcomeUnknown.into()
             } else {
@@ -134,11 +136,6 @@ pub async fn commit(
             return Err(ProposeError::OutcomeUnknown.into());
         }
     }
-}
-
-/// A node that is only starting or catching up can still forward its own commands.
-fn has_lost_contact(proposer: &dyn Proposer) -> bool {
-    proposer.staleness().is_some() && proposer.status().leader.is_none()
 }
 
 fn is_temporary(error: &ProposeError, sender: Sender<'_>) -> bool {

@@ -23,16 +23,18 @@ pub enum Leaderless {
 impl Leaderless {
     /// `None` while it is worth waiting for a leader. Cheap on a node that is in sync.
     pub fn of(proposer: &dyn Proposer, state: &StateStore) -> Option<Self> {
-        let staleness = proposer.staleness();
-        if staleness.is_some_and(|age| age <= ELECTION_TIME_MAX) {
+        if proposer.staleness().is_some_and(|age| age <= ELECTION_TIME_MAX) {
             return None;
         }
         if proposer.role() == RaftRole::Passive {
             return Some(Self::PassiveSite);
         }
-        let is_lost =
-            staleness.is_some() && state.sites().is_some() && proposer.status().leader.is_none();
-        is_lost.then_some(Self::ActiveSite)
+        (state.sites().is_some() && has_lost_contact(proposer)).then_some(Self::ActiveSite)
+    }
+
+    /// As [`Self::of`], for the node's own commands, which it can forward while it is starting or catching up.
+    pub fn without_contact(proposer: &dyn Proposer, state: &StateStore) -> Option<Self> {
+        Self::of(proposer, state).filter(|_| has_lost_contact(proposer))
     }
 
     /// Returns as soon as [`Self::of`] has a result.
@@ -58,4 +60,8 @@ impl Leaderless {
             }
         }
     }
+}
+
+fn has_lost_contact(proposer: &dyn Proposer) -> bool {
+    proposer.staleness().is_some() && proposer.status().leader.is_none()
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use conclave_api_core::audit::{Record, with_audit};
 use conclave_api_core::commit::{CommitError, Sender, commit};
+use conclave_api_core::leaderless::Leaderless;
 use conclave_api_core::outage::Outage;
 use conclave_api_core::ports::{ProposeError, RaftProposer};
 use conclave_common::exit::{Exit, Failure};
@@ -110,6 +111,12 @@ impl Control {
             Some(tenure) => tenure.confirm(self.raft(), self.state()).await,
             None => self.raft().read_barrier().await.is_ok(),
         }
+    }
+
+    /// Fails where [`Self::commit`] would fail at once. Call it before preparations that wait for other members.
+    pub fn refuse_if_leaderless(&self) -> Result<(), Failure> {
+        Leaderless::without_contact(&self.shared.proposer, self.state())
+            .map_or(Ok(()), |leaderless| Err(self.explain(&CommitError::Leaderless(leaderless))))
     }
 
     /// Commits a change, and returns its log index and outcome once this node has applied it.

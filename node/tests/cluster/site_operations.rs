@@ -170,7 +170,7 @@ async fn passive_voter_refuses_writes_once_the_active_site_is_lost() {
     let operate = b[0].operator_cli(&["site", "lease", "0"]);
     for output in <[_; 2]>::from(tokio::join!(fixture::run(set), operate)) {
         output.assert_exit_code(Exit::Unavailable as i32);
-        assert!(output.stderr.contains(&*reason), "{}", output.stderr);
+        assert!(output.stderr.contains(reason), "{}", output.stderr);
     }
     assert_eq!(admin.secret(SECRET).await, "kept");
 }

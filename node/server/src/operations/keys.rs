@@ -139,6 +139,7 @@ pub(super) async fn begin(node: &RunningNode) -> Result<(State, KeySet), Failure
         let text = "this node is a follower and cannot rotate keys: run the command on a voter";
         return Err(Failure::new(Exit::Refused, text));
     }
+    node.core.control.refuse_if_leaderless()?;
     let deadline = Instant::now() + CHANGE_DEADLINE;
     while let Err(error) = node.core.raft.read_barrier().await {
         if Instant::now() >= deadline {

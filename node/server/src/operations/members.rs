@@ -69,6 +69,7 @@ impl Perform for RemoveMember {
         let node = call.node;
         let member = &self.member;
         let id = find_member(node, member)?;
+        node.core.control.refuse_if_leaderless()?;
         if id == node.core.raft.status().leader.unwrap_or(0) {
             return Err(Failure::new(
                 Exit::Refused,
@@ -151,6 +152,7 @@ impl Perform for TransferLeader {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
         let node = call.node;
         let to = self.to.as_deref().map(|member| find_successor(node, member)).transpose()?;
+        node.core.control.refuse_if_leaderless()?;
         let raft = &node.core.raft;
         let leader = match raft.transfer_leader(to).await {
             Ok(leader) => leader,

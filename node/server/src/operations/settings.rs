@@ -99,6 +99,7 @@ async fn plan(
     requested: &SettingChanges,
 ) -> Result<(BTreeMap<String, Option<String>>, SettingsPlan), Failure> {
     let node = call.node;
+    node.core.control.refuse_if_leaderless()?;
     node.core
         .raft
         .read_barrier()

@@ -110,6 +110,7 @@ async fn commit(call: &mut Call<'_>, command: SiteCommand) -> Result<Done, Failu
 }
 
 async fn confirmed_sites(node: &RunningNode) -> Result<Arc<Sites>, Failure> {
+    node.core.control.refuse_if_leaderless()?;
     let barrier = patiently(|| node.core.raft.read_barrier()).await;
     let sites = current_sites(node)?;
     let message = "this node is not in sync with a leader; check `conclave site status`, and run \
