@@ -11,11 +11,6 @@ pub fn text(xml: &str, name: &str) -> Option<String> {
     elements(xml, name).into_iter().next().and_then(unescape)
 }
 
-/// Escapes the text of an element.
-pub fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;")
-}
-
 fn unescape(raw: &str) -> Option<String> {
     let mut pieces = raw.split('&');
     let mut text = pieces.next()?.to_owned();

@@ -11,7 +11,8 @@ image:
 masterKeySecret: ""
 
 # The name of an existing Secret for scheduled backups, which is mounted at /run/backup. It must contain the entry
-# `backup.key` and, for an S3 store, the entry `credentials`. Set the destination and schedule in `config.backup`.
+# `backup.key` and, if a bucket needs a credentials file, the entry `credentials`. Set the destination and schedule in
+# `config.backup`.
 backupSecret: ""
 
 clusterDomain: cluster.local

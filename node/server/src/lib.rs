@@ -10,12 +10,13 @@
 //! startup        wait for the master key, and build the node
 //! jobs           the node's own work
 //! lost           the changes that a promotion has lost
-//! backup_store   scheduled backups in a directory or an S3 bucket
+//! backup_store   scheduled backups in a directory or a bucket
 //! backup         backups
 //! running_node   the node that jobs and operations work with
 //! cluster        calls between nodes, joining, the members' health
 //! keys           the root key and the cipher, which follow the replicated state
 //! data_dir       the node's own files
+//! cloud          requests to cloud services, and their credentials
 //! haproxy        the configuration of a load balancer
 //! cluster_ca     the certificates of the nodes
 //! unseal         where the master key comes from
@@ -23,6 +24,7 @@
 //! admin          the two ends of the admin socket
 //! membership     seeds and the records of members
 //! process        signals, systemd, logs and metrics
+//! secret_file    files that only the node may read
 //! config         the configuration file and the environment
 //! ```
 
@@ -30,6 +32,7 @@ pub mod admin;
 pub mod audit;
 pub mod backup;
 pub mod backup_store;
+mod cloud;
 pub mod cluster;
 pub mod cluster_ca;
 pub mod config;
@@ -43,6 +46,7 @@ pub mod operations;
 pub mod process;
 pub mod running_node;
 pub mod runtime;
+mod secret_file;
 pub mod setup;
 pub mod startup;
 pub mod unseal;

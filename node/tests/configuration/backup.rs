@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conclave_server::config::environment::ServerEnvironment;
 use conclave_server::config::{
-    BackupConfig, Config, ConfigError, LoadPurpose, S3Config, StoreConfig,
+    AwsSource, BackupConfig, BucketConfig, Config, ConfigError, LoadPurpose, Service, StoreConfig,
 };
 
 const NODE: &str = "[node]\nname = 'n1'\ndata = 'data'\nmaster_key_file = 'master.key'\n\
@@ -24,8 +24,8 @@ fn backup(section: &str) -> BackupConfig {
     parse(section).expect("it is valid").backup.expect("it schedules backups")
 }
 
-fn s3(section: &str) -> S3Config {
-    let StoreConfig::S3(s3) = backup(section).store else { panic!("not a bucket: {section}") };
+fn s3(section: &str) -> BucketConfig {
+    let StoreConfig::Bucket(s3) = backup(section).store else { panic!("not a bucket: {section}") };
     s3
 }
 
@@ -63,6 +63,30 @@ fn endpoint_and_prefix_are_normalized() {
 }
 
 #[test]
+fn each_cloud_has_default_endpoints() {
+    let bucket = |to, settings| s3(&format!("{}\n{settings}", DIRECTORY.replace("backups", to)));
+    let azure = "credentials = 'instance'\naccount = 'a'";
+    let emulator = format!("{azure}\nendpoint = 'http://127.0.0.1:10000/a/'");
+    for (to, settings, endpoint) in [
+        ("gs://b/c", "credentials = 'instance'", "https://storage.googleapis.com"),
+        ("az://b/c", azure, "https://a.blob.core.windows.net"),
+        ("az://b", emulator.as_str(), "http://127.0.0.1:10000/a"),
+    ] {
+        let store = bucket(to, settings);
+        assert_eq!((&*store.to_string(), &*store.endpoint), (to, endpoint));
+    }
+    let role =
+        "credentials = 'web-identity'\ntoken_file = 't'\nrole_arn = 'r'\nregion = 'cn-north-1'";
+    let Service::S3 { credentials, .. } = bucket("s3://b", role).service else { panic!("not S3") };
+    let expected = AwsSource::WebIdentity {
+        endpoint: "https://sts.cn-north-1.amazonaws.com.cn".to_owned(),
+        token_file: "/nonexistent/t".into(),
+        role_arn: "r".to_owned(),
+    };
+    assert_eq!(credentials, expected);
+}
+
+#[test]
 fn wrong_settings_are_refused_by_key_without_printing_credentials() {
     let assert_refused = |section: &str, key: &str| {
         let error = parse(section).expect_err(section).to_string();
@@ -74,16 +98,46 @@ fn wrong_settings_are_refused_by_key_without_printing_credentials() {
     assert_refused("keep = 3", "to");
     assert_refused("to = 'backups'", "key_file");
     assert_refused("to = 's3://bucket'", "credentials_file");
-    for to in ["", "data/b", "gs://b", "s3:/b", "s3://", "s3://b/../c", "s3://id:s3cret@b"] {
+    for to in [
+        "",
+        "data/b",
+        "ftp://b",
+        "az://b?sig=s3cret",
+        "s3:/b",
+        "s3://",
+        "s3://b/../c",
+        "s3://id:s3cret@b",
+    ] {
         assert_refused(&DIRECTORY.replace("backups", to), "to");
     }
-    for key in ["endpoint", "region", "credentials_file", "ca_file"] {
+    assert_refused(&format!("{S3}\ncredentials = 'instance'"), "credentials_file");
+    for (to, settings, key) in [
+        ("s3://b", "credentials = 'web-identity'", "token_file"),
+        ("s3://b", "credentials = 'web-identity'\ntoken_file = 't'", "role_arn"),
+        (
+            "s3://b",
+            "credentials = 'instance'\ncredentials_endpoint = 'http://h'",
+            "credentials_endpoint",
+        ),
+        ("gs://b", "credentials = 'web-identity'", "credentials"),
+        ("gs://b", "credentials = 'instance'\nregion = 'eu'", "region"),
+        ("az://b", "credentials = 'instance'", "account"),
+    ] {
+        assert_refused(&format!("{}\n{settings}", DIRECTORY.replace("backups", to)), key);
+    }
+    for key in ["endpoint", "region", "credentials", "credentials_file", "ca_file"] {
         assert_refused(&format!("{DIRECTORY}\n{key} = 'x'"), key);
     }
     for (key, values) in [
         ("every_minutes", &["0", "0.04", "-1", "nan", "inf", "'60'"][..]),
         ("keep", &["0", "-1"]),
         ("keep_days", &["36501"]),
+        ("credentials", &["''", "'environment'", "'id:s3cret'"]),
+        ("encryption", &["'yes'"]),
+        ("kms_key_id", &["'alias/backup'"]),
+        ("account", &["'azure'"]),
+        ("role_arn", &["'arn:role'"]),
+        ("credentials_endpoint", &["'https://h'"]),
         ("region", &["''", "'a/b'"]),
         ("endpoint", &["'h'", "'http://h'", "'ftp://h'"]),
         ("endpoint", &["'https://h/b'", "'https://h:99999'", "'https://id:s3cret@h'"]),
@@ -111,5 +165,6 @@ fn bucket_on_the_command_line_uses_the_configured_service() {
     assert_eq!(from("s3://other/b"), backup(&S3.replace("bucket/a", "other/b")).store);
     assert_eq!(from(&configured.to_string()), configured);
     assert_eq!(from("copies"), StoreConfig::Directory("copies".into()));
+    assert!(StoreConfig::from_argument("gs://other", Some(&configured)).is_err());
     assert!(StoreConfig::from_argument("s3://other", None).unwrap_err().contains("[backup]"));
 }

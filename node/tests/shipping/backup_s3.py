@@ -1,4 +1,4 @@
-"""Scheduled backups of real nodes to SeaweedFS: failover, faults of the store, a large state, and restores."""
+"""Scheduled backups to SeaweedFS and to simulated clouds: failover, faults, a large state, and restores."""
 
 import base64
 import contextlib
@@ -14,6 +14,7 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+from cloud_services import ACCOUNT, ACCOUNT_KEY, WORKLOAD_TOKEN, Cloud
 from s3_service import CERTIFICATE, KEY_ID, SECRET, Relay, bucket_request, seaweedfs
 from tools import CONCLAVE, SCRATCH, Case, background, free_port, refusal, require, run, run_all, until
 
@@ -32,6 +33,13 @@ class Node:
         self.api, self.peer = free_port(), free_port()
         self.api_key = ""
         self.headers: dict[str, str] = {}
+        self.settings = ""
+        self.service = f"""
+            endpoint = "https://127.0.0.1:{relay.server_port}"
+            region = "us-east-1"
+            credentials_file = "credentials"
+            ca_file = "{CERTIFICATE}"
+        """
         self.set_credentials(KEY_ID, SECRET)
         self.configure(None)
 
@@ -48,15 +56,13 @@ class Node:
             peer.listen = "127.0.0.1:{self.peer}"
             api.listen = "127.0.0.1:{self.api}"
             tls.names = ["localhost", "127.0.0.1"]
+            {self.settings}
         """
         if seconds:
             text += f"""
                 [backup]
                 to = "{self.store}"
-                endpoint = "https://127.0.0.1:{self.relay.server_port}"
-                region = "us-east-1"
-                credentials_file = "credentials"
-                ca_file = "{CERTIFICATE}"
+                {self.service}
                 key_file = "{BACKUP_KEY}"
                 every_minutes = {seconds / 60}
                 keep = {keep}
@@ -122,7 +128,7 @@ class Node:
     def restore(self, name: str, *options: str) -> "Node":
         """A new node with its own master key."""
         node = Node(name, self.relay, self.prefix)
-        node.api_key = self.api_key
+        node.api_key, node.store, node.service = self.api_key, self.store, self.service
         node.configure(3600)
         node.command("restore", "--from", self.store, *options)
         node.configure(None)
@@ -207,7 +213,7 @@ def store_failures_are_reported_and_do_not_affect_requests(relay: Relay) -> None
     shown = ""
     with node.new_cluster():
         for fault, key_id, secret, expected in [
-            ("down", KEY_ID, SECRET, "S3 GET request failed:"),
+            ("down", KEY_ID, SECRET, "the request failed:"),
             ("", KEY_ID, f"{SECRET}2", "SignatureDoesNotMatch"),
             ("", f"{KEY_ID}2", SECRET, "InvalidAccessKeyId"),
         ]:
@@ -232,8 +238,9 @@ def wait_for_error(node: Node, expected: str) -> str:
 
 
 def large_state_is_streamed_and_restored_by_time(relay: Relay) -> None:
-    node = Node("large", relay, "large/a b+c&é")
+    node = Node("large", relay, "large/a b+c&é*~%")
     with node.new_cluster():
+        relay.fault = "flaky"
         node.fill(200)
         last = node.secret(number=200)
         # Resets the peak.
@@ -251,9 +258,109 @@ def large_state_is_streamed_and_restored_by_time(relay: Relay) -> None:
     restored = node.restore("older", "--before", just_after(older))
     with restored.running():
         assert restored.secret() == b"first" and restored.secret(number=200) == last
+    print(f"{len(relay.injected)} of {len(relay.requests)} requests failed: {sorted(set(relay.injected))}")
+    assert len(set(relay.injected)) == 4 and len(relay.injected) >= len(relay.requests) // 20
+    assert "backup.failed" not in (SCRATCH / "large.log").read_text()
+
+
+def audit_records_are_archived(relay: Relay) -> None:
+    node = Node("archiver", relay, "archives")
+    # From the next level on, a record's age would count from its arrival in the chain.
+    node.settings = "cluster.feature_level_max = 14\n"
+    node.configure(None)
+    node.command("cluster", "init")
+    years = [2001] * 10 + [2201]
+    records = [json.dumps({"seq": n + 1, "at": f"{year}-01-01T00:00:00.000Z"}) for n, year in enumerate(years)]
+    spool = node.directory / "data/audit/spool-000000000000001-000000000001.jsonl"
+    spool.parent.mkdir(mode=0o700)
+    spool.write_text("".join(f"{record.replace(' ', '')}\n" for record in records))
+    node.settings += "audit = { retention_days = 1, archive = true }"
+    node.configure(3600)
+    with background(node.name, CONCLAVE, "server", "--config", node.config):
+        until("deletion", lambda: node.command("audit", "verify")["chain"]["first"] == 11, 60)
+        assert len(until("a backup", node.backups, 60)) == 1
+    [key] = re.findall("<Key>([^<]+)", bucket_request(relay.upstream, "GET", "?list-type=2&prefix=archives%2Faudit%2F"))
+    archive = SCRATCH / "archive.jsonl.zst"
+    bucket_request(relay.upstream, "GET", f"/{key}", options=["-o", str(archive)])
+    assert node.command("audit", "verify", "--file", archive)["chain"]["last"] == 10
+
+
+def secret_file(name: str, text: str) -> Path:
+    (file := SCRATCH / name).write_text(text)
+    file.chmod(0o600)
+    return file
+
+
+def each_cloud_works_with_each_source_of_credentials(relay: Relay) -> None:
+    cloud, node = Cloud(), Node("clouds", relay, "")
+    private_key = run("openssl", "genpkey", "-algorithm", "RSA")
+    google_key = json.dumps({"private_key": private_key, "private_key_id": "1", "client_email": "a@example.com"})
+    issuer, azure = f'credentials_endpoint = "{cloud.url}"\ncredentials =', f'account = "{ACCOUNT}"\n'
+    token = f'token_file = "{secret_file("token", WORKLOAD_TOKEN)}"'
+
+    def use(scheme: str, settings: str) -> None:
+        node.store = f"{scheme}://{'container' if scheme == 'az' else 'bucket'}/{scheme} store"
+        node.service = f'endpoint = "{cloud.url}"\n{settings}'
+        node.configure(3600, keep=1)
+
+    def file(name: str, text: str) -> str:
+        return f'credentials_file = "{secret_file(name, text)}"'
+
+    web_identity = f'{issuer} "web-identity"\n{token}\nrole_arn = "arn:role"'
+    # The first source of each cloud writes and restores a backup. The others list it.
+    clouds = {
+        "s3": {
+            " ec2 ": f'{issuer} "instance"\nencryption = "aws:kms"\nkms_key_id = "alias/backup"',
+            " sts ": web_identity,
+            " ecs ": f'{issuer} "ecs-task"',
+            " eks ": f'{issuer} "eks-pod"\n{token}',
+        },
+        "gs": {"Bearer gce ": f'{issuer} "instance"', r"Bearer ey\S+\.ey\S+\.": file("google.json", google_key)},
+        "az": {
+            "SharedKey ": azure + file("azure.key", f"{ACCOUNT_KEY}\n"),
+            r" a\+b$": azure + file("azure.sas", "?sv=2024-11-04&sig=a%2Bb\n"),
+            "Bearer managed ": f'{azure}{issuer} "instance"\nclient_id = "client"',
+            "Bearer entra ": f'{azure}{issuer} "web-identity"\n{token}\nclient_id = "client"\ntenant_id = "tenant"',
+        },
+    }
+    with node.new_cluster():
+        node.fill(9)
+        for scheme, sources in clouds.items():
+            cloud.expected, settings = next(iter(sources.items()))
+            use(scheme, settings)
+            node.command("config", "reload")
+            [first] = until("a backup", node.backups, 60)
+            if scheme != "az":
+                cloud.uploads[f"{scheme} store/" + re.sub(r"-\d{8}T", "-20200101T", first["name"])] = {}
+            second = node.command("backup", "create", "--store")["name"]
+            assert not cloud.uploads and not node.error()
+            assert cloud.encryption == {"s3": {("aws:kms", "alias/backup")}, "gs": {("", "")}, "az": set()}[scheme]
+            cloud.encryption.clear()
+            node.restore(f"from-{scheme}")
+            node.configure(None)
+            node.command("config", "reload")
+            for expected, settings in sources.items():
+                cloud.expected = expected
+                use(scheme, settings)
+                assert [entry["name"] for entry in node.backups()] == [second], settings
+
+    # The environment and the other sources have working credentials, but they are not used.
+    cloud.expected = ""
+    cloud.issued.clear()
+    listing = [CONCLAVE, "backup", "list", "--config", str(node.config)]
+    use("s3", web_identity.replace("arn:role", "arn:other"))
+    message = refusal(8, *listing)
+    assert "cannot obtain credentials" in message and "InvalidIdentityToken" in message, message
+    assert WORKLOAD_TOKEN not in message
+    for scheme, settings in [("s3", ""), ("gs", ""), ("az", azure)]:
+        use(scheme, settings + file("invalid", "not valid"))
+        assert "credentials_file" in refusal(3, *listing)
+    assert not cloud.issued
 
 
 require("openssl")
+os.environ["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"] = "/v2/credentials/task"
+os.environ |= {"AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET}
 run(CONCLAVE, "backup", "key", "--out", BACKUP_KEY)
 with seaweedfs() as port:
     run_all(
@@ -263,5 +370,7 @@ with seaweedfs() as port:
             failed_uploads_are_not_listed_and_delete_nothing,
             store_failures_are_reported_and_do_not_affect_requests,
             large_state_is_streamed_and_restored_by_time,
+            audit_records_are_archived,
+            each_cloud_works_with_each_source_of_credentials,
         ]
     )

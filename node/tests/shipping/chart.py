@@ -137,6 +137,7 @@ def backups_are_configured() -> None:
                  r"-o=jsonpath={.data.other-voter-0\.toml}", input=rendered)
     assert tomllib.loads(config)["backup"] == {
         "to": "s3://bucket/prefix", "key_file": "/run/backup/backup.key", "credentials_file": "/run/backup/credentials"}
+    assert "credentials_file" not in run(*template, secret, store, "--set=config.backup.credentials=instance")
 
 
 def form_cluster() -> None:

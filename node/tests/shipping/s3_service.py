@@ -4,9 +4,10 @@ import contextlib
 import http.client
 import http.server
 import json
+import re
 import ssl
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from tools import SCRATCH, background, free_port, from_conda, run, until
@@ -16,11 +17,11 @@ SECRET = "secret/of+the/test/bucket"
 CERTIFICATE = SCRATCH / "relay.pem"
 
 
-def bucket_request(port: int, method: str, path: str, body: str = "") -> str:
+def bucket_request(port: int, method: str, path: str, body: str = "", options: Sequence[str] = ()) -> str:
     signed = ["--aws-sigv4", "aws:amz:us-east-1:s3", "-u", f"{KEY_ID}:{SECRET}"]
     content = ["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-H", "content-type: text/plain", "-d", body]
     url = f"http://127.0.0.1:{port}/backups{path}"
-    return run("curl", "-sSf", "--noproxy", "*", "-X", method, *signed, *content, url)
+    return run("curl", "-sSf", "--noproxy", "*", "-X", method, *signed, *content, *options, url)
 
 
 @contextlib.contextmanager
@@ -50,7 +51,8 @@ def seaweedfs() -> Iterator[int]:
 
 
 class Relay(http.server.ThreadingHTTPServer):
-    """`fault` is "down", "corrupt" (changes a byte of each backup that is read), "stall" (of an upload), or empty."""
+    """`fault` is "down", "corrupt" (changes a byte of each backup that is read), "stall" (of an upload), "flaky" (fails
+    5% of the requests), or empty."""
 
     def __init__(self, upstream: int) -> None:
         super().__init__(("127.0.0.1", 0), Forwarder)
@@ -58,14 +60,30 @@ class Relay(http.server.ThreadingHTTPServer):
         self.fault = ""
         self.stalled = threading.Event()
         self.requests: list[str] = []
+        self.injected: list[str] = []
         key = SCRATCH / "relay.key"
-        names = ["-subj", "/CN=s3", "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"]
+        names = ["-subj", "/CN=s3", "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:TRUE"]
         if not key.exists():
             run("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", *names, "-keyout", key, "-out", CERTIFICATE)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(CERTIFICATE, key)
         self.socket = context.wrap_socket(self.socket, server_side=True)
         threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def transient_fault(self, method: str, path: str) -> str:
+        if self.fault != "flaky":
+            return ""
+        # The first completion and the first download always fail, because they are the hardest to retry.
+        if method == "POST" and "uploadId=" in path and "lost response" not in self.injected:
+            fault = "lost response"
+        elif method == "GET" and path.endswith(".backup") and "half a response" not in self.injected:
+            fault = "half a response"
+        elif len(self.requests) % 20 == 0:
+            fault = ["status 503", "lost request", "half a response"][len(self.requests) // 20 % 3]
+        else:
+            return ""
+        self.injected.append(fault)
+        return fault
 
 
 class Forwarder(http.server.BaseHTTPRequestHandler):
@@ -80,7 +98,15 @@ class Forwarder(http.server.BaseHTTPRequestHandler):
         relay = self.server
         body = self.rfile.read(int(self.headers.get("content-length", 0)))
         relay.requests.append(f"{self.command} {self.path}")
-        if relay.fault == "down":
+        transient = relay.transient_fault(self.command, self.path)
+        if relay.fault == "down" or transient == "lost request":
+            return
+        if transient == "status 503":
+            self.send_error(503)
+            return
+        # As Amazon S3 does for a bucket with Object Lock.
+        if self.command == "PUT" and not re.search("SignedHeaders=[^,]*content-md5", self.headers["authorization"]):
+            self.send_error(400)
             return
         if relay.fault == "stall" and "partNumber=2&" in self.path:
             relay.stalled.set()
@@ -90,6 +116,8 @@ class Forwarder(http.server.BaseHTTPRequestHandler):
             upstream.request(self.command, self.path, body, dict(self.headers))
             response = upstream.getresponse()
             content = bytearray(response.read())
+        if transient == "lost response":
+            return
         if relay.fault == "corrupt" and self.command == "GET" and self.path.endswith(".backup"):
             content[len(content) // 2] ^= 1
         self.send_response_only(response.status)
@@ -98,6 +126,6 @@ class Forwarder(http.server.BaseHTTPRequestHandler):
             if value := response.getheader(name):
                 self.send_header(name, value)
         self.end_headers()
-        self.wfile.write(content)
+        self.wfile.write(content[: len(content) // 2] if transient == "half a response" else content)
 
     do_GET = do_PUT = do_POST = do_DELETE = forward

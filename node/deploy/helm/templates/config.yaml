@@ -2,7 +2,7 @@
 {{- if .Values.backupSecret }}
   {{- $to := dig "backup" "to" "" $config | required "backupSecret is set, but config.backup.to is empty: set it to the backup destination" }}
   {{- $files := dict "key_file" "/run/backup/backup.key" }}
-  {{- if hasPrefix "s3://" $to }}
+  {{- if and (contains "://" $to) (eq (dig "backup" "credentials" "file" $config) "file") }}
     {{- $_ := set $files "credentials_file" "/run/backup/credentials" }}
   {{- end }}
   {{- $_ := merge $config.backup $files }}

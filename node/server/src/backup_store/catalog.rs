@@ -9,9 +9,9 @@ use conclave_domain::time::Timestamp;
 use conclave_operations::results::StoredBackup;
 use conclave_storage::seal::MasterKey;
 
+use super::bucket::BucketStore;
 use super::directory::DirectoryStore;
 use super::name::{BackupName, DATA, MANIFEST, latest};
-use super::s3::S3Store;
 use super::store::Store;
 use crate::backup::{BackupInfo, OpenBackup};
 use crate::config::StoreConfig;
@@ -33,8 +33,8 @@ impl Catalog {
         let location = format!("backup store {config}");
         let store: Box<dyn Store> = match config {
             StoreConfig::Directory(path) => Box::new(DirectoryStore(path.clone())),
-            StoreConfig::S3(s3) => {
-                Box::new(S3Store::new(s3).context(Exit::Configuration, &location)?)
+            StoreConfig::Bucket(bucket) => {
+                Box::new(BucketStore::new(bucket).context(Exit::Configuration, &location)?)
             }
         };
         Ok(Self { store, location })

@@ -6,7 +6,7 @@ use std::path::Path;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_storage::seal::MasterKey;
 
-use super::secret_file;
+use crate::secret_file;
 
 const FILE_BYTES_MAX: u64 = 1024;
 

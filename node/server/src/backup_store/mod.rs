@@ -1,16 +1,15 @@
-//! Scheduled backups and audit archives in a directory or an S3 bucket.
+//! Scheduled backups and audit archives in a directory or a bucket.
 //!
 //! The store is the schedule: any member that finds the newest backup too old creates one. There is no lock,
 //! because a duplicate does no harm.
 
 mod audit_archive;
+mod bucket;
 mod catalog;
 mod directory;
 mod key;
 mod name;
 mod retention;
-mod s3;
-mod secret_file;
 mod store;
 mod upload;
 mod verify;

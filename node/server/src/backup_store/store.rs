@@ -1,4 +1,4 @@
-//! What a directory and an S3 bucket have in common.
+//! What a directory and a bucket have in common.
 
 use std::io::{self, Read};
 

@@ -7,26 +7,23 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use conclave_outbound::client::server_call::parse_server_url;
-
+use super::bucket::{BucketConfig, BucketSettings, BucketUrl};
 use super::checker::Checker;
 use super::declaration::{Keeps, Scope, section};
-use super::error::{InvalidValue, invalid};
-use super::files::check_certificates;
+use super::error::invalid;
 use super::given::{Given, Parsed, path, string_if_set, wrong_type};
 
-const DEFAULT_REGION: &str = "us-east-1";
 /// From three seconds to a year.
 const MINUTES: RangeInclusive<f64> = 0.05..=525_600.0;
 /// Keeps date arithmetic within range.
 const KEEP_DAYS_MAX: u32 = 36_500;
-const STORE_FIX: &str = "specify a directory, or a URL such as \"s3://bucket/prefix\"";
 
 section! {
     /// These settings schedule encrypted backups. Without this section, the node creates no scheduled backups.
     BackupSection = "backup", Optional {
-        /// The backup store: an existing directory outside `node.data`, or a URL of the form `"s3://bucket/prefix"`.
-        /// The prefix is optional. This setting is required in this section.
+        /// The backup store: an existing directory outside `node.data`, or a URL of the form `"s3://bucket/prefix"`,
+        /// `"gs://bucket/prefix"` or `"az://container/prefix"`. The prefix is optional. This setting is required in
+        /// this section.
         to: Option<String> = "to".example("/var/backups/conclave").reloadable(), string_if_set;
 
         /// The file that contains the backup key, which `conclave backup key` generates. The file is read for each
@@ -36,7 +33,8 @@ section! {
         /// The number of minutes between backups, from 0.05 to 525600.
         every: Duration = "every_minutes".default(60).scope(Scope::Store), interval;
 
-        /// The number of most recent backups to retain. The minimum is 1.
+        /// The number of most recent backups to retain. The minimum is 1. If several backups were created in one
+        /// interval, the last backup of each of this many intervals is also retained.
         keep: usize = "keep".default(24).scope(Scope::Store).keeps(Keeps::Highest),
             |it| it.at_least(1, "specify at least 1");
 
@@ -45,21 +43,59 @@ section! {
         keep_days: u32 = "keep_days".default(30).scope(Scope::Store).keeps(Keeps::Highest),
             |it| it.within(0..=KEEP_DAYS_MAX);
 
-        /// The HTTPS URL of the S3-compatible service, without a path. Plain HTTP is accepted for a service on the same
-        /// machine. The default is the Amazon S3 endpoint for `backup.region`. This setting is allowed only for an S3
-        /// store.
+        /// The HTTPS URL of the storage service, without a path. Plain HTTP is accepted for a service on the same
+        /// machine. The default is the public endpoint of Amazon S3 for `backup.region`, of Google Cloud Storage, or of
+        /// Azure Blob Storage for `backup.account`. This setting is not allowed for a directory.
         endpoint: Option<String> = "endpoint".example("https://s3.example.com:9000").reloadable(), string_if_set;
 
         /// The region of the bucket. The default is `"us-east-1"`. This setting is allowed only for an S3 store.
         region: Option<String> = "region".example("eu-west-1").reloadable(), string_if_set;
 
-        /// A file in the AWS shared credentials format, which is read for each backup. It is required for an S3 store,
-        /// and not allowed for a directory.
+        /// The name of the Azure storage account. This setting is required for an Azure store.
+        account: Option<String> = "account".example("examplebackups").reloadable(), string_if_set;
+
+        /// The only source of credentials for the storage service: `"file"` (the default), `"instance"` for the
+        /// identity of the machine, `"web-identity"` (S3 and Azure), `"ecs-task"` (S3) or `"eks-pod"` (S3).
+        credentials: Option<String> = "credentials".example("instance").reloadable(), string_if_set;
+
+        /// The file that contains the credentials, which is read for each backup: an AWS shared credentials file, the
+        /// JSON key of a Google service account, or an Azure account key or shared access signature. It is required if
+        /// the source of credentials is `"file"`, and not allowed for a directory.
         credentials_file: Option<String> = "credentials_file".example("/etc/conclave/backup-credentials").reloadable(),
             string_if_set;
 
+        /// The URL, without a path, of the metadata or token service that issues the credentials. The default is the
+        /// cloud provider's standard address for `backup.credentials`.
+        credentials_endpoint: Option<String> = "credentials_endpoint".example("https://sts.example.com").reloadable(),
+            string_if_set;
+
+        /// The file that contains the token of the workload. It is required for the sources `"web-identity"` and
+        /// `"eks-pod"`.
+        token_file: Option<String> = "token_file".example("/etc/conclave/backup-token").reloadable(),
+            string_if_set;
+
+        /// The AWS role to assume. It is required for an S3 store with the source `"web-identity"`.
+        role_arn: Option<String> = "role_arn".example("arn:aws:iam::123456789012:role/backup").reloadable(),
+            string_if_set;
+
+        /// The client ID of the Azure identity. It is required for the source `"web-identity"`. With `"instance"`, it
+        /// selects a user-assigned managed identity.
+        client_id: Option<String> = "client_id".example("00001111-aaaa-2222-bbbb-3333cccc4444").reloadable(),
+            string_if_set;
+
+        /// The ID of the Microsoft Entra tenant. It is required for an Azure store with the source `"web-identity"`.
+        tenant_id: Option<String> = "tenant_id".example("aaaabbbb-0000-cccc-1111-dddd2222eeee").reloadable(),
+            string_if_set;
+
+        /// The server-side encryption that uploads request, for a bucket policy that requires it: `"AES256"` or
+        /// `"aws:kms"`. By default, the bucket's own setting applies. This setting is allowed only for an S3 store.
+        encryption: Option<String> = "encryption".example("aws:kms").reloadable(), string_if_set;
+
+        /// The ID or ARN of the KMS key, if `backup.encryption` is `"aws:kms"`. The default is the AWS managed key.
+        kms_key_id: Option<String> = "kms_key_id".example("alias/backup").reloadable(), string_if_set;
+
         /// A PEM file with the CA certificates used to verify the endpoint. By default, the system's CA certificates
-        /// are used. This setting is allowed only for an S3 store.
+        /// are used. This setting is not allowed for a directory.
         ca_file: Option<String> = "ca_file".example("s3-ca.pem").reloadable(), string_if_set;
     }
 }
@@ -84,25 +120,8 @@ pub struct BackupConfig {
 pub enum StoreConfig {
     /// A local or mounted directory.
     Directory(PathBuf),
-    /// A bucket of an S3-compatible service.
-    S3(S3Config),
-}
-
-/// A bucket, and how to reach it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct S3Config {
-    /// The name of the bucket.
-    pub bucket: String,
-    /// The start of all object keys. It is empty or ends with a slash.
-    pub prefix: String,
-    /// The scheme, host and optional port of the service, without a final slash.
-    pub endpoint: String,
-    /// The region in signatures.
-    pub region: String,
-    /// A file in the shared credentials format of AWS.
-    pub credentials_file: PathBuf,
-    /// The CA certificates that verify the endpoint.
-    pub ca_file: Option<PathBuf>,
+    /// A bucket of an object storage service.
+    Bucket(BucketConfig),
 }
 
 impl StoreConfig {
@@ -110,7 +129,7 @@ impl StoreConfig {
     pub(super) fn identity(&self) -> String {
         match self {
             Self::Directory(_) => "directory".to_owned(),
-            Self::S3(_) => self.to_string(),
+            Self::Bucket(_) => self.to_string(),
         }
     }
 
@@ -119,13 +138,16 @@ impl StoreConfig {
     /// # Errors
     /// What is wrong, and how to fix it.
     pub fn from_argument(text: &str, configured: Option<&Self>) -> Result<Self, String> {
-        match (parse_bucket("--from", text).map_err(|error| error.to_string())?, configured) {
-            (None, _) => Ok(Self::Directory(text.into())),
-            (Some((bucket, prefix)), Some(Self::S3(service))) => {
-                Ok(Self::S3(S3Config { bucket, prefix, ..service.clone() }))
+        let url = BucketUrl::parse("--from", text).map_err(|error| error.to_string())?;
+        let Some(BucketUrl { scheme, bucket, prefix }) = url else {
+            return Ok(Self::Directory(text.into()));
+        };
+        match configured {
+            Some(Self::Bucket(known)) if known.service.scheme() == scheme => {
+                Ok(Self::Bucket(BucketConfig { bucket, prefix, ..known.clone() }))
             }
-            (Some(_), _) => Err(format!(
-                "no S3 credentials are configured for {text:?}; add a [backup] section for this \
+            Some(_) | None => Err(format!(
+                "no credentials are configured for {text:?}; add a [backup] section for this \
                  store to the configuration file"
             )),
         }
@@ -136,9 +158,7 @@ impl fmt::Display for StoreConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Directory(path) => path.display().fmt(f),
-            Self::S3(S3Config { bucket, prefix, .. }) => {
-                f.write_str(format!("s3://{bucket}/{prefix}").trim_end_matches('/'))
-            }
+            Self::Bucket(bucket) => bucket.fmt(f),
         }
     }
 }
@@ -159,20 +179,28 @@ fn validate_store(
     checker: &mut Checker<'_>,
 ) -> Option<StoreConfig> {
     let to = raw.to.as_deref().unwrap_or_default();
-    if let Some((bucket, prefix)) = checker.check(parse_bucket("backup.to", to))? {
-        return validate_s3(raw, bucket, prefix, checker).map(StoreConfig::S3);
-    }
-    for (key, value) in [
+    let url = checker.check(BucketUrl::parse("backup.to", to))?;
+    let given = [
         ("backup.endpoint", &raw.endpoint),
         ("backup.region", &raw.region),
+        ("backup.account", &raw.account),
+        ("backup.credentials", &raw.credentials),
         ("backup.credentials_file", &raw.credentials_file),
+        ("backup.credentials_endpoint", &raw.credentials_endpoint),
+        ("backup.token_file", &raw.token_file),
+        ("backup.role_arn", &raw.role_arn),
+        ("backup.client_id", &raw.client_id),
+        ("backup.tenant_id", &raw.tenant_id),
+        ("backup.encryption", &raw.encryption),
+        ("backup.kms_key_id", &raw.kms_key_id),
         ("backup.ca_file", &raw.ca_file),
-    ] {
-        if let Some(value) = value {
-            let fix = "remove this setting, or set backup.to to an s3:// URL";
-            checker.refuse(invalid(key, without_credentials(value), fix));
-        }
+    ];
+    let unused = given.into_iter().filter_map(|(key, value)| Some((key, value.clone()?))).collect();
+    let settings = BucketSettings { unused, checker: &mut *checker };
+    if let Some(url) = url {
+        return settings.read(url).map(StoreConfig::Bucket);
     }
+    settings.refuse_unused("remove this setting, or set backup.to to the URL of a bucket");
     let directory = checker.parse("backup.to", to, path)?;
     if data.is_some_and(|data| directory.starts_with(data)) {
         let fix = "use a directory outside node.data, so that the backups are not lost with the \
@@ -180,32 +208,6 @@ fn validate_store(
         checker.refuse(invalid("backup.to", to, fix));
     }
     Some(StoreConfig::Directory(directory))
-}
-
-fn validate_s3(
-    raw: &BackupSection,
-    bucket: String,
-    prefix: String,
-    checker: &mut Checker<'_>,
-) -> Option<S3Config> {
-    let region = raw.region.as_deref().unwrap_or(DEFAULT_REGION).to_owned();
-    if !is_name(&region) {
-        checker.refuse(invalid("backup.region", &region, "specify a region such as \"eu-west-1\""));
-    }
-    let endpoint = match &raw.endpoint {
-        Some(url) => checker.check(parse_endpoint(url)),
-        None if region.starts_with("cn-") => Some(format!("https://s3.{region}.amazonaws.com.cn")),
-        None => Some(format!("https://s3.{region}.amazonaws.com")),
-    };
-    let is_read = checker.purpose.reads_output_files();
-    let ca_file = raw
-        .ca_file
-        .as_ref()
-        .and_then(|text| checker.file("backup.ca_file", text, is_read, check_certificates));
-    let fix = "specify the path of an AWS shared credentials file";
-    let credentials_file =
-        required_file("backup.credentials_file", raw.credentials_file.as_deref(), fix, checker)?;
-    Some(S3Config { bucket, prefix, endpoint: endpoint?, region, credentials_file, ca_file })
 }
 
 fn required_file(
@@ -224,46 +226,4 @@ fn interval(it: Given<'_>) -> Parsed<Duration> {
         return Ok(Duration::from_secs_f64(minutes * 60.0));
     }
     Err(it.refuse(format!("specify a number from {} to {}", MINUTES.start(), MINUTES.end())))
-}
-
-/// The bucket and prefix of a store, or `None` for a directory.
-fn parse_bucket(key: &'static str, text: &str) -> Result<Option<(String, String)>, InvalidValue> {
-    if !text.is_empty() && !text.contains(":/") {
-        return Ok(None);
-    }
-    let path = text.strip_prefix("s3://").unwrap_or_default().trim_end_matches('/');
-    // Servers and proxies normalize such segments, which invalidates the signature.
-    let is_normal = path.split('/').all(|segment| !matches!(segment, "" | "." | ".."));
-    format!("{path}/")
-        .split_once('/')
-        .filter(|(bucket, prefix)| {
-            is_normal && is_name(bucket) && !prefix.contains(char::is_control)
-        })
-        .map(|(bucket, prefix)| Some((bucket.to_owned(), prefix.to_owned())))
-        .ok_or_else(|| invalid(key, without_credentials(text), STORE_FIX))
-}
-
-fn parse_endpoint(url: &str) -> Result<String, InvalidValue> {
-    let origin = url.trim_end_matches('/');
-    let is_origin = origin.parse::<http::Uri>().is_ok_and(|uri| {
-        let host = uri.host().unwrap_or_default();
-        let port = uri.port().map(|port| format!(":{port}")).unwrap_or_default();
-        origin == format!("{}://{host}{port}", uri.scheme_str().unwrap_or_default())
-    });
-    if is_origin && parse_server_url(origin).is_ok() {
-        return Ok(origin.to_owned());
-    }
-    let fix = "specify an https:// URL without a path or credentials, such as \
-               \"https://s3.example.com:9000\"";
-    Err(invalid("backup.endpoint", without_credentials(url), fix))
-}
-
-fn is_name(text: &str) -> bool {
-    !text.is_empty()
-        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
-}
-
-/// Other tools accept an access key in the URL, and an error must not print it.
-fn without_credentials(url: &str) -> String {
-    url.rsplit_once('@').map_or_else(|| url.to_owned(), |(_, rest)| format!("…@{rest}"))
 }

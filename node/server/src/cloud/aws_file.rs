@@ -1,21 +1,12 @@
 //! Reads the `default` profile of an AWS shared credentials file.
 
 use std::io;
-use std::path::Path;
 
 use conclave_outbound::sigv4::Credentials;
 use zeroize::Zeroizing;
 
-use crate::backup_store::secret_file;
-
-const FILE_BYTES_MAX: u64 = 1 << 20;
-
-pub(super) fn read(path: &Path) -> io::Result<Credentials> {
-    parse(&secret_file::read(path, FILE_BYTES_MAX)?)
-}
-
 /// Errors never quote the text. Settings before the first profile count as `default`.
-fn parse(text: &str) -> io::Result<Credentials> {
+pub(super) fn parse(text: &str) -> io::Result<Credentials> {
     let mut is_default = true;
     let mut settings = Vec::new();
     for line in text.trim_start_matches('\u{feff}').split(['\r', '\n']).map(str::trim) {

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 
-pub(super) fn read(path: &Path, bytes_max: u64) -> io::Result<Zeroizing<String>> {
+pub(crate) fn read(path: &Path, bytes_max: u64) -> io::Result<Zeroizing<String>> {
     let metadata = std::fs::metadata(path)?;
     if !metadata.is_file() || metadata.len() > bytes_max {
         return Err(io::Error::other(format!(

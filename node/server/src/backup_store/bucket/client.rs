@@ -1,0 +1,86 @@
+//! Builds the client of a configured service.
+
+use std::io;
+use std::sync::Arc;
+
+use object_store::ObjectStore;
+use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::client::HttpClient;
+use object_store::gcp::GoogleCloudStorageBuilder;
+
+use super::s3_signer::S3Signer;
+use super::unfinished::Unfinished;
+use crate::cloud::credentials;
+use crate::cloud::error::describe;
+use crate::cloud::transport::{Connector, RETRY, Transport};
+use crate::config::{BucketConfig, Encryption, Service};
+
+/// Azure discards unfinished uploads by itself.
+pub(super) fn build(
+    config: &BucketConfig,
+) -> io::Result<(Arc<dyn ObjectStore>, Option<Unfinished>)> {
+    let ca_pem = config.ca_file.as_ref().map(|path| {
+        std::fs::read_to_string(path).map_err(|error| {
+            io::Error::other(format!("backup.ca_file {}: {error}", path.display()))
+        })
+    });
+    let transport = Transport::new(&config.endpoint, ca_pem.transpose()?);
+    let (bucket, failed) = (config.bucket.clone(), |error: object_store::Error| describe(&error));
+    match &config.service {
+        Service::S3 { region, credentials: source, encryption } => {
+            let credentials = credentials::aws(source, &transport)?;
+            let builder = AmazonS3Builder::new().with_credentials(Arc::clone(&credentials));
+            let client =
+                HttpClient::new(S3Signer { transport, credentials, region: region.clone() });
+            let builder = builder
+                .with_endpoint(&config.endpoint)
+                .with_bucket_name(&bucket)
+                .with_skip_signature(true)
+                // Not all services have it.
+                .with_disable_bulk_delete(true)
+                .with_retry(RETRY)
+                .with_http_connector(Connector(client.clone()));
+            let store = Arc::new(build_s3(builder, encryption.as_ref()).map_err(failed)?);
+            let unfinished = Unfinished { uploads: store.clone(), bucket, client, token: None };
+            Ok((store, Some(unfinished)))
+        }
+        Service::Google { credentials: source } => {
+            let token = credentials::google(source, &transport)?;
+            let builder = GoogleCloudStorageBuilder::new()
+                .with_base_url(&config.endpoint)
+                .with_bucket_name(&bucket)
+                .with_credentials(Arc::clone(&token))
+                .with_disable_bulk_delete(true)
+                .with_retry(RETRY)
+                .with_http_connector(transport.connector());
+            let store = Arc::new(builder.build().map_err(failed)?);
+            let (client, token) = (transport.connector().0, Some(token));
+            let unfinished = Unfinished { uploads: store.clone(), bucket, client, token };
+            Ok((store, Some(unfinished)))
+        }
+        Service::Azure { account, credentials: source } => {
+            let builder = MicrosoftAzureBuilder::new()
+                .with_endpoint(config.endpoint.clone())
+                .with_account(account)
+                .with_container_name(bucket)
+                .with_credentials(credentials::azure(source, &transport)?)
+                .with_retry(RETRY)
+                .with_http_connector(transport.connector());
+            Ok((Arc::new(builder.build().map_err(failed)?), None))
+        }
+    }
+}
+
+fn build_s3(
+    builder: AmazonS3Builder,
+    encryption: Option<&Encryption>,
+) -> object_store::Result<AmazonS3> {
+    let key = "aws_server_side_encryption".parse()?;
+    match encryption {
+        None => builder.build(),
+        Some(Encryption::S3) => builder.with_config(key, "AES256").build(),
+        Some(Encryption::Kms(None)) => builder.with_config(key, "aws:kms").build(),
+        Some(Encryption::Kms(Some(id))) => builder.with_sse_kms_encryption(id).build(),
+    }
+}
