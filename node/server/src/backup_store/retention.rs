@@ -28,17 +28,28 @@ pub(super) fn expired(
     let (mut days, mut expired) = (BTreeSet::new(), Vec::new());
     let first_day = day_of(time.now) + 1 - i64::from(config.keep_days);
     let cutoff = time.cutoff(time.now.since(start_of_day(first_day)));
+    let scheduled = one_per_interval(&own, config);
     for (position, name) in own.iter().rev().enumerate() {
         let is_recent = config.keep_days > 0 && !cutoff.covers_entry(LogIndex(name.index), name.at);
         // A backup from clocks that were set back must not displace the real one of that day.
         let marked = time.time_of_backdated(LogIndex(name.index), name.at);
         let true_day = marked.or_else(|| later_time_of_older_state(&all, name)).map(day_of);
         let is_daily = days.insert((day_of(name.at), true_day)) && is_recent;
-        if position >= config.keep && !is_daily && name != newest {
+        if position >= config.keep && !scheduled.contains(name) && !is_daily && name != newest {
             expired.push(name.clone());
         }
     }
     Ok(expired)
+}
+
+/// The newest backup of each of the last `keep` intervals. If uploads are slow, several members create a backup in each
+/// interval, and these must not shorten the time that `keep` covers.
+fn one_per_interval<'a>(own: &'a [BackupName], config: &BackupConfig) -> BTreeSet<&'a BackupName> {
+    // The clocks of the members differ slightly.
+    let gap = config.every * 9 / 10;
+    let mut newest_first: Vec<&BackupName> = own.iter().rev().collect();
+    newest_first.dedup_by(|older, kept| kept.at.since(older.at) < gap);
+    newest_first.into_iter().take(config.keep).collect()
 }
 
 /// Runs after `newest` has been verified.
@@ -147,7 +158,25 @@ mod tests {
         let at = nth(32).at.after(Duration::from_secs(1));
         let backdated = BackupName { at, index: 3, ..nth(32) };
         expected.extend(add(&backdated, "key"));
-        prune(&catalog, &BackupConfig { keep: 1, ..config }, &backdated, "key", &time).unwrap();
+        let single = BackupConfig { keep: 1, ..config.clone() };
+        prune(&catalog, &single, &backdated, "key", &time).unwrap();
+        assert_eq!(catalog.objects().unwrap(), expected);
+
+        // Three members create a backup in each of six intervals.
+        let duplicate = |n: i64| BackupName {
+            at: nth(90).at.after(Duration::from_mins((n / 3 * 80 + n % 3 * 10).unsigned_abs())),
+            timeline: "ef".repeat(4),
+            ..nth(90)
+        };
+        for n in 0..18 {
+            let objects = add(&duplicate(n), "key");
+            if [8, 11, 14, 15, 16, 17].contains(&n) {
+                expected.extend(objects);
+            }
+        }
+        let hourly =
+            BackupConfig { every: Duration::from_hours(1), keep: 4, keep_days: 0, ..config };
+        prune(&catalog, &hourly, &duplicate(17), "key", &time).unwrap();
         assert_eq!(catalog.objects().unwrap(), expected);
     }
 }
