@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use conclave_domain::time::Timestamp;
 
+use super::mount::ensure_mounted;
 use super::store::Store;
 use crate::config::{NodeConfig, StoreConfig};
 use crate::data_dir::disk_space::effective_reserve;
@@ -62,13 +63,14 @@ impl Store for DirectoryStore {
     }
 }
 
-/// Applies [`ensure_space`] to a store that is a directory.
+/// Applies [`ensure_mounted`] and [`ensure_space`] to a store that is a directory.
 pub(super) fn ensure_store_space(
     store: &StoreConfig,
     bytes: u64,
     node: &NodeConfig,
 ) -> io::Result<()> {
     let StoreConfig::Directory(path) = store else { return Ok(()) };
+    ensure_mounted(store, &node.data)?;
     ensure_space(path, bytes, &node.data, node.disk_reserve)
 }
 

@@ -8,6 +8,7 @@ mod bucket;
 mod catalog;
 mod directory;
 mod key;
+mod mount;
 mod name;
 mod retention;
 mod store;

@@ -14,6 +14,7 @@ use conclave_storage::seal::MasterKey;
 use super::catalog::Catalog;
 use super::directory::{ensure_space, ensure_store_space};
 use super::key::load_key;
+use super::mount::ensure_mounted;
 use super::name::{BackupName, DATA, day_of, timeline_of};
 use super::retention::{expired, prune};
 use super::verify::verify_deeply;
@@ -56,8 +57,10 @@ pub(crate) async fn inspect_newest(
 ) -> Result<(Option<Timestamp>, Option<String>), Failure> {
     let (config, cluster) = (config.clone(), node.identity.cluster_id.clone());
     let (timeline, control) = (timeline_of(node), node.core.control.clone());
+    let data = node.config().node.data.clone();
     let inspect = move || {
         let (key, catalog) = (load_key(&config.key_file)?.id(), Catalog::open(&config.store)?);
+        ensure_mounted(&config.store, &data).map_err(|error| catalog.failure("use", &error))?;
         let newest =
             catalog.verified_of(&cluster, &timeline, control.clock().last_agreed_time())?.pop();
         let used = newest.as_ref().and_then(|name| Some(catalog.describe(name)?.master_key));

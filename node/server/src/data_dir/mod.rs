@@ -8,6 +8,7 @@
 //! retention-time     below feature level 15: the retention time, in milliseconds since 1970
 //! recovering         only while the node becomes the first of a new cluster: its cluster id
 //! former-cluster.json  after a recovery: the old members that have yet to be fenced
+//! backup-store       the path of this node's marker file in a backup store that is a directory
 //! node.key           Ed25519 key, sealed          root.key            cluster's root key, sealed
 //! unseal.json        how the master key is unsealed; if missing, it is in a file
 //! rewrap, rewrapped  only while all sealed files are being sealed with a new master key
