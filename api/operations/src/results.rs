@@ -438,6 +438,8 @@ pub struct HistoryEvent {
 pub struct StoredBackup {
     /// Its name in the store.
     pub name: String,
+    /// The timeline that it belongs to. Release 0.1.0 does not report it.
+    pub timeline: Option<String>,
     /// What it contains; `None` if its description cannot be read.
     pub backup: Option<BackupInfo>,
 }

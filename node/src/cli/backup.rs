@@ -127,11 +127,11 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
     };
     let mut bytes = Progress::in_mebibytes("MiB restored");
     let read = |found: &BackupInfo, more: usize| bytes.advance_bytes(found.state_bytes, more);
+    let path = backup.path.clone();
     let restored = restore::restore(&config, backup, secret, read);
-    let restored = restored.await.inspect_err(|failure| {
-        if args.file.is_none() && failure.exit == Exit::Failed {
-            print_note("If this backup is damaged, select an earlier one with --before.");
-        }
+    let restored = restored.await.map_err(|failure| match args.file {
+        Some(_) => failure,
+        None => args.selection.suggest_previous(&config, &path, failure),
     })?;
     bytes.finish();
     output.show(&restored, || {

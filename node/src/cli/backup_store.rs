@@ -11,7 +11,7 @@ use conclave_domain::time::Timestamp;
 use conclave_operations::results::{BackupList, NewBackup};
 use conclave_operations::{ListBackups, StoreBackup};
 use conclave_server::backup::OpenBackup;
-use conclave_server::backup_store::{Catalog, StoredBackup, load_key};
+use conclave_server::backup_store::{Catalog, Selection, StoredBackup, load_key};
 use conclave_server::config::{Config, StoreConfig};
 use conclave_server::data_dir::owner::become_directory_owner;
 use conclave_storage::seal::MasterKey;
@@ -34,7 +34,7 @@ pub struct KeyArgs {
 pub struct ListArgs {
     #[command(flatten)]
     target: NodeArg,
-    /// Directory or `s3://BUCKET/PREFIX` to list. Defaults to `backup.to`.
+    /// Directory or bucket URL to list, such as `s3://BUCKET/PREFIX`. Defaults to `backup.to`.
     #[arg(long, value_name = "STORE", conflicts_with = "node")]
     from: Option<String>,
 }
@@ -42,8 +42,8 @@ pub struct ListArgs {
 /// The arguments of `restore` that select a backup in a store.
 #[derive(Debug, Args)]
 pub(super) struct SelectionArgs {
-    /// Restore the newest verified backup in this directory or `s3://BUCKET/PREFIX`. The key, endpoint and
-    /// credentials are taken from the `[backup]` section.
+    /// Restore the newest verified backup in this directory or bucket, such as `s3://BUCKET/PREFIX`. The key,
+    /// endpoint and credentials are taken from the `[backup]` section.
     #[arg(long, value_name = "STORE", conflicts_with_all = ["file", "backup_config"])]
     from: Option<String>,
     /// Ignore backups that were created after this time, such as 2h, 2026-11-22 or 2026-11-22T10:00:00Z.
@@ -52,6 +52,12 @@ pub(super) struct SelectionArgs {
     /// ID of the cluster to restore, if the store has backups of several clusters.
     #[arg(long, value_name = "ID", conflicts_with = "file")]
     cluster: Option<String>,
+    /// Timeline to restore, if a promotion has made the newest backup ambiguous. `conclave backup list` shows it.
+    #[arg(long, value_name = "ID", conflicts_with = "file")]
+    timeline: Option<String>,
+    /// Name of the backup to restore instead of the newest one.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["file", "before"])]
+    name: Option<String>,
 }
 
 impl SelectionArgs {
@@ -68,8 +74,30 @@ impl SelectionArgs {
             )
         })?)?;
         let store = find_store(config, self.from.as_deref())?;
+        let selection = Selection {
+            cluster: self.cluster.clone(),
+            timeline: self.timeline.clone(),
+            before: self.before,
+            name: self.name.clone(),
+        };
+        block_in_place(|| Catalog::open(&store)?.open_newest(&selection, &key))
+    }
+
+    /// Names the previous backup if the one that [`Self::open`] returned has turned out to be damaged.
+    pub(super) fn suggest_previous(
+        &self,
+        config: &Config,
+        path: &Path,
+        failure: Failure,
+    ) -> Failure {
+        if failure.exit != Exit::Failed {
+            return failure;
+        }
         block_in_place(|| {
-            Catalog::open(&store)?.open_newest(self.cluster.as_deref(), self.before, &key)
+            match find_store(config, self.from.as_deref()).and_then(|store| Catalog::open(&store)) {
+                Ok(catalog) => catalog.suggest_previous(path, failure),
+                Err(_) => failure,
+            }
         })
     }
 }
@@ -120,16 +148,20 @@ pub(super) async fn list(args: &ListArgs, output: OutputFormat) -> Result<(), Fa
     if backups.is_empty() {
         print_note(format_args!("There are no verified backups in {store}."));
     }
-    let header =
-        ["CREATED", "CLUSTER", "INDEX", "BYTES", "NODE", "KEY"].map(str::to_owned).to_vec();
+    let header = ["CREATED", "CLUSTER", "INDEX", "BYTES", "NODE", "KEY", "TIMELINE"]
+        .map(str::to_owned)
+        .to_vec();
     output.show(&backups, || {
         Text::table(&[header].into_iter().chain(backups.iter().map(row)).collect::<Vec<_>>())
     })
 }
 
 fn row(stored: &StoredBackup) -> Vec<String> {
+    let timeline = stored.timeline.as_deref().unwrap_or("-");
     let Some(info) = stored.backup.clone() else {
-        return ["(unreadable)", &stored.name, "-", "-", "-", "-"].map(str::to_owned).to_vec();
+        return ["(unreadable)", &stored.name, "-", "-", "-", "-", timeline]
+            .map(str::to_owned)
+            .to_vec();
     };
     vec![
         info.made_at,
@@ -138,6 +170,7 @@ fn row(stored: &StoredBackup) -> Vec<String> {
         info.bytes.to_string(),
         info.node,
         info.master_key,
+        timeline.to_owned(),
     ]
 }
 

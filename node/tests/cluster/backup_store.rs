@@ -12,6 +12,8 @@ const SECRET: &str = "token";
 const STORE: &str = "store";
 const KEY: &str = "backup.key";
 const CREATE: [&str; 3] = ["backup", "create", "--store"];
+const EXIT_FAILED: i32 = 1;
+const EXIT_USAGE: i32 = 2;
 const EXIT_CONFIGURATION: i32 = 3;
 const EXIT_NOT_FOUND: i32 = 6;
 const EXIT_UNAVAILABLE: i32 = 8;
@@ -62,7 +64,8 @@ async fn create(node: &Node) -> Value {
 
 fn files(cluster: &DevCluster) -> BTreeSet<String> {
     let entries = fs::read_dir(cluster.path(STORE)).unwrap();
-    entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+    let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    names.filter(|name| !name.starts_with(".conclave-store-")).collect()
 }
 
 /// The names of a backup's data file and of the file that marks it as verified.
@@ -136,7 +139,19 @@ async fn retention_keeps_the_newest_backups_and_restore_selects_one_by_time() {
     let (store, key) = (path(&cluster, STORE), path(&cluster, KEY));
     let file = format!("{store}/{}", kept[1][0]);
     node.operator_cli(&["backup", "verify", "--deep", &file]).await.assert_success();
+
+    // Unmounting a volume leaves an empty directory.
+    let volume = cluster.path("volume");
+    fs::rename(&store, &volume).unwrap();
+    fs::create_dir(&store).unwrap();
+    assert_error(&node.operator_cli(&CREATE).await, EXIT_UNAVAILABLE, "not mounted");
+    wait_for_problems(node, &["backup-failing"]).await;
+    let timeline = kept[1][0].split('-').nth(1).unwrap();
+    let listed = node.operator_cli(&["backup", "list", "--from", volume.to_str().unwrap()]).await;
+    assert!(listed.assert_success().trim_end().ends_with(timeline));
     node.kill().await;
+    fs::remove_dir(&store).unwrap();
+    fs::rename(&volume, &store).unwrap();
 
     let restore = ["restore", "--from", &store, "--backup-key-file", &key];
     for (options, expected) in [(&["--before", &time(&older)][..], "older"), (&[], "newer")] {
@@ -151,6 +166,28 @@ async fn retention_keeps_the_newest_backups_and_restore_selects_one_by_time() {
     }
     let too_early = [&restore[..], &["--before", "2020-01-01T00:00:00Z"]].concat();
     assert_error(&Machine::new(LOOPBACK_NAMES).cli(&too_early).await, EXIT_NOT_FOUND, &store);
+
+    // A timeline that was replaced has the most recent backup.
+    let rival =
+        format!("{}-00000000-21000101T000000.000Z-1", kept[1][0].split('-').next().unwrap());
+    for extension in ["backup", "json"] {
+        cluster.write(&format!("{STORE}/{rival}.{extension}"), "rival");
+    }
+    let machine = Machine::new(LOOPBACK_NAMES);
+    let ambiguous = machine.cli(&restore).await;
+    for subject in ["--timeline", &rival, &kept[1][0]] {
+        assert_error(&ambiguous, EXIT_USAGE, subject);
+    }
+
+    let (intact, selected) =
+        (fs::read(&file).unwrap(), [&restore[..], &["--timeline", timeline]].concat());
+    for (position, code) in [(0, EXIT_CONFIGURATION), (intact.len() - 1, EXIT_FAILED)] {
+        let mut damaged = intact.clone();
+        damaged[position] ^= 1;
+        fs::write(&file, damaged).unwrap();
+        assert_error(&machine.cli(&selected).await, code, &format!("--name {}", kept[0][0]));
+    }
+    machine.cli(&[&restore[..], &["--name", &kept[0][0]]].concat()).await.assert_success();
 }
 
 #[tokio::test]

@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
+use std::path::Path;
 
-use conclave_common::clock::format_time;
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_common::text::Text;
 use conclave_domain::time::Timestamp;
 use conclave_operations::results::StoredBackup;
 use conclave_storage::seal::MasterKey;
 
 use super::bucket::BucketStore;
 use super::directory::DirectoryStore;
-use super::name::{BackupName, DATA, MANIFEST, latest};
+use super::name::{BackupName, DATA, MANIFEST};
+use super::selection::{Selection, previous};
 use super::store::Store;
 use crate::backup::{BackupInfo, OpenBackup};
 use crate::config::StoreConfig;
@@ -45,47 +47,48 @@ impl Catalog {
     /// # Errors
     /// When the store cannot be read.
     pub fn list(&self) -> Result<Vec<StoredBackup>, Failure> {
-        let describe = |name| StoredBackup {
-            name: BackupName::object(name, DATA),
+        let describe = |name: &BackupName| StoredBackup {
+            name: name.object(DATA),
+            timeline: Some(name.timeline.clone()),
             backup: self.describe(name),
         };
         let names = self.verified()?;
         Ok(names.iter().map(describe).collect())
     }
 
-    /// Opens the newest verified backup that was created in or before the second `before`, in the latest timeline
-    /// that has one.
+    /// Opens the newest verified backup that the selection allows.
     ///
     /// # Errors
-    /// When there is none, the cluster is ambiguous, or the key does not match.
+    /// When there is none, the choice is ambiguous, the backup is damaged, or the key does not match.
     pub fn open_newest(
         &self,
-        cluster: Option<&str>,
-        before: Option<Timestamp>,
+        selection: &Selection,
         key: &MasterKey,
     ) -> Result<OpenBackup, Failure> {
-        let (mut names, location) = (self.verified()?, &self.location);
-        names.retain(|name| cluster.is_none_or(|cluster| name.cluster == cluster));
-        let clusters: BTreeSet<&str> = names.iter().map(|name| name.cluster.as_str()).collect();
-        if clusters.len() > 1 {
-            let clusters = Vec::from_iter(clusters).join(", ");
-            let text = format!(
-                "{location} has backups of several clusters; select one with --cluster: {clusters}"
-            );
-            return Err(Failure::new(Exit::Usage, text));
-        }
-        names.retain(|name| before.is_none_or(|before| name.at.seconds() <= before.seconds()));
-        let newest = latest(&names).ok_or_else(|| {
-            let cluster = cluster.map(|id| format!(" of cluster {id}")).unwrap_or_default();
-            let before = before
-                .map(|at| format!(" from {} or earlier", format_time(at)))
-                .unwrap_or_default();
-            let text = format!(
-                "{location} has no verified backup{cluster}{before}; see `conclave backup list`"
-            );
-            Failure::new(Exit::NotFound, text)
-        })?;
-        self.open_backup(newest, key)
+        let all = self.verified()?;
+        let newest = selection.newest(&all, &self.location)?;
+        self.open_backup(newest, key).map_err(|failure| {
+            // A damaged header looks like a wrong key, or like a file that is not a backup.
+            let has_key = || self.describe(newest).is_some_and(|info| info.master_key == key.id());
+            if failure.exit == Exit::Failed || (failure.exit == Exit::Configuration && has_key()) {
+                return self.suggest_previous(Path::new(&newest.object(DATA)), failure);
+            }
+            failure
+        })
+    }
+
+    /// Adds the name of the previous backup to the failure of the one with this [`OpenBackup::path`].
+    pub fn suggest_previous(&self, path: &Path, failure: Failure) -> Failure {
+        let name = BackupName::parse(&path.to_string_lossy(), DATA);
+        let (Some(name), Ok(all)) = (name, self.verified()) else { return failure };
+        let advice = match previous(&all, &name) {
+            Some(previous) => format!(
+                "If this backup is damaged, select the previous one with --name {}",
+                previous.object(DATA)
+            ),
+            None => "Its timeline has no earlier backup; see `conclave backup list`.".to_owned(),
+        };
+        Failure::with_text(failure.exit, &Text::lines(failure.message.lines()).then(advice))
     }
 
     pub(super) fn open_backup(

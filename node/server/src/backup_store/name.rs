@@ -82,12 +82,6 @@ pub(super) fn timeline_in(cluster: &str, state: &State) -> String {
     timeline_id(&timeline::id(cluster, state))
 }
 
-/// The backup with the newest state. Dates only break ties, because clocks can be wrong, and because a replaced site
-/// continues its backups until it is fenced; a promotion raises the index above all of them.
-pub(super) fn latest(names: &[BackupName]) -> Option<&BackupName> {
-    names.iter().max_by_key(|name| (name.index, name.at))
-}
-
 /// The number of the day in UTC.
 pub(super) fn day_of(at: Timestamp) -> i64 {
     at.0.div_euclid(DAY_MS)
@@ -100,19 +94,6 @@ pub(super) fn start_of_day(day: i64) -> Timestamp {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn newest_state_is_preferred_to_a_later_date_and_to_a_replaced_timeline() {
-        let names =
-            [(1, 5, "old"), (2, 1_000, "new"), (3, 1_000, "new"), (4, 9, "old"), (5, 999, "new")]
-                .map(|(at, index, timeline)| BackupName {
-                    at: Timestamp(at),
-                    index,
-                    cluster: String::new(),
-                    timeline: timeline.to_owned(),
-                });
-        assert_eq!(latest(&names), Some(&names[2]));
-    }
 
     #[test]
     fn names_are_stable_and_parse_back_for_every_millisecond() {
