@@ -1,17 +1,22 @@
 //! Mutual TLS 1.3 between nodes, with certificates of the cluster's authority. Certificates and
 //! roots can be reloaded without closing connections.
 //!
-//! webpki verifies chain, validity, usage and signatures. Two things are special here. A
+//! webpki verifies chain, validity, usage and signatures. Three things are special here. A
 //! certificate must be valid for one of the cluster's names, not for the dialed address, because
 //! all voters share one certificate and addresses change. And sessions are never resumed, so that
 //! each connection is verified with the current roots.
+//!
+//! Finally, the handshake accepts a chain that is valid at another time than now. Members prove their node keys,
+//! which do not expire, and they need a quorum to replace an expired CA. Wherever no member's key is proven, the
+//! certificate is the only credential, and [`Tls::check_valid_now`] must be called.
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use quinn::Connection;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
+use quinn::{Connection, Side};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption, WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::CryptoProvider;
@@ -36,6 +41,8 @@ use crate::wire::Versions;
 const ALPN: &str = "conclave/";
 /// The server name in the ClientHello. The choice of the certificate does not depend on it.
 pub(crate) const SNI: &str = "conclave.internal";
+/// Limits the work that an invalid chain causes.
+const OTHER_TIMES_MAX: usize = 6;
 
 /// Certificate, key and trusted roots for connections between nodes.
 pub struct TlsMaterial {
@@ -101,6 +108,17 @@ impl Tls {
     pub fn reload(&self, material: TlsMaterial) -> Result<(), TlsError> {
         self.0.active.store(Arc::new(LoadedTls::new(material, &self.0.provider)?));
         Ok(())
+    }
+
+    /// Verifies the peer's chain at the current time, which the handshake does not require.
+    pub(crate) fn check_valid_now(&self, connection: &Connection) -> Result<(), Error> {
+        let chain = peer_chain(connection).unwrap_or_default();
+        let (leaf, intermediates) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+        let (loaded, now) = (self.0.active.load(), UnixTime::now());
+        match connection.side() {
+            Side::Client => loaded.verify_server(leaf, intermediates, now).map(|_verified| ()),
+            Side::Server => loaded.verify_client(leaf, intermediates, now).map(|_verified| ()),
+        }
     }
 
     pub(crate) fn server_config(&self, speaks: Versions) -> Result<quinn::ServerConfig, TlsError> {
@@ -169,6 +187,33 @@ impl LoadedTls {
         Ok(Self { certificate: Arc::new(certificate), servers, clients, names })
     }
 
+    fn verify_server(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        at: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let mut result = Err(Error::InvalidCertificate(CertificateError::NotValidForName));
+        for name in &self.names {
+            result = self.servers.verify_server_cert(leaf, intermediates, name, &[], at);
+            if result.is_ok() {
+                break;
+            }
+        }
+        result
+    }
+
+    fn verify_client(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        at: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let verified = self.clients.verify_client_cert(leaf, intermediates, at)?;
+        self.check_name(leaf)?;
+        Ok(verified)
+    }
+
     /// Checks that a verified certificate is valid for one of the cluster's names.
     fn check_name(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
         let parsed = ParsedCertificate::try_from(certificate)?;
@@ -181,6 +226,25 @@ impl LoadedTls {
         }
         result
     }
+}
+
+/// A chain that is valid at any time is valid when the last of its certificates becomes valid.
+fn at_any_time<T>(
+    leaf: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+    now: UnixTime,
+    verify: impl Fn(UnixTime) -> Result<T, Error>,
+) -> Result<T, Error> {
+    verify(now).or_else(|error| {
+        let starts = std::iter::once(not_before(leaf)).chain(intermediates.iter().map(not_before));
+        starts.take(OTHER_TIMES_MAX).flatten().find_map(|at| verify(at).ok()).ok_or(error)
+    })
+}
+
+fn not_before(certificate: &CertificateDer<'_>) -> Option<UnixTime> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    let seconds = u64::try_from(parsed.validity().not_before.timestamp()).ok()?;
+    Some(UnixTime::since_unix_epoch(Duration::from_secs(seconds)))
 }
 
 /// Verifies the peer's certificate with the active roots and names.
@@ -198,24 +262,13 @@ impl ServerCertVerifier for PeerVerifier {
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         _server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
+        _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let loaded = self.0.active.load();
-        let mut result = Err(Error::InvalidCertificate(CertificateError::NotValidForName));
-        for name in &loaded.names {
-            result = loaded.servers.verify_server_cert(
-                end_entity,
-                intermediates,
-                name,
-                ocsp_response,
-                now,
-            );
-            if result.is_ok() {
-                break;
-            }
-        }
-        result
+        at_any_time(end_entity, intermediates, now, |at| {
+            loaded.verify_server(end_entity, intermediates, at)
+        })
     }
 
     fn verify_tls12_signature(
@@ -253,9 +306,9 @@ impl ClientCertVerifier for PeerVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let loaded = self.0.active.load();
-        let verified = loaded.clients.verify_client_cert(end_entity, intermediates, now)?;
-        loaded.check_name(end_entity)?;
-        Ok(verified)
+        at_any_time(end_entity, intermediates, now, |at| {
+            loaded.verify_client(end_entity, intermediates, at)
+        })
     }
 
     fn verify_tls12_signature(
@@ -323,9 +376,13 @@ pub(crate) fn negotiated_version(connection: &Connection) -> Option<u8> {
     name.strip_prefix(ALPN)?.parse().ok()
 }
 
+fn peer_chain(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
+    connection.peer_identity()?.downcast().ok().map(|chain| *chain)
+}
+
 /// Whether the SPIFFE id of the peer's verified certificate has one of these path segments; `None` without a certificate.
 fn has_role(connection: &Connection, roles: &[&str]) -> Option<bool> {
-    let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
+    let chain = peer_chain(connection)?;
     let (_, parsed) = X509Certificate::from_der(chain.first()?).ok()?;
     let Ok(Some(names)) = parsed.subject_alternative_name() else { return Some(false) };
     Some(names.value.general_names.iter().any(|name| {

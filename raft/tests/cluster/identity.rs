@@ -78,6 +78,43 @@ async fn nodes_without_valid_key_membership_or_certificate_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn certificate_outside_its_validity_is_accepted_only_with_the_key_of_a_member() {
+    let mut cluster = TestCluster::start(2).await;
+    let known: Vec<_> = cluster.node(1).handle().members().members.values().cloned().collect();
+    let peers = [cluster.node(1).address.to_string()];
+    let join = async |tls: Tls| {
+        let (key, _) = NodeKey::generate().unwrap();
+        let identity = Identity { cluster: CLUSTER, node_id: 0, key, disk_state: Bytes::new() };
+        join_call(&tls, identity, &peers, Vec::new(), Duration::from_secs(5)).await.unwrap_err()
+    };
+    for years in [2001..2002, 3001..3002] {
+        let material = |authority: &TestAuthority| {
+            authority.material_for_years(CLUSTER_DNS_NAME, "voter", years.clone())
+        };
+        let invalid = Tls::new(material(&cluster.authority)).unwrap();
+        let first = cluster.node(1).running.as_ref().unwrap().tls.clone();
+
+        let error = join(invalid.clone()).await;
+        assert!(matches!(error, CallError::Unreachable { .. }), "invalid joiner: {error:?}");
+        first.reload(material(&cluster.authority)).unwrap();
+        let error = join(cluster.authority.tls()).await;
+        assert!(matches!(error, CallError::Unreachable { .. }), "invalid voter: {error:?}");
+
+        for (id, reason) in [(2, "has not proven possession"), (77, "is not a member")] {
+            let mut impostor = start_impostor(&cluster, id, invalid.clone()).await;
+            assert_refused_with(&impostor, 1, reason).await;
+            impostor.stop().await;
+        }
+
+        cluster.node_mut(2).stop().await;
+        cluster.node_mut(2).start(invalid, &known).await;
+        drop(cluster.write(2, next_tag()).await);
+        first.reload(cluster.authority.material(CLUSTER_DNS_NAME, "voter")).unwrap();
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificate_authority_is_replaced_without_downtime() {
     let cluster = TestCluster::start(2).await;
     let new_authority = TestAuthority::new();

@@ -43,8 +43,19 @@ impl TestAuthority {
 
     /// A certificate for `name` with a SPIFFE id of that role.
     pub(crate) fn material(&self, name: &str, role: &str) -> TlsMaterial {
+        self.material_for_years(name, role, 2000..4000)
+    }
+
+    pub(crate) fn material_for_years(
+        &self,
+        name: &str,
+        role: &str,
+        years: std::ops::Range<i32>,
+    ) -> TlsMaterial {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
+        params.not_before = rcgen::date_time_ymd(years.start, 1, 1);
+        params.not_after = rcgen::date_time_ymd(years.end, 1, 1);
         let uri = format!("spiffe://test.conclave/cluster/{role}");
         params.subject_alt_names.push(SanType::URI(uri.as_str().try_into().unwrap()));
         params.extended_key_usages =

@@ -186,7 +186,9 @@ impl QuicEndpoint {
         let proven = match checked {
             Ok(proven) => proven,
             Err(error) => {
-                if matches!(error, IdentityError::Unknown(_)) {
+                if matches!(error, IdentityError::Unknown(_))
+                    && self.tls.check_valid_now(connection).is_ok()
+                {
                     // Peers dial from the address on which they listen.
                     node.members.add_unknown_caller(&connection.remote_address().to_string());
                 }
@@ -194,6 +196,10 @@ impl QuicEndpoint {
             }
         };
         let who = if proven.lane == Lane::Join {
+            self.tls.check_valid_now(connection).map_err(|error| Rejection {
+                severity: Severity::Suspicious,
+                ..Rejection::from(error.to_string())
+            })?;
             PeerKind::Joiner(proven.node_key)
         } else if has_seed_certificate(connection) {
             return Err(Rejection {
@@ -261,6 +267,7 @@ impl QuicEndpoint {
         if let Some(ConnectionError::ApplicationClosed(close)) = connection.close_reason()
             && close.error_code == VarInt::from_u32(code::REMOVED)
             && !has_follower_certificate(connection)
+            && self.tls.check_valid_now(connection).is_ok()
             && let Some(node) = self.node.get()
         {
             node.server.on_not_a_member(peer);

@@ -123,7 +123,14 @@ impl QuicEndpoint {
         result.unwrap_or_else(|_| Err("the connection attempt timed out".to_owned()))
     }
 
+    /// Connects to a peer that only its certificate authenticates.
     async fn connect(&self, address: SocketAddr) -> Result<Connection, String> {
+        let connection = self.handshake(address).await?;
+        self.tls.check_valid_now(&connection).map_err(|error| error.to_string())?;
+        Ok(connection)
+    }
+
+    async fn handshake(&self, address: SocketAddr) -> Result<Connection, String> {
         self.endpoint
             .connect_with(self.client.clone(), address, SNI)
             .map_err(|error| error.to_string())?
@@ -137,7 +144,11 @@ impl QuicEndpoint {
         peer: &Peer,
         lane: Lane,
     ) -> Result<Connection, String> {
-        let connection = self.connect(address).await?;
+        let connection = if lane == Lane::Join {
+            self.connect(address).await?
+        } else {
+            self.handshake(address).await?
+        };
         match self.exchange_identity(&connection, peer, lane).await {
             Ok(()) => Ok(connection),
             Err(reason) => {
