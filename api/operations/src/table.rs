@@ -509,6 +509,18 @@ operations! {
         audit "import-ca" => Description::new("imported the cluster's CA"),
     }
 
+    /// Validate and store the intermediate CA that an external CA has signed, without using it yet
+    PrepareAuthority {
+        /// The certificate and its intermediates in PEM format, in any order.
+        chain_pem: String,
+        /// The root certificate in PEM format, if it is not in the chain.
+        #[serde(default)]
+        roots_pem: String,
+    } -> Done {
+        Spec::new("prepare-authority"),
+        audit "prepare-ca" => Description::new("prepared the import of the cluster's CA"),
+    }
+
     /// Remove an imported certificate, or a root that has been replaced
     RemoveCertificate {
         /// Its name.

@@ -135,15 +135,13 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
     })?;
     bytes.finish();
     output.show(&restored, || {
-        let (backup, root) = (&restored.backup, restored.root_certificate.display());
+        let backup = &restored.backup;
         Text::line(format_args!(
             "Restored cluster {} as the new cluster {}, as of index {} ({}).",
             backup.cluster_id, restored.cluster_id, backup.index, backup.made_at
         ))
-        .then(format_args!(
-            "Node {} ({}) is the only member. Clients can continue to trust {root}.",
-            restored.node_id, restored.name
-        ))
+        .then(format_args!("Node {} ({}) is the only member.", restored.node_id, restored.name))
+        .then(restored.trust.to_text(&restored.root_certificate))
         .then(format_args!("Start the node: {}", start_command(&config.file)))
     })
 }

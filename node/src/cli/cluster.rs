@@ -384,16 +384,18 @@ async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure
     let survivor = recover::inspect(&config, typed.as_ref())?;
     let account = &survivor.status;
     print_note(account.to_text());
+    if let Some(warning) = &survivor.root_warning {
+        print_note(Text::line(warning));
+    }
     confirm_cluster_id(args.confirm.as_deref(), &account.cluster_id, "the old cluster")?;
     let recovered = recover::recover(survivor).await?;
     output.show(&recovered, || {
         let (name, cluster) = (&recovered.name, &recovered.cluster_id);
-        let root = recovered.root_certificate.display();
         Text::line(format_args!("{name} is the only node of the new cluster {cluster}."))
             .then(format_args!("Start the node: {}", start_command(&config.file)))
             .then(
                 "Wipe the data directories of all other nodes and join them again with new seeds.",
             )
-            .then(format_args!("Clients can continue to trust {root}."))
+            .then(recovered.trust.to_text(&recovered.root_certificate))
     })
 }

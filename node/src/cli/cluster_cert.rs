@@ -11,8 +11,9 @@ use conclave_common::text::Text;
 use conclave_domain::cluster_ca::{CLUSTER_CA, CLUSTER_CERT, ROOT_CA};
 use conclave_operations::results::{ClusterCertificates, Imported, Renewal};
 use conclave_operations::{
-    ActivateRoot, ExportRoots, ImportAuthority, ImportCertificate, ListCertificates, PrivateText,
-    RemoveCertificate, RemoveCertificateName, RenewCertificate, RequestAuthority,
+    ActivateRoot, ExportRoots, ImportAuthority, ImportCertificate, ListCertificates,
+    PrepareAuthority, PrivateText, RemoveCertificate, RemoveCertificateName, RenewCertificate,
+    RequestAuthority,
 };
 use conclave_server::cluster_ca::inventory::{CertificateInfo, ClockOffset};
 use serde_json::json;
@@ -24,6 +25,11 @@ use super::stdout::{is_stdout, label};
 /// The exit code of `cluster cert list` when a certificate expires soon, or cannot be renewed.
 const EXPIRES_SOON: u8 = 2;
 const DAY_S: i64 = 86_400;
+const ACTIVATION_STEPS: &str = "\
+1. Export both roots: conclave cluster cert export-ca --out ca.pem
+2. Distribute that file to every client, load balancer and Prometheus server.
+3. Run: conclave cluster cert rotate-ca --activate
+";
 
 /// What the operator does with certificates.
 #[derive(Debug, Subcommand)]
@@ -47,7 +53,9 @@ All nodes trust the new root before it is used.
 
 If an external CA signed the cluster's CA, the new root cannot be cross-signed, and this command only
 prepares it. Export it with `conclave cluster cert export-ca`, distribute it to all clients, and then run
-this command again with --activate.")]
+this command again with --activate.
+
+If the root or an imported CA has expired, --activate creates a new root and uses it in one step.")]
     RotateCa(RotateArgs),
     /// Remove a host name or IP address from the certificate of the voters or of a follower group.
     #[command(after_help = "\
@@ -58,10 +66,11 @@ First remove the name from tls.names. Otherwise, the leader adds the name again.
 Next steps:
 1. Have the CSR signed as a CA certificate with a path length of 0. Any name constraints must permit the
    cluster's host names and conclave.internal.
-2. Add your root CA to the trust store of every client, load balancer and Prometheus server.
-3. Run `conclave cluster cert import cluster-ca --chain FILE [--root FILE]`.
+2. Run `conclave cluster cert import cluster-ca --prepare --chain FILE [--root FILE]`.
+3. Add your root CA to the trust store of every client, load balancer and Prometheus server.
+4. Run `conclave cluster cert rotate-ca --activate`.
 
-After the import, all node certificates chain to your root CA, and the cluster's own root is retired.")]
+After the activation, all node certificates chain to your root CA, and the cluster's own root is retired.")]
     Request(PemOutputArgs),
     /// Import an externally issued certificate and serve it for the host names that it covers.
     #[command(after_help = "\
@@ -96,6 +105,10 @@ pub struct ImportArgs {
     /// File that contains the root certificate, if --chain does not include it.
     #[arg(long, value_name = "FILE")]
     root: Option<PathBuf>,
+    /// For `cluster-ca`: validate and store the CA, but do not use it until `cluster cert rotate-ca --activate`.
+    /// Without this option, clients that do not trust its root can no longer connect after the import.
+    #[arg(long, conflicts_with = "key")]
+    prepare: bool,
 }
 
 /// Arguments of `cluster cert rotate-ca`.
@@ -256,10 +269,7 @@ fn show_renewal(
         return output.show(&json!({ "name": name, "revision": revision, "prepared": true }), || {
             Text::document(&format!(
                 "Prepared root, generation {revision}. It is not active yet because the external CA cannot \
-                 cross-sign it.\n\
-                 1. Export both roots: conclave cluster cert export-ca --out ca.pem\n\
-                 2. Distribute that file to every client, load balancer and Prometheus server.\n\
-                 3. Run: conclave cluster cert rotate-ca --activate\n"
+                 cross-sign it.\n{ACTIVATION_STEPS}"
             ))
         });
     }
@@ -272,6 +282,11 @@ fn show_renewal(
 }
 
 async fn import(args: &ImportArgs, output: OutputFormat) -> Result<(), Failure> {
+    if args.prepare && args.name != CLUSTER_CA {
+        let text =
+            format!("--prepare applies only to {CLUSTER_CA}, got {:?}; omit the option", args.name);
+        return Err(Failure::new(Exit::Usage, text));
+    }
     let chain = X509File::read(&args.chain)?;
     let key = match &args.key {
         Some(key) => Some(X509File::read(key)?.private_key()?),
@@ -287,6 +302,14 @@ async fn import(args: &ImportArgs, output: OutputFormat) -> Result<(), Failure> 
     let chain_pem = chain.into_certificates()?;
     let roots_pem = args.root.as_deref().map(|root| X509File::read(root)?.into_certificates());
     let roots_pem = roots_pem.transpose()?.unwrap_or_default();
+    if args.prepare {
+        send(&args.config, &PrepareAuthority { chain_pem, roots_pem }).await?;
+        return output.show(&json!({ "name": CLUSTER_CA, "prepared": true }), || {
+            Text::document(&format!(
+                "Prepared {CLUSTER_CA}. It is not active yet.\n{ACTIVATION_STEPS}"
+            ))
+        });
+    }
     let Imported { name, revision, names, root } = match key {
         Some(mut key) => {
             let (name, key_pem) = (args.name.clone(), PrivateText::new(std::mem::take(&mut *key)));

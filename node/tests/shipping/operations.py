@@ -169,10 +169,10 @@ def balancer_is_unprivileged_and_hides_metrics(site: Site) -> None:
 
 def change_to_the_company_root(site: Site) -> None:
     with site.under_load():
-        for step in ("cert request", "openssl x509", "haproxy --root"):
+        for step in ("cert request", "openssl x509", "import cluster-ca", "haproxy --root"):
             site.follow(CERTIFICATES, step)
         site.reload_balancer()
-        site.follow(CERTIFICATES, "import cluster-ca")
+        site.follow(CERTIFICATES, "rotate-ca --activate")
         site.finish_root_change()
     shutil.copy(SHARED / "company-root.pem", SHARED / "ca.pem")
 

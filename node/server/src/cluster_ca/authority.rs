@@ -169,7 +169,10 @@ pub fn cross_sign(
     older: &CertificateWithKey,
     life: Validity,
 ) -> Result<String, CertificateError> {
-    let signer = Signer::new(older.certificate()?, older.private_key()?)?;
+    // The signer would cap the validity by its own, which the caller has done unless it has expired.
+    let mut certificate = older.certificate()?;
+    certificate.not_after = life.not_after;
+    let signer = Signer::new(certificate, older.private_key()?)?;
     Ok(signer.cross_sign(&root.certificate()?, life.not_before, life.not_after)?.to_pem())
 }
 
@@ -259,6 +262,17 @@ mod tests {
         let both = format!("{}{}", old.certificate_pem, new.certificate_pem);
         for roots in [&old.certificate_pem, &new.certificate_pem, &both] {
             verify_chain(roots, &leaf.certificate_pem, NOW).unwrap();
+        }
+    }
+
+    #[test]
+    fn renewal_of_a_certificate_that_its_ca_cuts_short_is_in_the_future() {
+        for seconds_left in [1, 60, 8 * 3600, 2 * 86_400] {
+            let not_after = Timestamp(NOW.0 + seconds_left * 1000);
+            let life = Validity { not_after, ..Validity::of_leaf(NOW) };
+            for chance in [0, u16::MAX] {
+                assert!(life.renew_at(chance).0 > NOW.0 + seconds_left * 500, "{seconds_left}");
+            }
         }
     }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use conclave_domain::ca_policy::profile::{CertificateUsage, KeyType};
 use conclave_domain::cluster_ca::{
-    CLUSTER_CERT, CSR_PREFIX, CertificateKey, CertificateOrigin, CertificateRecord, EDGE_PREFIX,
-    FOLLOWER_PREFIX, ROOT_CA, RenewalStatus,
+    CLUSTER_CA, CLUSTER_CERT, CSR_PREFIX, CertificateKey, CertificateOrigin, CertificateRecord,
+    EDGE_PREFIX, FOLLOWER_PREFIX, ROOT_CA, RenewalStatus,
 };
 use conclave_domain::digest::{hex, sha256};
 use conclave_domain::records::ClusterMember;
@@ -352,18 +352,21 @@ fn condition_of(
 ) -> (&'static str, Option<String>) {
     let certificate = &record.certificate;
     if now >= certificate.not_after {
-        return ("Expired", None);
+        let remedy = "if the clocks are right, run conclave cluster cert rotate-ca --activate and give \
+         clients the new root certificate, or have your own CA sign a CSR: conclave cluster cert request";
+        let is_blocking = key.name == CLUSTER_CA && plan::needs_new_root(state, now);
+        return ("Expired", is_blocking.then(|| remedy.to_owned()));
     }
     if now < certificate.not_before {
         let remedy = if key.name == ROOT_CA {
-            "run conclave cluster cert renew root, and give clients the new root certificate"
+            "run conclave cluster cert rotate-ca --activate, and give clients the new root certificate"
         } else {
             "it must be replaced"
         };
         return ("Failed", Some(format!("it is not yet valid; if the clocks are right, {remedy}")));
     }
     let prepared = plan::prepared_root(state);
-    if prepared == Some(key) {
+    if prepared == Some(key) || key.name == plan::PREPARED_CA {
         let next = "add it to the trust store of every client (conclave cluster cert export-ca), then run \
          conclave cluster cert rotate-ca --activate";
         return ("Prepared", Some(next.to_owned()));

@@ -15,10 +15,10 @@ use zeroize::Zeroizing;
 use super::authority::{Authority, CertificateWithKey, cross_sign, make_request, make_root};
 use super::check::{check_host, parse_chain, path_of_ca};
 use super::error::{CertificateError, refused};
-use super::import::{self, ImportedCertificate};
+use super::import::{self, ImportedAuthority, ImportedCertificate};
 pub use super::new_certificate::NewCertificate;
 use super::node_names::choose_peer_name;
-use super::plan::{self, LeafRequirements};
+use super::plan::{self, CertificateStep, LeafRequirements, PREPARED_CA};
 use super::template::{LeafNames, LeafRole, Validity, ca_subject, peer_name};
 
 /// The intermediates, by purpose: certificates of nodes, edge certificates, workloads.
@@ -108,6 +108,25 @@ impl ClusterIssuer<'_> {
         let record = self.state.certificate_by_key(key);
         let record = record.ok_or_else(|| not_found(&key.to_string()))?;
         open(self.cipher, key, &record.certificate)
+    }
+
+    /// The certificates that a step installs.
+    ///
+    /// # Errors
+    /// As [`Self::next_generation`].
+    pub fn for_step(
+        &self,
+        step: &CertificateStep,
+        configured: &[String],
+    ) -> Result<Vec<NewCertificate>, CertificateError> {
+        match step {
+            CertificateStep::Issue { name, .. } => {
+                Ok(vec![self.next_generation(name, configured)?])
+            }
+            CertificateStep::PublishRoot => Ok(vec![self.next_root()?]),
+            CertificateStep::UseRoot(key) => self.use_root(key),
+            CertificateStep::Retire(_) => Ok(Vec::new()),
+        }
     }
 
     /// Issues the next generation of a leaf or an intermediate.
@@ -305,15 +324,7 @@ impl ClusterIssuer<'_> {
         chain_pem: &str,
         roots_pem: &str,
     ) -> Result<Vec<NewCertificate>, CertificateError> {
-        let request = self.state.newest_certificate(&request_name());
-        let (request_key, _) = request.ok_or_else(|| {
-            let text = "there is no pending CSR; create one with conclave cluster cert request";
-            CertificateError::Refused(text.to_owned())
-        })?;
-        let request = self.open(request_key)?;
-        let found = import::check_authority(chain_pem, &request, roots_pem, self.now)?;
-        let issued = CertificateWithKey { certificate_pem: found.chain_pem.clone(), ..request };
-        self.check_authority(&issued, &found.root_pem)?;
+        let (issued, found) = self.signed_authority(chain_pem, roots_pem)?;
         let known = self.state.certificates().find(|(key, record)| {
             let body = |pem: &str| pem.split_whitespace().collect::<String>();
             key.name == ROOT_CA && body(&record.certificate.chain_pem) == body(&found.root_pem)
@@ -329,6 +340,38 @@ impl ClusterIssuer<'_> {
             self.external(ROOT_CA, root, found.root_life),
             self.external(&request_name(), issued, found.life),
         ])
+    }
+
+    /// Validates as [`Self::import_signed_authority`] does, but only stores the chain for a later import.
+    ///
+    /// # Errors
+    /// As [`Self::import_signed_authority`].
+    pub fn prepare_signed_authority(
+        &self,
+        chain_pem: &str,
+        roots_pem: &str,
+    ) -> Result<NewCertificate, CertificateError> {
+        let (_, found) = self.signed_authority(chain_pem, roots_pem)?;
+        let certificate_pem = format!("{}{}", found.chain_pem, found.root_pem);
+        let chain = CertificateWithKey { certificate_pem, key_pem: Zeroizing::default() };
+        Ok(self.external(PREPARED_CA, chain, found.life))
+    }
+
+    fn signed_authority(
+        &self,
+        chain_pem: &str,
+        roots_pem: &str,
+    ) -> Result<(CertificateWithKey, ImportedAuthority), CertificateError> {
+        let request = self.state.newest_certificate(&request_name());
+        let (request_key, _) = request.ok_or_else(|| {
+            let text = "there is no pending CSR; create one with conclave cluster cert request";
+            CertificateError::Refused(text.to_owned())
+        })?;
+        let request = self.open(request_key)?;
+        let found = import::check_authority(chain_pem, &request, roots_pem, self.now)?;
+        let issued = CertificateWithKey { certificate_pem: found.chain_pem.clone(), ..request };
+        self.check_authority(&issued, &found.root_pem)?;
+        Ok((issued, found))
     }
 
     /// Signs test certificates with the intermediate, to see whether clients would accept them.
@@ -468,7 +511,11 @@ impl ClusterIssuer<'_> {
         }
         let older = self.active_root()?;
         let record = self.state.certificate_by_key(&older).ok_or_else(|| not_found(ROOT_CA))?;
-        let life = Validity::of_root(self.now).capped_by(validity_of(&record.certificate));
+        let mut life = Validity::of_root(self.now);
+        // A member that returns later still trusts an expired root, and verifies the others through it.
+        if self.now < record.certificate.not_after {
+            life = life.capped_by(validity_of(&record.certificate));
+        }
         let links = if is_ours(&older)? {
             cross_sign(&self.open(key)?, &self.open(&older)?, life)?
         } else {
@@ -560,6 +607,16 @@ pub fn open(
     })
 }
 
+/// The chain and the root of a prepared CA: PEM.
+///
+/// # Errors
+/// When they cannot be read.
+pub fn split_prepared(prepared: &Certificate) -> Result<(String, String), CertificateError> {
+    let all = parse_chain(&prepared.chain_pem)?;
+    let (chain, root) = all.split_at(all.len() - 1);
+    Ok((to_pem(chain), to_pem(root)))
+}
+
 fn request_name() -> String {
     format!("{CSR_PREFIX}{CLUSTER_CA}")
 }
@@ -581,7 +638,7 @@ mod tests {
     use conclave_storage::seal::{Keyring, RootKey};
 
     use super::*;
-    use crate::cluster_ca::check;
+    use crate::cluster_ca::{check, repair};
 
     const NOW: Timestamp = Timestamp(1_790_000_000_000);
     const DAY: i64 = 86_400_000;
@@ -661,6 +718,22 @@ mod tests {
         let later = Timestamp(NOW.0 + 400 * DAY);
         let issued = cluster.issuer(later).stopgap(MemberRole::Voter, "n1").unwrap();
         cluster.assert_valid(&issued.certificate_pem, &["n1.example.com"], later);
+    }
+
+    #[test]
+    fn repair_keeps_the_root_while_it_is_valid() {
+        for (days, steps, root) in [(365, 0, 1), (5 * 365, 1, 1), (20 * 365, 2, 2), (-400, 2, 2)] {
+            let (mut cluster, now) = (TestCluster::new(), Timestamp(NOW.0 + days * DAY));
+            for _ in 0..steps {
+                let step = repair::next_step(&cluster.state, now).unwrap();
+                let certificates = cluster.issuer(now).for_step(&step, &[]).unwrap();
+                cluster.install(&certificates);
+            }
+            assert_eq!(repair::next_step(&cluster.state, now), None, "{days}");
+            assert_eq!(plan::active_root(&cluster.state).unwrap().generation, root);
+            let leaf = cluster.issuer(now).next_generation(CLUSTER_CERT, &[]).unwrap();
+            cluster.assert_valid(&leaf.issued.certificate_pem, &["n1.example.com"], now);
+        }
     }
 
     #[test]

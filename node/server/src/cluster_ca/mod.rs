@@ -1,6 +1,7 @@
 //! The cluster's certificates: their contents ([`template`]), the authority that signs them
 //! ([`authority`]), the verification of issued ([`check`]) and imported ones ([`import`]), issuing
-//! from the state ([`issuer`]), which are due ([`plan`]), and their status ([`inventory`],
+//! from the state ([`issuer`]), which are due ([`plan`]), what a restore replaces ([`repair`]),
+//! and their status ([`inventory`],
 //! [`report_schedule`]). A node's own copies are in [`crate::data_dir`]; [`crate::jobs`] loads and
 //! renews them.
 
@@ -13,6 +14,7 @@ pub mod issuer;
 mod new_certificate;
 pub mod node_names;
 pub mod plan;
+pub mod repair;
 pub mod report_schedule;
 pub(crate) mod retry;
 pub mod template;

@@ -34,7 +34,7 @@ pub(super) fn choose_peer_name(
 /// Checks that the CA in `state` can issue the certificate for the first node of a new cluster.
 ///
 /// # Errors
-/// If the CA has expired, or does not permit one of the names.
+/// If the CA does not permit one of the names.
 pub fn check_new_cluster(
     state: &State,
     cluster_id: &str,
@@ -42,7 +42,10 @@ pub fn check_new_cluster(
     now: Timestamp,
 ) -> Result<(), CertificateError> {
     let Some((_, ca)) = state.newest_certificate(CLUSTER_CA) else { return Ok(()) };
-    let path = path_of_ca(&roots_pem(state), &ca.certificate.chain_pem, now)?;
+    // A CA that is not valid is replaced by one without name constraints.
+    let Ok(path) = path_of_ca(&roots_pem(state), &ca.certificate.chain_pem, now) else {
+        return Ok(());
+    };
     let peer_name = choose_peer_name(state, cluster_id, &path)?;
     hosts.iter().chain([&peer_name]).try_for_each(|host| check_host(&path, host))
 }

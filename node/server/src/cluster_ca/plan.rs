@@ -18,6 +18,9 @@ use rustls_pki_types::DnsName;
 use super::retry::is_retry_due;
 use super::template::LeafRole;
 
+/// A signed CA, followed by its root, that waits for the operator to activate it. Its key stays with the CSR.
+pub const PREPARED_CA: &str = "request/prepared-ca";
+
 /// After this time a new root is used even if some members have not loaded it. They can still
 /// verify certificates through the cross-certificate of the older root.
 const ROOT_LOAD_DEADLINE_MS: i64 = 5 * 60_000;
@@ -60,6 +63,10 @@ pub fn next_step(
     let (newest_root, root) = state.newest_certificate(ROOT_CA)?;
     let in_rotation = state.certificates().filter(|(key, _)| key.name == ROOT_CA).count() > 1;
     if in_rotation {
+        let cannot_finish = unused_root(state, now).is_none() && needs_new_root(state, now);
+        if cannot_finish && root.renewal == RenewalStatus::Issuing {
+            return Some(CertificateStep::PublishRoot);
+        }
         if let Some(step) = rotation_step(state, newest_root, root, acknowledged, now) {
             return Some(step);
         }
@@ -69,12 +76,26 @@ pub fn next_step(
     if let Some(done) = fulfilled_request(state) {
         return Some(CertificateStep::Retire(done));
     }
+    if let Some((key, _)) = state.newest_certificate(PREPARED_CA)
+        && prepared_import(state).is_none()
+    {
+        return Some(CertificateStep::Retire(key.clone()));
+    }
     let issue =
         |key: &CertificateKey, reason| CertificateStep::Issue { name: key.name.clone(), reason };
     // Intermediates come first, because a node certificate needs a valid one.
     let (intermediates, leaves): (Vec<_>, Vec<_>) =
         issued_internally(state).partition(|(_, record)| is_intermediate(record));
     intermediates.into_iter().chain(leaves).find_map(|(key, record)| {
+        // The backoff after such a failure would outlast the replacement of the signer.
+        let cannot_sign = if is_intermediate(record) {
+            active_root(state).is_some_and(|root| !is_valid_at(state, root, now))
+        } else {
+            is_ca_invalid(state, now)
+        };
+        if cannot_sign && record.renewal != RenewalStatus::Issuing {
+            return None;
+        }
         let is_early =
             record.renewal == RenewalStatus::Ready && now < record.certificate.not_before;
         let due =
@@ -98,7 +119,7 @@ fn rotation_step(
     let below = || state.certificates().filter(|(key, _)| key.name != ROOT_CA);
     let is_ours = root.certificate.origin == CertificateOrigin::Internal;
     if !below().any(|(_, record)| record.certificate.issuer.as_ref() == Some(newest)) {
-        if prepared_root(state).is_some() {
+        if prepared_root(state).is_some() || !is_valid_at(state, newest, now) {
             return None;
         }
         let everybody = members().all(|node| acknowledged.trusts(*node, newest));
@@ -107,9 +128,11 @@ fn rotation_step(
             .certificates()
             .filter(|(key, _)| key.name == ROOT_CA)
             .all(|(_, root)| root.certificate.origin == CertificateOrigin::Internal);
-        let is_urgent = exposed_certificates(state).next().is_some();
-        let waited = ours_alone
-            && (is_urgent || (now.0 - root.installed_at.0).abs() >= ROOT_LOAD_DEADLINE_MS);
+        // Waiting would only prolong the outage.
+        let is_down = needs_new_root(state, now);
+        let is_urgent = is_down || exposed_certificates(state).next().is_some();
+        let is_late = (now.0 - root.installed_at.0).abs() >= ROOT_LOAD_DEADLINE_MS;
+        let waited = if ours_alone { is_urgent || is_late } else { is_down && is_late };
         return (everybody || waited).then(|| CertificateStep::UseRoot(newest.clone()));
     }
     let mut spare = below().filter(|(key, record)| {
@@ -173,6 +196,53 @@ pub fn prepared_root(state: &State) -> Option<&CertificateKey> {
     let leaves_external_ca = root.certificate.origin == CertificateOrigin::Internal
         && ca.certificate.origin == CertificateOrigin::Imported;
     (leaves_external_ca && ca.renewal == RenewalStatus::Ready).then_some(key)
+}
+
+/// The signed CA that waits for the operator to activate it, unless its CSR was replaced or fulfilled.
+pub fn prepared_import(state: &State) -> Option<&Certificate> {
+    let prepared = &state.newest_certificate(PREPARED_CA)?.1.certificate;
+    let (_, request) = state.newest_certificate(&format!("{CSR_PREFIX}{CLUSTER_CA}"))?;
+    let requested = Csr::read(request.certificate.chain_pem.as_bytes()).ok()?.public_key;
+    let chain = file::certificates(prepared.chain_pem.as_bytes()).ok()?;
+    (chain.first()?.public_key == requested && fulfilled_request(state).is_none())
+        .then_some(prepared)
+}
+
+/// Whether the certificate exists, and is valid at that time.
+pub fn is_valid_at(state: &State, key: &CertificateKey, now: Timestamp) -> bool {
+    state.certificate_by_key(key).is_some_and(|record| {
+        (record.certificate.not_before..record.certificate.not_after).contains(&now)
+    })
+}
+
+/// Whether the cluster's CA or its root has expired or is not yet valid.
+fn is_ca_invalid(state: &State, now: Timestamp) -> bool {
+    let ca = state.newest_certificate(CLUSTER_CA).map(|(key, _)| key);
+    ca.into_iter().chain(active_root(state)).any(|key| !is_valid_at(state, key, now))
+}
+
+/// Whether [`next_step`] may hold back a step, because the CA or the newest root is not valid.
+pub fn has_invalid_signer(state: &State, now: Timestamp) -> bool {
+    let newest_root = state.newest_certificate(ROOT_CA);
+    is_ca_invalid(state, now) || newest_root.is_some_and(|(key, _)| !is_valid_at(state, key, now))
+}
+
+/// Whether the cluster has the key of this root, and the root is valid.
+pub(super) fn can_sign_with(state: &State, root: &CertificateKey, now: Timestamp) -> bool {
+    let origin = state.certificate_by_key(root).map(|record| record.certificate.origin);
+    origin == Some(CertificateOrigin::Internal) && is_valid_at(state, root, now)
+}
+
+/// Whether the cluster's CA is not valid, and the cluster cannot issue another one under the same root.
+pub fn needs_new_root(state: &State, now: Timestamp) -> bool {
+    is_ca_invalid(state, now)
+        && !active_root(state).is_some_and(|root| can_sign_with(state, root, now))
+}
+
+/// The newest root, if it is valid and has not signed the cluster's CA yet.
+pub fn unused_root(state: &State, now: Timestamp) -> Option<&CertificateKey> {
+    let (newest, _) = state.newest_certificate(ROOT_CA)?;
+    (active_root(state) != Some(newest) && is_valid_at(state, newest, now)).then_some(newest)
 }
 
 /// External roots are replaced only on request.
@@ -544,6 +614,20 @@ mod tests {
         replace(&mut state, CLUSTER_CERT, key(CLUSTER_CA, 2));
         assert_eq!(next_step(&state, &[], &Always(false), waited, waited), None);
         assert_eq!(step(&state, NOW), Some(CertificateStep::Retire(key(ROOT_CA, 1))));
+    }
+
+    #[test]
+    fn expired_root_is_replaced_on_request_but_not_because_of_the_clocks() {
+        let expired = Timestamp(4_000_000);
+        for roots in [1, 2] {
+            let mut state = new_cluster();
+            put(&mut state, key(ROOT_CA, roots), None);
+            assert!(needs_new_root(&state, expired) && !needs_new_root(&state, NOW));
+            assert_eq!(next_step(&state, &[], &Always(true), expired, NOW), None);
+            mark(&mut state, &key(ROOT_CA, roots), RenewalStatus::Issuing);
+            let step = next_step(&state, &[], &Always(true), expired, NOW);
+            assert_eq!(step, Some(CertificateStep::PublishRoot));
+        }
     }
 
     #[test]

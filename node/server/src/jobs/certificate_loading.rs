@@ -20,6 +20,7 @@ use crate::cluster_ca::inventory::{
     CertificateReport, LoadedCertificates, ReportSnapshot, fingerprint, list_certificates,
 };
 use crate::cluster_ca::issuer::{self, ClusterIssuer, validity_of};
+use crate::cluster_ca::plan::is_valid_at;
 use crate::cluster_ca::report_schedule::ReportSchedule;
 use crate::cluster_ca::template::Validity;
 use crate::cluster_ca::{CertificateError, CertificateWithKey, check, plan};
@@ -29,6 +30,7 @@ use crate::process::metrics::{
 };
 use crate::running_node::member::{Member, Presented};
 
+const WHAT: &str = "certificates in the state";
 /// How long a report may take.
 const REPORT_DEADLINE: Duration = Duration::from_secs(2);
 /// A stopgap is replaced after this time, unless the state gets a valid certificate before.
@@ -94,6 +96,10 @@ impl Job for CertificateLoading {
                     .state()
                     .read(|view| !has_valid_certificate(&*self.node, view.state, now));
             self.node.set_invalid_certificate(is_invalid);
+            if is_invalid {
+                // The leader uses a new root only when the members have reported that they trust it.
+                self.report_if_due(control).await;
+            }
             result?;
             self.has_loaded = true;
         } else {
@@ -116,11 +122,19 @@ fn has_valid_certificate(node: &dyn Member, state: &State, now: Timestamp) -> bo
 fn is_stale(node: &dyn Member, state: &State, now: Timestamp) -> bool {
     let loaded = node.loaded_certificates().load();
     let Some(loaded) = loaded.as_deref() else { return true };
+    !loaded.validity.contains(now) || has_changed(node, loaded, state, now)
+}
+
+fn has_changed(
+    node: &dyn Member,
+    loaded: &LoadedCertificates,
+    state: &State,
+    now: Timestamp,
+) -> bool {
     let own = own_certificate(node, state);
-    let has_changed =
+    let has_flipped =
         |key| is_valid_at(state, key, loaded.loaded_at) != is_valid_at(state, key, now);
-    !loaded.validity.contains(now)
-        || loaded.presentable.keys().any(has_changed)
+    loaded.presentable.keys().any(has_flipped)
         || own.is_some_and(|own| own != loaded.certificate)
         || presentable(state) != loaded.presentable
         || roots(state) != loaded.roots
@@ -129,12 +143,6 @@ fn is_stale(node: &dyn Member, state: &State, now: Timestamp) -> bool {
 fn own_certificate(node: &dyn Member, state: &State) -> Option<CertificateKey> {
     let identity = node.identity();
     plan::presented_as(state, identity.role.into(), &identity.name).map(|(key, _)| key.clone())
-}
-
-fn is_valid_at(state: &State, key: &CertificateKey, now: Timestamp) -> bool {
-    state
-        .certificate_by_key(key)
-        .is_some_and(|record| validity_of(&record.certificate).contains(now))
 }
 
 fn roots(state: &State) -> Vec<u32> {
@@ -151,29 +159,76 @@ fn presentable(state: &State) -> BTreeMap<CertificateKey, String> {
     found.map(|(key, record)| (key.clone(), record.certificate.chain_pem.clone())).collect()
 }
 
-/// If the node's own certificate is not valid, because it was down for long or the clocks were wrong, it issues a
-/// stopgap. Otherwise it could not reach the others to get a new one, nor could they elect a leader that renews it.
+/// A node that has no valid certificate at all presents the one in the state. Members accept it, and the node must
+/// still load the root that will replace an expired one.
 fn load(node: &dyn Member, state: &State, now: Timestamp) -> Result<(), Failure> {
-    const WHAT: &str = "certificates in the state";
-    let (Some(cipher), Some(certificate)) = (node.cipher(), own_certificate(node, state)) else {
+    let (Some(cipher), Some(key)) = (node.cipher(), own_certificate(node, state)) else {
         return Ok(());
     };
-    let Some(record) = state.certificate_by_key(&certificate) else { return Ok(()) };
-    let (identity, mut validity) = (node.identity(), validity_of(&record.certificate));
-    let stopgap = !validity.contains(now);
-    let own = if stopgap {
-        validity = Validity { not_after: now.after(STOPGAP_USE), ..Validity::of_leaf(now) };
-        ClusterIssuer { cluster_id: &identity.cluster_id, state, cipher: &cipher, now }
-            .stopgap(identity.role.into(), &identity.name)
-    } else {
-        issuer::open(&cipher, &certificate, &record.certificate)
+    let Some(record) = state.certificate_by_key(&key) else { return Ok(()) };
+    let stored = OwnCertificate {
+        issued: issuer::open(&cipher, &key, &record.certificate).context(Exit::Fault, WHAT)?,
+        validity: validity_of(&record.certificate),
+        key,
+        stopgap: false,
     };
-    let (own, roots_pem) = (own.context(Exit::Fault, WHAT)?, plan::roots_pem(state));
-    check::verify_chain(&roots_pem, &own.certificate_pem, now)
-        .context(Exit::Fault, format_args!("certificate {certificate}"))?;
+    let failure = match valid_certificate(node, state, &cipher, &stored, now) {
+        Ok(own) => return present(node, state, &cipher, own, now),
+        Err(failure) => failure,
+    };
+    let is_presented = node
+        .loaded_certificates()
+        .load()
+        .as_deref()
+        .is_some_and(|loaded| !loaded.stopgap && !has_changed(node, loaded, state, now));
+    if !is_presented && !has_valid_certificate(node, state, now) && !stored.validity.contains(now) {
+        present(node, state, &cipher, stored, now)?;
+    }
+    Err(failure)
+}
+
+#[derive(Clone)]
+struct OwnCertificate {
+    key: CertificateKey,
+    issued: CertificateWithKey,
+    validity: Validity,
+    stopgap: bool,
+}
+
+/// If the stored certificate is not valid, because the node was down for long or the clocks were wrong, the node issues
+/// a stopgap, with which it serves clients until a leader renews the certificate.
+fn valid_certificate(
+    node: &dyn Member,
+    state: &State,
+    cipher: &Cipher,
+    stored: &OwnCertificate,
+    now: Timestamp,
+) -> Result<OwnCertificate, Failure> {
+    let (identity, mut own) = (node.identity(), stored.clone());
+    if !own.validity.contains(now) {
+        own.issued = ClusterIssuer { cluster_id: &identity.cluster_id, state, cipher, now }
+            .stopgap(identity.role.into(), &identity.name)
+            .context(Exit::Fault, WHAT)?;
+        let chain = check::parse_chain(&own.issued.certificate_pem).context(Exit::Fault, WHAT)?;
+        let not_after = chain[0].not_after.min(now.after(STOPGAP_USE));
+        own.validity = Validity { not_after, ..Validity::of_leaf(now) };
+        own.stopgap = true;
+    }
+    check::verify_chain(&plan::roots_pem(state), &own.issued.certificate_pem, now)
+        .context(Exit::Fault, format_args!("certificate {}", own.key))?;
+    Ok(own)
+}
+
+fn present(
+    node: &dyn Member,
+    state: &State,
+    cipher: &Cipher,
+    OwnCertificate { key: certificate, issued: own, validity, stopgap }: OwnCertificate,
+    now: Timestamp,
+) -> Result<(), Failure> {
+    let roots_pem = plan::roots_pem(state);
     let fingerprint = fingerprint(&own.certificate_pem).context(Exit::Fault, WHAT)?;
-    let others =
-        other_certificates(state, &cipher, &certificate, now).context(Exit::Fault, WHAT)?;
+    let others = other_certificates(state, cipher, &certificate, now).context(Exit::Fault, WHAT)?;
     node.present(&Presented { roots_pem, own, others })?;
     let roots = roots(state);
     tracing::info!(%certificate, fingerprint, ?roots, stopgap, "certificates.loaded");

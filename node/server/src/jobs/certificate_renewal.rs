@@ -28,7 +28,10 @@ impl Job for CertificateRenewal {
     .retry(Duration::from_secs(2), Duration::from_secs(2));
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
-        match self.due_step(control, control.now()) {
+        let local = control.now();
+        match self.due_step(control, local) {
+            // Nothing is issued under an invalid CA, but only this node's clock may say that it is.
+            None if control.state().read(|view| plan::has_invalid_signer(view.state, local)) => {}
             None => return Ok(Next::Idle),
             Some(CertificateStep::Retire(key)) => {
                 control.commit(Command::RetireCertificate { key: key.clone() }).await?;
@@ -72,15 +75,8 @@ impl CertificateRenewal {
             cipher.ok_or_else(|| Failure::new(Exit::Unavailable, "this node is sealed"))?;
         let cluster_id = &self.0.identity().cluster_id;
         let certificates = control.state().read(|view| {
-            let issuer = ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now };
-            match step {
-                CertificateStep::Issue { name, .. } => {
-                    issuer.next_generation(name, &self.0.config().tls.names).map(|one| vec![one])
-                }
-                CertificateStep::PublishRoot => issuer.next_root().map(|one| vec![one]),
-                CertificateStep::UseRoot(key) => issuer.use_root(key),
-                CertificateStep::Retire(_) => Ok(Vec::new()),
-            }
+            ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }
+                .for_step(step, &self.0.config().tls.names)
         });
         let certificates = certificates.context(Exit::Failed, "issue")?;
         if certificates.is_empty() {

@@ -8,16 +8,17 @@ use conclave_domain::cluster_ca::{
     CLUSTER_CA, CertificateKey, CertificateOrigin, ROOT_CA, RenewalStatus,
 };
 use conclave_domain::command::Command;
+use conclave_domain::time::Timestamp;
 use conclave_operations::results::{ClusterCertificates, Done, Imported, Pem, Renewal};
 use conclave_operations::{
     ActivateRoot, ExportRoots, ImportAuthority, ImportCertificate, ListCertificates,
-    RemoveCertificate, RemoveCertificateName, RenewCertificate, RequestAuthority,
+    PrepareAuthority, RemoveCertificate, RemoveCertificateName, RenewCertificate, RequestAuthority,
 };
 use tokio::time::{Instant, sleep};
 
 use super::change::{CHANGE_DEADLINE, CHANGE_POLL_INTERVAL, sealed_failure};
 use crate::cluster::certificates::installation;
-use crate::cluster_ca::issuer::{ClusterIssuer, NewCertificate};
+use crate::cluster_ca::issuer::{ClusterIssuer, NewCertificate, split_prepared};
 use crate::cluster_ca::{import, inventory, plan};
 use crate::running_node::{RunningNode, peer_client};
 
@@ -32,8 +33,21 @@ impl Perform for ListCertificates {
 
 impl Perform for ExportRoots {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
-        Ok(Pem { pem: call.node.core.state.read(|view| plan::roots_pem(view.state)) })
+        let mut pem = call.node.core.state.read(|view| plan::roots_pem(view.state));
+        if let Some((_, root)) = prepared_import(call.node)?
+            && !pem.contains(&root)
+        {
+            pem.push_str(&root);
+        }
+        Ok(Pem { pem })
     }
+}
+
+/// The chain and the root of a CA whose import is prepared: PEM.
+fn prepared_import(node: &RunningNode) -> Result<Option<(String, String)>, Failure> {
+    let prepared =
+        node.core.state.read(|view| plan::prepared_import(view.state).map(split_prepared));
+    prepared.transpose().context(Exit::Fault, "cannot read the prepared CA")
 }
 
 /// Waits at most `timeout` for the leader to report which members have loaded them.
@@ -197,6 +211,21 @@ impl Perform for ImportAuthority {
     }
 }
 
+impl Perform for PrepareAuthority {
+    async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
+        let node = call.node;
+        let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
+        let (cluster_id, now) = (&node.identity.cluster_id, node.core.control.now());
+        let prepared = node.core.state.read(|view| {
+            ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }
+                .prepare_signed_authority(&self.chain_pem, &self.roots_pem)
+        });
+        let prepared = prepared.context(Exit::Refused, "certificate")?;
+        call.commit(installation(&cipher, &[prepared])?).await?;
+        Ok(Done {})
+    }
+}
+
 impl Perform for RemoveCertificate {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
         let node = call.node;
@@ -235,21 +264,68 @@ impl Perform for RemoveCertificateName {
     }
 }
 
-/// Lets the prepared root sign, and waits until it does.
+/// Lets the prepared root sign. If the cluster cannot issue certificates, no client depends on the old root any more,
+/// so a new one need not have been prepared.
 impl Perform for ActivateRoot {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
         let node = call.node;
-        let found = node.core.state.read(|view| {
-            let (ca, _) = view.state.newest_certificate(CLUSTER_CA)?;
-            Some((plan::prepared_root(view.state)?.generation, ca.clone()))
+        let state = &node.core.state;
+        let now = node.core.control.clock().confirm().await?;
+        if let Some((chain_pem, root_pem)) = prepared_import(node)? {
+            let revision = activate_import(call, &chain_pem, &root_pem, now).await?;
+            return Ok(Renewal { revision, prepared: false });
+        }
+        let newest = |name: &str| {
+            let key =
+                state.read(|view| view.state.newest_certificate(name).map(|(key, _)| key.clone()));
+            key.ok_or_else(|| Failure::new(Exit::NotFound, format!("certificate {name} not found")))
+        };
+        let is_prepared = || state.read(|view| plan::prepared_root(view.state).is_some());
+        let (is_down, has_unused_root) = state.read(|view| {
+            (plan::needs_new_root(view.state, now), plan::unused_root(view.state, now).is_some())
         });
-        let (revision, ca) = found.ok_or_else(|| {
-            Failure::new(
-                Exit::Refused,
-                "no root is prepared; run `conclave cluster cert rotate-ca` first",
-            )
-        })?;
-        reissue(call, &ca).await?;
-        Ok(Renewal { revision, prepared: false })
+        if !is_down && !is_prepared() {
+            let text = "no root is prepared; run `conclave cluster cert rotate-ca` first";
+            return Err(Failure::new(Exit::Refused, text));
+        }
+        if is_down && !has_unused_root {
+            reissue(call, &newest(ROOT_CA)?).await?;
+        }
+        if is_prepared() {
+            reissue(call, &newest(CLUSTER_CA)?).await?;
+        }
+        Ok(Renewal { revision: newest(ROOT_CA)?.generation, prepared: false })
     }
+}
+
+/// Returns the generation of the root. This works over HTTPS, because the root was prepared on a voter.
+async fn activate_import(
+    call: &mut Call<'_>,
+    chain_pem: &str,
+    root_pem: &str,
+    now: Timestamp,
+) -> Result<u32, Failure> {
+    let node = call.node;
+    let remove = format!("`conclave cluster cert remove {}`", plan::PREPARED_CA);
+    if node.core.state.read(|view| plan::prepared_root(view.state).is_some()) {
+        let text = format!(
+            "both a generated root and an imported CA are prepared; to use the generated root, run \
+             {remove} first, and to use the imported CA, import it without --prepare"
+        );
+        return Err(Failure::new(Exit::Refused, text));
+    }
+    let cipher = node.core.keys.cipher().ok_or_else(sealed_failure)?;
+    let cluster_id = &node.identity.cluster_id;
+    let certificates = node.core.state.read(|view| {
+        ClusterIssuer { cluster_id, state: view.state, cipher: &cipher, now }
+            .import_signed_authority(chain_pem, root_pem)
+    });
+    let what = format!("cannot activate the prepared CA (discard it with {remove})");
+    let certificates = certificates.context(Exit::Refused, what)?;
+    call.commit(installation(&cipher, &certificates)?).await?;
+    let new_root = certificates.iter().map(NewCertificate::key).find(|key| key.name == ROOT_CA);
+    let root = new_root
+        .cloned()
+        .or_else(|| node.core.state.read(|view| plan::active_root(view.state).cloned()));
+    Ok(root.map_or(0, |key| key.generation))
 }

@@ -21,9 +21,12 @@ use conclave_storage::seal::{MasterKey, Secret};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
 use serde::Serialize;
 
-use super::reinitialize::{ensure_certificate_can_be_issued, new_cluster_id, reinitialize_cluster};
+use super::reinitialize::{
+    ensure_certificate_can_be_issued, new_cluster_id, new_root_warning, reinitialize_cluster,
+};
 use super::survivor_status::{OtherMember, SurvivorStatus};
 use crate::audit::events::ClusterAuditEvent;
+use crate::cluster_ca::repair::ClientTrust;
 use crate::cluster_ca::tls::own_peer_name;
 use crate::config::Config;
 use crate::data_dir::{NodeDir, NodeFile};
@@ -45,6 +48,8 @@ pub struct Survivor {
     former_members: Vec<FormerMember>,
     /// Its condition.
     pub status: SurvivorStatus,
+    /// Set if the recovery would replace the root certificate.
+    pub root_warning: Option<String>,
 }
 
 /// The result of `cluster recover`.
@@ -56,8 +61,11 @@ pub struct Recovered {
     pub node_id: u64,
     /// Its name.
     pub name: String,
-    /// PEM file with the roots that clients trust; they are the same as before.
+    /// PEM file with the roots that clients must trust.
     pub root_certificate: PathBuf,
+    /// What has changed for clients.
+    #[serde(flatten)]
+    pub trust: ClientTrust,
     /// Its condition before the recovery.
     pub survivor: SurvivorStatus,
 }
@@ -111,8 +119,18 @@ pub fn inspect(config: &Config, passphrase: Option<&Secret>) -> Result<Survivor,
     };
     account.ensure_majority_lost(start)?;
     state.read(|view| ensure_certificate_can_be_issued(config, view.state))?;
+    let root_warning = state.read(|view| new_root_warning(view.state));
     let config = config.clone();
-    Ok(Survivor { config, folder, datadir, master, node, former_members, status: account })
+    Ok(Survivor {
+        config,
+        folder,
+        datadir,
+        master,
+        node,
+        former_members,
+        status: account,
+        root_warning,
+    })
 }
 
 /// Makes the survivor the first node of a new cluster.
@@ -120,8 +138,16 @@ pub fn inspect(config: &Config, passphrase: Option<&Secret>) -> Result<Survivor,
 /// # Errors
 /// When a step fails; then run it again. The node cannot run before it has succeeded.
 pub async fn recover(survivor: Survivor) -> Result<Recovered, Failure> {
-    let Survivor { config, folder, datadir, master, node: old, former_members, status: account } =
-        survivor;
+    let Survivor {
+        config,
+        folder,
+        datadir,
+        master,
+        node: old,
+        former_members,
+        status: account,
+        ..
+    } = survivor;
     // An interrupted attempt may already have replaced the members and the certificate.
     let is_saved = |former: FormerCluster| former.cluster_id == old.cluster_id;
     if !(account.begun && folder.former_cluster()?.is_some_and(is_saved)) {
@@ -157,10 +183,10 @@ pub async fn recover(survivor: Survivor) -> Result<Recovered, Failure> {
         ),
         error: None,
     };
-    reinitialize_cluster(&config, &folder, &datadir, &master, &node, event).await?;
+    let trust = reinitialize_cluster(&config, &folder, &datadir, &master, &node, event).await?;
     folder.finish_recovery(&node)?;
     let root_certificate = folder.root_certificate();
-    Ok(Recovered { cluster_id, node_id, name, root_certificate, survivor: account })
+    Ok(Recovered { cluster_id, node_id, name, root_certificate, trust, survivor: account })
 }
 
 fn other_members(state: &State, me: u64) -> (Vec<OtherMember>, Vec<FormerMember>) {

@@ -13,6 +13,7 @@ use serde::Serialize;
 use super::reinitialize::{ensure_certificate_can_be_issued, new_cluster_id, reinitialize_cluster};
 use crate::audit::events::ClusterAuditEvent;
 use crate::backup::{self, BackupInfo, OpenBackup};
+use crate::cluster_ca::repair::ClientTrust;
 use crate::cluster_ca::{CertificateError, CertificateWithKey, issuer, plan};
 use crate::config::Config;
 use crate::data_dir::owner::become_node_user;
@@ -30,8 +31,11 @@ pub struct Restored {
     pub node_id: u64,
     /// Its name.
     pub name: String,
-    /// PEM file with the roots that clients trust; they are the same as before.
+    /// PEM file with the roots that clients must trust.
     pub root_certificate: PathBuf,
+    /// What has changed for clients.
+    #[serde(flatten)]
+    pub trust: ClientTrust,
     /// The backup it was created from.
     pub backup: BackupInfo,
 }
@@ -97,10 +101,10 @@ pub async fn restore(
         ),
         error: None,
     };
-    reinitialize_cluster(config, &folder, &datadir, &master, &node, event).await?;
+    let trust = reinitialize_cluster(config, &folder, &datadir, &master, &node, event).await?;
     folder.write_node(&node)?;
     let root_certificate = folder.root_certificate();
-    Ok(Restored { cluster_id, node_id, name, root_certificate, backup: described })
+    Ok(Restored { cluster_id, node_id, name, root_certificate, trust, backup: described })
 }
 
 /// Fills the data directory with the state, keys and certificates of a backup; returns the node's

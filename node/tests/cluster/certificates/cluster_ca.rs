@@ -9,6 +9,7 @@ use super::company::{Company, permit};
 use crate::fixture::{Client, DevCluster, LOOPBACK_NAMES, Machine, Node, wait_for, wait_until};
 
 const EXIT_NEEDS_ATTENTION: i32 = 2;
+const EXIT_REFUSED: i32 = 7;
 
 #[tokio::test]
 async fn name_outside_the_constraints_is_reported_and_names_can_be_removed() {
@@ -187,6 +188,43 @@ async fn root_that_cannot_be_cross_signed_is_not_used_until_it_is_activated() {
     );
     node.operator_cli(&["cert", "rotate-ca", "--activate"]).await.assert_success();
     cluster.client(&new_root).get("/health/ready").wait_for_status(StatusCode::OK).await;
+}
+
+#[tokio::test]
+async fn prepared_import_is_not_used_until_it_is_activated() {
+    let (dev, company) = (DevCluster::builder().voters(1).start().await, Company::new());
+    let node = &dev.nodes()[0];
+    let prepare = async || {
+        let csr = node.operator_cli(&["cert", "request"]).await.assert_success().to_owned();
+        let chain = dev.write("chain.pem", company.sign(&csr, |_| {}));
+        let import = ["cert", "import", "cluster-ca", "--prepare", "--chain", &chain];
+        node.operator_cli(&import).await.assert_success();
+    };
+    let roots = async || node.operator_cli(&["cert", "export-ca"]).await.stdout;
+    let own_root = roots().await;
+
+    // A new CSR discards the prepared CA, whose key it replaces.
+    prepare().await;
+    node.operator_cli(&["cert", "request"]).await.assert_success();
+    assert_eq!(roots().await, own_root);
+    node.operator_cli(&["cert", "rotate-ca", "--activate"]).await.assert_exit_code(EXIT_REFUSED);
+
+    prepare().await;
+    // The leader acts on this request only after any step of a rotation that is due.
+    node.operator_cli(&["cert", "renew"]).await.assert_success();
+    assert_eq!(entry(node, "request/prepared-ca").await["state"], "Prepared");
+    assert_eq!(entry(node, "cluster-ca").await["origin"], "internal");
+    assert_eq!(roots().await.matches("BEGIN").count(), 2);
+
+    node.operator_cli(&["cert", "rotate-ca", "--activate"]).await.assert_success();
+    let client =
+        Client::new(node.client().url(), dev.write("company.pem", company.root.pem()).as_ref());
+    client.get("/health/ready").wait_for_status(StatusCode::OK).await;
+    wait_for("the request and the prepared CA are removed", async || {
+        let listed = node.operator_cli(&["cert", "list"]).await.stdout;
+        (!listed.contains("request/")).then_some(()).ok_or(listed)
+    })
+    .await;
 }
 
 /// A cluster whose CA may issue only for `corp.example`, `localhost` and one name for its peers.

@@ -88,7 +88,7 @@ impl Inventory<'_> {
             let retire = Command::RetireCertificate { key: key.clone() };
             let item = if let Some(name) = key.name.strip_prefix(EDGE_PREFIX) {
                 Item::new(Kind::EdgeCertificate, None, name)
-            } else if key.name.starts_with(CSR_PREFIX) {
+            } else if key.name.starts_with(CSR_PREFIX) && key.name != plan::PREPARED_CA {
                 Item::new(Kind::Csr, None, &key.name).revoked_by(retire)
             } else if plan::prepared_root(self.state) == Some(key) {
                 Item::new(Kind::PreparedRoot, None, &key.name).revoked_by(retire)
