@@ -2,6 +2,8 @@
 
 use std::process::Command;
 
+use conclave_toolbox::installed;
+
 use crate::scripts::{python_environment, require, run, test_file};
 
 fn run_script(script: &str, settings: &[(&str, &str)]) {
@@ -15,6 +17,16 @@ fn run_script(script: &str, settings: &[(&str, &str)]) {
 #[test]
 fn wrong_clocks_delete_nothing_and_leave_no_invalid_certificate() {
     run_script("wrong_clocks.py", &[]);
+}
+
+#[test]
+fn backups_and_stopped_clusters_return_after_their_cas_have_expired() {
+    require(&["faketime", "curl", "openssl", "python3"]);
+    let directory = tempfile::tempdir().unwrap();
+    let mut python = Command::new("python3");
+    python.arg(test_file("clocks/expired_cas.py")).arg(env!("CARGO_BIN_EXE_conclave"));
+    python.arg(directory.path()).arg(installed("release/previous/conclave").unwrap());
+    run(&mut python, "expired_cas.py");
 }
 
 #[test]
