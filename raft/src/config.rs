@@ -103,6 +103,8 @@ pub enum SiteBug {
     LeaseNotAwaited,
     /// A new timeline has no followers, and accepts none.
     FollowersNotKept,
+    /// A node learns of a new timeline only from voters that accept it as a member.
+    OnlyMembersFenced,
 }
 
 /// Why a [`Config`] cannot be used.

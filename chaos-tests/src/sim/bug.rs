@@ -38,7 +38,7 @@ pub enum JobBug {
 }
 
 /// The names of all bugs.
-pub const NAMES: [&str; 24] = [
+pub const NAMES: [&str; 25] = [
     "skip-vote-fsync",
     "skip-log-fsync",
     "acknowledge-before-flush",
@@ -59,6 +59,7 @@ pub const NAMES: [&str; 24] = [
     "timeline-not-checked",
     "lease-not-awaited",
     "followers-not-kept",
+    "only-members-fenced",
     "own-clock-confirms",
     "uptime-from-wall-clock",
     "stopgap-not-used",
@@ -91,6 +92,7 @@ impl Bug {
             "timeline-not-checked" => Self::Site(SiteBug::TimelineNotChecked),
             "lease-not-awaited" => Self::Site(SiteBug::LeaseNotAwaited),
             "followers-not-kept" => Self::Site(SiteBug::FollowersNotKept),
+            "only-members-fenced" => Self::Site(SiteBug::OnlyMembersFenced),
             "own-clock-confirms" => Self::Job(JobBug::OwnClockConfirms),
             "uptime-from-wall-clock" => Self::Job(JobBug::UptimeFromWallClock),
             "stopgap-not-used" => Self::Job(JobBug::StopgapNotUsed),

@@ -189,7 +189,7 @@ pub(super) async fn create_secrets(
 }
 
 /// Changes the membership, with retries while an earlier change is in progress.
-async fn retry_change(
+pub(super) async fn retry_change(
     change: impl AsyncFn() -> Result<u64, ChangeError>,
 ) -> Result<(), ChangeError> {
     let deadline = Instant::now() + HEAL_TIMEOUT;

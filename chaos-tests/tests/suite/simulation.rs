@@ -14,16 +14,17 @@ const JOURNAL_SITUATIONS: usize = 27;
 const JOB_SITUATIONS: usize = 9;
 
 /// Each bug of sites, its invariant, and the seed at which the search starts because its scenario suits the bug.
-const SITE_BUGS: [(&str, &str, u64); 9] = [
-    ("demotion-before-promotion", "E5 ", 5),
+const SITE_BUGS: [(&str, &str, u64); 10] = [
+    ("demotion-before-promotion", "E5 ", 8),
     ("founder-is-only-voter", "E6 ", 16),
-    ("two-agreements-for-one-number", "E6 ", 22),
-    ("one-gap-for-several-numbers", "E6 ", 1),
-    ("snapshot-before-saving", "E7 ", 1),
-    ("fence-in-memory", "E8 ", 1),
-    ("timeline-not-checked", "E8 ", 4),
-    ("lease-not-awaited", "E8 ", 41),
+    ("two-agreements-for-one-number", "E6 ", 29),
+    ("one-gap-for-several-numbers", "E6 ", 16),
+    ("snapshot-before-saving", "E7 ", 2),
+    ("fence-in-memory", "E8 ", 6),
+    ("timeline-not-checked", "E8 ", 7),
+    ("lease-not-awaited", "E8 ", 329),
     ("followers-not-kept", "E9 ", 1),
+    ("only-members-fenced", "E10 ", 1),
 ];
 
 /// The same for the bugs of jobs.
@@ -111,6 +112,8 @@ fn site_seeds_switch_and_promote_without_a_violation() {
         "candidacies lost to another",
         "crashes before lost writes are saved",
         "lost writes",
+        "returns of removed members",
+        "returns of voters that the new timeline never knew",
         "writes that a repeated promotion must keep",
         "writes under a lease before a promotion",
         "writes up to the printed index",

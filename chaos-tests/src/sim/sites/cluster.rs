@@ -91,6 +91,7 @@ pub(super) struct Cluster {
     pub(super) requests: RefCell<JoinSet<()>>,
     true_time: Arc<TrueTime>,
     layout: (usize, usize),
+    bug: Option<Bug>,
     rng: RefCell<Rng>,
 }
 
@@ -156,6 +157,7 @@ impl Cluster {
             requests: RefCell::default(),
             true_time: TrueTime::new(1),
             layout,
+            bug,
             rng: RefCell::new(rng),
         })
     }
@@ -170,20 +172,23 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the new machine.
-    pub(super) async fn add_follower(&self) -> Result<usize, String> {
-        let (leader, mut rng) = (self.leader().ok_or("no leader")?.1.handle, self.rng());
-        let mut machine = machine(
-            admit(&leader, NodeRole::Follower, None, &mut rng).await?,
-            NodeRole::Follower,
-            None,
-            &mut rng,
-        );
+    /// Adds a voter of a site, or a follower, without a vote. `locate` gets its node ID before it starts.
+    pub(super) async fn add_machine(
+        &self,
+        leader: &RaftHandle,
+        site: Option<Site>,
+        locate: impl FnOnce(u64),
+    ) -> Result<usize, String> {
+        let (role, mut rng) = (site.map_or(NodeRole::Follower, |_| NodeRole::Voter), self.rng());
+        let id = admit(leader, role, site.map(Site::name), &mut rng).await?;
+        let mut machine = machine(id, role, self.bug, &mut rng);
+        locate(id);
         machine.config.known_members = leader.members().members.values().cloned().collect();
-        add_member(&leader, &machine, false).await?;
+        add_member(leader, &machine, false).await?;
         machine.start(&self.network).await?;
         self.simulation.machines.borrow_mut().push(machine);
-        Ok(self.all().end - 1)
+        let at = self.all().end - 1;
+        self.install_jobs(at).map(|()| at)
     }
 
     /// Sends a write to each node that considers itself a leader, and waits briefly for the responses.

@@ -1,13 +1,15 @@
-//! The sites workload, which checks the invariants E5 to E9 of `node/docs/security.md`.
+//! The sites workload, which checks the invariants E5 to E10 of `node/docs/security.md`.
 //!
 //! Each seed creates a `cluster` with two sites and runs one short `scenario` under load, in which an `operator`
 //! switches or promotes sites and the `nemesis` aims faults at the steps of the protocol. The server's own jobs
 //! change the membership, and `lost` saves what a promotion discards.
+//! Some seeds instead add and remove members on both sides of a promotion; see `membership`.
 //! The `observer` checks the members throughout, and `writes` accounts for each acknowledged write at the end.
 
 mod cluster;
 mod invariants;
 mod lost;
+mod membership;
 mod nemesis;
 mod observer;
 mod operator;
@@ -47,10 +49,17 @@ pub(super) async fn run(
         lost::save_on_promotion(&cluster, at);
     }
     let mut nemesis = Nemesis::new(Rc::clone(&cluster), &rng);
+    let scenario = async {
+        if rng.fork("membership").chance(250) {
+            Box::pin(change_members(&cluster, &mut nemesis)).await;
+        } else {
+            Box::pin(run_scenario(&cluster, &mut nemesis)).await;
+        }
+    };
     tokio::select! {
         biased;
         () = observer::watch(&cluster) => {}
-        () = Box::pin(run_scenario(&cluster, &mut nemesis)) => {}
+        () = scenario => {}
     }
     Ok(Finished {
         simulation: Rc::clone(&cluster.simulation),
@@ -85,12 +94,23 @@ async fn run_scenario(cluster: &Rc<Cluster>, nemesis: &mut Nemesis) {
     }
 }
 
+/// Not all machines remain members, so the scenario checks the convergence itself.
+async fn change_members(cluster: &Cluster, nemesis: &mut Nemesis) {
+    if let Err(error) = membership::run(cluster, nemesis).await {
+        cluster.findings.report(CONVERGENCE, format!("{error}: {}", cluster.describe()));
+    }
+    cluster.requests.take().join_all().await;
+    observer::sample(cluster);
+    writes::check(cluster, false);
+}
+
 /// A new member starts in the first timeline, and has to find the current one.
 async fn add_follower(cluster: &Cluster) {
     // It fails if the leader changes.
-    if let Ok(at) = cluster.add_follower().await {
+    if let Some((_, leader)) = cluster.leader()
+        && let Ok(at) = cluster.add_machine(&leader.handle, None, |_| {}).await
+    {
         cluster.findings.count("joins after a promotion", !cluster.timelines.borrow().is_empty());
-        cluster.install_jobs(at).ok();
         lost::save_on_promotion(cluster, at);
     }
     observer::settle(cluster).await;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_raft::timeline::Phase;
@@ -45,6 +46,25 @@ impl Nemesis {
 
     pub(super) fn link_sites(&self, is_up: bool) {
         self.cluster.network.set_site_link(self.far.0.clone(), is_up.then_some(self.far.1));
+    }
+
+    /// Places a new node at site B. It takes effect with the next call of [`Self::link_sites`].
+    pub(super) fn place_far(&mut self, id: u64) {
+        self.far.0.insert(id);
+    }
+
+    pub(super) fn is_far(&self, at: usize) -> bool {
+        self.far.0.contains(&self.cluster.id(at))
+    }
+
+    /// Makes the nodes of each site refuse the certificates of the other, as after a rotation of the CA.
+    pub(super) fn rotate_certificates(&mut self) {
+        self.faults.note("certificates rotated", &[]);
+        let (far, network) = (self.far.0.clone(), &self.cluster.network);
+        network.check_certificates(Arc::new(move |one, other| {
+            far.contains(&one) == far.contains(&other)
+        }));
+        network.forget_handshakes();
     }
 
     pub(super) fn degrade_network(&mut self) {
