@@ -5,6 +5,7 @@
 //! log tell a node reliably of its own removal, because the leader stops replicating to it. Instead the node counts
 //! the voters that refuse it as unknown. One refusal may come from a voter whose list is outdated. But a majority has
 //! stored the entry that added this node, so half of the voters refuse it only if it has been removed since.
+//! After a promotion, the new timeline says so in its answer to an inquiry.
 
 use std::time::Duration;
 
@@ -48,7 +49,8 @@ impl RaftNode {
         // The limit grows with the round trips, which must not end an isolation.
         let limit = to_real_time(self.config.election_max * LEADERLESS_TIMEOUTS);
         self.staleness.expire_contact(limit.max(LEADERLESS_MIN));
-        let is_removed = self.is_refused_by_half_of_the_voters();
+        let is_removed = self.is_refused_by_half_of_the_voters()
+            || self.sites.is_excluded() && self.fence.phase().is_fenced();
         // Before the verdict is visible, so that no restart can undo it. This blocks, but only once.
         if is_removed
             && let Some(file) = &self.mark_file

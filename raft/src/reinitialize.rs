@@ -19,6 +19,7 @@ use crate::adapter::replay::{apply_through, damaged, engine_id, last_id};
 use crate::error::StorageError;
 use crate::node_info::NodeInfo;
 use crate::timeline::INDEX_GAP;
+use crate::timeline::evidence::Evidence;
 use crate::timeline::record::Record;
 use crate::types::EngineMembership;
 use crate::wire::latest as wire;
@@ -64,6 +65,9 @@ pub fn reinitialize(
     // The new cluster starts in its first timeline.
     if log.read_timeline()?.is_some() {
         Record::default().save(log)?;
+    }
+    if log.read_fencing()?.is_some() {
+        Evidence::default().save(log)?;
     }
     state.advance_applied_mark(first)?;
     drop(state.build_snapshot()?);

@@ -11,9 +11,11 @@
 //!
 //! A peer with a follower certificate never acts as a voter, whatever the list says.
 //!
-//! A member of another [timeline](crate::timeline) can only make the calls of [`crate::sites`].
+//! A member of another [timeline](crate::timeline) can only make the calls of [`crate::sites`]. A peer without a
+//! certificate can only send an inquiry, which changes nothing.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
@@ -28,7 +30,9 @@ use crate::disk_state;
 use crate::members::MemberList;
 use crate::node::RaftNode;
 use crate::runtime::run_blocking;
-use crate::service::{SERVICE_CONFIRM_TERM, SERVICE_RETIRE, SERVICE_TIMELINE};
+use crate::service::{
+    SERVICE_CONFIRM_TERM, SERVICE_ENDORSEMENTS, SERVICE_RETIRE, SERVICE_TIMELINE,
+};
 use crate::timeline::TimelineId;
 use crate::timeline::fence::{first_frame, untag};
 use crate::transport::{
@@ -83,6 +87,15 @@ impl PeerServer for NodeServer {
         if let Some(node) = self.0.upgrade() {
             node.record_not_a_member(peer);
         }
+    }
+
+    fn answer_inquiry(
+        &self,
+        from: Option<SocketAddr>,
+        binding: &[u8; 32],
+        question: &[u8],
+    ) -> Option<Bytes> {
+        self.0.upgrade()?.answer_inquiry(from, binding, question)
     }
 
     fn on_refused(&self, refused: RefusedPeer) {
@@ -190,6 +203,9 @@ impl RaftNode {
             Request::Members => self.committed_members(),
             Request::Service { kind: SERVICE_CONFIRM_TERM, body } => {
                 self.handle_confirm_term(&body)
+            }
+            Request::Service { kind: SERVICE_ENDORSEMENTS, .. } => {
+                self.handle_endorsements_call().await
             }
             Request::Service { kind, body } => self.call_service(from, kind, body).await,
         }

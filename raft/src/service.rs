@@ -11,6 +11,9 @@ pub(crate) const SERVICE_CONFIRM_TERM: u8 = u8::MAX;
 /// The kind for [`crate::sites`]. It crosses between timelines.
 pub(crate) const SERVICE_TIMELINE: u8 = u8::MAX - 1;
 
+/// Asks a voter for the endorsements of timelines that it has.
+pub(crate) const SERVICE_ENDORSEMENTS: u8 = 17;
+
 /// Why a service refused a call; the text is sent to the caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]

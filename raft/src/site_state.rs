@@ -1,18 +1,21 @@
 //! What a running node keeps in memory for [`crate::sites`], and the checks that other modules base on it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use conclave_storage::sites::Sites;
 use tokio::time::Instant;
 
 use crate::timeline::SaveLostEntries;
+use crate::timeline::evidence::Evidence;
 use crate::timeline::lease::Grants;
 
-/// A conflict ends when the other timeline has not been seen for this long.
-const CONFLICT_FOR: Duration = Duration::from_secs(10);
+/// What is known of a node of another timeline is outdated when that node has not been seen for this long.
+pub(crate) const SEEN_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(crate) struct SiteState {
@@ -23,7 +26,22 @@ pub(crate) struct SiteState {
     /// Set from the start until the other site has had the chance to report a promotion.
     pub(crate) is_checking: AtomicBool,
     pub(crate) save_lost: OnceLock<SaveLostEntries>,
+    /// Replaced only with the transition lock, after the new value is on disk.
+    pub(crate) evidence: ArcSwap<Evidence>,
     observed: Mutex<Observed>,
+}
+
+/// A running node of another timeline that will not join this one by itself.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stray {
+    /// Its node ID.
+    pub id: u64,
+    /// The name that it has given, reduced to harmless characters.
+    pub name: String,
+    /// Where its inquiry came from, if it has sent one.
+    pub address: Option<IpAddr>,
+    /// Whether it has stopped serving clients.
+    pub is_fenced: bool,
 }
 
 /// What this node has learned from its peers.
@@ -36,6 +54,14 @@ pub(crate) struct Observed {
     pub(crate) conflict: Option<(u64, Instant)>,
     /// When each member last returned a report. Heartbeats time out before a distant learner can reply.
     pub(crate) reported_at: BTreeMap<u64, Instant>,
+    /// The members whose last exchange of reports has failed.
+    pub(crate) silent: BTreeSet<u64>,
+    /// By node ID, with the time at which each was last seen.
+    pub(crate) strays: BTreeMap<u64, (Stray, Instant)>,
+    /// When this node learned that its timeline was replaced.
+    pub(crate) fenced_at: Option<Instant>,
+    /// When the new timeline last told this fenced node that it is not a member there.
+    pub(crate) excluded_at: Option<Instant>,
     /// When this node noticed the switch that is in progress.
     pub(crate) switching_since: Option<Instant>,
     /// When this node last noticed that it was not the leader.
@@ -55,16 +81,17 @@ impl SiteState {
         self.observed().reported_at.get(&member).map(Instant::elapsed)
     }
 
+    pub(crate) fn is_excluded(&self) -> bool {
+        self.observed().excluded_at.is_some_and(|at| at.elapsed() < SEEN_FOR)
+    }
+
     pub(crate) fn record_switching(&self, is_switching: bool) {
         let since = &mut self.observed().switching_since;
         *since = is_switching.then(|| since.unwrap_or_else(Instant::now));
     }
 
     pub(crate) fn conflict(&self) -> Option<u64> {
-        self.observed()
-            .conflict
-            .filter(|(_, at)| at.elapsed() < CONFLICT_FOR)
-            .map(|(voter, _)| voter)
+        self.observed().conflict.filter(|(_, at)| at.elapsed() < SEEN_FOR).map(|(voter, _)| voter)
     }
 
     /// Whether a leader may accept writes as far as the other site is concerned.

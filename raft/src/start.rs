@@ -25,6 +25,7 @@ use crate::resume::MarkFile;
 use crate::server::NodeServer;
 use crate::site_state::SiteState;
 use crate::staleness::Staleness;
+use crate::timeline::evidence::Evidence;
 use crate::timeline::fence::Fence;
 use crate::timeline::record::Record;
 use crate::transport::Transport;
@@ -115,6 +116,8 @@ impl RaftHandle {
             transport: Arc::clone(&transport),
             is_disabled: tweaks.site_bug == Some(SiteBug::TimelineNotChecked),
         });
+        let site_state = SiteState::default();
+        site_state.evidence.store(Arc::new(Evidence::load(&log)?));
         let members = Members::new(config.node_id, MemberList::from_known(&config.known_members));
         let network = Network {
             members: Arc::clone(&members),
@@ -158,7 +161,7 @@ impl RaftHandle {
             snapshot_import_lock: tokio::sync::Mutex::new(()),
             snapshot_build_lock,
             fence,
-            sites: SiteState::default(),
+            sites: site_state,
             started_at: Instant::now(),
             engine: engine.clone(),
             transport: Arc::clone(&transport),
@@ -193,6 +196,8 @@ impl RaftHandle {
         node.spawn(ticks::run(weak(), engine.clone(), cadence));
         node.spawn(crash_detection::run(weak(), engine.clone()));
         node.spawn(sites::exchange_reports(weak(), cadence));
+        node.spawn(sites::send_inquiries(weak(), cadence));
+        node.spawn(sites::collect_endorsements(weak(), cadence));
         node.spawn(sites::finish_transitions(weak(), cadence));
         node.spawn(discovery::run(weak()));
         node.spawn(read_barrier::run(weak(), Arc::clone(&node.reads)));

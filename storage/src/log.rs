@@ -24,8 +24,9 @@ use bytes::Bytes;
 
 pub use self::format::LogRecord;
 use self::format::{
-    COMMITTED, PEER, PURGE, PurgeMark, RECORD, RECORDS_END, RecordDigest, SavedVote, TIMELINE,
-    VOTE, decode_opaque, decode_record, digest_of, encode_opaque, encode_record, index_of, key_of,
+    COMMITTED, FENCING, PEER, PURGE, PurgeMark, RECORD, RECORDS_END, RecordDigest, SavedVote,
+    TIMELINE, VOTE, decode_opaque, decode_record, digest_of, encode_opaque, encode_record,
+    index_of, key_of,
 };
 use self::peers::KnownPeers;
 use self::recovery::{RecoveredLog, open_engine, recover};
@@ -460,6 +461,25 @@ impl LogStore {
     pub fn read_timeline(&self) -> Result<Option<Bytes>, StorageError> {
         let bytes = self.0.engine.get(TIMELINE)?;
         bytes.map(|bytes| decode_opaque(&bytes, "the timeline record")).transpose()
+    }
+
+    /// Saves what this node knows about the fencing of timelines and clusters; durable on return.
+    ///
+    /// # Errors
+    /// [`StorageError::Database`].
+    pub fn save_fencing(&self, record: &[u8]) -> Result<(), StorageError> {
+        let mut batch = Batch::new();
+        batch.put(FENCING, &encode_opaque(record));
+        self.write(&batch, Durability::Synced)
+    }
+
+    /// The record saved by [`LogStore::save_fencing`].
+    ///
+    /// # Errors
+    /// [`StorageError::Corrupt`], [`StorageError::Database`].
+    pub fn read_fencing(&self) -> Result<Option<Bytes>, StorageError> {
+        let bytes = self.0.engine.get(FENCING)?;
+        bytes.map(|bytes| decode_opaque(&bytes, "the fencing record")).transpose()
     }
 
     /// Checks the disk state that a peer reports, and saves it if it is valid (durable on return). See

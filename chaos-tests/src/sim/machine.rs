@@ -17,7 +17,7 @@ use conclave_storage::state::StateStore;
 
 use super::bug::Bug;
 use super::host::SimHost;
-use super::network::SimNetwork;
+use super::network::{SimNetwork, node_key};
 use super::process::{Installation, Process};
 use crate::checker::terms::TermSample;
 use crate::rng::Rng;
@@ -143,7 +143,7 @@ impl Machine {
         NodeInfo {
             name: format!("n{}", self.id),
             role: self.role,
-            node_key: [u8::try_from(self.id).unwrap_or(0); 32],
+            node_key: node_key(self.id).map_or([0; 32], |key| key.public_key()),
             peer_address: format!("n{}:7443", self.id),
             api_url: format!("https://n{}:8443", self.id),
         }

@@ -13,9 +13,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_raft::sim::CallKind;
+use conclave_raft::transport::Question;
 use conclave_raft::{
-    AdmissionError, CallError, Lane, Members, Peer, PeerIdentity, PeerKind, PeerServer, Pipe,
-    Priority, Transport, sim as raft_sim,
+    AdmissionError, CallError, Identity, Lane, Members, NodeKey, Peer, PeerIdentity, PeerKind,
+    PeerServer, Pipe, Priority, Transport, sim as raft_sim,
 };
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
@@ -66,6 +67,8 @@ struct NetworkState {
     /// By node and timeline number: when it last received a vote request or a pipe to which it then responded.
     responses: BTreeMap<(u64, u64), Instant>,
     attached: BTreeMap<u64, AttachedNode>,
+    /// By node: the node that has taken over its address.
+    heirs: BTreeMap<u64, u64>,
     /// Pairs of processes that have completed the handshake.
     handshakes: BTreeSet<[(u64, u64); 2]>,
     accepts_certificate: Option<CertificateCheck>,
@@ -93,6 +96,7 @@ impl SimNetwork {
             far: (BTreeSet::new(), None),
             responses: BTreeMap::new(),
             attached: BTreeMap::new(),
+            heirs: BTreeMap::new(),
             handshakes: BTreeSet::new(),
             accepts_certificate: None,
             promised_terms: BTreeMap::new(),
@@ -103,7 +107,12 @@ impl SimNetwork {
 
     /// The transport of one process of a node.
     pub fn transport(&self, node: u64, life: u64) -> Arc<dyn Transport> {
-        Arc::new(SimTransport { network: self.clone(), node, incarnation: life })
+        Arc::new(SimTransport {
+            network: self.clone(),
+            node,
+            incarnation: life,
+            key: OnceLock::new(),
+        })
     }
 
     /// Changes the network conditions.
@@ -145,6 +154,11 @@ impl SimNetwork {
     /// Makes all further calls and pipes start with a new handshake.
     pub(super) fn forget_handshakes(&self) {
         self.lock().handshakes.clear();
+    }
+
+    /// Sends the inquiries for one node to another. Any other call would be refused there.
+    pub(super) fn take_over_address(&self, of: u64, heir: u64) {
+        self.lock().heirs.insert(of, heir);
     }
 
     /// Removes a node whose process has ended.
@@ -239,10 +253,18 @@ struct SimTransport {
     network: SimNetwork,
     node: u64,
     incarnation: u64,
+    key: OnceLock<Option<NodeKey>>,
+}
+
+/// The key of a simulated node follows from its ID.
+pub(super) fn node_key(node: u64) -> Option<NodeKey> {
+    /// An Ed25519 key in PKCS#8, up to its seed (RFC 8410 section 7).
+    const PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+    NodeKey::from_pkcs8(&[PREFIX, node.to_be_bytes().repeat(4).as_slice()].concat()).ok()
 }
 
 impl SimTransport {
-    fn identity(&self) -> PeerIdentity {
+    fn peer_identity(&self) -> PeerIdentity {
         PeerIdentity {
             who: PeerKind::Member(self.node),
             follower_certificate: false,
@@ -265,7 +287,7 @@ impl Transport for SimTransport {
         within: Duration,
     ) -> BoxFuture<'static, Result<Bytes, CallError>> {
         let (network, from, identity) =
-            (self.network.clone(), (self.node, self.incarnation), self.identity());
+            (self.network.clone(), (self.node, self.incarnation), self.peer_identity());
         let to = to.clone();
         let peer = to.to_string();
         let exchange = async move {
@@ -316,7 +338,7 @@ impl Transport for SimTransport {
 
     fn open(&self, to: &Peer, lane: Lane) -> BoxFuture<'static, Result<Pipe, CallError>> {
         let (network, from, identity) =
-            (self.network.clone(), (self.node, self.incarnation), self.identity());
+            (self.network.clone(), (self.node, self.incarnation), self.peer_identity());
         let to = to.clone();
         Box::pin(async move {
             let shake = async {
@@ -346,6 +368,34 @@ impl Transport for SimTransport {
         };
         let is_forged = self.network.lock().rng.chance(FORGED_REFUSALS);
         Box::pin(async move { is_forged || timeout(within, probe).await.unwrap_or(false) })
+    }
+
+    fn identity(&self) -> Option<Identity> {
+        let key = self.key.get_or_init(|| node_key(self.node)).clone()?;
+        Some(Identity { cluster: [0; 16], node_id: self.node, key, disk_state: Bytes::new() })
+    }
+
+    fn inquire(
+        &self,
+        to: &Peer,
+        question: Question,
+    ) -> BoxFuture<'static, Option<(Bytes, [u8; 32])>> {
+        let (network, from) = (self.network.clone(), (self.node, self.incarnation));
+        let to = network.lock().heirs.get(&to.id).copied().unwrap_or(to.id);
+        Box::pin(async move {
+            network.find(to)?;
+            network.transmit(from.0, to, "connect", &[]).await;
+            network.transmit(to, from.0, "connected", &[]).await;
+            let binding: [u8; 32] = network.lock().rng.bytes();
+            let question = question(&binding);
+            network.transmit(from.0, to, "inquire", &question).await;
+            let target = network.find(to)?;
+            let ends = [from, (to, target.incarnation)];
+            network.are_running(ends).then_some(())?;
+            let answer = target.server.answer_inquiry(None, &binding, &question)?;
+            network.transmit(to, from.0, "answer", &answer).await;
+            network.are_running(ends).then_some((answer, binding))
+        })
     }
 
     fn record_timeout(&self, _to: &Peer, _lane: Lane) {

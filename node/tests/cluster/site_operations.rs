@@ -196,3 +196,31 @@ async fn witness_passes_the_leadership_on_and_completes_a_majority() {
     wait_for("the remaining voter leads", &other_leader).await;
     admin.set_secret(SECRET, "after").await;
 }
+
+#[tokio::test]
+async fn removed_site_is_fenced_and_reported_after_all_keys_were_rotated() {
+    let cluster = DevCluster::builder().sites(2).voters(1).start().await;
+    let (a, b) = cluster.sites();
+    let old_admin = a[0].client().login("admin", cluster.admin_key()).await;
+    old_admin.set_secret(SECRET, "old").await;
+    b[0].client().login("admin", cluster.admin_key()).await.wait_for_secret(SECRET, "old").await;
+    a[0].kill().await;
+    let promote = async || serde_json::from_str::<Value>(&b[0].promote_site().await.stdout);
+    wait_for("the site is promoted", promote).await;
+    succeed(&b[0], &format!("cluster remove {}", a[0].name())).await;
+    succeed(&b[0], "keys rotate-all --yes").await;
+
+    a[0].enable();
+    let has_problem = async |node: &Node, code: &str| {
+        let status = succeed(node, "cluster status").await;
+        let problems = status["health"]["problems"].as_array().unwrap();
+        problems.iter().any(|one| one["code"] == code && one["severity"] == "critical")
+    };
+    wait_until("the old voter knows of its removal", async || has_problem(&a[0], "removed").await)
+        .await;
+    let response = old_admin.secret_request(Method::GET, SECRET).send_once().await.unwrap();
+    response.assert_status(StatusCode::SERVICE_UNAVAILABLE);
+    wait_until("it is reported", async || has_problem(&b[0], "old-timeline-node").await).await;
+    a[0].kill().await;
+    wait_until("the report ends", async || !has_problem(&b[0], "old-timeline-node").await).await;
+}

@@ -26,6 +26,11 @@ const RETIRED_PAUSE: Duration = Duration::from_secs(30);
 const CHECK_MAX: Duration = Duration::from_secs(5);
 /// After this long without contact, a node without a leader asks all voters, and the leader asks a follower.
 const ASK_AFTER: Duration = Duration::from_secs(1);
+/// How often a node that has a leader checks that the passive voters still accept it. Once one does not, the node
+/// sends it inquiries. A promotion needs several times as long.
+const CHECK_PASSIVE_AFTER: Duration = Duration::from_secs(2);
+/// For this long, a voter that was fenced tells all members of its old timeline.
+const SPREAD_FOR: Duration = Duration::from_secs(2);
 
 /// Runs until the node stops. An unreachable member does not delay the exchanges with the others.
 pub(crate) async fn run(node: Weak<RaftNode>, cadence: Cadence) {
@@ -107,7 +112,11 @@ impl RaftNode {
 
     async fn exchange(&self, member: u64) -> Option<Report> {
         let (asked_at, before) = (Instant::now(), self.fence.record.load_full());
-        let report = self.ask(member).await?;
+        let Some(report) = self.ask(member).await else {
+            self.sites.observed().silent.insert(member);
+            return None;
+        };
+        self.sites.observed().silent.remove(&member);
         self.sites.observed().reported_at.insert(member, Instant::now());
         if self.members.list().may_vote(member) {
             // Only a report that was requested after a promise can prove that its proposal is abandoned.
@@ -129,10 +138,12 @@ impl RaftNode {
         list.members.keys().copied().filter(|id| list.may_vote(*id)).collect()
     }
 
-    fn partners(&self) -> BTreeSet<u64> {
+    pub(super) fn partners(&self) -> BTreeSet<u64> {
         let (phase, is_first) =
             (self.fence.phase(), self.fence.record.load().timeline.id.is_first());
-        if phase == Phase::Retired {
+        let has_news = self.sites.observed().fenced_at.is_some_and(|at| at.elapsed() < SPREAD_FOR);
+        if phase == Phase::Retired || has_news && self.members.list().may_vote(self.config.node_id)
+        {
             return self.members.list().members.keys().copied().collect();
         }
         if is_first && phase == Phase::Current && self.state.sites().is_none() {
@@ -147,7 +158,13 @@ impl RaftNode {
         }
         let has_leader = self.staleness.contact_age().is_some_and(|age| age < ASK_AFTER);
         // A switch needs connections between all voters, and their round trips.
-        if has_leader && !self.is_switching() { BTreeSet::new() } else { self.all_voters() }
+        let mut voters = self.all_voters();
+        if has_leader && !self.is_switching() {
+            let is_due =
+                |id| self.sites.report_age(id).is_none_or(|age| age >= CHECK_PASSIVE_AFTER);
+            voters.retain(|id| self.is_passive(*id) && is_due(*id));
+        }
+        voters
     }
 
     fn shares_timeline(&self, report: &Report) -> bool {

@@ -7,8 +7,10 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::inquiry::{Answer, Standing};
 use super::messages::{Call, PromoteError, Reply};
 use crate::codec::DecodeError;
+use crate::timeline::evidence::{Endorsement, Evidence};
 use crate::timeline::fence::{tag, untag};
 use crate::timeline::lineage::{Fork, Position};
 use crate::timeline::record::{Founding, Record};
@@ -63,6 +65,20 @@ fn report() -> Report {
     }
 }
 
+fn endorsements() -> Vec<Endorsement> {
+    vec![Endorsement { timeline: timeline(2), signer: 4, node_key: [3; 32], signature: vec![5; 4] }]
+}
+
+fn evidence() -> Evidence {
+    let [lifted, disputed] = ["other", "third"].map(|id| [id.to_owned()].into());
+    Evidence { endorsements: endorsements(), lifted, disputed }
+}
+
+fn standing() -> Standing {
+    let (proofs, name) = ([[6; 32]].into(), "a1".to_owned());
+    Standing { proofs, id: 1, name, timeline: id(2), is_fenced: true }
+}
+
 /// Encodes a value, and checks that only these exact bytes are decoded.
 fn checked<T: Serialize + DeserializeOwned>(value: &T) -> Vec<u8> {
     let (bytes, decode) = (codec::encode(value), codec::decode::<T>);
@@ -100,6 +116,16 @@ fn record_calls_and_tag_match_golden_file() {
         ("reply.recent-leader", refused(PromoteError::RecentLeader { node: 4, leaderless_for })),
         ("reply.in-progress", refused(PromoteError::InProgress(4))),
         ("reply.interrupted", refused(PromoteError::Interrupted)),
+        ("evidence", checked(&evidence())),
+        ("inquiry", checked(&standing())),
+        (
+            "inquiry.answer",
+            checked(&Answer {
+                standing: standing(),
+                is_excluded: true,
+                endorsements: endorsements(),
+            }),
+        ),
     ];
     let mut written = String::new();
     for (name, bytes) in samples {

@@ -20,7 +20,7 @@ use crate::error::ChangeError;
 use crate::handle::RaftHandle;
 use crate::node::RaftNode;
 use crate::timeline::record::Record;
-use crate::timeline::{LostEntries, Phase, Report, SaveLostEntries, TimelineId};
+use crate::timeline::{LostEntries, Phase, Report, SaveLostEntries, Timeline, TimelineId};
 use crate::wire::latest::Payload;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -63,16 +63,27 @@ impl RaftHandle {
 }
 
 impl RaftNode {
-    /// Acts on a voter's report. A node that is in a transition ignores it, and gets another one later.
+    /// Acts on a voter's report.
     pub(super) async fn learn(&self, voter: u64, report: &Report) {
-        let Ok(_transition) = self.sites.transition.try_lock() else { return };
-        let (record, theirs) = (self.fence.record.load_full(), &report.timeline);
         // The voters of a new timeline must join it before it can commit anything.
         let is_invited =
-            report.phase == Phase::Current && theirs.voters.contains(&self.config.node_id);
+            report.phase == Phase::Current && report.timeline.voters.contains(&self.config.node_id);
         if let Some(successor) = &report.retired_by {
+            let Ok(_transition) = self.sites.transition.try_lock() else { return };
             self.retire(successor.clone()).await.ok();
-        } else if record.may_join(theirs) && (report.is_committed || is_invited) {
+        } else if report.is_committed || is_invited {
+            self.learn_timeline(voter, &report.timeline, report.is_committed).await;
+        }
+    }
+
+    /// Acts on a timeline for which a voter vouches. A node that is in a transition ignores it, and hears of it again.
+    pub(super) async fn learn_timeline(&self, voter: u64, theirs: &Timeline, is_committed: bool) {
+        let Ok(_transition) = self.sites.transition.try_lock() else { return };
+        let record = self.fence.record.load_full();
+        if record.newest().knows(theirs.id) || self.has_removed_founders(theirs) {
+            return;
+        }
+        if record.may_join(theirs) {
             tracing::warn!(
                 node = self.config.node_id,
                 voter,
@@ -81,20 +92,33 @@ impl RaftNode {
             );
             let fence = |record: &mut Record| {
                 record.successor = Some(theirs.clone());
-                if report.is_committed {
+                if is_committed {
                     record.committed = theirs.id;
                 }
             };
+            self.sites.observed().fenced_at = Some(Instant::now());
             self.leave(fence).await.ok();
-        } else if report.is_committed
-            && !theirs.knows(record.newest().id)
-            && !record.newest().knows(theirs.id)
-        {
+        } else if is_committed && !theirs.knows(record.newest().id) {
             if self.sites.conflict().is_none() {
                 tracing::error!(node = self.config.node_id, voter, "site.conflict");
             }
             self.sites.observed().conflict = Some((voter, Instant::now()));
         }
+    }
+
+    /// Removed voters must not fence a cluster, not even through a member that has missed their removal.
+    fn has_removed_founders(&self, timeline: &Timeline) -> bool {
+        // A node's ID is the index of its admission. Only within one timeline does a higher index imply that entry.
+        let (applied, record) = (self.state.applied_index(), self.fence.record.load());
+        let shared = timeline.shared_index(record.forks(applied)).min(applied);
+        !timeline.voters.is_empty()
+            && timeline.voters.iter().all(|id| *id <= shared && !self.is_admitted(*id))
+    }
+
+    /// Whether a node is a member according to this node's state, or to its member list.
+    pub(super) fn is_admitted(&self, id: u64) -> bool {
+        self.state.read(|view| view.state.cluster_members().contains_key(&id))
+            || self.members.get(id).is_some()
     }
 
     /// Withdraws from a proposal that will never come about.

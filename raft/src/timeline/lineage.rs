@@ -99,6 +99,13 @@ impl Timeline {
         self.id == other || self.replaces(other)
     }
 
+    /// The index up to which this timeline and a log with these forks have the same committed entries.
+    pub(crate) fn shared_index(&self, forks: &[Fork]) -> u64 {
+        let shared = self.forks.iter().zip(forks).take_while(|(one, other)| one == other).count();
+        let later = self.forks[shared..].iter().chain(&forks[shared..]);
+        later.map(|fork| fork.committed).min().unwrap_or(u64::MAX)
+    }
+
     /// For a log with these forks and this end: the index after which it may have entries that this timeline lacks.
     pub(crate) fn diverges_after(&self, forks: &[Fork], last: Position) -> Option<u64> {
         let shared = self.forks.iter().zip(forks).take_while(|(one, other)| one == other).count();

@@ -5,6 +5,7 @@
 //! election. So nodes of different timelines exchange no Raft messages at all.
 
 pub(crate) mod codec;
+pub(crate) mod evidence;
 pub(crate) mod fence;
 pub(crate) mod lease;
 pub(crate) mod lineage;

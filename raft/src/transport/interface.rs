@@ -1,6 +1,7 @@
 //! What a node expects of its transport ([`Transport`]), and the transport of its node ([`PeerServer`]).
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 
-use super::identity::UnverifiedIdentity;
+use super::identity::{Identity, UnverifiedIdentity};
 use super::peer::{Lane, Peer, PeerIdentity, Priority, RefusedPeer};
 use crate::error::CallError;
 use crate::members::Members;
@@ -49,6 +50,9 @@ pub enum AdmissionError {
     NotChecked(String),
 }
 
+/// Writes an inquiry, given a value that is unique to its connection and known to both ends.
+pub type Question = Box<dyn Fn(&[u8; 32]) -> Bytes + Send + Sync>;
+
 /// Handles what peers send to a node.
 pub trait PeerServer: Send + Sync + 'static {
     /// Checks the disk state of an authenticated member; on an error its connection is refused.
@@ -62,6 +66,16 @@ pub trait PeerServer: Send + Sync + 'static {
 
     /// Called when the transport has refused a peer.
     fn on_refused(&self, refused: RefusedPeer);
+
+    /// Answers an inquiry of an unauthenticated peer, or refuses it; see [`Transport::inquire`].
+    fn answer_inquiry(
+        &self,
+        _from: Option<SocketAddr>,
+        _binding: &[u8; 32],
+        _question: &[u8],
+    ) -> Option<Bytes> {
+        None
+    }
 
     /// Handles one request.
     fn call(&self, from: PeerIdentity, request: Bytes) -> BoxFuture<'_, Bytes>;
@@ -117,6 +131,21 @@ pub trait Transport: Send + Sync + 'static {
         _within: Duration,
     ) -> BoxFuture<'static, Vec<(Bytes, UnverifiedIdentity)>> {
         Box::pin(std::future::ready(Vec::new()))
+    }
+
+    /// The identity that this node proves to its peers.
+    fn identity(&self) -> Option<Identity> {
+        None
+    }
+
+    /// Sends a question to whichever node has the peer's address, over an encrypted connection on which neither end is
+    /// authenticated. Returns the answer, and the value that the question was given. Use a timeout.
+    fn inquire(
+        &self,
+        _to: &Peer,
+        _question: Question,
+    ) -> BoxFuture<'static, Option<(Bytes, [u8; 32])>> {
+        Box::pin(std::future::ready(None))
     }
 
     /// The protocol version used with each connected member.

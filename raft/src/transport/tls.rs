@@ -9,6 +9,9 @@
 //! Finally, the handshake accepts a chain that is valid at another time than now. Members prove their node keys,
 //! which do not expire, and they need a quorum to replace an expired CA. Wherever no member's key is proven, the
 //! certificate is the only credential, and [`Tls::check_valid_now`] must be called.
+//!
+//! A client may omit its certificate, because an inquiry must work after the CA was replaced. The acceptor allows such
+//! a connection nothing else.
 
 use std::fmt;
 use std::sync::Arc;
@@ -137,18 +140,40 @@ impl Tls {
     }
 
     pub(crate) fn client_config(&self, speaks: Versions) -> Result<quinn::ClientConfig, TlsError> {
-        let mut config = ClientConfig::builder_with_provider(Arc::clone(&self.0.provider))
+        let config = ClientConfig::builder_with_provider(Arc::clone(&self.0.provider))
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(|error| TlsError::Configuration(error.to_string()))?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(PeerVerifier(Arc::clone(&self.0))))
             .with_client_cert_resolver(Arc::new(CertificateResolver(Arc::clone(&self.0))));
-        config.alpn_protocols = alpn_protocols(speaks);
-        config.resumption = Resumption::disabled();
-        let crypto = QuicClientConfig::try_from(config)
-            .map_err(|error| TlsError::Configuration(error.to_string()))?;
-        Ok(quinn::ClientConfig::new(Arc::new(crypto)))
+        quic_client(config, speaks)
     }
+
+    pub(crate) fn inquirer_config(
+        &self,
+        speaks: Versions,
+    ) -> Result<quinn::ClientConfig, TlsError> {
+        let config = ClientConfig::builder_with_provider(Arc::clone(&self.0.provider))
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .map_err(|error| TlsError::Configuration(error.to_string()))?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(AnyIssuer(PeerVerifier(Arc::clone(
+                &self.0,
+            )))))
+            .with_no_client_auth();
+        quic_client(config, speaks)
+    }
+}
+
+fn quic_client(
+    mut config: ClientConfig,
+    speaks: Versions,
+) -> Result<quinn::ClientConfig, TlsError> {
+    config.alpn_protocols = alpn_protocols(speaks);
+    config.resumption = Resumption::disabled();
+    let crypto = QuicClientConfig::try_from(config)
+        .map_err(|error| TlsError::Configuration(error.to_string()))?;
+    Ok(quinn::ClientConfig::new(Arc::new(crypto)))
 }
 
 impl fmt::Debug for Tls {
@@ -294,7 +319,50 @@ impl ServerCertVerifier for PeerVerifier {
     }
 }
 
+/// Accepts any certificate. The answer to an inquiry is authenticated by its content.
+#[derive(Debug)]
+struct AnyIssuer(PeerVerifier);
+
+impl ServerCertVerifier for AnyIssuer {
+    fn verify_server_cert(
+        &self,
+        _end_entity: &CertificateDer<'_>,
+        _intermediates: &[CertificateDer<'_>],
+        _server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        _now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        ServerCertVerifier::verify_tls12_signature(&self.0, message, cert, dss)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        ServerCertVerifier::verify_tls13_signature(&self.0, message, cert, dss)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        ServerCertVerifier::supported_verify_schemes(&self.0)
+    }
+}
+
 impl ClientCertVerifier for PeerVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

@@ -24,6 +24,8 @@ pub(super) const PEERS_END: &[u8] = &[0x05];
 pub(super) const SYNCED: &[u8] = &[0x06];
 // b"\x07"                   timeline:  version | Raft's record of timelines
 pub(super) const TIMELINE: &[u8] = &[0x07];
+// b"\x08"                   fencing:   version | Raft's evidence for and against fences
+pub(super) const FENCING: &[u8] = &[0x08];
 // b"\x10" | index (u64)     record:    version | crc32c of index and what follows | digest of the
 //                                      previous record (16) | log id (u32 length) | payload
 pub(super) const RECORD: u8 = 0x10;

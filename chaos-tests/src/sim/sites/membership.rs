@@ -1,6 +1,7 @@
 //! The scenario in which members are added, removed and replaced on both sides of a promotion. When the link is back,
 //! no node of the old timeline may serve for long, whatever the new timeline knows of it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use conclave_domain::command::Command;
@@ -55,10 +56,10 @@ pub(super) async fn run(cluster: &Cluster, nemesis: &mut Nemesis) -> Result<(), 
     nemesis.link_sites(true);
     nemesis.restart(old.iter().copied()).await;
     let timeline = leader(cluster, nemesis, B).await?.timeline_report().timeline.id;
-    let knows = |at: &usize| {
+    let has_learned = |at: &usize| {
         cluster.node(*at).is_some_and(|node| node.handle.timeline_report().timeline.id == timeline)
     };
-    if !holds_within(FENCED_WITHIN, || old.iter().all(knows)).await {
+    if !holds_within(FENCED_WITHIN, || old.iter().all(has_learned)).await {
         let detail = format!("a node of the old timeline is not fenced: {}", cluster.describe());
         cluster.findings.report(REACH, detail);
         return Ok(());
@@ -76,6 +77,7 @@ pub(super) async fn run(cluster: &Cluster, nemesis: &mut Nemesis) -> Result<(), 
         cluster.findings.count(situation, true);
     }
     cluster.findings.count("returns after a rotation of certificates", is_rotated);
+    check_reports(cluster, nemesis, &strays).await;
     // A member finds an unknown leader by searching at addresses, which the network does not simulate.
     let has_rejoined = |at: &usize| {
         cluster.node(*at).zip(cluster.leader()).is_some_and(|(node, (leader, _))| {
@@ -86,6 +88,27 @@ pub(super) async fn run(cluster: &Cluster, nemesis: &mut Nemesis) -> Result<(), 
     let have_rejoined =
         is_rotated || holds_within(STEP_MAX, || members.iter().all(has_rejoined)).await;
     have_rejoined.then_some(()).ok_or_else(|| "a member has not rejoined".to_owned())
+}
+
+/// The new timeline reports exactly the nodes that cannot rejoin, for as long as they run.
+async fn check_reports(cluster: &Cluster, nemesis: &mut Nemesis, strays: &[usize]) {
+    let reported = || -> BTreeSet<u64> {
+        let strays = cluster.nodes().flat_map(|(_, node)| node.handle.strays());
+        strays.map(|stray| stray.id).collect()
+    };
+    let expected: BTreeSet<u64> = strays.iter().map(|at| cluster.id(*at)).collect();
+    let mut is_right = holds_within(STEP_MAX, || reported() == expected).await;
+    if is_right && !strays.is_empty() && cluster.rng().chance(50) {
+        for at in strays {
+            nemesis.crash(*at);
+        }
+        is_right = holds_within(STEP_MAX, || reported().is_empty()).await;
+    }
+    if !is_right {
+        let detail =
+            format!("of {expected:?}, {:?} are reported: {}", reported(), cluster.describe());
+        cluster.findings.report(REACH, detail);
+    }
 }
 
 /// The active site goes on alone. It keeps a majority of the other site, because removed voters cannot fence it.
@@ -120,11 +143,12 @@ async fn change_new_side(
     }
     if rng.chance(300) {
         let founder = cluster.any_voter(B);
-        add_voter(cluster, nemesis, B, is_linked).await?;
+        let heir = add_voter(cluster, nemesis, B, is_linked).await?;
         // No operator is faster than this.
         sleep(Duration::from_secs(1)).await;
         remove(cluster, nemesis, B, founder).await?;
         nemesis.crash(founder);
+        cluster.network.take_over_address(cluster.id(founder), cluster.id(heir));
         cluster.findings.count("founders replaced", true);
     }
     Ok(())

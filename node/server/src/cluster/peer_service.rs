@@ -30,6 +30,7 @@ use super::join::JoinService;
 use super::monitor::Observations;
 use super::retirement::{RetirementService, Verdict};
 use super::scrubber::Scrubber;
+use super::site_health;
 use crate::admin::health::Problem;
 use crate::admin::protocol::BackupStatus;
 use crate::audit::refusals::{Refusal, RefusalRecorder};
@@ -287,8 +288,10 @@ impl PeerService {
         let (app, level) = self.app()?;
         let config = self.join_service.config.get().map(|config| config.borrow().clone());
         let name = config.as_ref().map_or("", |config| &config.node.name);
+        let mut problems = job_status::problems(&self.control, name);
+        problems.extend(self.raft.strays().into_iter().map(site_health::stray));
         Ok(PeerStatus {
-            problems: job_status::problems(&self.control, name),
+            problems,
             is_witness: config.as_ref().is_some_and(|config| !config.cluster.leads),
             settings: config.as_ref().map(|config| config.file_values()),
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use conclave_domain::site_types::Sites;
 use conclave_raft::RaftHandle;
+use conclave_raft::sites::Stray;
 use conclave_raft::timeline::Phase;
 
 use super::monitor::{Observation, Observations};
@@ -47,6 +48,24 @@ pub(crate) fn conflict(raft: &RaftHandle) -> Option<Problem> {
              other site, and then stop and replace its nodes.",
         )
     })
+}
+
+/// The text is the same on every member that sees the node, so that it is reported once.
+pub(crate) fn stray(Stray { id, name, address, is_fenced }: Stray) -> Problem {
+    let at = address.map(|address| format!(" at {address}")).unwrap_or_default();
+    let condition = if is_fenced {
+        "It is fenced, and cannot rejoin because it is not a member."
+    } else {
+        "It is not fenced, and may be serving outdated secrets and accepting writes."
+    };
+    Problem::critical(
+        "old-timeline-node",
+        format!(
+            "Node {name} (ID {id}){at} is still running with the data of another timeline. {condition}"
+        ),
+        "Stop that node, and remove it from your load balancers. To use the machine again, move its \
+         data directory aside and join with a new seed.",
+    )
 }
 
 /// The problems that the leader reports to all members.

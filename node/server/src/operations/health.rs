@@ -177,8 +177,9 @@ fn member(member: &MemberStatus, has_leader: bool) -> Option<Problem> {
         (
             "member-unreachable",
             "unreachable".to_owned(),
-            "Start and unseal the node, and check its network connection. If it is permanently \
-             lost, run `conclave cluster remove`.",
+            "Start and unseal the node, and check its network connection. Run `conclave cluster \
+             remove` only if it will never return, because a removed node cannot rejoin or report \
+             the changes that a promotion has lost.",
         )
     } else if let Some(reason) = obstacle.filter(|_| has_leader) {
         (

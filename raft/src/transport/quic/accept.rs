@@ -10,6 +10,7 @@ use tokio::sync::{Semaphore, watch};
 
 use super::endpoint::{HANDSHAKES_MAX, QuicEndpoint, code, describe_error};
 use super::frames::{FrameReader, STREAM_CALL, STREAM_PIPE, pipe, send_last};
+use super::settings::RECEIVE_WINDOW;
 use crate::transport::identity::{IdentityError, PROOF_BYTES_MAX, check_hello, encode_proof};
 use crate::transport::interface::{AdmissionError, PeerServer};
 use crate::transport::peer::{
@@ -120,12 +121,19 @@ impl QuicEndpoint {
                     let connection = incoming.await.map_err(|error| {
                         Rejection::from_connection_error(&error, inner.settings.versions)
                     })?;
-                    inner.authenticate(&connection).await.map(|identity| (identity, connection))
+                    if connection.peer_identity().is_none() {
+                        return inner.accept_inquiry(&connection).await.map(|()| None);
+                    }
+                    inner
+                        .authenticate(&connection)
+                        .await
+                        .map(|identity| Some((identity, connection)))
                 };
                 let result = tokio::time::timeout(ACCEPT_TIMEOUT, introduction).await;
                 drop(permit);
                 match result {
-                    Ok(Ok(((identity, lane), connection))) => {
+                    Ok(Ok(None)) => {}
+                    Ok(Ok(Some(((identity, lane), connection)))) => {
                         inner.serve_connection(connection, identity, lane).await;
                     }
                     Ok(Err(rejection)) => inner.report_rejection(from, rejection),
@@ -133,6 +141,16 @@ impl QuicEndpoint {
                 }
             }));
         }
+    }
+
+    async fn accept_inquiry(&self, connection: &Connection) -> Result<(), Rejection> {
+        if self.serve_inquiry(connection).await? {
+            return Ok(());
+        }
+        Err(Rejection {
+            severity: Severity::Suspicious,
+            ..Rejection::from("the peer has no certificate")
+        })
     }
 
     fn report_rejection(&self, from: SocketAddr, rejection: Rejection) {
@@ -221,6 +239,7 @@ impl QuicEndpoint {
             })?;
             PeerKind::Member(proven.from)
         };
+        connection.set_receive_window(RECEIVE_WINDOW);
         send_last(&mut send, encode_proof(&identity, &proven, &exporter)).await?;
         let follower_certificate = has_follower_certificate(connection);
         let address = Some(connection.remote_address());

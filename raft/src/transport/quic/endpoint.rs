@@ -8,7 +8,9 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use quinn::{Connection, ConnectionError, Endpoint, VarInt};
 
-use super::settings::{QuicSettings, endpoint_config, transport_config};
+use super::settings::{
+    QuicSettings, SPARING_RTT, UNAUTHENTICATED_WINDOW, endpoint_config, transport_config,
+};
 use super::slot::ConnectionSlot;
 use crate::members::Members;
 use crate::transport::identity::Identity;
@@ -55,6 +57,8 @@ pub(super) struct QuicEndpoint {
     pub(super) identity: ArcSwap<Identity>,
     pub(super) client: quinn::ClientConfig,
     pub(super) tls: Tls,
+    /// For inquiries: it has no certificate, and accepts any.
+    pub(super) inquirer: quinn::ClientConfig,
     pub(super) settings: QuicSettings,
     pub(super) node: OnceLock<ServedNode>,
     pub(super) outgoing: Mutex<HashMap<(Peer, Lane), Arc<ConnectionSlot>>>,
@@ -73,12 +77,17 @@ impl QuicEndpoint {
         tls: &Tls,
         identity: Identity,
     ) -> Result<Arc<Self>, QuicError> {
-        let transport = Arc::new(transport_config(&settings));
+        let mut accepting = transport_config(&settings);
+        accepting.receive_window(UNAUTHENTICATED_WINDOW);
         let mut server = tls.server_config(settings.versions)?;
-        server.transport_config(Arc::clone(&transport));
+        server.transport_config(Arc::new(accepting));
         server.max_incoming(HANDSHAKES_MAX * 4);
         let mut client = tls.client_config(settings.versions)?;
-        client.transport_config(transport);
+        client.transport_config(Arc::new(transport_config(&settings)));
+        let mut inquiring = transport_config(&settings);
+        inquiring.initial_rtt(SPARING_RTT).mtu_discovery_config(None);
+        let mut inquirer = tls.inquirer_config(settings.versions)?;
+        inquirer.transport_config(Arc::new(inquiring));
 
         let address = settings.listen;
         let bind = |socket| {
@@ -94,6 +103,7 @@ impl QuicEndpoint {
             identity: ArcSwap::from_pointee(identity),
             client,
             tls: tls.clone(),
+            inquirer,
             settings,
             node: OnceLock::new(),
             outgoing: Mutex::default(),

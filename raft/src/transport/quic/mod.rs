@@ -7,12 +7,13 @@
 //!
 //! The first byte of a stream is 1 for a single request and response, or 2 for a pipe. Frames
 //! follow. A dial continues in the background when its caller has timed out, so that it can succeed
-//! over long and lossy links.
+//! over long and lossy links. A connection without a client certificate carries one `inquiry`, and nothing else.
 
 mod accept;
 mod dial;
 mod endpoint;
 mod frames;
+mod inquiry;
 mod join;
 mod notice;
 mod probe;
@@ -28,7 +29,7 @@ use futures::future::BoxFuture;
 use quinn::Connection;
 
 use super::identity::{Identity, UnverifiedIdentity};
-use super::interface::{PathStats, PeerServer, Pipe, Transport};
+use super::interface::{PathStats, PeerServer, Pipe, Question, Transport};
 use super::peer::{Lane, Peer, Priority};
 use super::tls::{Tls, negotiated_version};
 use crate::error::CallError;
@@ -163,6 +164,19 @@ impl Transport for Quic {
             });
             futures::future::join_all(calls).await.into_iter().flatten().collect()
         })
+    }
+
+    fn identity(&self) -> Option<Identity> {
+        Some(Identity::clone(&self.0.identity.load()))
+    }
+
+    fn inquire(
+        &self,
+        to: &Peer,
+        question: Question,
+    ) -> BoxFuture<'static, Option<(Bytes, [u8; 32])>> {
+        let (inner, address) = (Arc::clone(&self.0), to.address.clone());
+        Box::pin(async move { inner.inquire(&address, &question).await.ok() })
     }
 
     fn record_timeout(&self, to: &Peer, lane: Lane) {

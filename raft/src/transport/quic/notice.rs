@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use super::endpoint::QuicEndpoint;
 use super::frames::send_request;
-use super::settings::QuicSettings;
+use super::settings::{QuicSettings, SPARING_RTT};
 use crate::error::CallError;
 use crate::transport::identity::Identity;
 use crate::transport::peer::{Lane, Peer, Priority};
@@ -33,8 +33,7 @@ pub async fn retire_call(
     let settings = QuicSettings {
         dial_timeout: CONNECT_MAX,
         idle_timeout: RESPONSE_MAX,
-        // The peer is usually gone for good, so packets are repeated sparingly.
-        initial_rtt: Duration::from_millis(250),
+        initial_rtt: SPARING_RTT,
         ..QuicSettings::temporary(SocketAddr::new(from, 0))?
     };
     let endpoint = QuicEndpoint::bind(settings, tls, identity)

@@ -14,6 +14,13 @@ use crate::wire::{SEND_BUFFER_BYTES, Versions};
 /// the 65,507 bytes of UDP. So whole jumbo frames are too large.
 const DATAGRAM_BYTES_MAX: u16 = 6_500;
 
+/// How many unread bytes a peer may send on one connection.
+pub(super) const RECEIVE_WINDOW: VarInt = VarInt::from_u32(32 * 1024 * 1024);
+/// The same for an accepted connection until its peer is authenticated.
+pub(super) const UNAUTHENTICATED_WINDOW: VarInt = VarInt::from_u32(16 * 1024);
+/// The initial round-trip time for calls to a peer that is usually gone, so that packets are repeated sparingly.
+pub(super) const SPARING_RTT: Duration = Duration::from_millis(250);
+
 /// The settings of the QUIC endpoint.
 #[derive(Debug, Clone)]
 pub struct QuicSettings {
@@ -72,7 +79,7 @@ pub(super) fn transport_config(settings: &QuicSettings) -> quinn::TransportConfi
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(None)
         .stream_receive_window(VarInt::from_u32(8 * 1024 * 1024))
-        .receive_window(VarInt::from_u32(32 * 1024 * 1024))
+        .receive_window(RECEIVE_WINDOW)
         .send_window(SEND_BUFFER_BYTES as u64);
     config
 }
