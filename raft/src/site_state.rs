@@ -62,6 +62,8 @@ pub(crate) struct Observed {
     pub(crate) fenced_at: Option<Instant>,
     /// When the new timeline last told this fenced node that it is not a member there.
     pub(crate) excluded_at: Option<Instant>,
+    /// The recovered cluster about which another member has last consulted this node, without an objection.
+    pub(crate) expected_successor: Option<String>,
     /// When this node noticed the switch that is in progress.
     pub(crate) switching_since: Option<Instant>,
     /// When this node last noticed that it was not the leader.

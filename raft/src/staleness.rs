@@ -7,6 +7,8 @@
 //! The last *contact* with such a leader is tracked separately, once the state has been up to date. It does not wait
 //! until entries are applied, so a large command does not make a node look cut off.
 //!
+//! Contacts without an expiry between them form an unbroken *majority*, which protects the cluster from a recovered copy.
+//!
 //! After a pause of the process (SIGSTOP, a suspended VM) its buffers hold appends that arrived long ago, so
 //! appends are also ignored for a moment after each pause.
 
@@ -19,6 +21,8 @@ use tokio::time::Instant;
 pub(crate) const TICK_INTERVAL: Duration = Duration::from_millis(100);
 /// A longer gap between two ticks means that the process was paused.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// A longer pause interrupts the majority.
+const INTERRUPTION_MIN: Duration = Duration::from_secs(3);
 /// How long appends are ignored after a pause. The buffers are empty much sooner.
 const IGNORE_AFTER_PAUSE: Duration = Duration::from_secs(1);
 
@@ -35,6 +39,8 @@ struct StalenessState {
     /// When the state was up to date in an earlier run; see [`crate::resume`].
     inherited_at: Option<Instant>,
     contact_at: Option<Instant>,
+    /// Since when there has been contact without an expiry, here or on the node that this one has it from.
+    majority_since: Option<Instant>,
     pending: Option<PendingCommit>,
     ticked_at: Option<Instant>,
     ignore_until: Option<Instant>,
@@ -103,7 +109,24 @@ impl Staleness {
 
     /// Forgets the last contact if it is older than `limit`. The next one counts once this node has caught up again.
     pub(crate) fn expire_contact(&self, limit: Duration) {
-        self.lock_state().contact_at.take_if(|at| at.elapsed() > limit);
+        let mut inner = self.lock_state();
+        inner.contact_at.take_if(|at| at.elapsed() > limit);
+        inner.majority_since = inner.contact_at.map(|at| inner.majority_since.unwrap_or(at));
+    }
+
+    /// How long the cluster is known to have had a majority without interruption.
+    pub(crate) fn majority_for(&self) -> Option<Duration> {
+        self.lock_state().majority_since.map(|since| since.elapsed())
+    }
+
+    /// Records that another member has seen the current majority for this long.
+    pub(crate) fn extend_majority(&self, duration: Duration) {
+        let mut inner = self.lock_state();
+        if let (Some(own), Some(other)) =
+            (inner.majority_since, Instant::now().checked_sub(duration))
+        {
+            inner.majority_since = Some(own.min(other));
+        }
     }
 
     /// Forgets that the state was ever up to date, because its timeline has been replaced.
@@ -116,6 +139,10 @@ impl Staleness {
         let mut inner = self.lock_state();
         let now = Instant::now();
         inner.ignores_appends(now);
+        // The only voter of a cluster has a majority again as soon as it resumes.
+        if inner.ticked_at.is_some_and(|ticked_at| now - ticked_at > INTERRUPTION_MIN) {
+            inner.majority_since = None;
+        }
         inner.ticked_at = Some(now);
     }
 
@@ -202,5 +229,24 @@ mod tests {
         }
         level.record_append(5, Instant::now(), Duration::ZERO, 5);
         assert_eq!(level.age(), Some(Duration::ZERO));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn majority_outlasts_an_election_but_not_an_outage() {
+        let (staleness, second) = (Staleness::default(), Duration::from_secs(1));
+        let contact_after = async |gap| {
+            tokio::time::advance(gap).await;
+            staleness.expire_contact(3 * second);
+            staleness.record_quorum(Duration::ZERO, true);
+            staleness.expire_contact(3 * second);
+            staleness.majority_for()
+        };
+        staleness.extend_majority(9 * second);
+        assert_eq!(contact_after(second).await, Some(Duration::ZERO));
+        assert_eq!(contact_after(2 * second).await, Some(2 * second));
+        staleness.extend_majority(5 * second);
+        staleness.extend_majority(second);
+        assert_eq!(contact_after(second).await, Some(6 * second));
+        assert_eq!(contact_after(4 * second).await, Some(Duration::ZERO));
     }
 }

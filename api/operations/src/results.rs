@@ -508,6 +508,15 @@ pub struct AccountNames {
     pub names: Vec<String>,
 }
 
+/// The result of lifting a fence.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct LiftedFence {
+    /// The ID of the recovered cluster, which can no longer fence this one.
+    pub recovered_cluster: String,
+    /// The names of the members that may still be fenced.
+    pub unconfirmed: Vec<String>,
+}
+
 /// How many items an operation has changed.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Count {

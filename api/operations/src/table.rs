@@ -15,8 +15,8 @@ use crate::lost::LostReport;
 use crate::private_text::PrivateText;
 use crate::results::{
     AccountNames, AdminStatus, BackupInfo, BackupList, ClusterCertificates, ConfirmedTime, Count,
-    CreatedAccount, Done, HistoryPage, Imported, KeysStatus, Leader, NewBackup, Pem, Renewal,
-    StateHash,
+    CreatedAccount, Done, HistoryPage, Imported, KeysStatus, Leader, LiftedFence, NewBackup, Pem,
+    Renewal, StateHash,
 };
 use crate::seed::{Seed, SeedRole};
 use crate::settings::{ReloadResult, SettingChanges, SettingList, SettingsPlan};
@@ -193,6 +193,19 @@ operations! {
     } -> ConfirmedTime {
         Spec::new("confirm-time").answer("time-confirmed"),
         audit "confirm-time" => Description::new(format!("tried to confirm the date {date:.32}")),
+    }
+
+    /// Lift the fence of a recovery that was a mistake
+    LiftFence {
+        /// The ID of the recovered cluster. Nothing changes without it.
+        #[serde(default)]
+        confirm: Option<String>,
+        /// Whether to proceed although a member does not respond.
+        #[serde(default)]
+        force: bool,
+    } -> LiftedFence {
+        Spec::new("unfence").answer("unfenced"),
+        audit "unfence" => Description::new("tried to lift the fence of a recovery"),
     }
 
     /// Reload the configuration file of a node

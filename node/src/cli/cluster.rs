@@ -10,8 +10,8 @@ use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::results::Leader;
 use conclave_operations::{
-    ConfirmTime, CreateAccount, DeleteAccount, Drain, GetStatus, HashState, ListAccounts,
-    RemoveMember, ResetAdmin, TakeSnapshot, TransferLeader,
+    ConfirmTime, CreateAccount, DeleteAccount, Drain, GetStatus, HashState, LiftFence,
+    ListAccounts, RemoveMember, ResetAdmin, TakeSnapshot, TransferLeader,
 };
 use conclave_server::cluster::join;
 use conclave_server::data_dir::owner::become_node_user;
@@ -87,8 +87,9 @@ The command shows the index before it asks for confirmation. It also contacts th
 if they can still form a majority. If the cluster has a passive site with a majority of its voters, use
 `conclave site promote` instead.
 
-Once it is started, the recovered node permanently fences the old members that it can reach, so that they
-stop serving clients. To create a copy of a running cluster, use `conclave restore` instead.
+Once it is started, the recovered node fences the old members that it can reach, so that they stop serving
+clients. A cluster that has kept its majority refuses this. To create a copy of a running cluster, use
+`conclave restore` instead.
 
 Examples:
   conclave cluster recover --config n3.toml                       prompt for confirmation
@@ -99,6 +100,12 @@ Examples:
 Clients keep their API keys and the root certificate that they trust. Wipe the data directories of all
 other members of the old cluster, and join them again with new seeds.")]
     Recover(RecoverArgs),
+    /// Return a cluster to service after a recovered copy has fenced it by mistake.
+    ///
+    /// Stop the recovered copy, start all members of the original cluster, and run this command on a voter. Without
+    /// --confirm, it only shows the ID of the recovered cluster. Never lift the fence if clients have used the
+    /// recovered cluster: the original one would serve outdated secrets and accept revoked credentials.
+    Unfence(UnfenceArgs),
     /// Confirm that the clocks are right, so that expired data is deleted on time again.
     ///
     /// Conclave deletes old audit records, history, trash, backups and CA keys by its retention time, which follows
@@ -203,6 +210,19 @@ pub struct RecoverArgs {
     confirm: Option<String>,
     #[command(flatten)]
     passphrase: PassphraseArg,
+}
+
+/// Arguments of `cluster unfence`.
+#[derive(Debug, Args)]
+pub struct UnfenceArgs {
+    #[command(flatten)]
+    config: ConfigArg,
+    /// ID of the recovered cluster that has fenced this one.
+    #[arg(long, value_name = "CLUSTER_ID")]
+    confirm: Option<String>,
+    /// Proceed even if some members do not respond. After a real recovery, the recovered member never does.
+    #[arg(long)]
+    force: bool,
 }
 
 /// What the operator does with accounts.
@@ -316,6 +336,16 @@ pub async fn cluster(command: ClusterCommand, output: OutputFormat) -> Result<Ex
             output.show(&json!({ "removed": args.member }), || format!("Removed {}", args.member))
         }
         ClusterCommand::Recover(args) => recover(&args, output).await,
+        ClusterCommand::Unfence(UnfenceArgs { config, confirm, force }) => {
+            let lifted = send(&config, &LiftFence { confirm, force }).await?;
+            output.show(&lifted, || {
+                let remaining = lifted.unconfirmed.iter().map(|name| {
+                    format!("{name} may still be fenced. Start it, and run this command again on a voter.")
+                });
+                Text::line(format_args!("Lifted the fence of cluster {}.", lifted.recovered_cluster))
+                    .then(Text::lines(remaining))
+            })
+        }
         ClusterCommand::ConfirmTime(ConfirmTimeArgs { config, date, after_downtime }) => {
             let time = send(&config, &ConfirmTime { date, after_downtime }).await?.time;
             output.show(&json!({ "retention_time": time }), || {

@@ -3,19 +3,22 @@
 use std::fs;
 use std::net::Ipv4Addr;
 use std::process::Command;
+use std::time::Duration;
 
 use conclave_domain::digest::unhex;
-use conclave_raft::transport::retire_call;
+use conclave_raft::transport::{is_listening, retire_call};
 use conclave_raft::{Identity, NodeKey, Peer, Tls};
 use conclave_server::cluster_ca::CertificateWithKey;
 use conclave_server::cluster_ca::tls::peer_material;
 use conclave_server::membership::seed;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
-use crate::fixture::{ACCOUNT, Client, Daemon, LOOPBACK_NAMES, Machine, wait_for};
+use crate::fixture::{ACCOUNT, Client, Daemon, LOOPBACK_NAMES, Machine, wait_for, wait_until};
 
 const SECRET: &str = "token";
+const EXIT_USAGE: i32 = 2;
 const EXIT_REFUSED: i32 = 7;
 
 fn client(machine: &Machine) -> Client {
@@ -112,13 +115,9 @@ async fn notice_from_seed_holder(voter: &Machine, member: &Machine) -> Value {
     let identity = Identity { cluster, node_id: 0, key, disk_state: bytes::Bytes::new() };
     let peer = Peer { id: 0, address: seed.peers[0].clone() };
     let notify = async || {
-        retire_call(
-            &tls,
-            identity.clone(),
-            Ipv4Addr::LOCALHOST.into(),
-            &peer,
-            notice.to_string().into(),
-        )
+        retire_call(&tls, identity.clone(), Ipv4Addr::LOCALHOST.into(), &peer, || {
+            notice.to_string().into_bytes()
+        })
         .await
     };
     serde_json::from_slice(&wait_for("the voter responds", notify).await).unwrap()
@@ -155,6 +154,9 @@ async fn old_cluster_is_fenced_only_by_a_member_that_has_left_it() {
     assert_fenced(&old_admin).await;
     drop((new, old));
     let restarted = voter.start();
+    assert_fenced(&old_admin).await;
+    let successor = recovered["cluster_id"].as_str().unwrap();
+    voter.cli(&["cluster", "unfence", "--confirm", successor]).await.assert_exit_code(EXIT_REFUSED);
     assert_fenced(&old_admin).await;
     drop(restarted);
 
@@ -194,4 +196,88 @@ async fn recovery_and_restore_drop_the_sites_and_their_lease() {
     }
     wait_for_fencing(&passive, "was fenced").await;
     assert_fenced(&old_admin).await;
+}
+
+/// A recovered copy of a stopped member. A recovery that was begun does not look for the other members again.
+async fn recovered_copy(original: &Machine, cluster_id: &str) -> Machine {
+    let copy = copy_of(original);
+    fs::write(copy.path("data/recovering"), cluster_id).unwrap();
+    recover(&copy).await;
+    copy
+}
+
+#[tokio::test]
+async fn unbroken_majority_refuses_a_fence_and_an_operator_lifts_a_mistaken_one() {
+    let voters = [(); 3].map(|()| Machine::new(LOOPBACK_NAMES));
+    let follower = Machine::new(LOOPBACK_NAMES);
+    let (first, key) = init(&voters[0]).await;
+    let (led_at, mut servers) = (Instant::now(), vec![first]);
+    for voter in &voters[1..] {
+        servers.push(join(&voters[0], voter, &["--role=voter"]).await);
+    }
+    drop(join(&voters[0], &follower, &["--role=follower", "--names=127.0.0.1"]).await);
+    wait_until("all voters vote, and the majority is older than a notice can be", async || {
+        let members = run(&voters[0], &["cluster", "members"]).await;
+        members.as_array().unwrap().iter().filter(|one| one["votes"] == true).count() == 3
+            && led_at.elapsed() > Duration::from_secs(2)
+    })
+    .await;
+    let (refused_id, mistaken_id) = ("1".repeat(32), "2".repeat(32));
+    let (refused, mistaken) = tokio::join!(
+        recovered_copy(&follower, &refused_id),
+        recovered_copy(&follower, &mistaken_id)
+    );
+
+    for voter in &voters {
+        run(voter, &["cluster", "drain"]).await;
+        drop(servers.remove(0));
+        servers.push(start(voter).await);
+    }
+    let copy = refused.start();
+    wait_for_fencing(&refused, "has had a majority").await;
+    drop(copy);
+    let admin = client(&voters[0]).login("admin", &key).await;
+    admin.set_secret(SECRET, "still writable").await;
+    wait_until("the attempt is reported and audited", async || {
+        let status = run(&voters[0], &["cluster", "status"]).await;
+        let trail = voters[0].cli(&["audit", "query", "--operation", "fence"]).await.stdout;
+        status["health"]["problems"].to_string().contains("recovery-refused")
+            && trail.contains("has had a majority")
+    })
+    .await;
+
+    let former = fs::read(mistaken.path("data/former-cluster.json")).unwrap();
+    let former: Value = serde_json::from_slice(&former).unwrap();
+    let peer_address = former["members"][0]["peer_address"].as_str().unwrap();
+    assert!(is_listening(peer_address));
+    servers.clear();
+    assert!(!is_listening(peer_address));
+    let (_copy, _servers) = (mistaken.start(), voters.each_ref().map(Machine::start));
+    wait_for_fencing_of_all(&voters).await;
+    let unfence = ["cluster", "unfence", "--confirm", &mistaken_id];
+    voters[0].cli(&unfence).await.assert_exit_code(EXIT_REFUSED);
+    let _follower = follower.start();
+    let wrong_id = async || voters[0].cli(&["cluster", "unfence", "--confirm", &refused_id]).await;
+    wait_until("all members respond", async || wrong_id().await.stderr.contains("--confirm")).await;
+    wrong_id().await.assert_exit_code(EXIT_USAGE);
+    assert_fenced(&admin).await;
+    assert_eq!(run(&voters[0], &unfence).await["unconfirmed"], json!([]));
+    for machine in voters.iter().chain([&follower]) {
+        client(machine).get("/health/ready").wait_for_status(StatusCode::OK).await;
+    }
+    assert_eq!(admin.secret(SECRET).await, "still writable");
+    admin.set_secret(SECRET, "writable again").await;
+}
+
+async fn wait_for_fencing_of_all(machines: &[Machine]) {
+    for machine in machines {
+        wait_until("the member is fenced", async || {
+            machine
+                .cli(&["cluster", "status", "--output=json"])
+                .await
+                .stdout
+                .contains("cluster-replaced")
+        })
+        .await;
+    }
 }

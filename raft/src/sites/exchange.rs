@@ -53,10 +53,12 @@ pub(crate) async fn run(node: Weak<RaftNode>, cadence: Cadence) {
                 node.prepare_to_lead(member);
                 let node = Arc::clone(&node);
                 calls.push(async move {
-                    let is_retired = node.fence.phase() == Phase::Retired;
+                    let is_retired = || node.fence.phase() == Phase::Retired;
+                    let until = is_retired().then(|| Instant::now() + RETIRED_PAUSE);
                     let report = node.exchange(member).await;
-                    if is_retired {
-                        sleep(RETIRED_PAUSE).await;
+                    // The fence may be lifted meanwhile.
+                    while is_retired() && until.is_some_and(|until| Instant::now() < until) {
+                        sleep(EXCHANGE_INTERVAL).await;
                     }
                     (member, report)
                 });

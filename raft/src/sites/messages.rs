@@ -21,6 +21,8 @@ pub(super) enum Call {
     Promote { random: [u8; 16], command: Vec<u8> },
     /// The candidate asks a voter to leave its timeline for a proposed one.
     Agree(TimelineId),
+    /// Lifts the fence of the recovered cluster with this ID.
+    Lift(String),
 }
 
 /// The callee's report after the call.

@@ -6,6 +6,7 @@
 //! - `exchange` spreads reports, from which the other members learn of the timeline and the leader renews its `lease`.
 //! - `inquiry` reaches the nodes that no exchange can, and convinces them with the signatures of `endorsement`.
 //! - `transition` takes a node out of its timeline and into the next one. `messages` has the calls.
+//! - `retirement` fences a cluster that a recovery has replaced, and lifts that fence.
 //! - `progress` measures the passive site and a switch, for health checks and metrics.
 //!
 //! A cluster without sites sends none of these calls.
@@ -18,6 +19,7 @@ mod lease;
 mod messages;
 mod progress;
 mod promotion;
+mod retirement;
 mod service;
 mod switch;
 #[cfg(test)]

@@ -28,6 +28,7 @@ impl RaftNode {
                 self.stand_for_promotion(random, command).await
             }
             (Ok(Call::Agree(proposal)), Some(candidate)) => self.agree(proposal, candidate).await,
+            (Ok(Call::Lift(successor)), Some(_)) => self.lift_fence(&successor).await,
             (Ok(_), None) => Err(PromoteError::NoSite),
         };
         Response::Service { body: codec::encode(&reply).into() }

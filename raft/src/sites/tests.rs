@@ -116,6 +116,7 @@ fn record_calls_and_tag_match_golden_file() {
         ("reply.recent-leader", refused(PromoteError::RecentLeader { node: 4, leaderless_for })),
         ("reply.in-progress", refused(PromoteError::InProgress(4))),
         ("reply.interrupted", refused(PromoteError::Interrupted)),
+        ("call.lift", checked(&Call::Lift("other".to_owned()))),
         ("evidence", checked(&evidence())),
         ("inquiry", checked(&standing())),
         (

@@ -16,7 +16,6 @@ use super::founding::Stopped;
 use crate::adapter::replay::damaged;
 use crate::cadence::Cadence;
 use crate::config::SiteBug;
-use crate::error::ChangeError;
 use crate::handle::RaftHandle;
 use crate::node::RaftNode;
 use crate::timeline::record::Record;
@@ -51,15 +50,6 @@ impl RaftHandle {
     pub fn on_lost_entries(&self, save: SaveLostEntries) {
         self.0.sites.save_lost.get_or_init(|| save);
     }
-
-    /// Fences this node for good, because a recovery has replaced its cluster. A voter also tells the other members.
-    ///
-    /// # Errors
-    /// [`ChangeError::Closed`].
-    pub async fn retire(&self, successor: String) -> Result<(), ChangeError> {
-        let _transition = self.0.sites.transition.lock().await;
-        self.0.retire(successor).await.map_err(|Stopped| ChangeError::Closed)
-    }
 }
 
 impl RaftNode {
@@ -69,8 +59,7 @@ impl RaftNode {
         let is_invited =
             report.phase == Phase::Current && report.timeline.voters.contains(&self.config.node_id);
         if let Some(successor) = &report.retired_by {
-            let Ok(_transition) = self.sites.transition.try_lock() else { return };
-            self.retire(successor.clone()).await.ok();
+            self.learn_retirement(successor, report.leaderless_for).await.ok();
         } else if report.is_committed || is_invited {
             self.learn_timeline(voter, &report.timeline, report.is_committed).await;
         }
@@ -144,14 +133,6 @@ impl RaftNode {
         }
         self.fence.record.store(record);
         Ok(())
-    }
-
-    async fn retire(&self, successor: String) -> Result<(), Stopped> {
-        if self.fence.phase() == Phase::Retired {
-            return Ok(());
-        }
-        tracing::error!(node = self.config.node_id, successor, "cluster.replaced");
-        self.leave(|record| record.retired_by = Some(successor)).await
     }
 
     /// Returns the pause before the next call.

@@ -22,7 +22,7 @@ pub enum Phase {
     Replaced,
     /// It waits for a snapshot of the new timeline.
     Rejoining,
-    /// Its whole cluster was replaced by a recovery. This is final.
+    /// Its whole cluster was replaced by a recovery. Only an operator can end this.
     Retired,
 }
 

@@ -13,5 +13,5 @@ pub mod tls;
 pub use identity::{Identity, NodeKey, UnverifiedIdentity};
 pub use interface::{AdmissionError, PathStats, PeerServer, Pipe, Question, Transport};
 pub use peer::{Lane, Peer, PeerIdentity, PeerKind, Priority, RefusedOperation, RefusedPeer};
-pub use quic::{Quic, QuicError, QuicSettings, join_call, retire_call};
+pub use quic::{Quic, QuicError, QuicSettings, is_listening, join_call, retire_call};
 pub use tls::{Tls, TlsError, TlsMaterial};

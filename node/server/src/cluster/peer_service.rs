@@ -28,7 +28,7 @@ use super::certificates::{SERVICE_CERTIFICATES, receive_report};
 use super::job_status;
 use super::join::JoinService;
 use super::monitor::Observations;
-use super::retirement::{RetirementService, Verdict};
+use super::retirement::{RetirementService, SERVICE_MAJORITY, Verdict};
 use super::scrubber::Scrubber;
 use super::site_health;
 use crate::admin::health::Problem;
@@ -141,7 +141,7 @@ impl PeerService {
         let (raft, state) = (control.raft().clone(), control.state().clone());
         let refusals = has_spool.then(|| RefusalRecorder::new(control.clone()));
         let scrubber = Scrubber::new(control.clone());
-        let retirement = RetirementService { raft: raft.clone(), state };
+        let retirement = RetirementService::new(raft.clone(), state);
         let join_service = JoinService::new(control.clone(), keys);
         let disks = Mutex::default();
         Arc::new(Self {
@@ -189,7 +189,7 @@ impl PeerService {
     }
 
     async fn retire(&self, from: PeerIdentity, body: &[u8]) -> Result<Vec<u8>, ServiceError> {
-        let verdict = self.retirement.judge(from.who, body).await?;
+        let verdict = self.retirement.judge(from, body).await?;
         if let (Verdict::Rejected(objection), PeerKind::Joiner(_)) = (verdict, from.who) {
             self.refuse(from, "fence", objection.to_string());
         }
@@ -290,6 +290,7 @@ impl PeerService {
         let name = config.as_ref().map_or("", |config| &config.node.name);
         let mut problems = job_status::problems(&self.control, name);
         problems.extend(self.raft.strays().into_iter().map(site_health::stray));
+        problems.extend(self.retirement.problem());
         Ok(PeerStatus {
             problems,
             is_witness: config.as_ref().is_some_and(|config| !config.cluster.leads),
@@ -336,6 +337,10 @@ impl Service for PeerService {
                     PeerKind::Member(_),
                 ) => self.service_of_node(kind)?.call(from, kind, body).await,
                 (SERVICE_RETIRE, _) => self.retire(from, &body).await,
+                (SERVICE_MAJORITY, PeerKind::Member(_)) => {
+                    serde_json::to_vec(&self.raft.majority_for())
+                        .map_err(|error| ServiceError(error.to_string()))
+                }
                 (SERVICE_HEALTH, PeerKind::Member(_)) => self.health(),
                 (SERVICE_MEMBERS, PeerKind::Member(_)) => self.observations(),
                 (SERVICE_STATUS, PeerKind::Member(caller)) => self.status(caller, &body),

@@ -34,7 +34,8 @@ pub(crate) fn phase_problem(phase: Phase) -> Option<Problem> {
         Phase::Retired => Problem::critical(
             "cluster-replaced",
             "This node is fenced because a recovery has replaced its cluster.",
-            "Stop the node, move its data directory aside, and join the new cluster with a seed.",
+            "Stop the node, move its data directory aside, and join the new cluster with a seed. If \
+             the recovery was a mistake, see `conclave cluster unfence --help`.",
         ),
     })
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Backoff, Control, Job, Next, Scope, Spec};
 use conclave_domain::digest::unhex;
+use conclave_domain::time::Timestamp;
 use conclave_raft::transport::retire_call;
 use conclave_raft::{CallError, Identity, Peer, Tls};
 use tokio::task::JoinSet;
@@ -139,7 +140,9 @@ struct Sender {
     from: IpAddr,
     tls: Tls,
     identity: Identity,
-    notice: Vec<u8>,
+    notice: Notice,
+    recovered_at: Timestamp,
+    control: Control,
 }
 
 impl Sender {
@@ -162,6 +165,7 @@ impl Sender {
             node_id: node.identity.node_id,
             node_key: key.public_key(),
             successor: parse_id(&node.identity.cluster_id)?,
+            age: None,
         };
         Ok(Self {
             from: node.config().peer.listen.ip(),
@@ -172,7 +176,9 @@ impl Sender {
                 key,
                 disk_state: bytes::Bytes::new(),
             },
-            notice: serde_json::to_vec(&notice).context(Exit::Failed, "recovery notice")?,
+            notice,
+            recovered_at: former.recovered_at,
+            control: node.core.control.clone(),
         })
     }
 
@@ -181,9 +187,12 @@ impl Sender {
         member: FormerMember,
     ) -> (FormerMember, Result<Verdict, CallError>) {
         let peer = Peer { id: member.id, address: member.peer_address.clone() };
-        let response =
-            retire_call(&self.tls, self.identity.clone(), self.from, &peer, self.notice.clone())
-                .await;
+        let body = || {
+            let age = Some(self.control.now().since(self.recovered_at));
+            // Derived implementations cannot fail in memory.
+            serde_json::to_vec(&Notice { age, ..self.notice }).unwrap_or_default()
+        };
+        let response = retire_call(&self.tls, self.identity.clone(), self.from, &peer, body).await;
         (member, response.map(|bytes| serde_json::from_slice(&bytes).unwrap_or(Verdict::Undecided)))
     }
 }

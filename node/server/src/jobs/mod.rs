@@ -29,6 +29,7 @@ mod journal_expiry;
 mod ldap_sync;
 pub(crate) mod leases;
 mod lost_changes;
+mod majority;
 mod member_files;
 mod membership;
 pub mod monitor;
@@ -89,6 +90,7 @@ pub fn all_jobs(node: &Arc<RunningNode>, cas: &Arc<CaService>) -> Vec<Row> {
         row(node, leases::Leases::new),
         row(node, leases::Entitlements::new),
         row(node, lost_changes::LostChanges),
+        row(node, |_| majority::Majority),
         row(node, monitor::Monitor::new),
         row(node, relocation::Relocation),
         row(node, reseal::Reseal::new),

@@ -24,3 +24,4 @@ mod sites;
 mod state;
 mod status;
 mod time;
+mod unfence;

@@ -16,6 +16,7 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::records::MemberRole;
 use conclave_domain::state::State;
 use conclave_domain::time::Clock;
+use conclave_raft::transport::is_listening;
 use conclave_raft::{apply_committed, reinitialize as refound_disk, retired_by};
 use conclave_storage::seal::{MasterKey, Secret};
 use conclave_storage::{Datadir, FailPoints, LogStore, StateStore};
@@ -199,7 +200,7 @@ fn other_members(state: &State, me: u64) -> (Vec<OtherMember>, Vec<FormerMember>
                 && !sites.is_some_and(|sites| sites.is_passive(id)),
             site: sites.and_then(|sites| sites.voters.get(&id).cloned()),
             api_url: member.api_url.clone(),
-            answers: accepts_connections(&member.api_url),
+            answers: is_listening(&member.peer_address) || accepts_connections(&member.api_url),
         };
         (
             other,

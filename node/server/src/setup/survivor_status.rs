@@ -48,7 +48,7 @@ pub struct OtherMember {
     pub site: Option<String>,
     /// URL of its API.
     pub api_url: String,
-    /// Whether its API port accepts connections.
+    /// Whether its peer port or its API port accepts connections.
     pub answers: bool,
 }
 
@@ -76,7 +76,7 @@ impl SurvivorStatus {
         });
         condition.then(Text::lines(others.chain(self.alternative()))).then(Text::document(
             "First remove all other nodes from the load balancer, and make sure that they cannot start\n\
-             again. The recovered node permanently fences the old members that it can reach. Until then,\n\
+             again. The recovered node fences the old members that return and that it can reach. Until then,\n\
              they can form a second cluster that serves outdated secrets.\n\
              Recovery makes this node the only member of a new cluster, with the data on its disk:\n\
              - committed writes that were not replicated to this node are LOST, even if\n\
@@ -137,6 +137,7 @@ impl SurvivorStatus {
             (Some(successor), _) => vec![
                 format!("An earlier recovery has already replaced this cluster with cluster {successor}."),
                 "If that cluster is in use, join it with a new seed instead.".to_owned(),
+                "If it was only a copy, start this node and run `conclave cluster unfence`.".to_owned(),
             ],
             (None, Some(site)) => vec![
                 format!("The active site is {site}. The recovered cluster will have no sites."),

@@ -16,6 +16,7 @@ mod frames;
 mod inquiry;
 mod join;
 mod notice;
+mod presence;
 mod probe;
 mod settings;
 mod slot;
@@ -40,6 +41,7 @@ use slot::SlotState;
 pub use endpoint::QuicError;
 pub use join::join_call;
 pub use notice::retire_call;
+pub use presence::is_listening;
 pub use settings::QuicSettings;
 
 /// The QUIC transport. Clones share the endpoint.

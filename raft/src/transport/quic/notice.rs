@@ -19,7 +19,8 @@ use crate::wire::latest::{Request, Response};
 const CONNECT_MAX: Duration = Duration::from_secs(3);
 const RESPONSE_MAX: Duration = Duration::from_secs(15);
 
-/// Makes a service call of kind [`SERVICE_RETIRE`] in the join lane. `identity.node_id` must be 0.
+/// Makes a service call of kind [`SERVICE_RETIRE`] in the join lane. `identity.node_id` must be 0. `body` is
+/// called once the connection is ready, so that it can state the time.
 ///
 /// # Errors
 /// [`CallError::Refused`] if something listens at the address, but refuses the connection or the call.
@@ -28,7 +29,7 @@ pub async fn retire_call(
     identity: Identity,
     from: IpAddr,
     to: &Peer,
-    body: Vec<u8>,
+    body: impl FnOnce() -> Vec<u8>,
 ) -> Result<Vec<u8>, CallError> {
     let settings = QuicSettings {
         dial_timeout: CONNECT_MAX,
@@ -38,18 +39,22 @@ pub async fn retire_call(
     };
     let endpoint = QuicEndpoint::bind(settings, tls, identity)
         .map_err(|error| CallError::NoPeer(error.to_string()))?;
-    let response =
-        call(&endpoint, to, Request::Service { kind: SERVICE_RETIRE, body: body.into() }).await;
+    let response = call(&endpoint, to, body).await;
     endpoint.close("done").await;
     response
 }
 
-async fn call(endpoint: &QuicEndpoint, to: &Peer, request: Request) -> Result<Vec<u8>, CallError> {
+async fn call(
+    endpoint: &QuicEndpoint,
+    to: &Peer,
+    body: impl FnOnce() -> Vec<u8>,
+) -> Result<Vec<u8>, CallError> {
     let silent = |waited| CallError::Timeout { peer: to.to_string(), waited };
     let refused = |reason| CallError::Refused { peer: to.to_string(), reason };
     endpoint.resolve(&to.address).await.map_err(CallError::NoPeer)?;
     let dialed = timeout(CONNECT_MAX, endpoint.dial(to, Lane::Join)).await;
     let connection = dialed.map_err(|_| silent(CONNECT_MAX))?.map_err(refused)?;
+    let request = Request::Service { kind: SERVICE_RETIRE, body: body().into() };
     let exchange = send_request(&connection, to.to_string(), Priority::Normal, request.encode());
     let bytes = timeout(RESPONSE_MAX, exchange).await.map_err(|_| silent(RESPONSE_MAX))??;
     Response::decode(bytes)
