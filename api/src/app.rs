@@ -71,7 +71,7 @@ impl App {
             crate::openapi::json_text,
         )?;
         let settings = services.settings();
-        let logins = Registry::new(&settings.authenticators, &services.outbound, &settings.clouds);
+        let logins = Registry::new(&settings.authenticators, &services.lookups, &settings.clouds);
         drop(settings);
         let events = Arc::new(Hub::new(cluster_id.to_owned()));
         Ok(Arc::new(Self { services, authenticators: Arc::new(logins), events }))

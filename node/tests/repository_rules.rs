@@ -379,3 +379,38 @@ fn every_crate_is_in_architecture_md() {
         assert!(spans.contains(directory), "ARCHITECTURE.md does not describe {directory}");
     }
 }
+
+/// A rehearsal is isolated by the few places that connect, so each new one must be considered.
+#[test]
+fn servers_open_connections_only_where_a_rehearsal_controls_them() {
+    const SERVER: [&str; 5] =
+        ["api/", "node/server/", "node/pki/", "node/control/", "node/databases/"];
+    const CONNECTS: [&str; 5] =
+        ["TcpStream::connect", "UdpSocket::", "reqwest::", "object_store::", "process::Command"];
+    const ALLOWED: [&str; 7] = [
+        // These refuse in a rehearsal.
+        "api/outbound/src/client/mod.rs",
+        "node/databases/src/",
+        "node/server/src/backup_store/",
+        "node/server/src/cloud/",
+        "node/server/src/jobs/audit_sink.rs",
+        // It only fetches the challenge of the client that has asked for it.
+        "api/src/acme/validation.rs",
+        // `recover --rehearsal` probes no member.
+        "node/server/src/setup/",
+    ];
+    let is_in = |source: &str, places: &[&str]| places.iter().any(|one| source.starts_with(one));
+    for source in sources() {
+        if !is_in(&source, &SERVER) || is_in(&source, &ALLOWED) || source.contains("/tests/") {
+            continue;
+        }
+        let text = read(&source);
+        let code = text.split("\nmod tests {").next().unwrap_or_default();
+        for word in CONNECTS {
+            assert!(
+                !code.contains(word),
+                "{source} uses `{word}`: use OutboundClient, or call rehearsal::ensure_inactive and list the file here"
+            );
+        }
+    }
+}

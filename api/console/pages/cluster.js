@@ -87,7 +87,7 @@ function Upkeep({ jobs = [], expiring = [], health: { advice = [] } }) {
   const cells = (job) => [
     job.name,
     job.member,
-    h(Tag, { tone: job.failing ? 'warn' : 'good' }, job.failing ? 'failing' : 'ok'),
+    job.suspended ? 'suspended' : h(Tag, { tone: job.failing ? 'warn' : 'good' }, job.failing ? 'failing' : 'ok'),
     job.last_success_at && h(Time, { at: job.last_success_at }),
     job.last_error_at && html`${job.last_error}<div class="hint">${h(Time, { at: job.last_error_at })}</div>`,
   ];

@@ -12,6 +12,7 @@ interface JobStatus {
   name: string;
   member: string;
   failing: boolean;
+  suspended?: boolean;
   last_success_at: string | null;
   last_error: string | null;
   last_error_at: string | null;

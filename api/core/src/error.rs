@@ -10,6 +10,7 @@ use axum::body::Body;
 use conclave_domain::budget::Exhausted;
 use conclave_domain::id::{AccountName, Id, IdError, ResourceId, RoleId};
 use conclave_domain::outcome::Rejection;
+use conclave_outbound::rehearsal::Blocked;
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
@@ -545,6 +546,12 @@ fn secret_missing(id: &str) -> String {
 
 fn credential_missing(target: &str, role: &str) -> String {
     format!("CONJ00123E Resource '{target}' requested by role '{role}' not found")
+}
+
+impl From<Blocked> for ApiError {
+    fn from(blocked: Blocked) -> Self {
+        Self::Unprocessable(blocked.to_string())
+    }
 }
 
 impl From<Rejection> for ApiError {

@@ -142,7 +142,7 @@ impl HealthReport {
             .map(|leaderless| leaderless.reason().to_owned())
             .or_else(|| suspended.map(|error| error.to_string()))
             .or_else(|| self.storage.writes_refused.clone());
-        json!({
+        let mut document = json!({
             "ok": ok,
             "alive": true,
             "ready": self.not_ready_reason().is_none(),
@@ -186,7 +186,11 @@ impl HealthReport {
                 "ok": writes_refused.is_none(),
                 "message": writes_refused,
             },
-        })
+        });
+        if conclave_outbound::rehearsal::is_active() {
+            document["rehearsal"] = true.into();
+        }
+        document
     }
 }
 

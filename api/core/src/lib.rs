@@ -27,3 +27,5 @@ pub mod services;
 pub mod settings;
 pub mod timeline;
 pub mod wire;
+
+pub use conclave_outbound::rehearsal;

@@ -89,8 +89,10 @@ pub struct Services {
     pub login_failures: FailureLimiter,
     /// Shares the node's capacity among requests.
     pub capacity: Capacity,
-    /// Calls servers that policies name.
+    /// Calls servers that policies name. It refuses to connect in a rehearsal.
     pub outbound: Arc<OutboundClient>,
+    /// As `outbound`, for calls that change nothing there, such as the check of a login. It works in a rehearsal.
+    pub lookups: Arc<OutboundClient>,
     /// The metrics of requests.
     pub metrics: ApiMetrics,
     /// Renders the OpenAPI document.
@@ -129,6 +131,13 @@ impl Services {
     ) -> Result<Arc<Self>, AppError> {
         let Dependencies { state, proposer, ciphers, clock, spool, metrics_text, settings } = parts;
         settings.check()?;
+        let client = || {
+            OutboundClient::new(
+                settings.outbound_networks.clone(),
+                settings.outbound_time_max,
+                settings.outbound_proxy.as_ref(),
+            )
+        };
         Ok(Arc::new(Self {
             tokens: TokenService::new(settings.signing_parallel_max, settings.signing_queue_max)?,
             passwords: PasswordService::new(
@@ -137,11 +146,8 @@ impl Services {
             )?,
             login_failures: FailureLimiter::new(settings.failures_max, settings.failure_window),
             capacity: Capacity::new(&settings),
-            outbound: Arc::new(OutboundClient::new(
-                settings.outbound_networks.clone(),
-                settings.outbound_time_max,
-                settings.outbound_proxy.as_ref(),
-            )),
+            outbound: Arc::new(client()),
+            lookups: Arc::new(client().for_lookups()),
             metrics: ApiMetrics::new(routes),
             openapi,
             draining: AtomicBool::new(false),

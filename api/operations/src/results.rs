@@ -15,6 +15,9 @@ use crate::seed::SeedRole;
 pub struct AdminStatus {
     /// Its cluster.
     pub cluster_id: String,
+    /// Whether the cluster is a rehearsal, which changes nothing outside itself.
+    #[serde(default)]
+    pub rehearsal: bool,
     /// Its id.
     pub node_id: u64,
     /// Its name.
@@ -101,6 +104,8 @@ pub struct JobStatus {
     pub member: String,
     /// Whether it keeps failing or has stopped.
     pub failing: bool,
+    /// Whether it does not run because the cluster is a rehearsal.
+    pub suspended: bool,
     /// When it last succeeded, in RFC 3339 format.
     pub last_success_at: Option<String>,
     /// Its last error, even if it has succeeded since.

@@ -5,4 +5,5 @@
 pub mod aws_xml;
 pub mod client;
 pub mod ldap;
+pub mod rehearsal;
 pub mod sigv4;

@@ -7,6 +7,7 @@
 use std::sync::OnceLock;
 
 use aws_lc_rs::digest::{Context, SHA256};
+use conclave_api_core::rehearsal;
 use conclave_domain::digest::hex;
 use http::header::HeaderValue;
 
@@ -20,6 +21,10 @@ macro_rules! embed {
 const INDEX: &str = include_str!("../../console/index.html");
 /// Stands in the page for the path of the files.
 const BASE: &str = "%BASE%";
+/// Stands in the page above the application, so that a banner there is on every page and before the login.
+const BANNER: &str = "<!--BANNER-->";
+const REHEARSAL_BANNER: &str = "<aside class=\"rehearsal\" aria-label=\"Rehearsal\"><strong>This cluster is a \
+    rehearsal.</strong> Changes made here do not reach production.</aside>";
 
 /// All other files.
 pub(super) const FILES: &[(&str, &[u8])] = embed![
@@ -109,7 +114,8 @@ pub(crate) fn digest() -> &'static str {
 /// The page, which names the files of this program. Their addresses are relative to `directory`, so that
 /// a proxy may serve the console below any path.
 pub(crate) fn index(directory: &str) -> String {
-    INDEX.replace(BASE, &format!("{directory}/{}", digest()))
+    let banner = if rehearsal::is_active() { REHEARSAL_BANNER } else { "" };
+    INDEX.replace(BASE, &format!("{directory}/{}", digest())).replace(BANNER, banner)
 }
 
 /// The content of an embedded file.

@@ -71,6 +71,9 @@ pub(crate) async fn issue(
             let reason = format!("STS returned {code}: {message}");
             (Failure::Refused { code }, reason)
         }
+        Err(OutboundError::Rehearsal(blocked)) => {
+            (Failure::Api(blocked.into()), blocked.to_string())
+        }
         Err(error) => {
             let is_timeout = matches!(error, OutboundError::Timeout(_));
             (Failure::Unreachable { is_timeout }, format!("the request to STS failed: {error}"))

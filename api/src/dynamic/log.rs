@@ -5,6 +5,7 @@ use std::time::Duration;
 use conclave_api_core::credentials::random::unique_id;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::ReadError;
+use conclave_api_core::rehearsal;
 use conclave_api_core::request::consistency::LEASE_WAIT_MAX;
 use conclave_api_core::request::context::RequestContext;
 use conclave_domain::command::{Actor, Command};
@@ -22,6 +23,8 @@ pub(super) async fn commit(
     call: &mut RequestContext,
     command: LeaseCommand,
 ) -> Result<Reply, ApiError> {
+    // The lease job is suspended, so the request would wait in vain.
+    rehearsal::ensure_inactive("databases")?;
     let actor = Actor::Role(call.caller()?.role.clone());
     let command = Command::Lease { now: call.services.lease_port()?.now(), command };
     // An idempotency key does not apply: a request can have several commands, and a retry needs a new lease.

@@ -23,7 +23,7 @@ pub(super) async fn check_servers(
     services: &Services,
     mut profile: SyncProfile,
 ) -> Result<(), LdapSyncError> {
-    let (outbound, directory) = (&services.outbound, &mut profile.directory);
+    let (outbound, directory) = (&services.lookups, &mut profile.directory);
     for server in std::mem::take(&mut directory.servers) {
         directory.servers = vec![server];
         let mut connection = directory.open(outbound).await.map_err(LdapSyncError::Directory)?;
@@ -44,7 +44,7 @@ pub(super) async fn check_login(
     directory.base_dn = profile.people.0;
     directory.filter_template.clone_from(&login.filter_template);
     let checked =
-        test_ldap_password(&services.outbound, directory, &login.username, &login.password.0).await;
+        test_ldap_password(&services.lookups, directory, &login.username, &login.password.0).await;
     let name = checked.map_err(LdapSyncError::Invalid)?;
     if !snapshot.users.contains_key(&name) {
         return Err(LdapSyncError::Invalid(format!(

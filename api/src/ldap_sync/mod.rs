@@ -238,7 +238,7 @@ async fn fetch_snapshot(
     services: &Services,
     profile: &SyncProfile,
 ) -> Result<DirectorySnapshot, LdapSyncError> {
-    let outbound = &services.outbound;
+    let outbound = &services.lookups;
     let mut session = profile.directory.open(outbound).await.map_err(LdapSyncError::Directory)?;
     let (of_people, of_groups) = profile.attributes();
     let mut found = Vec::with_capacity(2);

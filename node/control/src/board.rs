@@ -19,6 +19,8 @@ const ROUND_TIME_MAX: Duration = Duration::from_hours(2);
 pub enum Condition {
     /// This node is outside the job's scope.
     Inactive,
+    /// It does not run, because this cluster is a rehearsal.
+    Suspended,
     /// It needs no attention.
     Working,
     /// It keeps failing with this error.
@@ -55,6 +57,7 @@ pub(crate) struct Slot {
 #[derive(Default)]
 struct Results {
     is_active: bool,
+    is_suspended: bool,
     is_degraded: bool,
     round_began: Option<Instant>,
     failing_since: Option<Instant>,
@@ -93,6 +96,11 @@ impl Slot {
         (results.is_active, results.round_began) = (true, Some(Instant::now()));
     }
 
+    pub(crate) fn suspend(&self) {
+        let mut results = lock(&self.results);
+        (results.is_active, results.is_suspended) = (true, true);
+    }
+
     pub(crate) fn succeeded(&self) {
         let mut results = lock(&self.results);
         (results.round_began, results.failing_since, results.is_degraded) = (None, None, false);
@@ -123,6 +131,8 @@ impl Slot {
         let lasts = |since: Option<Instant>, time| since.is_some_and(|at| at.elapsed() >= time);
         let condition = if !results.is_active {
             Condition::Inactive
+        } else if results.is_suspended {
+            Condition::Suspended
         } else if lasts(results.round_began, ROUND_TIME_MAX) {
             Condition::Failing("it has not finished for more than two hours".to_owned())
         } else if results.is_degraded {

@@ -25,6 +25,7 @@ pub struct Spec {
     pub(crate) period: Option<Duration>,
     pub(crate) follows_log: bool,
     pub(crate) serves_requests: bool,
+    pub(crate) is_external: bool,
     pub(crate) retry: (Duration, Duration),
     pub(crate) log_event: &'static str,
     /// The code of the health problem while it fails.
@@ -42,6 +43,7 @@ impl Spec {
             period: None,
             follows_log: false,
             serves_requests: false,
+            is_external: false,
             retry: (Duration::from_secs(1), Duration::from_mins(1)),
             log_event: "job.failed",
             problem: "job-failing",
@@ -65,6 +67,13 @@ impl Spec {
     #[must_use]
     pub const fn serves_requests(self) -> Self {
         Self { serves_requests: true, ..self }
+    }
+
+    /// Declares that it works on a system outside the cluster, so that a rehearsal suspends it. Without this, the job
+    /// would be refused there, and reported as failing.
+    #[must_use]
+    pub const fn external(self) -> Self {
+        Self { is_external: true, ..self }
     }
 
     /// Sets the first and the longest pause after a failure.

@@ -5,6 +5,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_api_core::rehearsal;
 use conclave_common::exit::{Exit, Failure};
 use conclave_raft::ReadError;
 use futures::FutureExt as _;
@@ -147,6 +148,10 @@ impl Drop for Active {
 async fn run<J: Job>(mut job: J, control: Control) -> Failure {
     let Spec { name, log_event, retry: (first, longest), .. } = J::SPEC;
     let Active(slot) = &Active(control.shared.board.slot(J::SPEC));
+    if J::SPEC.is_external && rehearsal::is_active() {
+        slot.suspend();
+        return std::future::pending().await;
+    }
     let mut backoff = Backoff::new(first, longest);
     loop {
         let applied = control.raft().applied_index();

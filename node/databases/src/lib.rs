@@ -12,6 +12,7 @@ mod tls;
 use std::sync::Arc;
 
 use conclave_domain::lease::Engine;
+use conclave_outbound::rehearsal;
 
 pub use self::database::{Database, NewUser, Settings};
 pub use self::error::{DatabaseError, ErrorKind};
@@ -24,6 +25,8 @@ pub async fn open(
     engine: Engine,
     settings: &Settings<'_>,
 ) -> Result<Arc<dyn Database>, DatabaseError> {
+    rehearsal::ensure_inactive("databases")
+        .map_err(|blocked| DatabaseError::new(ErrorKind::Refused, blocked))?;
     let password = settings.password;
     Ok(match engine {
         Engine::PostgreSql => {

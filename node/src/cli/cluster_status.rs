@@ -18,6 +18,8 @@ use super::stdout::label;
 const EXIT_WARNING: u8 = 9;
 const EXIT_CRITICAL: u8 = 10;
 
+const REHEARSAL: &str = "mode       rehearsal: this cluster changes nothing outside itself";
+
 /// Arguments of `cluster status`.
 #[derive(Debug, Args)]
 pub struct ClusterStatusArgs {
@@ -78,7 +80,12 @@ fn jobs_table(status: &AdminStatus) -> Text {
         vec![
             job.name.clone(),
             job.member.clone(),
-            if job.failing { "failing" } else { "ok" }.to_owned(),
+            match (job.suspended, job.failing) {
+                (true, _) => "suspended",
+                (false, true) => "failing",
+                (false, false) => "ok",
+            }
+            .to_owned(),
             job.last_success_at.clone().unwrap_or_else(|| "-".to_owned()),
             error.map_or_else(|| "-".to_owned(), |(at, error)| format!("{at}: {error}")),
         ]
@@ -123,6 +130,7 @@ fn status_text(status: &AdminStatus) -> Text {
         format!("term       {}", status.term),
         format!("log        last {last_log}, committed {committed}, applied {applied}, snapshot {snapshot}"),
     ])
+    .then(Text::lines(status.rehearsal.then_some(REHEARSAL)))
     .then(sites_text(status))
     .then(writes_text(status))
     .then(feature_level_text(status))

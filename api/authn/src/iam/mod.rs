@@ -199,6 +199,7 @@ fn denied_by_sts(error: &OutboundError) -> Denied {
         OutboundError::Url(_)
         | OutboundError::Authorities(_)
         | OutboundError::Forbidden(_)
+        | OutboundError::Rehearsal(_)
         | OutboundError::Unreachable(_)
         | OutboundError::Timeout(_)
         | OutboundError::Status(_)

@@ -8,6 +8,7 @@ use conclave_domain::pki::acme::records::SpentId;
 use conclave_domain::records::Credential;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
+use conclave_outbound::rehearsal;
 use http::HeaderMap;
 use http::header::{COOKIE, HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
@@ -59,23 +60,28 @@ pub fn is_from_page(headers: &HeaderMap) -> bool {
     headers.contains_key(PAGE_HEADER) && headers.get(SITE_HEADER).is_none_or(is_same)
 }
 
+/// A rehearsal has the keys of its original, which must not accept its cookies.
+fn scoped(what: &str) -> String {
+    if rehearsal::is_active() { format!("rehearsal {what}") } else { what.to_owned() }
+}
+
 /// The names of cookies differ between clusters, which may share a host.
 fn cookie_name(cipher: &Cipher, what: &str) -> String {
-    let tag = cipher.hmac_tag("console cookie", &[what.as_bytes()]);
+    let tag = cipher.hmac_tag("console cookie", &[scoped(what).as_bytes()]);
     format!("__Host-conclave-{}", hex(&tag[..4]))
 }
 
 /// A value that only the cluster can have written.
 pub fn signed(cipher: &Cipher, what: &str, value: &impl Serialize) -> String {
     let text = serde_json::to_vec(value).unwrap_or_default();
-    let tag = cipher.hmac_tag(PURPOSE, &[what.as_bytes(), &text]);
+    let tag = cipher.hmac_tag(PURPOSE, &[scoped(what).as_bytes(), &text]);
     format!("{}.{}", base64::encode_url(&text), base64::encode_url(&*tag))
 }
 
 pub(super) fn verified(cipher: &Cipher, what: &str, value: &str) -> Option<Value> {
     let (text, tag) = value.split_once('.')?;
     let (text, tag) = (base64::decode_url(text)?, base64::decode_url(tag)?);
-    let expected = cipher.hmac_tag(PURPOSE, &[what.as_bytes(), &text]);
+    let expected = cipher.hmac_tag(PURPOSE, &[scoped(what).as_bytes(), &text]);
     aws_lc_rs::constant_time::verify_slices_are_equal(&tag, &*expected).ok()?;
     serde_json::from_slice(&text).ok()
 }

@@ -9,6 +9,7 @@
 //! ```
 //! A child token also has `"parents":["<hex revocation id>",…]`. Releases that cannot check these refuse it.
 //! The same holds for `"inc":N,"key":N`, the [`Provenance`], which tokens have once all members know it.
+//! The tokens of a rehearsal have `"rehearsal":true`. It has the signing keys of its original, which refuses that claim.
 //!
 //! Both texts are padded with spaces to a multiple of three bytes, so that base64 needs no padding
 //! and the envelope's signature is also valid for the compact JWT. The payload contains no byte
@@ -29,6 +30,7 @@ use conclave_domain::rbac::Subject;
 use conclave_domain::records::Credential;
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
+use conclave_outbound::rehearsal;
 use http::StatusCode;
 use ipnet::IpNet;
 use serde_json::Value;
@@ -353,6 +355,9 @@ pub fn header_and_payload(
     let mut payload = format!("{{\"iat\":{issued_at},\"sub\":\"");
     escape(login, &mut payload);
     let _infallible = write!(payload, "\",\"exp\":{expires_at}");
+    if rehearsal::is_active() {
+        payload.push_str(",\"rehearsal\":true");
+    }
     if let Some(Provenance { incarnation, key_created_at }) = bounds.provenance {
         let _infallible =
             write!(payload, ",\"inc\":{},\"key\":{}", incarnation.0, key_created_at.0);
@@ -439,7 +444,9 @@ pub fn parse_claims(
 ) -> Result<VerifiedToken, TokenError> {
     let claims: serde_json::Map<String, Value> =
         serde_json::from_slice(payload).map_err(|_not_json| TokenError::Invalid)?;
-    if claims.keys().any(|name| !CLAIMS.contains(&name.as_str())) {
+    let is_known =
+        |name: &str| CLAIMS.contains(&name) || name == "rehearsal" && rehearsal::is_active();
+    if claims.keys().any(|name| !is_known(name)) {
         return Err(TokenError::UnrecognizedClaims);
     }
     let issued_at = claims.get("iat").and_then(Value::as_i64).ok_or(TokenError::Invalid)?;

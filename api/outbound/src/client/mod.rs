@@ -37,6 +37,7 @@ use zeroize::Zeroizing;
 
 use crate::client::server_verifier::{NameCheck, config_builder, describe};
 use crate::client::system_roots::system_roots;
+use crate::rehearsal;
 use proxy::{OutboundProxy, ProxyRules, ProxyServer};
 pub use target::{BoxedStream, OutboundError, Target, parse_ca_certs};
 
@@ -55,6 +56,7 @@ pub struct OutboundClient {
     /// The proxy for HTTP requests.
     proxy_rules: Option<ProxyRules>,
     cached_system_roots: OnceLock<Arc<TrustStore>>,
+    is_for_lookups: bool,
 }
 
 impl OutboundClient {
@@ -65,16 +67,33 @@ impl OutboundClient {
             timeout: time_max,
             proxy_rules: proxy.map(ProxyRules::new),
             cached_system_roots: OnceLock::new(),
+            is_for_lookups: false,
         }
     }
 
-    /// Opens a TLS connection to a target.
+    /// Declares that the users of this client only verify credentials and read documents or directories. Any other
+    /// client refuses to connect in a [`rehearsal`].
+    #[must_use]
+    pub fn for_lookups(self) -> Self {
+        Self { is_for_lookups: true, ..self }
+    }
+
+    fn ensure_may_connect(&self) -> Result<(), OutboundError> {
+        if self.is_for_lookups {
+            Ok(())
+        } else {
+            Ok(rehearsal::ensure_inactive("external servers")?)
+        }
+    }
+
+    /// Opens a TLS connection to a target. That is never a lookup, because the caller can send anything.
     pub async fn connect_tls(
         &self,
         target: &Target,
         authorities: Option<&str>,
         protocols: &[&[u8]],
     ) -> Result<TlsStream<BoxedStream>, OutboundError> {
+        rehearsal::ensure_inactive("external servers")?;
         self.connect_tls_with(target, authorities, protocols, &ClientIdentity::default()).await
     }
 
@@ -122,6 +141,7 @@ impl OutboundClient {
 
     /// Connects to a proxy. The operator has configured it, so every address is allowed.
     async fn connect_proxy(&self, hop: &ProxyServer<'_>) -> Result<BoxedStream, OutboundError> {
+        self.ensure_may_connect()?;
         let addresses = resolve(&hop.host, hop.port).await.map_err(|error| hop.error(&error))?;
         let stream = TcpStream::connect(addresses.as_slice()).await;
         let stream = stream.map_err(|error| hop.error(&error))?;
@@ -260,6 +280,7 @@ impl OutboundClient {
 
     /// Connects to a host, at one of its allowed addresses.
     pub(crate) async fn connect(&self, host: &str, port: u16) -> Result<TcpStream, OutboundError> {
+        self.ensure_may_connect()?;
         let mut last = OutboundError::Unreachable(format!("{host} does not resolve to an address"));
         let mut tried = 0;
         for address in resolve(host, port).await? {

@@ -8,6 +8,8 @@ use conclave_x509::{ReadError, TrustStore, file};
 use http::{StatusCode, Uri};
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::rehearsal::Blocked;
+
 const NOT_HTTPS: &str = "the URL must start with https://";
 /// Limit of CA certificates in one bundle.
 const AUTHORITIES_MAX: usize = 256;
@@ -21,6 +23,8 @@ pub enum OutboundError {
     Authorities(&'static str),
     /// No address of the host may be called.
     Forbidden(IpAddr),
+    /// This cluster is a rehearsal.
+    Rehearsal(Blocked),
     /// The name could not be resolved, or the server not reached or not trusted.
     Unreachable(String),
     /// It timed out.
@@ -46,6 +50,7 @@ impl fmt::Display for OutboundError {
                      api.outbound_networks"
                 )
             }
+            Self::Rehearsal(blocked) => write!(f, "{blocked}"),
             Self::Unreachable(why) => f.write_str(why),
             Self::Timeout(limit) => write!(f, "no response within {limit:?}"),
             Self::Status(status) => write!(f, "the server returned {}", status.as_u16()),
@@ -53,6 +58,12 @@ impl fmt::Display for OutboundError {
                 write!(f, "the server returned {} ({error})", status.as_u16())
             }
         }
+    }
+}
+
+impl From<Blocked> for OutboundError {
+    fn from(blocked: Blocked) -> Self {
+        Self::Rehearsal(blocked)
     }
 }
 

@@ -124,7 +124,7 @@ pub(crate) async fn answer_challenge(call: &mut RequestContext) -> Result<ApiRes
         add_event(call, &account.host, "prove", &subject, "completed an ACME challenge with");
         let name = order.identifiers[place].name().ok_or(ApiError::NOT_FOUND)?;
         let validator = Validator {
-            outbound: call.services.outbound.clone(),
+            outbound: call.services.lookups.clone(),
             dns_server: call.services.settings().dns_server,
         };
         let proof = Proof {

@@ -91,6 +91,7 @@ impl Job for MeshVault {
         Scope::WritingLeader,
         "Run `conclave mesh status` to see the error, and check the Vault.",
     )
+    .external()
     .every(VAULT_EVERY)
     .retry(VAULT_EVERY, VAULT_EVERY);
 

@@ -32,6 +32,8 @@ impl Catalog {
     /// # Errors
     /// When they cannot be read.
     pub fn open(config: &StoreConfig) -> Result<Self, Failure> {
+        conclave_outbound::rehearsal::ensure_inactive("backup stores")
+            .map_err(|blocked| Failure::new(Exit::Refused, blocked))?;
         let location = format!("backup store {config}");
         let store: Box<dyn Store> = match config {
             StoreConfig::Directory(path) => Box::new(DirectoryStore(path.clone())),

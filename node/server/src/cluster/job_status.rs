@@ -18,7 +18,8 @@ pub(crate) fn statuses(
     let status = |job: JobReport| JobStatus {
         name: job.spec.name.to_owned(),
         member: member.to_owned(),
-        failing: job.condition != Condition::Working,
+        failing: matches!(job.condition, Condition::Failing(_) | Condition::Degraded(_)),
+        suspended: job.condition == Condition::Suspended,
         last_success_at: job.since_success.map(|age| format_time(now.before(age))),
         last_error_at: job.last_error.as_ref().map(|(age, _)| format_time(now.before(*age))),
         last_error: job.last_error.map(|(_, error)| error),
@@ -28,7 +29,7 @@ pub(crate) fn statuses(
 
 pub(crate) fn problems(control: &Control, member: &str) -> Vec<Problem> {
     let problem = |JobReport { spec, condition, .. }| match condition {
-        Condition::Inactive | Condition::Working => None,
+        Condition::Inactive | Condition::Suspended | Condition::Working => None,
         Condition::Degraded(reason) => Some(Problem::warning(spec.problem, reason, spec.remedy)),
         Condition::Failing(error) => {
             let message = format!("The job {} is failing on member {member}: {error}.", spec.name);

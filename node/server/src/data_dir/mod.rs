@@ -36,11 +36,14 @@ use zeroize::Zeroizing;
 use crate::cluster_ca::CertificateWithKey;
 use crate::membership::former_cluster::FormerCluster;
 use crate::membership::members::KnownMemberRecord;
+use crate::membership::rehearsal_id::is_rehearsal;
 use crate::membership::seed::SeedRole;
 use crate::unseal::sealing::{SealConfig, SealConfigError};
 
 /// The version of `node.json` that this program writes; others are refused.
 const NODE_VERSION: u32 = 1;
+/// The version in a rehearsal. Releases that do not know of rehearsals refuse it.
+const REHEARSAL_NODE_VERSION: u32 = 2;
 /// Marks a directory whose setup is not finished.
 const SETUP_MARKER: &str = "unfinished";
 /// Marks a directory whose node is becoming the first of a new cluster.
@@ -85,7 +88,23 @@ impl NodeFile {
         role: SeedRole,
         known_members: Vec<KnownMemberRecord>,
     ) -> Self {
-        Self { version: NODE_VERSION, cluster_id, node_id, name, role, known_members }
+        Self {
+            version: Self::version_in(&cluster_id),
+            cluster_id,
+            node_id,
+            name,
+            role,
+            known_members,
+        }
+    }
+
+    /// Whether its cluster is a rehearsal.
+    pub fn is_rehearsal(&self) -> bool {
+        is_rehearsal(&self.cluster_id)
+    }
+
+    fn version_in(cluster_id: &str) -> u32 {
+        if is_rehearsal(cluster_id) { REHEARSAL_NODE_VERSION } else { NODE_VERSION }
     }
 }
 
@@ -155,11 +174,12 @@ impl NodeDir {
             other => other.context(Exit::Fault, path.display())?,
         };
         let node: NodeFile = serde_json::from_str(&text).map_err(|error| damaged(&path, &error))?;
-        if node.version != NODE_VERSION {
+        let supported = NodeFile::version_in(&node.cluster_id);
+        if node.version != supported {
             return Err(Failure::new(
                 Exit::Fault,
                 format!(
-                    "{} has version {}, but this binary supports {NODE_VERSION}; start a newer \
+                    "{} has version {}, but this binary supports {supported}; start a newer \
                      version",
                     path.display(),
                     node.version
@@ -310,6 +330,16 @@ impl NodeDir {
             )?;
         } else if path.exists() {
             std::fs::remove_file(&path).context(Exit::Fault, path.display())?;
+        }
+        sync_dir(&self.root)
+    }
+
+    /// Deletes the addresses of all other nodes, so that this one contacts none of them.
+    pub(crate) fn forget_other_nodes(&self) -> Result<(), Failure> {
+        for path in [FORMER_CLUSTER_FILE, ADDRESSES_FILE].map(|name| self.root.join(name)) {
+            if path.exists() {
+                std::fs::remove_file(&path).context(Exit::Fault, path.display())?;
+            }
         }
         sync_dir(&self.root)
     }

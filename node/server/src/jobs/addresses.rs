@@ -29,12 +29,13 @@ impl Addresses {
 }
 
 impl Job for Addresses {
-    // The load balancer's name can change without a change of members.
+    // The load balancer's name can change without a change of members. In a rehearsal, it leads to production.
     const SPEC: Spec = Spec::new(
         "voter-addresses",
         Scope::Member,
         "Check that the member can write to its data directory.",
     )
+    .external()
     .every(Duration::from_mins(1))
     .logs_as("addresses.write");
 

@@ -38,6 +38,7 @@ impl Job for AuditOutputs {
         "Check the collector or the file in the member's [audit] section. It receives the missed \
          records when it works again.",
     )
+    .external()
     .every(Duration::from_secs(1))
     .retry(Duration::from_secs(1), Duration::from_secs(1))
     .serves_requests();

@@ -60,6 +60,7 @@ impl Job for AuditRetention {
         Scope::WritingLeader,
         "Check that the leader can write to the backup store. Until then, the audit trail grows.",
     )
+    .external()
     .every(Duration::from_mins(1))
     .retry(Duration::from_secs(2), Duration::from_mins(1))
     .logs_as("audit.retention failed");

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_outbound::client::server_verifier::{NameCheck, config_builder, describe};
+use conclave_outbound::rehearsal;
 use conclave_x509::{ReadError, TrustStore, file, rustls_chain};
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -42,6 +43,7 @@ pub(super) enum Sink {
 
 impl Sink {
     pub(super) async fn open(output: &AuditOutput) -> io::Result<Self> {
+        rehearsal::ensure_inactive("audit outputs").map_err(io::Error::other)?;
         Ok(match output {
             AuditOutput::Stdout => Self::Stdout,
             AuditOutput::File(path) => Self::File(path.clone()),

@@ -69,6 +69,7 @@ impl Job for Backups {
         Scope::Member,
         "Fix the cause, and then run `conclave backup create --store` on that member.",
     )
+    .external()
     .retry(FIRST_RETRY, PAUSE_MAX)
     .problem("backup-failing");
 

@@ -2,4 +2,5 @@
 
 pub(crate) mod former_cluster;
 pub mod members;
+pub mod rehearsal_id;
 pub mod seed;

@@ -56,6 +56,9 @@ impl Perform for ListBackups {
 }
 
 fn configured(node: &RunningNode) -> Result<BackupConfig, Failure> {
+    // The store refuses too, but only after a snapshot has been taken for it.
+    conclave_outbound::rehearsal::ensure_inactive("backup stores")
+        .map_err(|blocked| Failure::new(Exit::Refused, blocked))?;
     node.config().backup.clone().ok_or_else(|| {
         let name = &node.identity.name;
         let text = format!(

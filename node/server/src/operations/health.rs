@@ -66,7 +66,15 @@ pub(super) fn advice(status: &AdminStatus) -> Vec<Advice> {
     };
     // An unreachable member may be the one that makes the backups.
     let has_no_backups = |one: &MemberStatus| one.reachable == Some(true) && one.backup.is_none();
-    let backups = status.members.iter().all(has_no_backups).then(|| {
+    let rehearsal = status.rehearsal.then(|| {
+        advice(
+            "rehearsal",
+            "This cluster is a rehearsal. It does not use databases, Vault, AWS issuers, backup \
+             stores or audit outputs.",
+            "Keep production clients away from it, and delete its data when you are done.",
+        )
+    });
+    let backups = (!status.rehearsal && status.members.iter().all(has_no_backups)).then(|| {
         advice(
             "no-backups",
             "No member creates scheduled backups.",
@@ -80,7 +88,7 @@ pub(super) fn advice(status: &AdminStatus) -> Vec<Advice> {
             "Add a third voter.",
         )
     });
-    backups.into_iter().chain(voters).collect()
+    rehearsal.into_iter().chain(backups).chain(voters).collect()
 }
 
 /// Such a node cannot connect to the others, so the problems that follow from it would hide the cause.

@@ -101,6 +101,7 @@ fn describe(
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     protocol::AdminStatus {
         cluster_id: node.identity.cluster_id.clone(),
+        rehearsal: node.identity.is_rehearsal(),
         node_id: status.node_id,
         name: node.identity.name.clone(),
         part: state.to_owned(),

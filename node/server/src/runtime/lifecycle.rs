@@ -98,7 +98,7 @@ pub async fn serve(config: &Config, end_with_stdin: bool) -> Result<(), Failure>
         });
     }
     let operator = tokio::spawn(dispatch::serve(node.clone(), stopped.clone()));
-    if let Some(path) = config.api.local_socket.clone() {
+    if let Some(path) = local_socket::path(config, &node.identity) {
         let listener = local_socket::bind(&path)?;
         tokio::spawn(local_socket::serve(listener, node.app.clone(), path, stopped));
     }

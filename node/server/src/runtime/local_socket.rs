@@ -20,6 +20,8 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
+use crate::config::Config;
+use crate::data_dir::NodeFile;
 use crate::process::shutdown::wait_for_stop;
 
 /// How much input is discarded after a request that is too long.
@@ -32,6 +34,19 @@ const DEADLINE: Duration = Duration::from_secs(5);
 const CONCURRENT_REQUESTS_MAX: usize = 32;
 /// Pause after a failed accept.
 const AFTER_FAILURE: Duration = Duration::from_millis(50);
+
+/// The configured path, if this node may use it. A rehearsal with a copied configuration must not replace the socket
+/// of a production node on the same machine.
+pub(super) fn path(config: &Config, node: &NodeFile) -> Option<PathBuf> {
+    let path = config.api.local_socket.clone()?;
+    if node.is_rehearsal() && path.parent() != Some(config.node.data.as_path()) {
+        tracing::warn!(
+            "local_socket.skipped: in a rehearsal, api.local_socket must be in node.data"
+        );
+        return None;
+    }
+    Some(path)
+}
 
 /// Creates the socket, replacing that of an earlier run. It is never open to others, not even
 /// between its creation and the change of its mode.

@@ -197,6 +197,10 @@ impl RunningNode {
     ) -> Result<Self, Failure> {
         let folder = NodeDir::new(&config.node.data);
         let identity = folder.read_node(&config.node.name)?;
+        if identity.is_rehearsal() {
+            conclave_outbound::rehearsal::activate();
+            tracing::warn!("node.rehearsal: this cluster changes nothing outside itself");
+        }
         folder.ensure_not_recovering()?;
         folder.clear_setup_marker();
         // First of all: on a full disk, the stores need the reserved space to open.

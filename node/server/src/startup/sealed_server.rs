@@ -174,6 +174,7 @@ async fn handle_request(
 fn status(identity: &NodeFile, api_url: &str, reason: &str) -> AdminStatus {
     AdminStatus {
         cluster_id: identity.cluster_id.clone(),
+        rehearsal: identity.is_rehearsal(),
         node_id: identity.node_id,
         name: identity.name.clone(),
         part: "sealed".to_owned(),

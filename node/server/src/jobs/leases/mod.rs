@@ -53,6 +53,7 @@ impl Job for Leases {
         Scope::WritingLeader,
         "Run `conclave cluster status` to see the issuers and their errors.",
     )
+    .external()
     .on_entry()
     .every(REVIEW_INTERVAL)
     .problem("issuer-failing")

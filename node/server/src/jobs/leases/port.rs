@@ -11,6 +11,7 @@ use conclave_domain::id::AccountName;
 use conclave_domain::lease::DatabaseIssuer;
 use conclave_domain::records::IssuerKey;
 use conclave_domain::time::Timestamp;
+use conclave_outbound::rehearsal;
 use conclave_raft::{PeerIdentity, Service, ServiceError};
 use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
@@ -199,6 +200,8 @@ async fn sweep(
     if node.core.state.read(|view| DatabaseIssuer::of(view.state, key).is_none()) {
         return Err(unavailable("the issuer no longer exists"));
     }
+    rehearsal::ensure_inactive("databases")
+        .map_err(|blocked| LeaseJobError::Database(blocked.to_string()))?;
     if node.core.raft.are_writes_suspended() {
         return Err(unavailable(ProposeError::WritesSuspended));
     }

@@ -8,6 +8,7 @@ mod service;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_api_core::rehearsal;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Control, Job, Next, Scope, Spec};
 use conclave_raft::CallError;
@@ -38,7 +39,9 @@ impl Job for Relocation {
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
         let (raft, me, config) = (control.raft(), control.node_id(), self.0.config());
         let (own, list) = (Addresses::of(&config), raft.members());
-        if !config.peer.discovery_addresses.is_empty() && !control.barrier().await {
+        // The file of a rehearsal is often a copy, whose addresses are those of production.
+        let may_search = !config.peer.discovery_addresses.is_empty() && !rehearsal::is_active();
+        if may_search && !control.barrier().await {
             raft.find_voters(&config.peer.discovery_addresses, PROBE_DEADLINE).await;
         }
         if list

@@ -104,6 +104,7 @@ impl Job for Rotation {
         Scope::WritingLeader,
         "Run `conclave cluster status` on the leader to see the variables and their errors.",
     )
+    .external()
     .every(EVERY)
     .retry(EVERY, EVERY)
     .problem("rotation-failing");
