@@ -38,6 +38,7 @@ mod leases;
 mod load_error;
 mod login;
 mod lookup;
+pub mod loopback;
 mod members;
 pub mod netrc;
 pub mod operator;

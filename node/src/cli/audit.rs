@@ -140,7 +140,7 @@ async fn read_page(connection: &mut Connection, from: u64) -> Result<AuditPage, 
     connection.send(&ReadAudit { from }).await?.try_into()
 }
 
-async fn verify_node(
+pub(super) async fn verify_node(
     connection: &mut Connection,
     trusted: Option<&[u8; 32]>,
 ) -> Result<Result<VerifiedChain, AuditChainError>, Failure> {

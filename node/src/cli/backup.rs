@@ -3,11 +3,14 @@
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use conclave_client::input;
 use conclave_client::output::{OutputFormat, print_bytes, print_note, refuse_journal};
 use conclave_client::progress::Progress;
+use conclave_client::time_arg::duration;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use conclave_server::backup::{self, BackupInfo};
@@ -22,6 +25,7 @@ use serde_json::json;
 use super::backup_store::{self, KeyArgs, ListArgs, SelectionArgs};
 use super::config_arg::ConfigArg;
 use super::connection::NodeArg;
+use super::rehearsal;
 use super::stdout::{is_stdout, label};
 use super::unseal::PassphraseArg;
 
@@ -50,6 +54,18 @@ Examples:
   conclave backup verify --config n1.toml conclave-2026-11-22.backup
   conclave backup verify --master-key-file n1-master.key conclave-2026-11-22.backup")]
     Verify(VerifyArgs),
+    /// Restore a backup into a temporary directory, start it, and test that it works.
+    #[command(after_help = "\
+The command restores the newest backup in the configured store, or FILE, as a rehearsal on loopback ports.
+It decrypts every value, logs in to each account, verifies the audit chain, and then deletes the data. It
+is safe to run beside a production node. The temporary directory is created in TMPDIR.
+
+The exit code is 0 only if every step succeeds and the backup is not older than --max-age.
+
+Examples:
+  conclave backup rehearse --config n1.toml --max-age 3h
+  conclave backup rehearse --config n1.toml conclave-2026-11-22.backup")]
+    Rehearse(RehearseArgs),
     /// Generate the key that encrypts scheduled backups.
     Key(KeyArgs),
     /// List the verified backups in the backup store.
@@ -88,6 +104,30 @@ pub struct VerifyArgs {
     file: PathBuf,
 }
 
+/// Arguments of `backup rehearse`.
+#[derive(Debug, Args)]
+pub struct RehearseArgs {
+    #[command(flatten)]
+    config: ConfigArg,
+    /// File that contains the backup key, or the master key or passphrase of the node that created the backup.
+    /// Defaults to the key source in the configuration file.
+    #[arg(long, value_name = "FILE")]
+    backup_key_file: Option<PathBuf>,
+    /// Exit with code 1 if the backup is older than this, such as 3h or 2d.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    max_age: Option<Duration>,
+    /// Set by the command itself, for its first child process.
+    #[arg(long, value_name = "DIR", hide = true)]
+    restore_in: Option<PathBuf>,
+    /// Set by the command itself, for its second child process.
+    #[arg(long, value_name = "DIR", hide = true)]
+    test_in: Option<PathBuf>,
+    #[command(flatten)]
+    selection: SelectionArgs,
+    /// The backup file. Defaults to the newest backup in the store.
+    file: Option<PathBuf>,
+}
+
 /// Arguments of `restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
@@ -98,8 +138,12 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "FILE")]
     backup_key_file: Option<PathBuf>,
     /// Configuration file of the node that created the backup. Its `[unseal]` section is used for decryption.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with = "from")]
     backup_config: Option<PathBuf>,
+    /// Create a rehearsal: a cluster that serves clients, but changes nothing outside itself, such as databases and
+    /// backup stores. It can never become a production cluster.
+    #[arg(long)]
+    rehearsal: bool,
     #[command(flatten)]
     passphrase: PassphraseArg,
     #[command(flatten)]
@@ -128,7 +172,7 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
     let mut bytes = Progress::in_mebibytes("MiB restored");
     let read = |found: &BackupInfo, more: usize| bytes.advance_bytes(found.state_bytes, more);
     let path = backup.path.clone();
-    let restored = restore::restore(&config, backup, secret, read);
+    let restored = restore::restore(&config, backup, secret, args.rehearsal, read);
     let restored = restored.await.map_err(|failure| match args.file {
         Some(_) => failure,
         None => args.selection.suggest_previous(&config, &path, failure),
@@ -142,6 +186,7 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
         ))
         .then(format_args!("Node {} ({}) is the only member.", restored.node_id, restored.name))
         .then(restored.trust.to_text(&restored.root_certificate))
+        .then(Text::lines(restored.rehearsal.then_some(rehearsal::NOTICE)))
         .then(format_args!("Start the node: {}", start_command(&config.file)))
     })
 }
@@ -231,18 +276,47 @@ fn matching_store_key(config: &Config, file: &Path) -> Option<MasterKey> {
     backup::open(file, &key).is_ok().then_some(key)
 }
 
-fn verify(args: &VerifyArgs) -> Result<BackupInfo, Failure> {
+/// The key of a backup file, from `key_file` or else from the configuration.
+fn key_of_file(
+    file: &Path,
+    key_file: Option<&Path>,
+    config: &ConfigArg,
+) -> Result<MasterKey, Failure> {
     let unlock = |source: BackupKeySource<'_>| {
-        unlock_backup(&backup::read_seal_config(&args.file)?, source, prompt_passphrase)
+        unlock_backup(&backup::read_seal_config(file)?, source, prompt_passphrase)
             .map(|(key, _)| key)
     };
-    let key = if let Some(path) = &args.master_key_file {
-        unlock(BackupKeySource::File(path, None))?
-    } else {
-        let config = args.config.load()?;
-        matching_store_key(&config, &args.file)
-            .map_or_else(|| unlock(BackupKeySource::Unseal(&config.unseal)), Ok)?
+    if let Some(path) = key_file {
+        return unlock(BackupKeySource::File(path, None));
+    }
+    let config = config.load()?;
+    matching_store_key(&config, file)
+        .map_or_else(|| unlock(BackupKeySource::Unseal(&config.unseal)), Ok)
+}
+
+async fn rehearse(args: &RehearseArgs, output: OutputFormat) -> Result<ExitCode, Failure> {
+    let config = args.config.load()?;
+    if let Some(directory) = &args.test_in {
+        Box::pin(rehearsal::test_in(directory, &config, args.max_age, output)).await?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let Some(directory) = &args.restore_in else { return rehearsal::supervise().await };
+    let key_file = args.backup_key_file.as_deref();
+    let backup = match &args.file {
+        Some(file) => backup::open(file, &key_of_file(file, key_file, &args.config)?)?,
+        None => args.selection.open(&config, key_file)?,
     };
+    let path = backup.path.clone();
+    let restored = Box::pin(rehearsal::restore_in(directory, &config, backup)).await;
+    restored.map_err(|failure| match args.file {
+        Some(_) => failure,
+        None => args.selection.suggest_previous(&config, &path, failure),
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn verify(args: &VerifyArgs) -> Result<BackupInfo, Failure> {
+    let key = key_of_file(&args.file, args.master_key_file.as_deref(), &args.config)?;
     let mut bytes = Progress::in_mebibytes("MiB read");
     let verified = backup::open(&args.file, &key)?
         .verify(|found, more| bytes.advance_bytes(found.state_bytes, more));
@@ -270,8 +344,9 @@ fn info_text(info: &BackupInfo) -> Text {
 ///
 /// # Errors
 /// As the command says.
-pub async fn backup(command: BackupCommand, output: OutputFormat) -> Result<(), Failure> {
-    match command {
+pub async fn backup(command: BackupCommand, output: OutputFormat) -> Result<ExitCode, Failure> {
+    let done = match command {
+        BackupCommand::Rehearse(args) => return rehearse(&args, output).await,
         BackupCommand::Create(args) => create(&args, output).await,
         BackupCommand::Key(args) => backup_store::create_key(&args, output),
         BackupCommand::List(args) => backup_store::list(&args, output).await,
@@ -291,5 +366,6 @@ pub async fn backup(command: BackupCommand, output: OutputFormat) -> Result<(), 
                 }
             }
         }
-    }
+    };
+    done.map(|()| ExitCode::SUCCESS)
 }

@@ -44,7 +44,7 @@ pub struct ListArgs {
 pub(super) struct SelectionArgs {
     /// Restore the newest verified backup in this directory or bucket, such as `s3://BUCKET/PREFIX`. The key,
     /// endpoint and credentials are taken from the `[backup]` section.
-    #[arg(long, value_name = "STORE", conflicts_with_all = ["file", "backup_config"])]
+    #[arg(long, value_name = "STORE", conflicts_with = "file")]
     from: Option<String>,
     /// Ignore backups that were created after this time, such as 2h, 2026-11-22 or 2026-11-22T10:00:00Z.
     #[arg(long, value_name = "TIME", conflicts_with = "file", value_parser = past_time)]

@@ -88,8 +88,8 @@ if they can still form a majority. If the cluster has a passive site with a majo
 `conclave site promote` instead.
 
 Once it is started, the recovered node fences the old members that it can reach, so that they stop serving
-clients. A cluster that has kept its majority refuses this. To create a copy of a running cluster, use
-`conclave restore` instead.
+clients. A cluster that has kept its majority refuses this. To practice on a copy of a data directory, add
+--rehearsal.
 
 Examples:
   conclave cluster recover --config n3.toml                       prompt for confirmation
@@ -208,6 +208,10 @@ pub struct RecoverArgs {
     /// ID of the old cluster. Skips the confirmation prompt.
     #[arg(long, value_name = "CLUSTER_ID")]
     confirm: Option<String>,
+    /// Turn a copy of a member's data directory into a rehearsal, which neither contacts nor fences the other
+    /// members, and changes nothing outside itself.
+    #[arg(long)]
+    rehearsal: bool,
     #[command(flatten)]
     passphrase: PassphraseArg,
 }
@@ -411,9 +415,19 @@ pub async fn account(command: AccountCommand, output: OutputFormat) -> Result<()
 async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure> {
     let config = args.config.load()?;
     let typed = become_node_user(&config, args.passphrase.existing_passphrase(&config)?)?;
-    let survivor = recover::inspect(&config, typed.as_ref())?;
+    let survivor = recover::inspect(&config, typed.as_ref(), args.rehearsal)?;
     let account = &survivor.status;
-    print_note(account.to_text());
+    if survivor.rehearsal {
+        print_note(format_args!(
+            "This permanently turns {}, the data directory of {} in cluster {}, into a rehearsal. \
+             Continue only if it is a copy.",
+            config.node.data.display(),
+            account.name,
+            account.cluster_id
+        ));
+    } else {
+        print_note(account.to_text());
+    }
     if let Some(warning) = &survivor.root_warning {
         print_note(Text::line(warning));
     }
@@ -423,9 +437,11 @@ async fn recover(args: &RecoverArgs, output: OutputFormat) -> Result<(), Failure
         let (name, cluster) = (&recovered.name, &recovered.cluster_id);
         Text::line(format_args!("{name} is the only node of the new cluster {cluster}."))
             .then(format_args!("Start the node: {}", start_command(&config.file)))
-            .then(
-                "Wipe the data directories of all other nodes and join them again with new seeds.",
-            )
+            .then(if recovered.rehearsal {
+                super::rehearsal::NOTICE
+            } else {
+                "Wipe the data directories of all other nodes and join them again with new seeds."
+            })
             .then(recovered.trust.to_text(&recovered.root_certificate))
     })
 }

@@ -24,6 +24,7 @@ pub mod key_recovery;
 pub mod keys;
 mod kubernetes;
 mod man_pages;
+mod rehearsal;
 mod search;
 mod site;
 mod site_lost;
@@ -424,7 +425,7 @@ pub async fn run(cli: Cli) -> Result<std::process::ExitCode, Failure> {
         Command::Unseal(args) => unseal::unseal(args, output).await?,
         Command::Config(command) => config::config(command, output).await?,
         Command::Keys(command) => keys::keys(command, output).await?,
-        Command::Backup(command) => backup::backup(command, output).await?,
+        Command::Backup(command) => return backup::backup(command, output).await,
         Command::Restore(args) => backup::restore(args, output).await?,
         Command::Audit(command) => audit::audit(command, output).await?,
         Command::History(args) => history::history(args, output).await?,

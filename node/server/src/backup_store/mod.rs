@@ -23,4 +23,5 @@ pub(crate) use directory::ensure_space;
 pub use key::load_key;
 pub use selection::Selection;
 pub(crate) use upload::{BACKUP_JOB, back_up, count_expired, inspect_newest, record_failure};
+pub(crate) use verify::read_everything;
 pub use verify::verify_deeply;

@@ -23,11 +23,15 @@ pub fn verify_deeply(mut backup: OpenBackup, parent: &Path) -> Result<(), Failur
     let state = StateStore::open(&datadir).context(Exit::Fault, &what)?;
     backup.reader.install(&state, drop).map_err(|error| backup_failure(&backup.path, &error))?;
     read_everything(&state, &backup.reader.contents().root_key)
+        .map(drop)
         .context(Exit::Failed, backup.path.display())
 }
 
-/// Reads the rows that are not loaded into memory.
-fn read_everything(state: &StateStore, root: &RootKey) -> Result<(), StorageError> {
+/// Reads the rows that are not loaded into memory. Returns the cipher, and how many values it has decrypted.
+pub(crate) fn read_everything(
+    state: &StateStore,
+    root: &RootKey,
+) -> Result<(Cipher, usize), StorageError> {
     // This decodes the audit chain.
     state.state_hash()?;
     let mut next = 0;
@@ -37,5 +41,7 @@ fn read_everything(state: &StateStore, root: &RootKey) -> Result<(), StorageErro
     let keyring = state.read(|view| view.state.keyring().cloned());
     let keyring =
         keyring.ok_or_else(|| StorageError::Key("the backup has no keyring".to_owned()))?;
-    open_all_values(state, &Cipher::new(root, &Keyring::unwrap(&keyring, root)?))
+    let cipher = Cipher::new(root, &Keyring::unwrap(&keyring, root)?);
+    let count = open_all_values(state, &cipher)?;
+    Ok((cipher, count))
 }

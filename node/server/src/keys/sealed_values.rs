@@ -19,17 +19,22 @@ const PAGE_RESOURCES: usize = 32;
 /// A page of the trash ends at this size, so that it fits into one command.
 const TRASH_PAGE_BYTES: usize = 1 << 20;
 
-/// Checks that every sealed value can be decrypted, by a pass whose results are discarded.
-pub(crate) fn open_all_values(state: &StateStore, cipher: &Cipher) -> Result<(), StorageError> {
-    let mut after = None;
-    while let Some(last) = read_page(state, cipher, after.as_ref(), |_, _| true)?.last {
+/// Checks that every sealed value can be decrypted, by a pass whose results are discarded. Returns their number.
+pub(crate) fn open_all_values(state: &StateStore, cipher: &Cipher) -> Result<usize, StorageError> {
+    let (mut count, mut after) = (0, None);
+    loop {
+        let page = read_page(state, cipher, after.as_ref(), |_, _| true)?;
+        count += page.values.len();
+        let Some(last) = page.last else { break };
         after = Some(last);
     }
     let mut after = None;
-    while let Some(last) = read_trash_page(state, cipher, after.as_ref(), |_, _| true)?.last {
+    loop {
+        let page = read_trash_page(state, cipher, after.as_ref(), |_, _| true)?;
+        count += page.values.len();
+        let Some(last) = page.last else { return Ok(count) };
         after = Some(last);
     }
-    Ok(())
 }
 
 /// As [`ResealPage`], for the trash.

@@ -2,6 +2,7 @@
 
 pub mod bootstrap;
 pub mod recover;
+pub mod rehearsal;
 pub mod reinitialize;
 pub mod restore;
 pub mod survivor_status;

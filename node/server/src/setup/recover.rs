@@ -33,6 +33,7 @@ use crate::config::Config;
 use crate::data_dir::{NodeDir, NodeFile};
 use crate::membership::former_cluster::{FormerCluster, FormerMember};
 use crate::membership::members::voter_info;
+use crate::membership::rehearsal_id::{is_rehearsal, marked_if};
 use crate::membership::seed::SeedRole;
 use crate::process::systemd::start_command;
 
@@ -47,6 +48,8 @@ pub struct Survivor {
     master: MasterKey,
     node: NodeFile,
     former_members: Vec<FormerMember>,
+    /// Whether it becomes a rehearsal.
+    pub rehearsal: bool,
     /// Its condition.
     pub status: SurvivorStatus,
     /// Set if the recovery would replace the root certificate.
@@ -58,6 +61,8 @@ pub struct Survivor {
 pub struct Recovered {
     /// The new cluster.
     pub cluster_id: String,
+    /// Whether it is a rehearsal.
+    pub rehearsal: bool,
     /// This node's id, as before.
     pub node_id: u64,
     /// Its name.
@@ -72,11 +77,15 @@ pub struct Recovered {
 }
 
 /// Inspects the stopped node in the configured data directory, and whether the other members
-/// respond. `passphrase` is set if a person typed it.
+/// respond. `passphrase` is set if a person typed it. A rehearsal contacts no member, and its copies stay rehearsals.
 ///
 /// # Errors
 /// When the node runs, its directory is damaged, or the cluster still has its majority.
-pub fn inspect(config: &Config, passphrase: Option<&Secret>) -> Result<Survivor, Failure> {
+pub fn inspect(
+    config: &Config,
+    passphrase: Option<&Secret>,
+    rehearsal: bool,
+) -> Result<Survivor, Failure> {
     let folder = NodeDir::new(&config.node.data);
     let node = folder.read_node(&config.node.name)?;
     let datadir = Datadir::open(&config.node.data, FailPoints::new());
@@ -95,6 +104,12 @@ pub fn inspect(config: &Config, passphrase: Option<&Secret>) -> Result<Survivor,
         );
         return Err(Failure::new(Exit::Refused, text));
     }
+    if rehearsal && begun.as_deref().is_some_and(|id| !is_rehearsal(id)) {
+        let text = "an interrupted recovery of this node was not a rehearsal; finish it without \
+                    --rehearsal, or rehearse with another copy";
+        return Err(Failure::new(Exit::Refused, text));
+    }
+    let rehearsal = rehearsal || node.is_rehearsal() || begun.as_deref().is_some_and(is_rehearsal);
     let begun = begun.is_some();
     let (log, state) = open_storage(&datadir)?;
     if state.read(|view| view.state.keyring().is_none()) {
@@ -102,7 +117,11 @@ pub fn inspect(config: &Config, passphrase: Option<&Secret>) -> Result<Survivor,
             format!("{} does not have the cluster's state yet; recover another node", node.name);
         return Err(Failure::new(Exit::Refused, text));
     }
-    let (others, former_members) = state.read(|view| other_members(view.state, node.node_id));
+    let (others, former_members) = if rehearsal {
+        (Vec::new(), Vec::new())
+    } else {
+        state.read(|view| other_members(view.state, node.node_id))
+    };
     let sites = state.sites();
     let applied = state.applied_index();
     let account = SurvivorStatus {
@@ -118,7 +137,9 @@ pub fn inspect(config: &Config, passphrase: Option<&Secret>) -> Result<Survivor,
         begun,
         replaced_by: retired_by(&log).context(Exit::Fault, "storage")?,
     };
-    account.ensure_majority_lost(start)?;
+    if !rehearsal {
+        account.ensure_majority_lost(start)?;
+    }
     state.read(|view| ensure_certificate_can_be_issued(config, view.state))?;
     let root_warning = state.read(|view| new_root_warning(view.state));
     let config = config.clone();
@@ -129,6 +150,7 @@ pub fn inspect(config: &Config, passphrase: Option<&Secret>) -> Result<Survivor,
         master,
         node,
         former_members,
+        rehearsal,
         status: account,
         root_warning,
     })
@@ -146,12 +168,15 @@ pub async fn recover(survivor: Survivor) -> Result<Recovered, Failure> {
         master,
         node: old,
         former_members,
+        rehearsal,
         status: account,
         ..
     } = survivor;
     // An interrupted attempt may already have replaced the members and the certificate.
     let is_saved = |former: FormerCluster| former.cluster_id == old.cluster_id;
-    if !(account.begun && folder.former_cluster()?.is_some_and(is_saved)) {
+    if rehearsal {
+        folder.forget_other_nodes()?;
+    } else if !(account.begun && folder.former_cluster()?.is_some_and(is_saved)) {
         folder.save_former_cluster(&FormerCluster {
             cluster_id: old.cluster_id.clone(),
             peer_name: own_peer_name(&old.cluster_id, &folder.cluster_certificate(&master)?)?,
@@ -159,7 +184,7 @@ pub async fn recover(survivor: Survivor) -> Result<Recovered, Failure> {
             members: former_members,
         })?;
     }
-    let cluster_id = folder.begin_recovery(&new_cluster_id()?)?;
+    let cluster_id = folder.begin_recovery(&marked_if(rehearsal, new_cluster_id()?))?;
     let me = voter_info(&config, folder.node_key(&master)?.public_key());
     // It reads the state, and may have to apply many entries.
     tokio::task::block_in_place(|| {
@@ -187,7 +212,15 @@ pub async fn recover(survivor: Survivor) -> Result<Recovered, Failure> {
     let trust = reinitialize_cluster(&config, &folder, &datadir, &master, &node, event).await?;
     folder.finish_recovery(&node)?;
     let root_certificate = folder.root_certificate();
-    Ok(Recovered { cluster_id, node_id, name, root_certificate, trust, survivor: account })
+    Ok(Recovered {
+        cluster_id,
+        rehearsal,
+        node_id,
+        name,
+        root_certificate,
+        trust,
+        survivor: account,
+    })
 }
 
 fn other_members(state: &State, me: u64) -> (Vec<OtherMember>, Vec<FormerMember>) {

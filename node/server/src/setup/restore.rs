@@ -19,6 +19,7 @@ use crate::config::Config;
 use crate::data_dir::owner::become_node_user;
 use crate::data_dir::{NodeDir, NodeFile};
 use crate::membership::members::voter_info;
+use crate::membership::rehearsal_id::{is_rehearsal, marked_if};
 use crate::membership::seed::SeedRole;
 use crate::unseal::{self, SealConfig};
 
@@ -27,6 +28,8 @@ use crate::unseal::{self, SealConfig};
 pub struct Restored {
     /// The new cluster.
     pub cluster_id: String,
+    /// Whether it is a rehearsal.
+    pub rehearsal: bool,
     /// This node's id in it.
     pub node_id: u64,
     /// Its name.
@@ -59,7 +62,8 @@ pub fn ensure_not_set_up(config: &Config) -> Result<(), Failure> {
 
 /// Restores a backup into the configured, empty data directory as the first node of a new cluster.
 /// `secret` is the new node's own secret, if
-/// it was read already. `read` is called with the number of bytes read.
+/// it was read already. `read` is called with the number of bytes read. The backup of a rehearsal
+/// becomes a rehearsal even without `rehearsal`.
 ///
 /// # Errors
 /// When the directory is not empty, the backup cannot be opened or is damaged, or a step fails. An
@@ -68,6 +72,7 @@ pub async fn restore(
     config: &Config,
     backup: OpenBackup,
     secret: Option<Secret>,
+    rehearsal: bool,
     read: impl FnMut(&BackupInfo, usize),
 ) -> Result<Restored, Failure> {
     let data = &config.node.data;
@@ -77,7 +82,8 @@ pub async fn restore(
     folder.begin_setup()?;
     let datadir = Datadir::open(data, FailPoints::new()).context(Exit::Fault, "data directory")?;
     let (master, sealing) = unseal::create_master_key(config, secret).await?;
-    let cluster_id = new_cluster_id()?;
+    let rehearsal = rehearsal || is_rehearsal(&backup.info.cluster_id);
+    let cluster_id = marked_if(rehearsal, new_cluster_id()?);
     let described = backup.info.clone();
     // It reads and writes the whole state.
     let node_id = tokio::task::block_in_place(|| {
@@ -104,7 +110,15 @@ pub async fn restore(
     let trust = reinitialize_cluster(config, &folder, &datadir, &master, &node, event).await?;
     folder.write_node(&node)?;
     let root_certificate = folder.root_certificate();
-    Ok(Restored { cluster_id, node_id, name, root_certificate, trust, backup: described })
+    Ok(Restored {
+        cluster_id,
+        rehearsal,
+        node_id,
+        name,
+        root_certificate,
+        trust,
+        backup: described,
+    })
 }
 
 /// Fills the data directory with the state, keys and certificates of a backup; returns the node's
