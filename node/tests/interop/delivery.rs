@@ -75,6 +75,11 @@ fn mysql_users_are_leased_and_rotation_alternates_between_two_users() {
 }
 
 #[test]
+fn rehearsals_leave_the_database_the_store_and_the_live_cluster_unchanged() {
+    run_with_machines("rehearsal.py");
+}
+
+#[test]
 fn aws_credentials_come_from_sts_with_valid_signatures() {
     run_script("aws.py");
 }
