@@ -16,6 +16,7 @@ pub use former_paths::*;
 use conclave_client::output::{check_write, print_note};
 use conclave_common::exit::{Exit, Failure};
 use conclave_server::process::raft_runtime;
+use conclave_server::process::termination::terminate;
 
 /// Runs the program with a command line, the program's name first. Other binaries of the workspace
 /// call it too, so that they can start themselves again as nodes.
@@ -58,10 +59,7 @@ fn run(args: Vec<OsString>) -> ExitCode {
         scope.spawn(|| raft_runtime::stop_raft_runtime(within));
         runtime.shutdown_timeout(within);
     });
-    match ended {
-        Ok(code) => code,
-        Err(failure) => cli::fail(output, &failure),
-    }
+    terminate(ended.unwrap_or_else(|failure| cli::fail(output, &failure)))
 }
 
 /// Makes aws-lc-rs the crypto provider of the process. Calling it again does nothing.

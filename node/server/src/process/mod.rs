@@ -8,3 +8,4 @@ pub mod shutdown;
 pub(crate) mod site_metrics;
 pub mod systemd;
 pub mod telemetry;
+pub mod termination;

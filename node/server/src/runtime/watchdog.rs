@@ -13,6 +13,7 @@ use conclave_common::exit::Exit;
 use tokio::runtime::Handle;
 
 use crate::process::raft_runtime::raft_runtime;
+use crate::process::termination::terminate;
 use crate::running_node::RunningNode;
 
 /// Checks without progress after which the node steps aside, and after which it exits.
@@ -81,7 +82,7 @@ pub fn exit_process(message: String) {
     if logging.is_ok() {
         let _logged = logged.recv_timeout(Duration::from_secs(1));
     }
-    std::process::exit(Exit::Fault as i32);
+    terminate(Exit::Fault.into());
 }
 
 /// Finds out whether a runtime still runs its tasks.
