@@ -365,13 +365,19 @@ fn condition_of(
         };
         return ("Failed", Some(format!("it is not yet valid; if the clocks are right, {remedy}")));
     }
+    let is_abandoned = plan::is_import_abandoned(state, now);
+    if is_abandoned && state.newest_certificate(ROOT_CA).is_some_and(|(newest, _)| newest == key) {
+        let text = "the CA that was imported under this root was discarded, has expired or has an exposed \
+         key; import another one, or run conclave cluster cert rotate-ca to stop trusting the root";
+        return ("Failed", Some(text.to_owned()));
+    }
     let prepared = plan::prepared_root(state);
     if prepared == Some(key) || key.name == plan::PREPARED_CA {
         let next = "add it to the trust store of every client (conclave cluster cert export-ca), then run \
          conclave cluster cert rotate-ca --activate";
         return ("Prepared", Some(next.to_owned()));
     }
-    let is_in_use = prepared.is_some() && plan::active_root(state) == Some(key);
+    let is_in_use = (prepared.is_some() || is_abandoned) && plan::active_root(state) == Some(key);
     if is_in_use && now < certificate.renew_at {
         return ("Ready", None);
     }

@@ -369,6 +369,12 @@ impl ClusterIssuer<'_> {
         })?;
         let request = self.open(request_key)?;
         let found = import::check_authority(chain_pem, &request, roots_pem, self.now)?;
+        if plan::has_exposed_key(self.state, &parse_chain(&found.chain_pem)?[0]) {
+            return refused(
+                "the CSR is from before conclave keys rotate-all, so its key is exposed; have this \
+                 certificate revoked, and create a new CSR with conclave cluster cert request",
+            );
+        }
         let issued = CertificateWithKey { certificate_pem: found.chain_pem.clone(), ..request };
         self.check_authority(&issued, &found.root_pem)?;
         Ok((issued, found))
@@ -633,7 +639,7 @@ fn not_found(what: &str) -> CertificateError {
 #[cfg(test)]
 mod tests {
     use conclave_domain::cluster_ca::{CertificateRecord, RenewalStatus};
-    use conclave_domain::effect::{Effect, Row};
+    use conclave_domain::effect::{Effect, Row, RowKey};
     use conclave_domain::records::ClusterMember;
     use conclave_storage::seal::{Keyring, RootKey};
 
@@ -844,6 +850,44 @@ mod tests {
         cluster.install(&certificates);
         let leaf = cluster.issuer(NOW).next_generation(CLUSTER_CERT, &[]).unwrap();
         check::verify_chain(&pem, &leaf.issued.certificate_pem, NOW).unwrap();
+    }
+
+    #[test]
+    fn waiting_import_is_abandoned_if_its_csr_is_replaced_or_removed() {
+        struct Everybody;
+        impl plan::LoadedByMembers for Everybody {
+            fn trusts(&self, _: u64, _: &CertificateKey) -> bool {
+                true
+            }
+            fn presents(&self, _: u64, _: &CertificateKey) -> bool {
+                true
+            }
+        }
+        let step = |cluster: &TestCluster, retention| {
+            plan::next_step(&cluster.state, &[], &Everybody, NOW, retention)
+        };
+        for is_replaced in [true, false] {
+            let (mut cluster, authority) = (TestCluster::new(), ExternalAuthority::new());
+            let csr = cluster.issuer(NOW).request().unwrap();
+            let signed = authority.sign(&csr.issued.certificate_pem, |_| {});
+            let csr_key = csr.key.clone();
+            cluster.install(&[csr]);
+            let waiting =
+                cluster.issuer(NOW).import_signed_authority(&signed, &authority.pem).unwrap();
+            cluster.install(&waiting);
+            assert_eq!(step(&cluster, NOW), Some(CertificateStep::UseRoot(waiting[0].key.clone())));
+            if is_replaced {
+                let csr = cluster.issuer(NOW).request().unwrap();
+                cluster.install(&[csr]);
+            } else {
+                for key in [csr_key, waiting[1].key.clone()] {
+                    cluster.state.apply(&Effect::Delete(RowKey::Certificate(key)));
+                }
+            }
+            assert_eq!(step(&cluster, NOW), None);
+            let root_is_due = Timestamp(NOW.0 + 9 * 365 * DAY);
+            assert_eq!(step(&cluster, root_is_due), Some(CertificateStep::PublishRoot));
+        }
     }
 
     #[test]

@@ -62,7 +62,15 @@ pub fn next_step(
 ) -> Option<CertificateStep> {
     let (newest_root, root) = state.newest_certificate(ROOT_CA)?;
     let in_rotation = state.certificates().filter(|(key, _)| key.name == ROOT_CA).count() > 1;
-    if in_rotation {
+    if is_import_abandoned(state, now) {
+        // The newest root cannot be retired, so it stays until the active one is replaced.
+        let active = state.certificate_by_key(active_root(state)?)?;
+        let is_due =
+            renewal_reason(state, active, now, retention).is_some() && may_rotate_root(active);
+        if is_due || root.renewal == RenewalStatus::Issuing {
+            return Some(CertificateStep::PublishRoot);
+        }
+    } else if in_rotation {
         let cannot_finish = unused_root(state, now).is_none() && needs_new_root(state, now);
         if cannot_finish && root.renewal == RenewalStatus::Issuing {
             return Some(CertificateStep::PublishRoot);
@@ -242,7 +250,28 @@ pub fn needs_new_root(state: &State, now: Timestamp) -> bool {
 /// The newest root, if it is valid and has not signed the cluster's CA yet.
 pub fn unused_root(state: &State, now: Timestamp) -> Option<&CertificateKey> {
     let (newest, _) = state.newest_certificate(ROOT_CA)?;
-    (active_root(state) != Some(newest) && is_valid_at(state, newest, now)).then_some(newest)
+    let is_usable = is_valid_at(state, newest, now) && !is_import_abandoned(state, now);
+    (active_root(state) != Some(newest) && is_usable).then_some(newest)
+}
+
+/// Whether the newest root was imported for a CA that was discarded, or became unusable, while it waited for the
+/// members to trust that root.
+pub(super) fn is_import_abandoned(state: &State, now: Timestamp) -> bool {
+    let Some((newest, root)) = state.newest_certificate(ROOT_CA) else { return false };
+    let is_waiting = || {
+        let (key, request) = state.newest_certificate(&format!("{CSR_PREFIX}{CLUSTER_CA}"))?;
+        let chain = file::certificates(request.certificate.chain_pem.as_bytes()).ok()?;
+        Some(is_valid_at(state, key, now) && !has_exposed_key(state, chain.first()?))
+    };
+    root.certificate.origin == CertificateOrigin::Imported
+        && active_root(state) != Some(newest)
+        && is_waiting() != Some(true)
+}
+
+/// Whether the key of an imported certificate existed before `keys rotate-all`.
+pub(super) fn has_exposed_key(state: &State, certificate: &conclave_x509::Certificate) -> bool {
+    let mark = Mark::of(certificate.public_key.der());
+    state.compromise().is_some_and(|latest| latest.exposed.contains(&mark))
 }
 
 /// External roots are replaced only on request.

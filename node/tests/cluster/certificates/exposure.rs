@@ -219,9 +219,10 @@ async fn keys_that_an_external_ca_has_certified_are_listed_until_they_are_replac
         (roots.matches("BEGIN").count() == 1).then_some(()).ok_or(roots)
     })
     .await;
-    for line in ["cluster cert request", "keys rotate-all --yes --no-wait"] {
-        operator.ok(line).await;
-    }
+    let prepare = "cluster cert import cluster-ca --prepare";
+    operator.certify(&company, "cluster cert request", prepare).await;
+    operator.ok("keys rotate-all --yes --no-wait").await;
+    operator.run("cluster cert rotate-ca --activate").await.assert_exit_code(7);
 
     operator.remedy("csr").await;
     assert_eq!(operator.exposed("cluster-ca").await["count"], 1);
