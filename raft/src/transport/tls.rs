@@ -7,8 +7,8 @@
 //! each connection is verified with the current roots.
 //!
 //! Finally, the handshake accepts a chain that is valid at another time than now. Members prove their node keys,
-//! which do not expire, and they need a quorum to replace an expired CA. Wherever no member's key is proven, the
-//! certificate is the only credential, and [`Tls::check_valid_now`] must be called.
+//! which do not expire, and they need a quorum to replace an expired CA. Before a peer that has proven no member's
+//! key is trusted with anything, [`Tls::check_valid_now`] must be called.
 //!
 //! A client may omit its certificate, because an inquiry must work after the CA was replaced. The acceptor allows such
 //! a connection nothing else.

@@ -214,10 +214,15 @@ impl QuicEndpoint {
             }
         };
         let who = if proven.lane == Lane::Join {
-            self.tls.check_valid_now(connection).map_err(|error| Rejection {
-                severity: Severity::Suspicious,
-                ..Rejection::from(error.to_string())
-            })?;
+            // Members use this lane to find the voters, and to announce a recovery.
+            let list = node.members.list();
+            let is_member = list.members.values().any(|one| one.info.node_key == proven.node_key);
+            if !is_member || has_seed_certificate(connection) {
+                self.tls.check_valid_now(connection).map_err(|error| Rejection {
+                    severity: Severity::Suspicious,
+                    ..Rejection::from(error.to_string())
+                })?;
+            }
             PeerKind::Joiner(proven.node_key)
         } else if has_seed_certificate(connection) {
             return Err(Rejection {
