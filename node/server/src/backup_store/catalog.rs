@@ -67,15 +67,36 @@ impl Catalog {
         selection: &Selection,
         key: &MasterKey,
     ) -> Result<OpenBackup, Failure> {
-        let all = self.verified()?;
+        // A backup that has lost its data is damaged, and must not be passed over.
+        let objects = self.objects()?;
+        let all: Vec<_> =
+            objects.iter().filter_map(|one| BackupName::parse(one, MANIFEST)).collect();
         let newest = selection.newest(&all, &self.location)?;
-        self.open_backup(newest, key).map_err(|failure| {
-            // A damaged header looks like a wrong key, or like a file that is not a backup.
-            let has_key = || self.describe(newest).is_some_and(|info| info.master_key == key.id());
-            if failure.exit == Exit::Failed || (failure.exit == Exit::Configuration && has_key()) {
-                return self.suggest_previous(Path::new(&newest.object(DATA)), failure);
+        let object = newest.object(DATA);
+        let opened = if objects.contains(&object) {
+            self.open_backup(newest, key)
+        } else {
+            let text =
+                format!("{} has the description of {object}, but not that file", self.location);
+            Err(Failure::new(Exit::Failed, text))
+        };
+        opened.map_err(|failure| {
+            if ![Exit::Failed, Exit::Configuration].contains(&failure.exit) {
+                return failure;
             }
-            failure
+            // A damaged header looks like a wrong key, or like a file that is not a backup.
+            match self.describe(newest).filter(|_| failure.exit == Exit::Configuration) {
+                Some(info) if info.master_key != key.id() => {
+                    let text = format!(
+                        "{object} was encrypted with the backup key {}, but the given key is {}; \
+                         specify the right one with --backup-key-file",
+                        info.master_key,
+                        key.id()
+                    );
+                    Failure::new(Exit::Configuration, text)
+                }
+                Some(_) | None => self.suggest_previous(Path::new(&object), failure),
+            }
         })
     }
 
@@ -157,5 +178,30 @@ impl Catalog {
 
     pub(super) fn failure(&self, action: &str, error: &io::Error) -> Failure {
         Failure::new(Exit::Unavailable, format!("cannot {action} {}: {error}", self.location))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn newest_backup_without_its_data_is_not_passed_over() {
+        let dir = tempfile::tempdir().unwrap();
+        let [older, newest] = [1, 2].map(|index| BackupName {
+            at: Timestamp(0),
+            index,
+            cluster: "ab".repeat(16),
+            timeline: "ab".repeat(4),
+        });
+        for object in [older.object(DATA), older.object(MANIFEST), newest.object(MANIFEST)] {
+            std::fs::write(dir.path().join(object), "").unwrap();
+        }
+        let catalog = Catalog::open(&StoreConfig::Directory(dir.path().to_owned())).unwrap();
+        let key = MasterKey::create(&dir.path().join("key")).unwrap();
+        let opened = catalog.open_newest(&Selection::default(), &key);
+        let failure = opened.err().unwrap();
+        assert_eq!(failure.exit, Exit::Failed);
+        assert!([older, newest].iter().all(|name| failure.message.contains(&name.object(DATA))));
     }
 }

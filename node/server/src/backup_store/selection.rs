@@ -58,13 +58,18 @@ impl Selection {
             );
             return Err(ambiguity(&problem, timelines.into_values()));
         }
-        if let Some(excluded) = self.older_state_with_later_date(&names, newest) {
-            let safe = latest(in_time().filter(|name| name.index < excluded.index));
+        let later = older_states_with_later_dates(&names, newest);
+        if let Some(first) = later.clone().min_by_key(|name| name.index) {
+            let safe = self.before.and(latest(in_time().filter(|name| name.index < first.index)));
+            let last = later.max_by_key(|name| name.at).filter(|last| *last != first);
             let problem = format!(
                 "the dates of the backups in {location} contradict their order, so a clock was \
-                 wrong; select a backup with --name instead of --before:"
+                 wrong or a node was reset to an earlier state; select a backup with --name:"
             );
-            return Err(ambiguity(&problem, safe.into_iter().chain([excluded, newest])));
+            return Err(ambiguity(
+                &problem,
+                [safe, Some(first), last, Some(newest)].into_iter().flatten(),
+            ));
         }
         Ok(newest)
     }
@@ -79,19 +84,6 @@ impl Selection {
 
     fn is_in_time(&self, name: &BackupName) -> bool {
         self.before.is_none_or(|before| name.at.seconds() <= before.seconds())
-    }
-
-    /// If there is one, `newest` may contain changes from after `before`.
-    fn older_state_with_later_date<'a>(
-        &self,
-        names: &[&'a BackupName],
-        newest: &BackupName,
-    ) -> Option<&'a BackupName> {
-        let excluded = names.iter().copied().filter(|name| !self.is_in_time(name));
-        excluded
-            .filter(|name| name.timeline == newest.timeline && name.index < newest.index)
-            .filter(|name| name.at > newest.at.after(DATING_ERROR))
-            .min_by_key(|name| name.index)
     }
 
     fn not_found(&self, location: &str) -> Failure {
@@ -119,6 +111,18 @@ pub(super) fn previous<'a>(all: &'a [BackupName], name: &BackupName) -> Option<&
 /// The backup with the newest state. Dates only break ties, because clocks can be wrong.
 fn latest<'a>(names: impl Iterator<Item = &'a BackupName>) -> Option<&'a BackupName> {
     names.max_by_key(|name| (name.index, name.at))
+}
+
+/// If there is one, `newest` may be from an abandoned history, or contain changes from after its date.
+fn older_states_with_later_dates<'a>(
+    names: &[&'a BackupName],
+    newest: &BackupName,
+) -> impl Iterator<Item = &'a BackupName> + Clone {
+    names.iter().copied().filter(move |name| {
+        name.timeline == newest.timeline
+            && name.index < newest.index
+            && name.at > newest.at.after(DATING_ERROR)
+    })
 }
 
 /// A promotion raises the index above that of the replaced timeline. If that timeline went on nevertheless, the
@@ -203,12 +207,16 @@ mod tests {
     }
 
     #[test]
-    fn wrong_clock_hides_no_backup_and_makes_a_time_ambiguous() {
+    fn wrong_clock_hides_no_backup_and_makes_the_order_ambiguous() {
         let future = store(&[(OLD, 1, 5), (OLD, 9_000_000, 9)]);
         assert_eq!(select(&future, &Selection::default()), Ok(9));
         let backdated = store(&[(OLD, 1, 5), (OLD, 10, 9), (OLD, 2, 12)]);
-        assert_eq!(select(&backdated, &Selection::default()), Ok(12));
-        assert_eq!(select(&backdated, &before(5)), Err(Exit::Usage));
+        for selection in [Selection::default(), before(5)] {
+            assert_eq!(select(&backdated, &selection), Err(Exit::Usage));
+        }
+        let reset = store(&[(OLD, 1, 41), (OLD, 3, 20), (OLD, 4, 25)]);
+        let message = Selection::default().newest(&reset, "the store").unwrap_err().message;
+        assert!(reset.iter().all(|name| message.contains(&name.object(DATA))), "{message}");
         for name in [backdated[0].to_string(), backdated[0].object(DATA)] {
             let named = Selection { name: Some(name), ..Selection::default() };
             assert_eq!(select(&backdated, &named), Ok(5));
