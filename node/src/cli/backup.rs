@@ -16,6 +16,7 @@ use conclave_common::text::Text;
 use conclave_server::backup::{self, BackupInfo};
 use conclave_server::backup_store::{load_key, verify_deeply};
 use conclave_server::config::Config;
+use conclave_server::data_dir::NodeDir;
 use conclave_server::process::systemd::start_command;
 use conclave_server::setup::restore;
 use conclave_server::unseal::{BackupKeySource, SealConfig, backup_master_key};
@@ -165,7 +166,7 @@ pub async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(), Fail
         (backup::open(file, &master)?, secret)
     } else {
         (
-            args.selection.open(&config, args.backup_key_file.as_deref())?,
+            args.selection.open(&config, args.backup_key_file.as_deref(), None)?,
             args.passphrase.new_secret(&config)?,
         )
     };
@@ -302,9 +303,12 @@ async fn rehearse(args: &RehearseArgs, output: OutputFormat) -> Result<ExitCode,
     }
     let Some(directory) = &args.restore_in else { return rehearsal::supervise().await };
     let key_file = args.backup_key_file.as_deref();
-    let backup = match &args.file {
-        Some(file) => backup::open(file, &key_of_file(file, key_file, &args.config)?)?,
-        None => args.selection.open(&config, key_file)?,
+    let backup = if let Some(file) = &args.file {
+        backup::open(file, &key_of_file(file, key_file, &args.config)?)?
+    } else {
+        let node = NodeDir::new(&config.node.data).read_node(&config.node.name).ok();
+        let node = node.filter(|node| !node.is_rehearsal());
+        args.selection.open(&config, key_file, node.map(|node| node.cluster_id))?
     };
     let path = backup.path.clone();
     let restored = Box::pin(rehearsal::restore_in(directory, &config, backup)).await;

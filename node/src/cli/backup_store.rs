@@ -61,10 +61,12 @@ pub(super) struct SelectionArgs {
 }
 
 impl SelectionArgs {
+    /// `own_cluster` applies unless the arguments name a store, a cluster or a backup.
     pub(super) fn open(
         &self,
         config: &Config,
         key_file: Option<&Path>,
+        own_cluster: Option<String>,
     ) -> Result<OpenBackup, Failure> {
         let key_file = key_file.or(config.backup.as_ref().map(|backup| backup.key_file.as_path()));
         let key = load_key(key_file.ok_or_else(|| {
@@ -74,8 +76,9 @@ impl SelectionArgs {
             )
         })?)?;
         let store = find_store(config, self.from.as_deref())?;
+        let own_cluster = own_cluster.filter(|_| self.from.is_none() && self.name.is_none());
         let selection = Selection {
-            cluster: self.cluster.clone(),
+            cluster: self.cluster.clone().or(own_cluster),
             timeline: self.timeline.clone(),
             before: self.before,
             name: self.name.clone(),

@@ -130,7 +130,11 @@ def recovered_copy_of_a_stopped_follower_fences_nobody(live):
 
 
 def one_command_rehearses_the_newest_backup_on_the_live_node(live):
+    # A restore leaves the backups of the earlier cluster in the store.
+    earlier = STORE / f"{'ab' * 16}-abababab-20231114T221320.005Z-7.json"
+    earlier.touch()
     report, _ = live.node.run("backup", "rehearse", "--max-age", "1h")
+    earlier.unlink()
     assert report["passed"] and report["logins"] == 1, report
     assert report["backup"]["cluster_id"] == live.node.status()["cluster_id"]
     live.is_unchanged()
