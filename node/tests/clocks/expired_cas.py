@@ -149,6 +149,7 @@ def three_voters_and_a_follower(ca):
 def activate_new_root(site):
     assert not any(node.is_ready() for node in site.running())
     assert site.roots() == site.root.read_text(), "the clocks alone have replaced the root"
+    assert "ca-invalid" in [problem["code"] for problem in site.nodes[0].status()["health"]["problems"]]
     site.nodes[0].run("cluster", "cert", "rotate-ca", "--activate")
     site.root.write_text(site.roots())
     site.assert_serves()

@@ -130,7 +130,8 @@ async fn reissue(call: &mut Call<'_>, key: &CertificateKey) -> Result<u32, Failu
         }
         if Instant::now() >= deadline {
             let text = format!(
-                "the leader has not issued {name} yet; check later with \
+                "the leader has not issued {name} yet, and may wait up to five minutes for members \
+                that are down; check later with \
                 `conclave cluster cert list`"
             );
             return Err(Failure::new(Exit::Unavailable, text));

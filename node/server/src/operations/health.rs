@@ -13,6 +13,7 @@ use crate::admin::cluster_history::ClusterHistory;
 use crate::admin::health::{Advice, Problem};
 use crate::admin::protocol::{AdminStatus, BackupStatus, ClusterCertificates, MemberStatus};
 use crate::cluster::site_health;
+use crate::cluster_ca::plan;
 use crate::running_node::RunningNode;
 
 /// Well above the entries that are in flight on a busy cluster.
@@ -49,6 +50,7 @@ pub(super) fn problems(
         reachable.filter_map(|one| Some(backups(&one.name, one.backup.as_ref()?))).flatten(),
     );
     problems.extend(frequent_elections(&node.cluster_monitor.history(), node.core.control.now()));
+    problems.extend(invalid_ca(node));
     problems.extend(certificates_and_clocks(inventory));
     problems.extend(node.core.state.read(|view| issuance(view.state)));
     problems.extend(node.core.state.read(|view| key_rotation(view.state)));
@@ -89,6 +91,19 @@ pub(super) fn advice(status: &AdminStatus) -> Vec<Advice> {
         )
     });
     rehearsal.into_iter().chain(backups).chain(voters).collect()
+}
+
+fn invalid_ca(node: &RunningNode) -> Option<Problem> {
+    let now = node.core.control.now();
+    node.core.state.read(|view| plan::needs_new_root(view.state, now)).then(|| {
+        Problem::critical(
+            "ca-invalid",
+            "The cluster's CA has expired or is not yet valid, so clients cannot connect.",
+            "If the clocks are right, run `conclave cluster cert rotate-ca --activate` and give \
+             clients the new root certificate. Start all members first: after five minutes, those \
+             that are down may have to join again with a new seed.",
+        )
+    })
 }
 
 /// Such a node cannot connect to the others, so the problems that follow from it would hide the cause.
