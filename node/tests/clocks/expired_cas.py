@@ -193,6 +193,33 @@ def cluster_with_a_company_ca_returns():
     site.stop()
 
 
+def moved_voters_return_and_are_fenced_after_a_recovery():
+    site = Site(0)
+    site.found("company")
+    site.join()
+    survivor = site.join("follower")
+    site.assert_serves()
+    site.stop()
+    voters = site.nodes[:2]
+    addresses = [f"127.0.0.1:{machines.free_port()}" for _ in voters]
+    original = [node.config.read_text() for node in voters]
+    for node, text, address in zip(voters, original, addresses, strict=True):
+        node.config.write_text(text.replace(f'"{node.peer}"', f'"{address}"\ndiscovery_addresses = {addresses}'))
+    site.switch_off(5, [survivor])
+    cluster_id = voters[0].status()["cluster_id"]
+    site.stop()
+
+    # The survivor knows only the original addresses.
+    assert survivor.run("cluster", "recover", "--confirm", cluster_id)[0]["root_replaced"]
+    survivor.start()
+    for node, text in zip(voters, original, strict=True):
+        node.config.write_text(text)
+        node.start()
+    for node in voters:
+        until(f"the fence of {node.name}", lambda log=node.home / "server.log": "cluster.replaced" in log.read_text())
+    site.stop()
+
+
 def main():
     years = {("current", "generated"): 20, ("current", "company"): 5, ("previous", "generated"): 5,
              ("previous", "company"): 20}
@@ -205,6 +232,7 @@ def main():
         backup_from_a_fast_clock_is_restored,
         cluster_with_a_generated_root_returns,
         cluster_with_a_company_ca_returns,
+        moved_voters_return_and_are_fenced_after_a_recovery,
     ])
 
 

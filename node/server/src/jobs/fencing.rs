@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Backoff, Control, Job, Next, Scope, Spec};
-use conclave_domain::digest::unhex;
+use conclave_domain::digest::{unhex, unhex_vec};
 use conclave_domain::time::Timestamp;
 use conclave_raft::transport::retire_call;
 use conclave_raft::{CallError, Identity, Peer, Tls};
@@ -148,7 +148,16 @@ struct Sender {
 impl Sender {
     fn new(node: &RunningNode, former: &FormerCluster) -> Result<Self, Failure> {
         let (cluster_id, cipher) = (former.cluster_id.as_str(), node.core.keys.current()?.cipher());
+        // It cannot be opened once the master key has been replaced.
+        let kept = former.certificate.as_ref().and_then(|kept| {
+            let sealed = unhex_vec(&kept.sealed)?;
+            let issued = node.with_master_key(|master| node.dir.open_certificate(master, &sealed));
+            Some((&kept.roots_pem, issued.ok()?))
+        });
         let material = node.core.state.read(|view| {
+            if let Some((roots, issued)) = &kept {
+                return peer_material(cluster_id, roots, issued);
+            }
             let issuer = ClusterIssuer {
                 cluster_id,
                 state: view.state,

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::digest::hex;
 use conclave_domain::records::MemberRole;
 use conclave_domain::state::State;
 use conclave_domain::time::Clock;
@@ -31,7 +32,7 @@ use crate::cluster_ca::repair::ClientTrust;
 use crate::cluster_ca::tls::own_peer_name;
 use crate::config::Config;
 use crate::data_dir::{NodeDir, NodeFile};
-use crate::membership::former_cluster::{FormerCluster, FormerMember};
+use crate::membership::former_cluster::{FormerCertificate, FormerCluster, FormerMember};
 use crate::membership::members::voter_info;
 use crate::membership::rehearsal_id::{is_rehearsal, marked_if};
 use crate::membership::seed::SeedRole;
@@ -170,18 +171,23 @@ pub async fn recover(survivor: Survivor) -> Result<Recovered, Failure> {
         former_members,
         rehearsal,
         status: account,
-        ..
+        root_warning,
     } = survivor;
     // An interrupted attempt may already have replaced the members and the certificate.
     let is_saved = |former: FormerCluster| former.cluster_id == old.cluster_id;
     if rehearsal {
         folder.forget_other_nodes()?;
     } else if !(account.begun && folder.former_cluster()?.is_some_and(is_saved)) {
+        let certificate = FormerCertificate {
+            roots_pem: folder.root_pem()?,
+            sealed: hex(&folder.sealed_certificate()?),
+        };
         folder.save_former_cluster(&FormerCluster {
             cluster_id: old.cluster_id.clone(),
             peer_name: own_peer_name(&old.cluster_id, &folder.cluster_certificate(&master)?)?,
             recovered_at: SystemClock.now(),
             members: former_members,
+            certificate: root_warning.is_some().then_some(certificate),
         })?;
     }
     let cluster_id = folder.begin_recovery(&marked_if(rehearsal, new_cluster_id()?))?;
