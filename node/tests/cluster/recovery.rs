@@ -233,8 +233,18 @@ async fn unbroken_majority_refuses_a_fence_and_an_operator_lifts_a_mistaken_one(
         drop(servers.remove(0));
         servers.push(start(voter).await);
     }
+    // As if its clock had been a day behind during the recovery.
+    let file = refused.path("data/former-cluster.json");
+    let mut former: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+    former["recovered_at"] = json!(former["recovered_at"].as_i64().unwrap() - 86_400_000);
+    fs::write(file, former.to_string()).unwrap();
     let copy = refused.start();
     wait_for_fencing(&refused, "has had a majority").await;
+    wait_until("the recovered cluster reports the refusal", async || {
+        let status = run(&refused, &["cluster", "status"]).await;
+        status["health"]["problems"].to_string().contains("fencing-failed")
+    })
+    .await;
     drop(copy);
     let admin = client(&voters[0]).login("admin", &key).await;
     admin.set_secret(SECRET, "still writable").await;

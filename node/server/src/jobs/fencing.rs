@@ -10,17 +10,19 @@ use std::time::Duration;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Backoff, Control, Job, Next, Scope, Spec};
 use conclave_domain::digest::{unhex, unhex_vec};
-use conclave_domain::time::Timestamp;
+use conclave_raft::resume::Host as _;
 use conclave_raft::transport::retire_call;
 use conclave_raft::{CallError, Identity, Peer, Tls};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::audit::events::{self, ClusterAuditEvent};
-use crate::cluster::retirement::{Notice, Objection, Verdict};
+use crate::cluster::retirement::{Notice, Objection, REPORTED_FOR, Verdict};
 use crate::cluster_ca::issuer::ClusterIssuer;
 use crate::cluster_ca::plan::roots_pem;
 use crate::cluster_ca::tls::peer_material;
-use crate::membership::former_cluster::{FormerCluster, FormerMember};
+use crate::membership::former_cluster::{Boot, FormerCluster, FormerMember};
+use crate::process::host::SystemHost;
 use crate::running_node::RunningNode;
 
 /// Most of the members never return. A certificate is valid for this long, so one is enough.
@@ -35,12 +37,14 @@ pub(super) struct Fencing {
     calls: JoinSet<(FormerMember, Result<Verdict, CallError>)>,
     called: BTreeSet<u64>,
     refusals: BTreeMap<u64, Backoff>,
+    /// Why the former cluster stays in service, and when it said so.
+    rejection: Option<(String, Instant)>,
 }
 
 impl Fencing {
     pub(super) fn new(node: Arc<RunningNode>) -> Self {
-        let (former, calls, called, refusals) = Default::default();
-        Self { node, former, calls, called, refusals }
+        let (former, calls, called, refusals, rejection) = Default::default();
+        Self { node, former, calls, called, refusals, rejection }
     }
 
     /// The next member that has decided.
@@ -76,11 +80,17 @@ impl Job for Fencing {
     const SPEC: Spec = Spec::new(
         "fencing",
         Scope::Member,
-        "Make sure that the members of the cluster that `conclave cluster recover` has replaced stay stopped.",
+        "Make sure that the members of the cluster that `conclave cluster recover` has replaced stay stopped. If \
+         that cluster is the one in use, stop this one instead.",
     )
+    .problem("fencing-failed")
     .every(PAUSE);
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
+        if let Some((reason, at)) = &self.rejection {
+            let is_recent = at.elapsed() < REPORTED_FOR;
+            return Ok(if is_recent { Next::Degraded(reason.clone()) } else { Next::Done });
+        }
         let node = self.node.clone();
         if self.former.is_none() {
             // The file is written first, so it may be all that an interrupted recovery has left.
@@ -109,8 +119,14 @@ impl Job for Fencing {
             node.dir.save_former_cluster(former)?;
         }
         if let Some((member, outcome)) = outcome {
-            if outcome.is_err() {
+            if let Err(objection) = outcome {
                 self.calls = JoinSet::new();
+                let reason = format!(
+                    "Member {} of the old cluster {} is running, and has refused to be fenced \
+                     because {objection}.",
+                    member.name, former.cluster_id
+                );
+                self.rejection = Some((reason, Instant::now()));
             }
             events::record(control, audit_event(&former.cluster_id, &member, outcome)).await;
             return Ok(Next::After(Duration::ZERO));
@@ -141,7 +157,7 @@ struct Sender {
     tls: Tls,
     identity: Identity,
     notice: Notice,
-    recovered_at: Timestamp,
+    former: FormerCluster,
     control: Control,
 }
 
@@ -186,7 +202,7 @@ impl Sender {
                 disk_state: bytes::Bytes::new(),
             },
             notice,
-            recovered_at: former.recovered_at,
+            former: former.clone(),
             control: node.core.control.clone(),
         })
     }
@@ -197,7 +213,8 @@ impl Sender {
     ) -> (FormerMember, Result<Verdict, CallError>) {
         let peer = Peer { id: member.id, address: member.peer_address.clone() };
         let body = || {
-            let age = Some(self.control.now().since(self.recovered_at));
+            let boot = SystemHost.now().ok().map(Boot::from);
+            let age = Some(self.former.age(boot, self.control.now(), self.control.uptime()));
             // Derived implementations cannot fail in memory.
             serde_json::to_vec(&Notice { age, ..self.notice }).unwrap_or_default()
         };

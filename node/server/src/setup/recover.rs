@@ -17,6 +17,7 @@ use conclave_domain::digest::hex;
 use conclave_domain::records::MemberRole;
 use conclave_domain::state::State;
 use conclave_domain::time::Clock;
+use conclave_raft::resume::Host as _;
 use conclave_raft::transport::is_listening;
 use conclave_raft::{apply_committed, reinitialize as refound_disk, retired_by};
 use conclave_storage::seal::{MasterKey, Secret};
@@ -32,10 +33,11 @@ use crate::cluster_ca::repair::ClientTrust;
 use crate::cluster_ca::tls::own_peer_name;
 use crate::config::Config;
 use crate::data_dir::{NodeDir, NodeFile};
-use crate::membership::former_cluster::{FormerCertificate, FormerCluster, FormerMember};
+use crate::membership::former_cluster::{Boot, FormerCertificate, FormerCluster, FormerMember};
 use crate::membership::members::voter_info;
 use crate::membership::rehearsal_id::{is_rehearsal, marked_if};
 use crate::membership::seed::SeedRole;
+use crate::process::host::SystemHost;
 use crate::process::systemd::start_command;
 
 /// How long to wait for a connection to another voter.
@@ -186,6 +188,7 @@ pub async fn recover(survivor: Survivor) -> Result<Recovered, Failure> {
             cluster_id: old.cluster_id.clone(),
             peer_name: own_peer_name(&old.cluster_id, &folder.cluster_certificate(&master)?)?,
             recovered_at: SystemClock.now(),
+            recovered_in: SystemHost.now().ok().map(Boot::from),
             members: former_members,
             certificate: root_warning.is_some().then_some(certificate),
         })?;
