@@ -185,6 +185,11 @@ impl RaftHandle {
         }
     }
 
+    /// The time since another node last sent an append or a heartbeat, or since this node's start.
+    pub fn leader_silence(&self) -> Duration {
+        self.0.leader_silence()
+    }
+
     /// Whether this node has found out that it was removed from the cluster.
     pub fn is_removed(&self) -> bool {
         self.0.removal.is_removed()

@@ -63,5 +63,7 @@ impl Leaderless {
 }
 
 fn has_lost_contact(proposer: &dyn Proposer) -> bool {
-    proposer.staleness().is_some() && proposer.status().leader.is_none()
+    // A node that has never been in sync may be catching up, unless no leader sends it anything.
+    (proposer.staleness().is_some() || proposer.leader_silence() > ELECTION_TIME_MAX)
+        && proposer.status().leader.is_none()
 }

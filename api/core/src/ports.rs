@@ -167,6 +167,9 @@ pub trait Proposer: Send + Sync + 'static {
     /// Time since this node last was up to date with the leader. Cheap: called for every request.
     fn staleness(&self) -> Option<Duration>;
 
+    /// Time since another node last contacted this one as its leader, or since this node's start.
+    fn leader_silence(&self) -> Duration;
+
     /// Why this node is out of service, if it is. Cheap: called for every request.
     fn outage(&self) -> Option<Outage>;
 
@@ -452,6 +455,10 @@ impl Proposer for RaftProposer {
 
     fn staleness(&self) -> Option<Duration> {
         self.handle.staleness()
+    }
+
+    fn leader_silence(&self) -> Duration {
+        self.handle.leader_silence()
     }
 
     fn outage(&self) -> Option<Outage> {

@@ -130,6 +130,18 @@ async fn leaderless_site_refuses_every_write_without_waiting_and_says_why() {
 }
 
 #[tokio::test]
+async fn restarted_voter_stops_waiting_when_no_leader_contacts_it() {
+    let server = start().await;
+    server.propose(Actor::Node, Command::Sites(SiteCommand::Name("a".into())));
+    let reply = write_across(&server, || {
+        *server.consensus.role.lock().unwrap() = RaftRole::Candidate;
+        *server.consensus.age.lock().unwrap() = None;
+        *server.consensus.leader_silence.lock().unwrap() = Duration::from_secs(11);
+    });
+    assert_eq!(reply.await.json()["error"]["message"], Leaderless::ActiveSite.reason());
+}
+
+#[tokio::test]
 async fn write_stops_waiting_when_its_site_turns_out_to_be_leaderless() {
     let server = start().await;
     let reply = write_across(&server, || {

@@ -89,7 +89,9 @@ impl RequestContext {
     /// which is not at all at a site that has lost its leader.
     pub async fn barrier_across_election(&mut self) -> Result<(), ApiError> {
         let (services, deadline) = (self.services.clone(), self.deadline);
-        if services.proposer.role() == RaftRole::Passive {
+        if services.proposer.role() == RaftRole::Passive
+            && Leaderless::without_contact(&*services.proposer, &services.state).is_none()
+        {
             // A voter that has just started cannot know yet whether the active site is lost.
             let _synced = self.wait_for_first_sync().await;
             services.check_in_service()?;

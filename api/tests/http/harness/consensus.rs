@@ -50,6 +50,7 @@ pub(crate) struct SingleNodeConsensus {
     pub(crate) applied: watch::Sender<u64>,
     pub(crate) role: Mutex<RaftRole>,
     pub(crate) age: Mutex<Option<Duration>>,
+    pub(crate) leader_silence: Mutex<Duration>,
     /// This many of the next proposals find no leader.
     pub(crate) leaderless_proposals: AtomicU32,
     /// This many of the next proposals are committed, but their replies are lost.
@@ -77,6 +78,7 @@ impl SingleNodeConsensus {
             applied: watch::Sender::default(),
             role: Mutex::new(RaftRole::Leader),
             age: Mutex::new(Some(Duration::ZERO)),
+            leader_silence: Mutex::default(),
             leaderless_proposals: AtomicU32::new(0),
             lost_replies: AtomicU32::new(0),
             commit_first: Mutex::default(),
@@ -179,6 +181,10 @@ impl Proposer for SingleNodeConsensus {
 
     fn staleness(&self) -> Option<Duration> {
         *self.age.lock().unwrap()
+    }
+
+    fn leader_silence(&self) -> Duration {
+        *self.leader_silence.lock().unwrap()
     }
 
     fn outage(&self) -> Option<Outage> {
