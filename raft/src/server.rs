@@ -100,6 +100,7 @@ impl PeerServer for NodeServer {
 
     fn on_refused(&self, refused: RefusedPeer) {
         if let Some(node) = self.0.upgrade() {
+            node.notice_refusal(&refused);
             node.report_refused(refused);
         }
     }

@@ -36,7 +36,7 @@ pub(crate) struct SiteState {
 pub struct Stray {
     /// Its node ID.
     pub id: u64,
-    /// The name that it has given, reduced to harmless characters.
+    /// The name that it has given, reduced to harmless characters. Empty if it sends no inquiries.
     pub name: String,
     /// Where its inquiry came from, if it has sent one.
     pub address: Option<IpAddr>,
@@ -58,6 +58,8 @@ pub(crate) struct Observed {
     pub(crate) silent: BTreeSet<u64>,
     /// By node ID, with the time at which each was last seen.
     pub(crate) strays: BTreeMap<u64, (Stray, Instant)>,
+    /// By node ID: the first and the last time that a non-member was refused since its last inquiry.
+    pub(crate) refused: BTreeMap<u64, (Instant, Instant)>,
     /// When this node learned that its timeline was replaced.
     pub(crate) fenced_at: Option<Instant>,
     /// When the new timeline last told this fenced node that it is not a member there.

@@ -27,12 +27,15 @@ use crate::node::RaftNode;
 use crate::site_state::{SEEN_FOR, Stray};
 use crate::timeline::evidence::Endorsement;
 use crate::timeline::{Phase, TimelineId, codec};
+use crate::transport::RefusedPeer;
 
 /// Attempts overlap, so that the first one after a link has come up starts within this time.
 const INTERVAL: Duration = Duration::from_millis(500);
 const ATTEMPT_MAX: Duration = Duration::from_secs(2);
 /// A fenced node only needs to stay visible.
 const FENCED_PAUSE: Duration = Duration::from_secs(2);
+/// A node that is refused for this long without sending an inquiry runs a release that has none.
+const INQUIRY_OVERDUE: Duration = Duration::from_secs(5);
 const STRAYS_MAX: usize = 64;
 const NAME_CHARS_MAX: usize = 64;
 
@@ -162,6 +165,7 @@ impl RaftNode {
         if self.proofs(ASKER, binding).is_disjoint(&asker.proofs) {
             return None;
         }
+        self.sites.observed().refused.remove(&asker.id);
         // A node's ID is the index of its admission, so a higher one may belong to a node that is just joining.
         let is_excluded = self.promoted_timeline().is_some_and(|timeline| {
             (asker.is_fenced || asker.timeline != timeline.id)
@@ -174,6 +178,31 @@ impl RaftNode {
         let endorsements = self.sites.evidence.load().endorsements.clone();
         let standing = self.standing(RESPONDER, binding);
         Some(codec::encode(&Answer { standing, is_excluded, endorsements }).into())
+    }
+
+    /// A removed node of an earlier release cannot be fenced. All that shows it is that it keeps calling the promoted
+    /// voters.
+    pub(crate) fn notice_refusal(&self, refused: &RefusedPeer) {
+        let Some(id) = refused.member.filter(|_| refused.maybe_outdated) else { return };
+        let is_suspect = self.promoted_timeline().is_some_and(|timeline| {
+            timeline.voters.contains(&self.config.node_id)
+                && !timeline.voters.contains(&id)
+                && id < timeline.first_index
+        });
+        if !is_suspect || self.is_admitted(id) {
+            return;
+        }
+        let (mut observed, now) = (self.sites.observed(), Instant::now());
+        observed.refused.retain(|_, (_, last)| last.elapsed() < SEEN_FOR);
+        let first = observed.refused.get(&id).map_or(now, |(first, _)| *first);
+        if observed.refused.len() < STRAYS_MAX || observed.refused.contains_key(&id) {
+            observed.refused.insert(id, (first, now));
+        }
+        drop(observed);
+        if first.elapsed() >= INQUIRY_OVERDUE {
+            let address = refused.address.map(|address| address.ip().to_canonical());
+            self.keep_stray(Stray { id, name: String::new(), address, is_fenced: false });
+        }
     }
 
     fn standing(&self, side: &[u8], binding: &[u8; 32]) -> Standing {
@@ -204,7 +233,10 @@ impl RaftNode {
     fn record_stray(&self, standing: &Standing, address: Option<IpAddr>) {
         let is_harmless = |one: &char| one.is_ascii_alphanumeric() || "._-".contains(*one);
         let name = standing.name.chars().filter(is_harmless).take(NAME_CHARS_MAX).collect();
-        let stray = Stray { id: standing.id, name, address, is_fenced: standing.is_fenced };
+        self.keep_stray(Stray { id: standing.id, name, address, is_fenced: standing.is_fenced });
+    }
+
+    fn keep_stray(&self, stray: Stray) {
         let strays = &mut self.sites.observed().strays;
         strays.retain(|_, (_, at)| at.elapsed() < SEEN_FOR);
         if strays.len() < STRAYS_MAX || strays.contains_key(&stray.id) {

@@ -54,6 +54,7 @@ pub(crate) fn conflict(raft: &RaftHandle) -> Option<Problem> {
 /// The text is the same on every member that sees the node, so that it is reported once.
 pub(crate) fn stray(Stray { id, name, address, is_fenced }: Stray) -> Problem {
     let at = address.map(|address| format!(" at {address}")).unwrap_or_default();
+    let node = if name.is_empty() { "A node".to_owned() } else { format!("Node {name}") };
     let condition = if is_fenced {
         "It is fenced, and cannot rejoin because it is not a member."
     } else {
@@ -62,7 +63,7 @@ pub(crate) fn stray(Stray { id, name, address, is_fenced }: Stray) -> Problem {
     Problem::critical(
         "old-timeline-node",
         format!(
-            "Node {name} (ID {id}){at} is still running with the data of another timeline. {condition}"
+            "{node} (ID {id}){at} is still running with the data of another timeline. {condition}"
         ),
         "Stop that node, and remove it from your load balancers. To use the machine again, move its \
          data directory aside and join with a new seed.",
