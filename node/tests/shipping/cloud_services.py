@@ -134,8 +134,13 @@ class Handler(http.server.BaseHTTPRequestHandler):
             found = [xml("Upload", Key=key, UploadId=key) for key in uploads if key.startswith(query["prefix"])]
             return 200, xml("ListMultipartUploadsResult", *found), {}
         if self.command == "GET" and not key:
-            found = [xml("Contents", Key=key, Size="1", LastModified=EXPIRY) for key in self.listed()]
-            return 200, xml("ListBucketResult", *found), {}
+            # The first page has only foreign keys that are not valid paths.
+            is_first = query.get("continuation-token") != "next+page="
+            keys = [query["prefix"] + name for name in (".", "a\tb")] if is_first else self.listed()
+            found = [xml("Contents", Key=key, Size="1", LastModified=EXPIRY) for key in keys]
+            found.append(xml("CommonPrefixes", Prefix=query["prefix"] + "/"))
+            more = {"NextContinuationToken": "next+page="} if is_first else {}
+            return 200, xml("ListBucketResult", *found, IsTruncated=json.dumps(is_first), **more), {}
         if self.command == "GET":
             return self.download(key, "NoSuchKey")
         if self.command == "DELETE":

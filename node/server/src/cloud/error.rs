@@ -17,13 +17,17 @@ pub(crate) fn describe(error: &object_store::Error) -> io::Error {
         {
             return rejection(status, failed.body().unwrap_or_default());
         }
-        if let Some(reason) = cause.downcast_ref::<HttpError>().and_then(Error::source) {
-            return io::Error::other(format!("the request failed: {reason}"));
+        if let Some(failed) = cause.downcast_ref::<HttpError>() {
+            return no_response(failed);
         }
     }
     let is_missing = matches!(error, object_store::Error::NotFound { .. });
     let kind = if is_missing { ErrorKind::NotFound } else { ErrorKind::Other };
     io::Error::new(kind, first.source().unwrap_or(first).to_string())
+}
+
+pub(super) fn no_response(error: &HttpError) -> io::Error {
+    io::Error::other(format!("the request failed: {}", error.source().unwrap_or(error)))
 }
 
 /// The kind is `NotFound` for a missing object or upload, and `UnexpectedEof` for a range beyond the end.

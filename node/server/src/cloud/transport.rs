@@ -21,7 +21,7 @@ use object_store::client::{
 use object_store::{BackoffConfig, ClientOptions, RetryConfig};
 use tokio::time::Instant;
 
-use super::error::rejection;
+use super::error::{no_response, rejection};
 
 /// The most bytes in one request or response, and so in memory.
 pub(crate) const PART_BYTES: usize = 8 << 20;
@@ -71,6 +71,8 @@ impl Transport {
         // The client's default is JSON, which Ceph would honor.
         head.headers.entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
         head.headers.remove(CONTENT_LENGTH);
+        // The library takes this secret of Azure from the environment, which the configuration has not named.
+        head.headers.remove("x-identity-header");
         let resource = head.uri.path_and_query().map_or("/", PathAndQuery::as_str);
         let url = format!("{}{resource}", self.origin);
         Ok(ServerCall {
@@ -152,7 +154,7 @@ pub(crate) async fn fetch(
                 let is_transient = matches!(status.as_u16(), 408 | 429 | 500 | 502..=599);
                 (is_transient, rejection(status, &String::from_utf8_lossy(&body)))
             }
-            Err(error) => (error.kind() == HttpErrorKind::Request, io::Error::other(error)),
+            Err(error) => (error.kind() == HttpErrorKind::Request, no_response(&error)),
         };
         if !is_transient || retries == RETRY.max_retries || start.elapsed() > RETRY.retry_timeout {
             return Err(error);

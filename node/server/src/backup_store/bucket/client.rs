@@ -9,17 +9,15 @@ use object_store::azure::MicrosoftAzureBuilder;
 use object_store::client::HttpClient;
 use object_store::gcp::GoogleCloudStorageBuilder;
 
+use super::listings::Listings;
 use super::s3_signer::S3Signer;
-use super::unfinished::Unfinished;
 use crate::cloud::credentials;
 use crate::cloud::error::describe;
 use crate::cloud::transport::{Connector, RETRY, Transport};
 use crate::config::{BucketConfig, Encryption, Service};
 
-/// Azure discards unfinished uploads by itself.
-pub(super) fn build(
-    config: &BucketConfig,
-) -> io::Result<(Arc<dyn ObjectStore>, Option<Unfinished>)> {
+/// Azure has other listings, and discards unfinished uploads by itself.
+pub(super) fn build(config: &BucketConfig) -> io::Result<(Arc<dyn ObjectStore>, Option<Listings>)> {
     let ca_pem = config.ca_file.as_ref().map(|path| {
         std::fs::read_to_string(path).map_err(|error| {
             io::Error::other(format!("backup.ca_file {}: {error}", path.display()))
@@ -42,8 +40,8 @@ pub(super) fn build(
                 .with_retry(RETRY)
                 .with_http_connector(Connector(client.clone()));
             let store = Arc::new(build_s3(builder, encryption.as_ref()).map_err(failed)?);
-            let unfinished = Unfinished { uploads: store.clone(), bucket, client, token: None };
-            Ok((store, Some(unfinished)))
+            let listings = Listings { uploads: store.clone(), bucket, client, token: None };
+            Ok((store, Some(listings)))
         }
         Service::Google { credentials: source } => {
             let token = credentials::google(source, &transport)?;
@@ -56,8 +54,8 @@ pub(super) fn build(
                 .with_http_connector(transport.connector());
             let store = Arc::new(builder.build().map_err(failed)?);
             let (client, token) = (transport.connector().0, Some(token));
-            let unfinished = Unfinished { uploads: store.clone(), bucket, client, token };
-            Ok((store, Some(unfinished)))
+            let listings = Listings { uploads: store.clone(), bucket, client, token };
+            Ok((store, Some(listings)))
         }
         Service::Azure { account, credentials: source } => {
             let builder = MicrosoftAzureBuilder::new()

@@ -2,8 +2,8 @@
 
 mod client;
 mod download;
+mod listings;
 mod s3_signer;
-mod unfinished;
 
 use std::io::{self, ErrorKind, Read};
 use std::sync::Arc;
@@ -19,12 +19,12 @@ use crate::cloud::error::describe;
 use crate::cloud::transport::PART_BYTES;
 use crate::config::BucketConfig;
 use download::{Download, get_range};
-use unfinished::Unfinished;
+use listings::Listings;
 
 /// The objects directly below a prefix.
 pub(super) struct BucketStore {
     objects: Arc<dyn ObjectStore>,
-    unfinished: Option<Unfinished>,
+    listings: Option<Listings>,
     prefix: String,
     runtime: Handle,
 }
@@ -32,9 +32,9 @@ pub(super) struct BucketStore {
 impl BucketStore {
     /// Reads the files with credentials and CA certificates. Sends no request.
     pub(super) fn new(config: &BucketConfig) -> io::Result<Self> {
-        let (objects, unfinished) = client::build(config)?;
+        let (objects, listings) = client::build(config)?;
         let runtime = Handle::try_current().map_err(io::Error::other)?;
-        Ok(Self { objects, unfinished, prefix: config.prefix.clone(), runtime })
+        Ok(Self { objects, listings, prefix: config.prefix.clone(), runtime })
     }
 
     /// Unlike `Path::from`, parsing escapes nothing.
@@ -66,10 +66,16 @@ impl BucketStore {
 
 impl Store for BucketStore {
     fn list(&self) -> io::Result<Vec<String>> {
-        let directory = self.path("")?;
-        let listed = self.wait(self.objects.list_with_delimiter(Some(&directory)))?;
-        let keys = listed.objects.iter().map(|object| object.location.to_string());
-        Ok(keys.filter_map(|key| key.strip_prefix(&self.prefix).map(str::to_owned)).collect())
+        let keys = if let Some(listings) = &self.listings {
+            self.runtime.block_on(listings.keys(&self.prefix))?
+        } else {
+            let listed = self.wait(self.objects.list_with_delimiter(Some(&self.path("")?)))?;
+            listed.objects.iter().map(|object| object.location.to_string()).collect()
+        };
+        Ok(keys
+            .iter()
+            .filter_map(|key| key.strip_prefix(&self.prefix).map(str::to_owned))
+            .collect())
     }
 
     fn put(&self, name: &str, length: u64, content: &mut dyn Read) -> io::Result<()> {
@@ -97,14 +103,14 @@ impl Store for BucketStore {
     }
 
     fn discard_unfinished(&self, prefix: &str, before: Timestamp) -> io::Result<()> {
-        let Some(unfinished) = &self.unfinished else { return Ok(()) };
+        let Some(listings) = &self.listings else { return Ok(()) };
         let prefix = [&self.prefix, prefix].concat();
-        for (key, id) in self.runtime.block_on(unfinished.list(&prefix))? {
+        for (key, id) in self.runtime.block_on(listings.unfinished(&prefix))? {
             // The time comes from the name, because not all services list when an upload began.
             let name = key.strip_prefix(&self.prefix).and_then(|it| BackupName::parse(it, DATA));
             if let Some(name) = name.filter(|name| name.at < before && key.starts_with(&prefix)) {
                 let path = self.path(&name.object(DATA))?;
-                ignore_missing(self.wait(unfinished.uploads.abort_multipart(&path, &id)))?;
+                ignore_missing(self.wait(listings.uploads.abort_multipart(&path, &id)))?;
             }
         }
         Ok(())
