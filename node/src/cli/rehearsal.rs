@@ -53,6 +53,8 @@ const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 const START_DEADLINE: Duration = Duration::from_mins(10);
 const READY_DEADLINE: Duration = Duration::from_mins(1);
 const POLL: Duration = Duration::from_millis(20);
+/// How far the clock of the member that created a backup can be ahead of this machine's.
+const CLOCK_ERROR: Duration = Duration::from_mins(5);
 const DISK_RESERVE_MB: u64 = 16;
 /// Enough for a [`Handover`], so that a growing buffer leaves no copy of the passphrase.
 const HANDOVER_BYTES: usize = 16 << 10;
@@ -60,7 +62,7 @@ const HANDOVER_BYTES: usize = 16 << 10;
 /// The result of a rehearsal in which the backup worked.
 #[derive(Serialize)]
 struct Report {
-    /// False if the backup is too old.
+    /// False if the backup is too old, or its age is unknown.
     passed: bool,
     file: String,
     backup: BackupInfo,
@@ -82,6 +84,8 @@ struct Handover {
     file: String,
     backup: BackupInfo,
     age: Duration,
+    /// How far its date is in the future.
+    ahead: Duration,
     restore_time: Duration,
 }
 
@@ -150,14 +154,15 @@ pub(super) async fn restore_in(
 ) -> Result<(), Failure> {
     let began = Instant::now();
     let file = backup.path.display().to_string();
-    let age = SystemClock.now().since(backup.reader.header().made_at);
+    let (now, made_at) = (SystemClock.now(), backup.reader.header().made_at);
+    let (age, ahead) = (now.since(made_at), made_at.since(now));
     ensure_space(production, directory, backup.info.state_bytes)?;
     let config = node_config(directory, &certificate_name(production))?;
     let passphrase = new_api_key().context(Exit::Fault, "randomness")?;
     let secret = Secret::new(passphrase.as_bytes().to_vec());
     let backup = restore(&config, backup, Some(secret), true, |_, _| {}).await?.backup;
     let passphrase = PrivateText::new(passphrase.to_string());
-    let handover = Handover { passphrase, file, backup, age, restore_time: began.elapsed() };
+    let handover = Handover { passphrase, file, backup, age, ahead, restore_time: began.elapsed() };
     let mut bytes = Zeroizing::new(Vec::with_capacity(HANDOVER_BYTES));
     serde_json::to_writer(&mut *bytes, &handover).context(Exit::Fault, "rehearsal")?;
     print_bytes(&bytes)
@@ -171,7 +176,7 @@ pub(super) async fn test_in(
     output: OutputFormat,
 ) -> Result<(), Failure> {
     let began = Instant::now();
-    let Handover { passphrase, file, backup, age, restore_time } =
+    let Handover { passphrase, file, backup, age, ahead, restore_time } =
         serde_json::from_reader(io::stdin()).context(Exit::Fault, "result of the restore")?;
     let host = certificate_name(production);
     let config = node_config(directory, &host)?;
@@ -193,9 +198,9 @@ pub(super) async fn test_in(
     let (start, audit) = tested?;
     stopped?;
 
-    let exceeded = max_age.filter(|limit| age > *limit);
+    let checked = max_age.map_or(Ok(()), |limit| check_age(age, ahead, limit));
     let report = Report {
-        passed: exceeded.is_none(),
+        passed: checked.is_ok(),
         file,
         backup,
         age_s: age.as_secs(),
@@ -208,14 +213,24 @@ pub(super) async fn test_in(
         audit,
     };
     output.show(&report, || report.to_text())?;
-    exceeded.map_or(Ok(()), |limit| {
-        let (age, limit) = (duration_text(age.as_secs()), duration_text(limit.as_secs()));
-        let text = format!(
-            "the backup works, but its age of {age} exceeds --max-age {limit}; check that \
-             scheduled backups are running"
-        );
-        Err(Failure::new(Exit::Failed, text))
-    })
+    checked
+}
+
+/// A backup from the future would pass until that date, even if no other one is ever created.
+fn check_age(age: Duration, ahead: Duration, limit: Duration) -> Result<(), Failure> {
+    let show = |duration: Duration| duration_text(duration.as_secs());
+    let problem = if ahead > CLOCK_ERROR {
+        format!(
+            "its date is {} in the future, so its age is unknown; check the clocks, and that",
+            show(ahead)
+        )
+    } else if age > limit {
+        format!("its age of {} exceeds --max-age {}; check that", show(age), show(limit))
+    } else {
+        return Ok(());
+    };
+    let text = format!("the backup works, but {problem} scheduled backups are running");
+    Err(Failure::new(Exit::Failed, text))
 }
 
 /// A production node on the same disk would refuse writes if the rehearsal used up its reserve.
@@ -335,5 +350,20 @@ fn duration_text(seconds: u64) -> String {
         (0, 0) => format!("{seconds}s"),
         (0, minutes) => format!("{minutes}m"),
         (hours, minutes) => format!("{hours}h{minutes}m"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn max_age_refuses_old_backups_and_those_from_the_future() {
+        let check = |age, ahead| {
+            let [age, ahead, limit] = [age, ahead, 60].map(Duration::from_mins);
+            check_age(age, ahead, limit).map_err(|failure| failure.exit)
+        };
+        assert_eq!([check(60, 0), check(0, 1)], [Ok(()); 2]);
+        assert_eq!([check(61, 0), check(0, 30)], [Err(Exit::Failed); 2]);
     }
 }
