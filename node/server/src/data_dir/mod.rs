@@ -532,21 +532,10 @@ impl NodeDir {
     /// # Errors
     /// When it is missing, or sealed with another master key.
     pub fn cluster_certificate(&self, master: &MasterKey) -> Result<CertificateWithKey, Failure> {
-        self.open_certificate(master, &self.sealed_certificate()?)
-    }
-
-    pub(crate) fn sealed_certificate(&self) -> Result<Vec<u8>, Failure> {
         let path = self.tls_path("cluster.key");
-        std::fs::read(&path).context(Exit::Fault, path.display())
-    }
-
-    pub(crate) fn open_certificate(
-        &self,
-        master: &MasterKey,
-        sealed: &[u8],
-    ) -> Result<CertificateWithKey, Failure> {
-        let path = self.tls_path("cluster.key");
-        let opened = master.open(CLUSTER_KEY_LABEL, sealed).context(Exit::Fault, path.display())?;
+        let sealed = std::fs::read(&path).context(Exit::Fault, path.display())?;
+        let opened =
+            master.open(CLUSTER_KEY_LABEL, &sealed).context(Exit::Fault, path.display())?;
         let both =
             std::str::from_utf8(opened.expose_secret()).context(Exit::Fault, path.display())?;
         let start = both.find(CERTIFICATE_HEADER).ok_or_else(|| {

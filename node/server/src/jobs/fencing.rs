@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Backoff, Control, Job, Next, Scope, Spec};
-use conclave_domain::digest::{unhex, unhex_vec};
+use conclave_domain::digest::unhex;
 use conclave_raft::resume::Host as _;
 use conclave_raft::transport::retire_call;
 use conclave_raft::{CallError, Identity, Peer, Tls};
@@ -19,9 +19,9 @@ use tokio::time::Instant;
 use crate::audit::events::{self, ClusterAuditEvent};
 use crate::cluster::retirement::{Notice, Objection, REPORTED_FOR, Verdict};
 use crate::cluster_ca::issuer::ClusterIssuer;
-use crate::cluster_ca::plan::roots_pem;
+use crate::cluster_ca::plan::{active_root, roots_pem};
 use crate::cluster_ca::tls::peer_material;
-use crate::membership::former_cluster::{Boot, FormerCluster, FormerMember};
+use crate::membership::former_cluster::{Boot, FormerCertificate, FormerCluster, FormerMember};
 use crate::process::host::SystemHost;
 use crate::running_node::RunningNode;
 
@@ -164,28 +164,22 @@ struct Sender {
 impl Sender {
     fn new(node: &RunningNode, former: &FormerCluster) -> Result<Self, Failure> {
         let (cluster_id, cipher) = (former.cluster_id.as_str(), node.core.keys.current()?.cipher());
-        // It cannot be opened once the master key has been replaced.
-        let kept = former.certificate.as_ref().and_then(|kept| {
-            let sealed = unhex_vec(&kept.sealed)?;
-            let issued = node.with_master_key(|master| node.dir.open_certificate(master, &sealed));
-            Some((&kept.roots_pem, issued.ok()?))
-        });
-        let material = node.core.state.read(|view| {
-            if let Some((roots, issued)) = &kept {
-                return peer_material(cluster_id, roots, issued);
-            }
-            let issuer = ClusterIssuer {
-                cluster_id,
-                state: view.state,
-                cipher: &cipher,
-                now: node.core.control.now(),
-            };
-            let certificate = issuer
-                .for_former_cluster(&former.peer_name)
-                .context(Exit::Failed, "certificate")?;
-            peer_material(cluster_id, &roots_pem(view.state), &certificate)
-        })?;
         let key = node.with_master_key(|master| node.dir.node_key(master))?;
+        let material = node.core.state.read(|view| {
+            let (state, now) = (view.state, node.core.control.now());
+            let issued = ClusterIssuer { cluster_id, state, cipher: &cipher, now }
+                .for_former_cluster(&former.peer_name)
+                .context(Exit::Failed, "certificate");
+            // A new certificate is preferred, because earlier releases reject one that has expired.
+            let root = active_root(state).and_then(|root| state.certificate_by_key(root));
+            let is_known = |kept: &FormerCertificate| {
+                root.is_some_and(|root| kept.roots_pem.contains(&root.certificate.chain_pem))
+            };
+            match former.certificate.as_ref().filter(|kept| issued.is_err() || !is_known(kept)) {
+                Some(kept) => peer_material(cluster_id, &kept.roots_pem, &kept.open(&key)?),
+                None => peer_material(cluster_id, &roots_pem(state), &issued?),
+            }
+        })?;
         let notice = Notice {
             node_id: node.identity.node_id,
             node_key: key.public_key(),

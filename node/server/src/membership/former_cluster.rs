@@ -2,9 +2,18 @@
 
 use std::time::Duration;
 
+use conclave_common::exit::{Context, Exit, Failure};
+use conclave_domain::digest::{hex, sha256, unhex_vec};
 use conclave_domain::time::Timestamp;
+use conclave_raft::NodeKey;
 use conclave_raft::resume::Moment;
+use conclave_storage::seal::{MasterKey, Secret};
 use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+
+use crate::cluster_ca::CertificateWithKey;
+
+const LABEL: &str = "the key of the former cluster's certificate";
 
 /// `former-cluster.json`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -18,8 +27,8 @@ pub(crate) struct FormerCluster {
     pub(crate) recovered_in: Option<Boot>,
     /// The members that are not known to be fenced.
     pub(crate) members: Vec<FormerMember>,
-    /// Set if the recovery has replaced the root, so that the members would reject a new certificate.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// For when this cluster has a root that the members do not know. Earlier releases did not save it.
+    #[serde(default)]
     pub(crate) certificate: Option<FormerCertificate>,
 }
 
@@ -27,8 +36,35 @@ pub(crate) struct FormerCluster {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct FormerCertificate {
     pub(crate) roots_pem: String,
-    /// The certificate and its key, sealed with the master key, in hexadecimal.
-    pub(crate) sealed: String,
+    chain_pem: String,
+    /// In hexadecimal.
+    sealed_key: String,
+}
+
+impl FormerCertificate {
+    pub(crate) fn seal(
+        node_key: &NodeKey,
+        roots_pem: String,
+        own: CertificateWithKey,
+    ) -> Result<Self, Failure> {
+        let key = Secret::new(own.key_pem.as_bytes().to_vec());
+        let sealed = sealing_key(node_key)?.seal(LABEL, &key).context(Exit::Fault, LABEL)?;
+        Ok(Self { roots_pem, chain_pem: own.certificate_pem, sealed_key: hex(&sealed) })
+    }
+
+    pub(crate) fn open(&self, node_key: &NodeKey) -> Result<CertificateWithKey, Failure> {
+        let sealed = unhex_vec(&self.sealed_key).unwrap_or_default();
+        let key = sealing_key(node_key)?.open(LABEL, &sealed).context(Exit::Fault, LABEL)?;
+        let key_pem = str::from_utf8(key.expose_secret()).context(Exit::Fault, LABEL)?.to_owned();
+        Ok(CertificateWithKey { certificate_pem: self.chain_pem.clone(), key_pem: key_pem.into() })
+    }
+}
+
+/// Derived from the node key, which is never replaced, unlike the master key. Ed25519 signatures are deterministic, and
+/// this one never leaves the node.
+fn sealing_key(node_key: &NodeKey) -> Result<MasterKey, Failure> {
+    let signature = Zeroizing::new(node_key.sign(LABEL.as_bytes()));
+    MasterKey::from_secret(&Secret::new(sha256(&*signature).to_vec())).context(Exit::Fault, LABEL)
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +108,18 @@ impl FormerCluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn certificate_opens_with_the_node_key_alone() {
+        let [own, other] = [(); 2].map(|()| NodeKey::generate().unwrap().0);
+        let issued = CertificateWithKey {
+            certificate_pem: "chain".to_owned(),
+            key_pem: "private".to_owned().into(),
+        };
+        let kept = FormerCertificate::seal(&own, String::new(), issued).unwrap();
+        assert_eq!(*kept.open(&own).unwrap().key_pem, "private");
+        assert!(kept.open(&other).is_err());
+    }
 
     #[test]
     fn age_depends_on_the_wall_clock_only_after_a_reboot() {

@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use conclave_common::clock::SystemClock;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::digest::hex;
 use conclave_domain::records::MemberRole;
 use conclave_domain::state::State;
 use conclave_domain::time::Clock;
@@ -173,24 +172,21 @@ pub async fn recover(survivor: Survivor) -> Result<Recovered, Failure> {
         former_members,
         rehearsal,
         status: account,
-        root_warning,
+        ..
     } = survivor;
     // An interrupted attempt may already have replaced the members and the certificate.
     let is_saved = |former: FormerCluster| former.cluster_id == old.cluster_id;
     if rehearsal {
         folder.forget_other_nodes()?;
     } else if !(account.begun && folder.former_cluster()?.is_some_and(is_saved)) {
-        let certificate = FormerCertificate {
-            roots_pem: folder.root_pem()?,
-            sealed: hex(&folder.sealed_certificate()?),
-        };
+        let (own, node_key) = (folder.cluster_certificate(&master)?, folder.node_key(&master)?);
         folder.save_former_cluster(&FormerCluster {
             cluster_id: old.cluster_id.clone(),
-            peer_name: own_peer_name(&old.cluster_id, &folder.cluster_certificate(&master)?)?,
+            peer_name: own_peer_name(&old.cluster_id, &own)?,
             recovered_at: SystemClock.now(),
             recovered_in: SystemHost.now().ok().map(Boot::from),
             members: former_members,
-            certificate: root_warning.is_some().then_some(certificate),
+            certificate: Some(FormerCertificate::seal(&node_key, folder.root_pem()?, own)?),
         })?;
     }
     let cluster_id = folder.begin_recovery(&marked_if(rehearsal, new_cluster_id()?))?;
