@@ -84,7 +84,10 @@ async fn wait_for_fencing(recovered: &Machine, result: &str) {
         trail.contains(result).then_some(()).ok_or(trail)
     })
     .await;
-    assert!(!recovered.path("data/former-cluster.json").exists());
+    let former = fs::read(recovered.path("data/former-cluster.json")).ok();
+    let has_refused =
+        former.map(|json| serde_json::from_slice::<Value>(&json).unwrap()["refusal"].is_string());
+    assert_eq!(has_refused, (result != "was fenced").then_some(true));
 }
 
 async fn assert_fenced(admin: &Client) {
@@ -240,7 +243,9 @@ async fn unbroken_majority_refuses_a_fence_and_an_operator_lifts_a_mistaken_one(
     fs::write(file, former.to_string()).unwrap();
     let copy = refused.start();
     wait_for_fencing(&refused, "has had a majority").await;
-    wait_until("the recovered cluster reports the refusal", async || {
+    drop(copy);
+    let copy = start(&refused).await;
+    wait_until("the recovered cluster reports the refusal after a restart", async || {
         let status = run(&refused, &["cluster", "status"]).await;
         status["health"]["problems"].to_string().contains("fencing-failed")
     })

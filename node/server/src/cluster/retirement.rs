@@ -33,7 +33,7 @@ const TRANSIT_MAX: Duration = Duration::from_secs(1);
 /// Assumed for an earlier release, which would have reached the returning members within this time.
 const UNKNOWN_AGE: Duration = Duration::from_mins(1);
 /// The recovered node makes only one attempt, so nothing shows when it has stopped.
-pub(crate) const REPORTED_FOR: Duration = Duration::from_hours(1);
+const REPORTED_FOR: Duration = Duration::from_hours(1);
 
 /// Asks a voter how long the cluster has had a majority. No body. Response: an optional [`Duration`], JSON.
 pub(crate) const SERVICE_MAJORITY: u8 = 18;

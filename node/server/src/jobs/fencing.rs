@@ -11,13 +11,12 @@ use conclave_common::exit::{Context, Exit, Failure};
 use conclave_control::{Backoff, Control, Job, Next, Scope, Spec};
 use conclave_domain::digest::unhex;
 use conclave_raft::resume::Host as _;
-use conclave_raft::transport::retire_call;
+use conclave_raft::transport::{is_listening, retire_call};
 use conclave_raft::{CallError, Identity, Peer, Tls};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
 use crate::audit::events::{self, ClusterAuditEvent};
-use crate::cluster::retirement::{Notice, Objection, REPORTED_FOR, Verdict};
+use crate::cluster::retirement::{Notice, Objection, Verdict};
 use crate::cluster_ca::issuer::ClusterIssuer;
 use crate::cluster_ca::plan::{active_root, roots_pem};
 use crate::cluster_ca::tls::peer_material;
@@ -28,6 +27,7 @@ use crate::running_node::RunningNode;
 /// Most of the members never return. A certificate is valid for this long, so one is enough.
 const GIVE_UP_AFTER: Duration = Duration::from_hours(30 * 24);
 const PAUSE: Duration = Duration::from_millis(500);
+const PROBE_PAUSE: Duration = Duration::from_secs(5);
 /// An earlier release, or a node of another cluster, logs each attempt that it refuses.
 const REFUSED_PAUSE_MAX: Duration = Duration::from_mins(5);
 
@@ -37,14 +37,12 @@ pub(super) struct Fencing {
     calls: JoinSet<(FormerMember, Result<Verdict, CallError>)>,
     called: BTreeSet<u64>,
     refusals: BTreeMap<u64, Backoff>,
-    /// Why the former cluster stays in service, and when it said so.
-    rejection: Option<(String, Instant)>,
 }
 
 impl Fencing {
     pub(super) fn new(node: Arc<RunningNode>) -> Self {
-        let (former, calls, called, refusals, rejection) = Default::default();
-        Self { node, former, calls, called, refusals, rejection }
+        let (former, calls, called, refusals) = Default::default();
+        Self { node, former, calls, called, refusals }
     }
 
     /// The next member that has decided.
@@ -87,10 +85,6 @@ impl Job for Fencing {
     .every(PAUSE);
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
-        if let Some((reason, at)) = &self.rejection {
-            let is_recent = at.elapsed() < REPORTED_FOR;
-            return Ok(if is_recent { Next::Degraded(reason.clone()) } else { Next::Done });
-        }
         let node = self.node.clone();
         if self.former.is_none() {
             // The file is written first, so it may be all that an interrupted recovery has left.
@@ -109,27 +103,29 @@ impl Job for Fencing {
             .state()
             .read(|view| view.state.end_of_period(former.recovered_at, GIVE_UP_AFTER));
         let is_over = control.clock().known_retention_time().is_some_and(|now| now >= until);
-        former.members.retain(|member| match &outcome {
-            // A copy must not try again: the original might be restarting at that moment.
-            Some((_, Err(_))) => false,
-            Some((decided, Ok(()))) if decided == member => false,
-            _ => !is_over && !is_reused(&node, member),
+        former.members.retain(|member| {
+            let is_fenced = matches!(&outcome, Some((decided, Ok(()))) if decided == member);
+            !is_fenced && !is_over && !is_reused(&node, member)
         });
-        if former.members.len() != before {
+        // A copy must not try again: the original might be restarting at that moment.
+        let objection = outcome.as_ref().and_then(|(_, outcome)| outcome.err());
+        if let Some(objection) = objection {
+            (former.refusal, self.calls) = (Some(objection.to_string()), JoinSet::new());
+        }
+        if former.members.len() != before || objection.is_some() {
             node.dir.save_former_cluster(former)?;
         }
         if let Some((member, outcome)) = outcome {
-            if let Err(objection) = outcome {
-                self.calls = JoinSet::new();
-                let reason = format!(
-                    "Member {} of the old cluster {} is running, and has refused to be fenced \
-                     because {objection}.",
-                    member.name, former.cluster_id
-                );
-                self.rejection = Some((reason, Instant::now()));
-            }
             events::record(control, audit_event(&former.cluster_id, &member, outcome)).await;
             return Ok(Next::After(Duration::ZERO));
+        }
+        if former.members.is_empty() {
+            self.calls = JoinSet::new();
+            return Ok(Next::Done);
+        }
+        if let Some(refusal) = former.refusal.clone() {
+            let former = former.clone();
+            return control.blocking(move || Ok(watch_refusing(&former, &refusal))).await;
         }
         for member in &former.members {
             if self.refusals.get(&member.id).is_none_or(Backoff::is_due)
@@ -138,12 +134,20 @@ impl Job for Fencing {
                 self.calls.spawn(sender.clone().notify(member.clone()));
             }
         }
-        if former.members.is_empty() {
-            self.calls = JoinSet::new();
-            return Ok(Next::Done);
-        }
         Ok(Next::Idle)
     }
+}
+
+/// Reports the former cluster for as long as a member of it runs. The probe leaves no trace there.
+fn watch_refusing(former: &FormerCluster, refusal: &str) -> Next {
+    let running = former.members.iter().find(|member| is_listening(&member.peer_address));
+    running.map_or(Next::After(PROBE_PAUSE), |member| {
+        Next::Degraded(format!(
+            "Member {} of the old cluster {} is running. That cluster has refused to be fenced \
+             because {refusal}.",
+            member.name, former.cluster_id
+        ))
+    })
 }
 
 fn is_reused(node: &RunningNode, former: &FormerMember) -> bool {

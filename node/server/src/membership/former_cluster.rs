@@ -30,6 +30,9 @@ pub(crate) struct FormerCluster {
     /// For when this cluster has a root that the members do not know. Earlier releases did not save it.
     #[serde(default)]
     pub(crate) certificate: Option<FormerCertificate>,
+    /// Why it has refused to be fenced. Its members then get no further notice.
+    #[serde(default)]
+    pub(crate) refusal: Option<String>,
 }
 
 /// What this node presented and trusted before the recovery.
@@ -132,6 +135,7 @@ mod tests {
             recovered_in: boot("first", 100),
             members: Vec::new(),
             certificate: None,
+            refusal: None,
         };
         let age =
             |boot, now_s: i64| former.age(boot, Timestamp(now_s * 1000), seconds(5)).as_secs();

@@ -186,6 +186,7 @@ pub async fn recover(survivor: Survivor) -> Result<Recovered, Failure> {
             recovered_at: SystemClock.now(),
             recovered_in: SystemHost.now().ok().map(Boot::from),
             members: former_members,
+            refusal: None,
             certificate: Some(FormerCertificate::seal(&node_key, folder.root_pem()?, own)?),
         })?;
     }
