@@ -22,7 +22,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use self::credentials::{Holder, Secret, revocable};
 use self::model::{Fault, Violation};
-use self::steps::{Step, Who, sequence};
+use self::steps::{Statement, Step, Who, sequence};
 use self::world::World;
 
 const SEQUENCES_MAX: u32 = 500;
@@ -53,6 +53,20 @@ fn revoked_access_stays_revoked_and_deleted_values_come_back() {
     if let Err(failure) = outcome {
         panic!("{failure}");
     }
+}
+
+#[test]
+fn branch_that_was_handed_over_continues_for_its_new_owner() {
+    let (who, statement) = (Who::Admin, Statement::Delete(0));
+    let steps = [
+        Step::Load { who, branch: "a", into_root: true, method: "PATCH", statement },
+        Step::Provision("a", "ben"),
+        Step::DeleteBranch(who, "a"),
+        Step::Provision("a", "ben"),
+        Step::Lend("a"),
+    ];
+    let violations = runtime().block_on(run(NEWEST, &steps));
+    assert!(violations.is_empty(), "{violations:#?}");
 }
 
 /// A step that is always refused would check nothing.

@@ -77,7 +77,8 @@ pub(super) struct Deletion {
     /// The policy that was loaded.
     pub(super) target: Option<Incarnation>,
     governors: Vec<Incarnation>,
-    branch_owner: Option<Id>,
+    /// The roles that have owned that incarnation of its branch since, and were therefore entitled to it.
+    branch_owners: BTreeSet<Id>,
 }
 
 #[derive(Default)]
@@ -196,10 +197,15 @@ impl Model {
                     actor: actor.clone(),
                     target,
                     governors,
-                    branch_owner: before.branch_owner(&value.0),
+                    branch_owners: before.branch_owner(&value.0).into_iter().collect(),
                 },
             );
             has_moved = true;
+        }
+        for deletion in self.trash.values_mut().filter(|one| !one.branch_owners.is_empty()) {
+            let branch = &deletion.governors[0];
+            let current = after.state.resource(&branch.0).filter(|now| now.created_at == branch.1);
+            deletion.branch_owners.extend(current.map(|policy| policy.owner.clone()));
         }
         if let Intent::Destroy(id) = change.intent {
             self.destroyed.extend(self.trash.keys().filter(|value| value.0 == *id).cloned());
@@ -212,10 +218,10 @@ impl Model {
                 let governs = deletion.governors.iter().any(|one| before.governs(actor, one));
                 let is_same_branch = deletion.governors == after.policies_above(&value.0);
                 let is_taken_over = !is_same_branch
-                    && deletion
-                        .branch_owner
-                        .zip(after.branch_owner(&value.0))
-                        .is_some_and(|(old, new)| old != new && new != admin_role(new.account()));
+                    && !deletion.branch_owners.is_empty()
+                    && after.branch_owner(&value.0).is_some_and(|new| {
+                        !deletion.branch_owners.contains(&new) && new != admin_role(new.account())
+                    });
                 self.require(governs && !is_taken_over, Fault::InheritedValue, detail);
                 has_moved = true;
             }
