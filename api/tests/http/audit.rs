@@ -190,7 +190,11 @@ async fn account_that_is_created_again_under_a_slow_clock_sees_no_earlier_record
     let key = created["api_key"].as_str().unwrap().to_owned();
     server.api_keys.lock().unwrap().insert("other/admin".to_owned(), key);
     server.load_policy("other", &POLICY.replace("bob", "carol")).await;
-    let records: Vec<_> = server.audit_records().iter().map(Value::to_string).collect();
+    let mut records: Vec<_> = server.audit_records().iter().map(Value::to_string).collect();
+    // A record that was still in another node's spool reaches the chain after the deletion.
+    let late = records.iter().find(|record| record.contains("other:user:bob")).unwrap().clone();
+    let deletion = records.iter().position(|record| record.contains(r#""remove""#)).unwrap();
+    records.insert(deletion + 1, late);
     server.append_audit_records(&records);
 
     for path in ["/audit", "/audit/records"] {

@@ -12,8 +12,8 @@ use conclave_storage::audit::{AuditQuery, IdField, Order};
 
 use super::request::unreadable_chain;
 
-/// The number after that of the record of the account's last deletion; 0 if the chain has none. Unlike a time, it
-/// does not depend on a clock.
+/// The number of the record of the account's last creation, or the one after that of its last deletion, whichever is
+/// later; 0 if the chain has neither. Unlike a time, it does not depend on a clock.
 pub(super) fn first_own_record(
     view: &View<'_>,
     account: &AccountName,
@@ -24,27 +24,29 @@ pub(super) fn first_own_record(
     }
     let query =
         AuditQuery { ids: vec![(&[IdField::Subject], account.as_str())], ..AuditQuery::default() };
-    let (mut first, mut remaining) = (0, 0..u64::MAX);
-    while first == 0 && !remaining.is_empty() {
+    let (mut first, mut remaining) = (None, 0..u64::MAX);
+    while first.is_none() && !remaining.is_empty() {
         budget.check()?;
         let visit = |number, record: AuditRecord| {
-            if !StoredRecord::from_text(&record.text).is_some_and(|one| deletes(&one, account)) {
-                return ControlFlow::Continue(());
-            }
-            first = number + 1;
-            ControlFlow::Break(())
+            first = StoredRecord::from_text(&record.text)
+                .and_then(|one| boundary(number, &one, account));
+            if first.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
         let progress = view.audit_chain().search(&query, remaining, Order::NewestFirst, visit);
         remaining = progress.map_err(|fault| unreadable_chain(&fault))?.remaining;
     }
-    Ok(first)
+    Ok(first.unwrap_or(0))
 }
 
-/// The API and the operator's command record a deletion differently.
-fn deletes(record: &StoredRecord, account: &AccountName) -> bool {
-    matches!((&*record.msgid, &*record.operation), ("account", "remove") | (_, "delete-account"))
-        && record.result == "success"
-        && record.subject.iter().any(|(name, value)| {
-            matches!(name.as_str(), "account" | "name") && value == account.as_str()
-        })
+/// The API and the operator's commands name these operations differently.
+fn boundary(number: u64, record: &StoredRecord, account: &AccountName) -> Option<u64> {
+    let first = match (&*record.msgid, &*record.operation) {
+        ("account", "add") | (_, "create-account") => number,
+        ("account", "remove") | (_, "delete-account") => number + 1,
+        _ => return None,
+    };
+    let is_about_it = record.subject.iter().any(|(name, value)| {
+        matches!(name.as_str(), "account" | "name") && value == account.as_str()
+    });
+    (is_about_it && record.result == "success").then_some(first)
 }
