@@ -74,7 +74,8 @@ pub enum ClusterCommand {
     /// Remove a member from the cluster immediately.
     ///
     /// To remove the leader, run `cluster transfer-leader` first. To add a removed node again, empty its data
-    /// directory and join with a new seed.
+    /// directory and join with a new seed. Before you remove the last voter of an unreachable site, confirm that nobody
+    /// has promoted that site.
     #[command(after_help = OPERATE_HELP)]
     Remove(RemoveArgs),
     /// Create a new cluster from this node's data after a permanent loss of quorum.
