@@ -48,7 +48,9 @@ impl RaftNode {
         }
         // The limit grows with the round trips, which must not end an isolation.
         let limit = to_real_time(self.config.election_max * LEADERLESS_TIMEOUTS);
-        self.staleness.expire_contact(limit.max(LEADERLESS_MIN));
+        let last_index =
+            self.log.last().map_or(0, |(index, _)| index).max(self.state.applied_index());
+        self.staleness.expire_contact(limit.max(LEADERLESS_MIN), last_index);
         let is_removed = self.is_refused_by_half_of_the_voters()
             || self.sites.is_excluded() && self.fence.phase().is_fenced();
         // Before the verdict is visible, so that no restart can undo it. This blocks, but only once.

@@ -96,6 +96,7 @@ pub use proposal_group::ProposalGroup;
 pub use reinitialize::{reinitialize, retired_by};
 pub use scrub::ScrubError;
 pub use service::{Service, ServiceError};
+pub use staleness::Majority;
 pub use start::{NodeParts, StartError};
 pub use status::{MemberStatus, NodeState, NodeStatus};
 pub use timeline::INDEX_GAP;

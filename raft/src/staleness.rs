@@ -15,6 +15,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 /// Interval of [`Staleness::tick`].
@@ -25,6 +26,15 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const INTERRUPTION_MIN: Duration = Duration::from_secs(3);
 /// How long appends are ignored after a pause. The buffers are empty much sooner.
 const IGNORE_AFTER_PAUSE: Duration = Duration::from_secs(1);
+
+/// The period for which the cluster has had a majority without interruption.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Majority {
+    /// Its length so far.
+    pub duration: Duration,
+    /// Every log entry with a higher index was committed during it.
+    pub began_after: u64,
+}
 
 /// A node that has applied `commit` was up to date at `at`.
 #[derive(Debug, Clone, Copy)]
@@ -39,8 +49,9 @@ struct StalenessState {
     /// When the state was up to date in an earlier run; see [`crate::resume`].
     inherited_at: Option<Instant>,
     contact_at: Option<Instant>,
-    /// Since when there has been contact without an expiry, here or on the node that this one has it from.
-    majority_since: Option<Instant>,
+    /// Since which time and log index there has been contact without an expiry, here or on the node that this one has
+    /// it from.
+    majority_since: Option<(Instant, u64)>,
     pending: Option<PendingCommit>,
     ticked_at: Option<Instant>,
     ignore_until: Option<Instant>,
@@ -108,24 +119,25 @@ impl Staleness {
     }
 
     /// Forgets the last contact if it is older than `limit`. The next one counts once this node has caught up again.
-    pub(crate) fn expire_contact(&self, limit: Duration) {
+    pub(crate) fn expire_contact(&self, limit: Duration, last_index: u64) {
         let mut inner = self.lock_state();
         inner.contact_at.take_if(|at| at.elapsed() > limit);
-        inner.majority_since = inner.contact_at.map(|at| inner.majority_since.unwrap_or(at));
+        inner.majority_since =
+            inner.contact_at.map(|at| inner.majority_since.unwrap_or((at, last_index)));
     }
 
-    /// How long the cluster is known to have had a majority without interruption.
-    pub(crate) fn majority_for(&self) -> Option<Duration> {
-        self.lock_state().majority_since.map(|since| since.elapsed())
+    pub(crate) fn majority(&self) -> Option<Majority> {
+        let (since, began_after) = self.lock_state().majority_since?;
+        Some(Majority { duration: since.elapsed(), began_after })
     }
 
-    /// Records that another member has seen the current majority for this long.
-    pub(crate) fn extend_majority(&self, duration: Duration) {
+    /// Records that another member has seen the current majority for longer.
+    pub(crate) fn extend_majority(&self, other: Majority) {
         let mut inner = self.lock_state();
-        if let (Some(own), Some(other)) =
-            (inner.majority_since, Instant::now().checked_sub(duration))
+        if let (Some((since, index)), Some(other_since)) =
+            (inner.majority_since, Instant::now().checked_sub(other.duration))
         {
-            inner.majority_since = Some(own.min(other));
+            inner.majority_since = Some((since.min(other_since), index.min(other.began_after)));
         }
     }
 
@@ -208,7 +220,7 @@ mod tests {
         assert_eq!(staleness.contact_age(), Some(Duration::from_secs(1)));
         assert_eq!(staleness.age(), Some(Duration::from_secs(9)));
         for (limit_ms, is_known) in [(1_000, true), (999, false), (60_000, false)] {
-            staleness.expire_contact(Duration::from_millis(limit_ms));
+            staleness.expire_contact(Duration::from_millis(limit_ms), 6);
             assert_eq!(staleness.contact_age().is_some(), is_known, "{limit_ms} ms");
         }
     }
@@ -234,19 +246,20 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn majority_outlasts_an_election_but_not_an_outage() {
         let (staleness, second) = (Staleness::default(), Duration::from_secs(1));
-        let contact_after = async |gap| {
+        let contact_after = async |gap, last_index| {
             tokio::time::advance(gap).await;
-            staleness.expire_contact(3 * second);
+            staleness.expire_contact(3 * second, last_index);
             staleness.record_quorum(Duration::ZERO, true);
-            staleness.expire_contact(3 * second);
-            staleness.majority_for()
+            staleness.expire_contact(3 * second, last_index);
+            staleness.majority().unwrap()
         };
-        staleness.extend_majority(9 * second);
-        assert_eq!(contact_after(second).await, Some(Duration::ZERO));
-        assert_eq!(contact_after(2 * second).await, Some(2 * second));
-        staleness.extend_majority(5 * second);
-        staleness.extend_majority(second);
-        assert_eq!(contact_after(second).await, Some(6 * second));
-        assert_eq!(contact_after(4 * second).await, Some(Duration::ZERO));
+        let majority = |seconds, began_after| Majority { duration: seconds * second, began_after };
+        staleness.extend_majority(majority(9_u32, 1));
+        assert_eq!(contact_after(second, 10).await, majority(0, 10));
+        assert_eq!(contact_after(2 * second, 20).await, majority(2, 10));
+        staleness.extend_majority(majority(5, 4));
+        staleness.extend_majority(majority(1, 15));
+        assert_eq!(contact_after(second, 30).await, majority(6, 4));
+        assert_eq!(contact_after(4 * second, 40).await, majority(0, 40));
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use conclave_domain::digest::unhex;
 use conclave_raft::transport::{is_listening, retire_call};
-use conclave_raft::{Identity, NodeKey, Peer, Tls};
+use conclave_raft::{CallError, Identity, NodeKey, Peer, Tls};
 use conclave_server::cluster_ca::CertificateWithKey;
 use conclave_server::cluster_ca::tls::peer_material;
 use conclave_server::membership::seed;
@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use crate::fixture::{ACCOUNT, Client, Daemon, LOOPBACK_NAMES, Machine, wait_for, wait_until};
 
 const SECRET: &str = "token";
+const DAY_MS: i64 = 86_400_000;
 const EXIT_USAGE: i32 = 2;
 const EXIT_REFUSED: i32 = 7;
 
@@ -77,6 +78,17 @@ fn copy_of(original: &Machine) -> Machine {
     copy
 }
 
+/// Pretends that the clock was wrong during the recovery, and perhaps that the machine was rebooted since.
+fn shift_recovery(recovered: &Machine, ms: i64, is_rebooted: bool) {
+    let file = recovered.path("data/former-cluster.json");
+    let mut former: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+    former["recovered_at"] = json!(former["recovered_at"].as_i64().unwrap() + ms);
+    if is_rebooted {
+        former["recovered_in"]["id"] = json!("an earlier boot");
+    }
+    fs::write(file, former.to_string()).unwrap();
+}
+
 /// Waits until a recovered node has recorded this result, and has stopped sending notices.
 async fn wait_for_fencing(recovered: &Machine, result: &str) {
     wait_for(result, async || {
@@ -117,13 +129,16 @@ async fn notice_from_seed_holder(voter: &Machine, member: &Machine) -> Value {
     let notice = json!({"node_id": node_json(member)["node_id"], "node_key": key.public_key(), "successor": cluster});
     let identity = Identity { cluster, node_id: 0, key, disk_state: bytes::Bytes::new() };
     let peer = Peer { id: 0, address: seed.peers[0].clone() };
-    let notify = async || {
-        retire_call(&tls, identity.clone(), Ipv4Addr::LOCALHOST.into(), &peer, || {
+    let notify = async |peer_key| {
+        retire_call(&tls, identity.clone(), Ipv4Addr::LOCALHOST.into(), &peer, peer_key, || {
             notice.to_string().into_bytes()
         })
         .await
     };
-    serde_json::from_slice(&wait_for("the voter responds", notify).await).unwrap()
+    let response = wait_for("the voter responds", async || notify(None).await).await;
+    let impostor = notify(Some(identity.key.public_key())).await;
+    assert!(matches!(impostor, Err(CallError::Refused { .. })), "{impostor:?}");
+    serde_json::from_slice(&response).unwrap()
 }
 
 #[tokio::test]
@@ -152,7 +167,12 @@ async fn old_cluster_is_fenced_only_by_a_member_that_has_left_it() {
     drop((impostors, originals));
 
     let recovered = recover(&survivor).await;
-    let (new, old) = (survivor.start(), voter.start());
+    // The old cluster has been back for longer than the recovered one has been running.
+    shift_recovery(&survivor, DAY_MS, true);
+    let (old, led_at) = (start(&voter).await, Instant::now());
+    wait_until("the majority is old enough", async || led_at.elapsed() > Duration::from_secs(2))
+        .await;
+    let new = survivor.start();
     wait_for_fencing(&survivor, "was fenced").await;
     assert_fenced(&old_admin).await;
     drop((new, old));
@@ -226,7 +246,9 @@ async fn unbroken_majority_refuses_a_fence_and_an_operator_lifts_a_mistaken_one(
     })
     .await;
     let (refused_id, mistaken_id) = ("1".repeat(32), "2".repeat(32));
-    let (refused, mistaken) = tokio::join!(
+    let rebooted_id = "3".repeat(32);
+    let (rebooted, refused, mistaken) = tokio::join!(
+        recovered_copy(&follower, &rebooted_id),
         recovered_copy(&follower, &refused_id),
         recovered_copy(&follower, &mistaken_id)
     );
@@ -236,11 +258,11 @@ async fn unbroken_majority_refuses_a_fence_and_an_operator_lifts_a_mistaken_one(
         drop(servers.remove(0));
         servers.push(start(voter).await);
     }
-    // As if its clock had been a day behind during the recovery.
-    let file = refused.path("data/former-cluster.json");
-    let mut former: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
-    former["recovered_at"] = json!(former["recovered_at"].as_i64().unwrap() - 86_400_000);
-    fs::write(file, former.to_string()).unwrap();
+    shift_recovery(&refused, -DAY_MS, false);
+    shift_recovery(&rebooted, -DAY_MS, true);
+    let copy = rebooted.start();
+    wait_for_fencing(&rebooted, "has had a majority").await;
+    drop(copy);
     let copy = refused.start();
     wait_for_fencing(&refused, "has had a majority").await;
     drop(copy);

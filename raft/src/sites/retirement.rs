@@ -10,6 +10,7 @@ use super::messages::{Call, Reply};
 use crate::error::ChangeError;
 use crate::handle::RaftHandle;
 use crate::node::RaftNode;
+use crate::staleness::Majority;
 use crate::timeline::{Phase, Report};
 
 const LIFT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,8 +31,8 @@ impl RaftHandle {
     }
 
     /// How long the cluster is known to have had a majority without interruption. An election is not an interruption.
-    pub fn majority_for(&self) -> Option<Duration> {
-        self.0.staleness.majority_for()
+    pub fn majority(&self) -> Option<Majority> {
+        self.0.staleness.majority()
     }
 
     /// The time since this node last knew of a leader with a majority, or since its start.
@@ -39,9 +40,9 @@ impl RaftHandle {
         self.0.leaderless_for()
     }
 
-    /// Records another voter's [`Self::majority_for`], which may cover a restart of this node.
-    pub fn extend_majority(&self, duration: Duration) {
-        self.0.staleness.extend_majority(duration);
+    /// Records another voter's [`Self::majority`], which may cover a restart of this node.
+    pub fn extend_majority(&self, other: Majority) {
+        self.0.staleness.extend_majority(other);
     }
 
     /// Whether an operator has lifted the fence of this recovered cluster.
@@ -85,7 +86,8 @@ impl RaftNode {
         let Ok(_transition) = self.sites.transition.try_lock() else { return Ok(()) };
         let is_expected = self.sites.observed().expected_successor.as_deref() == Some(successor);
         let is_disputed = self.sites.evidence.load().disputed.contains(successor);
-        let has_outlasted = self.staleness.majority_for().is_some_and(|own| own > leaderless_for);
+        let has_outlasted =
+            self.staleness.majority().is_some_and(|own| own.duration > leaderless_for);
         if is_expected || !(is_disputed || has_outlasted) {
             return self.retire(successor.to_owned()).await;
         }

@@ -338,7 +338,7 @@ impl Service for PeerService {
                 ) => self.service_of_node(kind)?.call(from, kind, body).await,
                 (SERVICE_RETIRE, _) => self.retire(from, &body).await,
                 (SERVICE_MAJORITY, PeerKind::Member(_)) => {
-                    serde_json::to_vec(&self.raft.majority_for())
+                    serde_json::to_vec(&self.raft.majority())
                         .map_err(|error| ServiceError(error.to_string()))
                 }
                 (SERVICE_HEALTH, PeerKind::Member(_)) => self.health(),

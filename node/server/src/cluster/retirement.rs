@@ -16,7 +16,7 @@ use conclave_domain::digest::hex;
 use conclave_domain::records::MemberRole;
 use conclave_raft::service::SERVICE_RETIRE;
 use conclave_raft::timeline::Phase;
-use conclave_raft::{CallError, PeerIdentity, PeerKind, RaftHandle, ServiceError};
+use conclave_raft::{CallError, Majority, PeerIdentity, PeerKind, RaftHandle, ServiceError};
 use conclave_storage::StateStore;
 use futures::future::{join, join_all};
 use serde::{Deserialize, Serialize};
@@ -35,7 +35,7 @@ const UNKNOWN_AGE: Duration = Duration::from_mins(1);
 /// The recovered node makes only one attempt, so nothing shows when it has stopped.
 const REPORTED_FOR: Duration = Duration::from_hours(1);
 
-/// Asks a voter how long the cluster has had a majority. No body. Response: an optional [`Duration`], JSON.
+/// Asks a voter how long the cluster has had a majority. No body. Response: an optional [`Majority`], JSON.
 pub(crate) const SERVICE_MAJORITY: u8 = 18;
 
 /// The body of [`SERVICE_RETIRE`]. A member passes it on to ask for objections.
@@ -49,6 +49,9 @@ pub(crate) struct Notice {
     /// The time since the recovery. Earlier releases do not send it.
     #[serde(default)]
     pub(crate) age: Option<Duration>,
+    /// The last index that the node had applied before the recovery. It is sent only if `age` is just a lower bound.
+    #[serde(default)]
+    pub(crate) applied: Option<u64>,
 }
 
 impl Notice {
@@ -203,8 +206,7 @@ impl RetirementService {
         if self.raft.is_fence_lifted(&hex(&notice.successor)) {
             return Verdict::Rejected(Objection::Lifted);
         }
-        let age = notice.age.unwrap_or(UNKNOWN_AGE);
-        let majority = check_majority(age, self.raft.majority_for(), self.raft.leaderless_for());
+        let majority = check_majority(notice, self.raft.majority(), self.raft.leaderless_for());
         if majority != Verdict::Accepted {
             return majority;
         }
@@ -235,13 +237,17 @@ impl RetirementService {
     }
 }
 
-/// `age` is the time since the recovery.
 fn check_majority(
-    age: Duration,
-    majority_for: Option<Duration>,
+    notice: &Notice,
+    majority: Option<Majority>,
     leaderless_for: Duration,
 ) -> Verdict {
-    if majority_for.is_none_or(|time| time <= age.saturating_add(TRANSIT_MAX)) {
+    let age = notice.age.unwrap_or(UNKNOWN_AGE);
+    let is_older = majority.is_some_and(|majority| match notice.applied {
+        Some(applied) => majority.began_after < applied,
+        None => majority.duration > age.saturating_add(TRANSIT_MAX),
+    });
+    if !is_older {
         Verdict::Accepted
     } else if leaderless_for < age {
         Verdict::Rejected(Objection::HasMajority)
@@ -255,12 +261,24 @@ fn check_majority(
 mod tests {
     use super::*;
 
+    fn verdict(age: u64, applied: Option<u64>, majority: Option<u64>, leaderless: u64) -> Verdict {
+        let seconds = Duration::from_secs;
+        let age = Some(seconds(age));
+        let notice = Notice { node_id: 2, node_key: [0; 32], successor: [0; 16], age, applied };
+        let majority = majority.map(|time| Majority { duration: seconds(time), began_after: 100 });
+        check_majority(&notice, majority, seconds(leaderless))
+    }
+
+    #[test]
+    fn log_indexes_decide_if_the_time_of_the_recovery_is_unknown() {
+        assert_eq!(verdict(5, Some(100), Some(9000), 0), Verdict::Accepted);
+        assert_eq!(verdict(5, Some(101), None, 0), Verdict::Accepted);
+        assert_eq!(verdict(5, Some(101), Some(3), 0), Verdict::Rejected(Objection::HasMajority));
+    }
+
     #[test]
     fn only_a_majority_from_before_until_after_the_recovery_is_an_objection() {
-        let seconds = Duration::from_secs;
-        let check = |age, majority: Option<u64>, leaderless| {
-            check_majority(seconds(age), majority.map(seconds), seconds(leaderless))
-        };
+        let check = |age, majority, leaderless| verdict(age, None, majority, leaderless);
         assert_eq!(check(60, None, 90), Verdict::Accepted);
         assert_eq!(check(60, Some(59), 0), Verdict::Accepted);
         assert_eq!(check(60, Some(600), 2), Verdict::Rejected(Objection::HasMajority));

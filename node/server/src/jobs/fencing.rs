@@ -189,6 +189,7 @@ impl Sender {
             node_key: key.public_key(),
             successor: parse_id(&node.identity.cluster_id)?,
             age: None,
+            applied: None,
         };
         Ok(Self {
             from: node.config().peer.listen.ip(),
@@ -211,12 +212,15 @@ impl Sender {
     ) -> (FormerMember, Result<Verdict, CallError>) {
         let peer = Peer { id: member.id, address: member.peer_address.clone() };
         let body = || {
-            let boot = SystemHost.now().ok().map(Boot::from);
-            let age = Some(self.former.age(boot, self.control.now(), self.control.uptime()));
+            let known = SystemHost.now().ok().and_then(|now| self.former.age(&Boot::from(now)));
+            let age = known.or(Some(self.control.uptime()));
+            let applied = known.is_none().then_some(self.former.applied);
             // Derived implementations cannot fail in memory.
-            serde_json::to_vec(&Notice { age, ..self.notice }).unwrap_or_default()
+            serde_json::to_vec(&Notice { age, applied, ..self.notice }).unwrap_or_default()
         };
-        let response = retire_call(&self.tls, self.identity.clone(), self.from, &peer, body).await;
+        let response =
+            retire_call(&self.tls, self.identity.clone(), self.from, &peer, member.node_key, body)
+                .await;
         (member, response.map(|bytes| serde_json::from_slice(&bytes).unwrap_or(Verdict::Undecided)))
     }
 }

@@ -23,8 +23,8 @@ impl Job for Majority {
 
     async fn round(&mut self, control: &Control) -> Result<Next, Failure> {
         let raft = control.raft();
-        let Some(known) = raft.majority_for() else { return Ok(Next::After(WAITING_INTERVAL)) };
-        if known >= ASK_FOR {
+        let Some(known) = raft.majority() else { return Ok(Next::After(WAITING_INTERVAL)) };
+        if known.duration >= ASK_FOR {
             return Ok(Next::Idle);
         }
         let list = raft.members();
@@ -32,9 +32,9 @@ impl Job for Majority {
         let voters: Vec<u64> = voters.map(|one| one.id).collect();
         let calls = voters.into_iter().map(|voter| async move {
             if let Ok(response) = raft.call(voter, SERVICE_MAJORITY, Vec::new(), INTERVAL).await
-                && let Ok(Some(duration)) = serde_json::from_slice(&response)
+                && let Ok(Some(majority)) = serde_json::from_slice(&response)
             {
-                raft.extend_majority(duration);
+                raft.extend_majority(majority);
             }
         });
         join_all(calls).await;

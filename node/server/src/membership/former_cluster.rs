@@ -25,6 +25,9 @@ pub(crate) struct FormerCluster {
     /// The same moment by a clock that nobody can set. Earlier releases did not save it.
     #[serde(default)]
     pub(crate) recovered_in: Option<Boot>,
+    /// The last index of its log that this node had applied. Earlier releases did not save it.
+    #[serde(default)]
+    pub(crate) applied: u64,
     /// The members that are not known to be fenced.
     pub(crate) members: Vec<FormerMember>,
     /// For when this cluster has a root that the members do not know. Earlier releases did not save it.
@@ -75,6 +78,9 @@ pub(crate) struct FormerMember {
     pub(crate) id: u64,
     pub(crate) name: String,
     pub(crate) peer_address: String,
+    /// Earlier releases did not save it.
+    #[serde(default)]
+    pub(crate) node_key: Option<[u8; 32]>,
 }
 
 /// A boot of a machine, and a time after it.
@@ -91,20 +97,11 @@ impl From<Moment> for Boot {
 }
 
 impl FormerCluster {
-    /// The time since the recovery. The old cluster refuses a real recovery if this is too short, and is fenced by a
-    /// copy if it is too long. The wall clock is therefore used only after a reboot.
-    pub(crate) fn age(
-        &self,
-        boot: Option<Boot>,
-        now: Timestamp,
-        running_for: Duration,
-    ) -> Duration {
-        match (&self.recovered_in, boot) {
-            (Some(then), Some(boot)) if then.id == boot.id => {
-                boot.uptime.saturating_sub(then.uptime)
-            }
-            _ => now.since(self.recovered_at).max(running_for),
-        }
+    /// The time since the recovery, unless the machine was rebooted. The wall clock cannot stand in: the old cluster
+    /// refuses a real recovery if this is too short, and is fenced by a copy if it is too long.
+    pub(crate) fn age(&self, now: &Boot) -> Option<Duration> {
+        let then = self.recovered_in.as_ref().filter(|then| then.id == now.id)?;
+        Some(now.uptime.saturating_sub(then.uptime))
     }
 }
 
@@ -125,21 +122,20 @@ mod tests {
     }
 
     #[test]
-    fn age_depends_on_the_wall_clock_only_after_a_reboot() {
+    fn age_is_unknown_after_a_reboot() {
         let seconds = Duration::from_secs;
-        let boot = |id: &str, uptime| Some(Boot { id: id.to_owned(), uptime: seconds(uptime) });
+        let boot = |id: &str, uptime| Boot { id: id.to_owned(), uptime: seconds(uptime) };
         let former = FormerCluster {
             cluster_id: String::new(),
             peer_name: String::new(),
             recovered_at: Timestamp(1_000_000),
-            recovered_in: boot("first", 100),
+            recovered_in: Some(boot("first", 100)),
+            applied: 0,
             members: Vec::new(),
             certificate: None,
             refusal: None,
         };
-        let age =
-            |boot, now_s: i64| former.age(boot, Timestamp(now_s * 1000), seconds(5)).as_secs();
-        assert_eq!([0, 1060, 9000].map(|now| age(boot("first", 160), now)), [60; 3]);
-        assert_eq!([0, 1060].map(|now| age(boot("second", 9000), now)), [5, 60]);
+        assert_eq!(former.age(&boot("first", 160)), Some(seconds(60)));
+        assert_eq!(former.age(&boot("second", 9000)), None);
     }
 }

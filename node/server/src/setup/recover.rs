@@ -185,6 +185,7 @@ pub async fn recover(survivor: Survivor) -> Result<Recovered, Failure> {
             peer_name: own_peer_name(&old.cluster_id, &own)?,
             recovered_at: SystemClock.now(),
             recovered_in: SystemHost.now().ok().map(Boot::from),
+            applied: account.applied,
             members: former_members,
             refusal: None,
             certificate: Some(FormerCertificate::seal(&node_key, folder.root_pem()?, own)?),
@@ -247,6 +248,7 @@ fn other_members(state: &State, me: u64) -> (Vec<OtherMember>, Vec<FormerMember>
                 id,
                 name: member.name.clone(),
                 peer_address: member.peer_address.clone(),
+                node_key: Some(member.node_key),
             },
         )
     });

@@ -168,7 +168,8 @@ impl QuicEndpoint {
         lane: Lane,
     ) -> Result<(), String> {
         let identity = self.identity.load_full();
-        let key = self.node.get().and_then(|node| node.members.node_key(peer.id));
+        let key =
+            self.node.get().map_or(self.settings.peer_key, |node| node.members.node_key(peer.id));
         if lane != Lane::Join && key.is_none() {
             return Err(IdentityError::Unknown(peer.id).to_string());
         }

@@ -20,7 +20,8 @@ const CONNECT_MAX: Duration = Duration::from_secs(3);
 const RESPONSE_MAX: Duration = Duration::from_secs(15);
 
 /// Makes a service call of kind [`SERVICE_RETIRE`] in the join lane. `identity.node_id` must be 0. `body` is
-/// called once the connection is ready, so that it can state the time.
+/// called once the connection is ready, so that it can state the time. Without `peer_key`, any holder of a cluster
+/// certificate can respond.
 ///
 /// # Errors
 /// [`CallError::Refused`] if something listens at the address, but refuses the connection or the call.
@@ -29,12 +30,14 @@ pub async fn retire_call(
     identity: Identity,
     from: IpAddr,
     to: &Peer,
+    peer_key: Option<[u8; 32]>,
     body: impl FnOnce() -> Vec<u8>,
 ) -> Result<Vec<u8>, CallError> {
     let settings = QuicSettings {
         dial_timeout: CONNECT_MAX,
         idle_timeout: RESPONSE_MAX,
         initial_rtt: SPARING_RTT,
+        peer_key,
         ..QuicSettings::temporary(SocketAddr::new(from, 0))?
     };
     let endpoint = QuicEndpoint::bind(settings, tls, identity)

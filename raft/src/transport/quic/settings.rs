@@ -40,6 +40,8 @@ pub struct QuicSettings {
     pub initial_rtt: Duration,
     /// The protocol versions to offer; by default all that this program supports.
     pub versions: Versions,
+    /// The node key that a dialed peer must prove, for an endpoint that has no member list.
+    pub peer_key: Option<[u8; 32]>,
 }
 
 impl QuicSettings {
@@ -52,6 +54,7 @@ impl QuicSettings {
             idle_timeout: Duration::from_secs(3),
             initial_rtt: Duration::from_millis(10),
             versions: Versions::OURS,
+            peer_key: None,
         }
     }
 
