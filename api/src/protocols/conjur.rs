@@ -78,7 +78,7 @@ const ROLES: &[ResourceKind] = &[
     ResourceKind::HostFactory,
 ];
 /// Kinds that are resources.
-const RESOURCES: &[ResourceKind] = &ResourceKind::ALL;
+const RESOURCES: &[ResourceKind] = &ResourceKind::RECORDS;
 
 /// Rows with a selector come before the row with the same path.
 pub(super) static ROUTES: &[Route] = &[

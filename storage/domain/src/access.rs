@@ -3,7 +3,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::id::{Id, ResourceId, RoleId};
+use crate::id::{Id, ResourceId, ResourceKind, RoleId};
 use crate::state::State;
 
 /// What a grant gives.
@@ -13,7 +13,7 @@ pub enum GrantKind {
     Member,
     /// Ownership of a role, or of the resource.
     Owner,
-    /// The privilege on the resource.
+    /// The privilege on the resource, or on a folder above it.
     Permit,
 }
 
@@ -35,7 +35,7 @@ pub struct Grant {
     pub kind: GrantKind,
     /// The role that has the grant.
     pub role: RoleId,
-    /// The next role of the chain; in the last step, the resource.
+    /// The next role of the chain; in the last step, the resource or a folder above it.
     pub target: Id,
     /// The policy that declares the grant; `None` if it was made through the API.
     pub policy: Option<ResourceId>,
@@ -56,16 +56,20 @@ pub struct Access(BTreeMap<RoleId, Holder>);
 impl Access {
     /// Searches breadth first from the resource, so the cost grows with the memberships that lead to it.
     pub fn of(state: &State, privilege: &str, resource: &ResourceId) -> Self {
-        let grant =
-            |kind, role, policy| (Grant { kind, role, target: resource.clone(), policy }, 1);
-        let permits =
-            state.permissions(resource).into_iter().filter(|(key, _)| key.privilege == privilege);
-        let mut pending: VecDeque<(Grant, usize)> =
-            permits.map(|(key, row)| grant(GrantKind::Permit, key.role, row.policy)).collect();
         let record = state.resource(resource);
-        pending.extend(
-            record.map(|one| grant(GrantKind::Owner, one.owner.clone(), one.policy.clone())),
-        );
+        if record.is_none() && resource.kind() != ResourceKind::Folder {
+            return Self(BTreeMap::new());
+        }
+        let grant = |kind, role, target, policy| (Grant { kind, role, target, policy }, 1);
+        let rows =
+            state.permissions(resource).into_iter().chain(state.inherited_permissions(resource));
+        let mut pending: VecDeque<(Grant, usize)> = rows
+            .filter(|(key, _)| key.privilege == privilege)
+            .map(|(key, row)| grant(GrantKind::Permit, key.role, key.resource, row.policy))
+            .collect();
+        pending.extend(record.map(|one| {
+            grant(GrantKind::Owner, one.owner.clone(), resource.clone(), one.policy.clone())
+        }));
         let mut holders = BTreeMap::<RoleId, Holder>::new();
         while let Some((grant, chain_length)) = pending.pop_front() {
             match holders.entry(grant.role.clone()) {

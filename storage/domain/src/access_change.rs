@@ -8,7 +8,7 @@ use crate::event::Event;
 use crate::evolve::evolve;
 use crate::id::{ResourceId, ResourceKind, RoleId};
 use crate::rbac::{self, Subject};
-use crate::state::{Handle, State};
+use crate::state::{Handle, Slot, State};
 use crate::time::{LogIndex, Timestamp};
 
 /// Stands for all privileges, which an owner has.
@@ -37,7 +37,7 @@ pub struct AccessChange {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AccessChanges {
     /// By resource and role. Without policies as roles, since nobody acts as one, and without the owners
-    /// of what is created or deleted.
+    /// of what is created or deleted. What a role gains or loses through a folder is listed for that folder only.
     pub changes: Vec<AccessChange>,
     /// Resources with changes that the viewer sees neither before nor afterwards.
     pub hidden_resources: usize,
@@ -54,7 +54,7 @@ pub struct Preview<'a> {
     pub before: &'a State,
     /// The state with the events.
     pub after: State,
-    /// Resources that are added or deleted, or whose owner or permissions change.
+    /// Resources that are added or deleted, or whose owner or permissions change, and folders whose permits change.
     pub changed_resources: BTreeSet<ResourceId>,
     /// Roles that gain or lose a member.
     granted_roles: HashSet<RoleId>,
@@ -185,8 +185,15 @@ struct Holders<'a> {
 impl<'a> Holders<'a> {
     /// The changes on one resource, by role. Incomplete once the steps exceed [`STEPS_MAX`].
     fn changes_on(&mut self, resource: &ResourceId) -> Vec<AccessChange> {
-        let grants = self.states.map(|state| direct_grants(state, resource));
-        for (role, _) in grants.iter().flatten() {
+        let is_folder = resource.kind() == ResourceKind::Folder;
+        let exists = self.states.map(|state| is_folder || state.resource(resource).is_some());
+        let stays = exists[0] && exists[1];
+        let direct = self.states.map(|state| {
+            grants_on(state, state.find(resource).map(|handle| state.slot(handle)).into_iter())
+        });
+        let inherited = self.states.map(|state| grants_on(state, state.folders_above(resource)));
+        self.steps += inherited[0].len() + inherited[1].len();
+        for (role, _) in direct.iter().chain(&inherited).flatten() {
             if self.steps > STEPS_MAX {
                 return Vec::new();
             }
@@ -194,11 +201,14 @@ impl<'a> Holders<'a> {
         }
         // Only a member that has moved, or a member of a role whose grant has changed, can differ.
         let mut candidates = BTreeSet::<&RoleId>::new();
-        for grant in grants[0].union(&grants[1]) {
-            let members = &self.by_role[grant.0];
+        let own = (direct[0].union(&direct[1]))
+            .map(|grant| (grant.0, direct.iter().all(|side| side.contains(grant))));
+        let of_folders = inherited[0].iter().filter(|_| !stays).map(|grant| (grant.0, false));
+        for (role, is_unchanged) in own.chain(of_folders) {
+            let members = &self.by_role[role];
             if self.steps > STEPS_MAX {
                 break;
-            } else if grants.iter().all(|side| side.contains(grant)) {
+            } else if is_unchanged {
                 self.steps += 1 + members.moved.len();
                 candidates.extend(&members.moved);
             } else {
@@ -206,16 +216,23 @@ impl<'a> Holders<'a> {
                 candidates.extend(members.sides.iter().flatten());
             }
         }
-        let stays = self.states.iter().all(|state| state.resource(resource).is_some());
         let mut changes = Vec::new();
         for role in candidates.into_iter().filter(|role| role.kind() != ResourceKind::Policy) {
-            self.steps += grants[0].len() + grants[1].len();
+            self.steps += direct.iter().chain(&inherited).map(BTreeSet::len).sum::<usize>();
             if self.steps > STEPS_MAX {
                 break;
             }
-            let [before, after] = [0, 1].map(|side| self.privileges(role, &grants[side], side));
+            let [own, above] = [&direct, &inherited]
+                .map(|grants| [0, 1].map(|side| self.privileges(role, &grants[side], side)));
+            // A variable that is added to a shared folder, or deleted from it, is not explained by the folder's entry.
+            let is_listed = own[0] != own[1] || (!stays && !above[0].is_disjoint(&above[1]));
+            let [before, after] = [0, 1].map(|side| {
+                let has_all = own[side].contains(ALL_PRIVILEGES);
+                let above = above[side].iter().filter(|_| exists[side] && !has_all);
+                own[side].iter().chain(above).cloned().collect::<BTreeSet<String>>()
+            });
             let is_owner = before.union(&after).any(|name| name == ALL_PRIVILEGES);
-            if before != after && (stays || !is_owner) {
+            if is_listed && before != after && (stays || !is_owner) {
                 let (role, resource) = (role.clone(), resource.clone());
                 changes.push(AccessChange { role, resource, before, after });
             }
@@ -243,11 +260,11 @@ impl<'a> Holders<'a> {
 /// Roles with a privilege each; `None` for the owner.
 type Grants<'a> = BTreeSet<(&'a RoleId, Option<&'a str>)>;
 
-fn direct_grants<'a>(state: &'a State, resource: &ResourceId) -> Grants<'a> {
-    let slot = state.find(resource).map(|handle| state.slot(handle));
-    let Some(slot) = slot.filter(|slot| slot.resource.is_some()) else { return Grants::new() };
-    let permits = slot.permissions.iter().map(|grant| (grant.role, Some(&*grant.privilege)));
-    let all = permits.chain(slot.owner.map(|owner| (owner, None)));
+fn grants_on<'a>(state: &'a State, slots: impl Iterator<Item = &'a Slot>) -> Grants<'a> {
+    let all = slots.flat_map(|slot| {
+        let permits = slot.permissions.iter().map(|grant| (grant.role, Some(&*grant.privilege)));
+        permits.chain(slot.owner.map(|owner| (owner, None)))
+    });
     all.map(|(role, privilege)| (&state.slot(role).id, privilege)).collect()
 }
 

@@ -12,11 +12,13 @@
 //! has reached their level, so no member ever sees one that it does not know.
 
 use crate::command::{Actor, Command, Envelope};
+use crate::event::Event;
+use crate::id::ResourceKind;
 use crate::pki::acme::command::AcmeCommand;
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 17;
+pub const NEWEST: u32 = 18;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -89,6 +91,10 @@ pub const CLUSTER_SETTINGS: u32 = 16;
 /// undo follows the rules of a load.
 pub const REVOCATION: u32 = 17;
 
+/// A permit can apply to a folder, and secrets can be added to a folder without a policy load. Older members cannot
+/// decode the ID of a folder.
+pub const FOLDERS: u32 = 18;
+
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
 pub fn required_level(envelope: &Envelope) -> u32 {
@@ -103,6 +109,11 @@ pub fn required_level(envelope: &Envelope) -> u32 {
             (&envelope.body, 0)
         };
     of_wrapper.max(match (command, &envelope.actor) {
+        (Command::LoadPolicy { changes, .. } | Command::ChangeAccount { changes, .. }, _)
+            if changes.iter().any(changes_folder_permit) =>
+        {
+            FOLDERS
+        }
         (Command::IssueJoinToken { token, .. }, _) if !token.cidr.is_empty() => JOIN_TOKEN_CIDRS,
         (Command::CreateHostFactoryTokens { uses: Some(_), .. }, _) => LIMITED_USE_TOKENS,
         (Command::IssueJoinToken { .. }, Actor::Role(_)) => SEED_SERVICE_JOIN_TOKENS,
@@ -129,6 +140,14 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         (Command::Cluster(_), _) => CLUSTER_SETTINGS,
         _ => 0,
     })
+}
+
+fn changes_folder_permit(change: &Event) -> bool {
+    matches!(
+        change,
+        Event::PermissionAdded { key, .. } | Event::PermissionRemoved { key }
+            if key.resource.kind() == ResourceKind::Folder
+    )
 }
 
 #[cfg(test)]

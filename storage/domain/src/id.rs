@@ -40,6 +40,12 @@ pub enum IdError {
     /// Empty, too long, or holding a NUL character.
     #[error("identifier is empty, longer than {IDENTIFIER_BYTES_MAX} bytes, or contains NUL")]
     Identifier,
+    /// Not the path of a folder.
+    #[error(
+        "invalid folder path {0:?}; specify a path such as shop/prod, without a leading slash and \
+         without empty, '.' or '..' segments"
+    )]
+    Folder(String),
 }
 
 /// The name of an account (tenant): no space, no `:`, no `/`; `!` is the internal one.
@@ -108,11 +114,15 @@ impl From<AccountName> for String {
 }
 
 /// The kind of a resource. Ordered by name, so that ids sort like their text.
+///
+/// A kind is stored only as its name, within an id, so a new one can take its place in the alphabet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the names are those of Conjur")]
 pub enum ResourceKind {
     Configuration,
+    /// A path of variables, which has permissions but no record. See [`crate::folder`].
+    Folder,
     Group,
     Host,
     HostFactory,
@@ -126,7 +136,22 @@ pub enum ResourceKind {
 
 impl ResourceKind {
     /// Every kind, in order.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
+        Self::Configuration,
+        Self::Folder,
+        Self::Group,
+        Self::Host,
+        Self::HostFactory,
+        Self::Layer,
+        Self::Policy,
+        Self::PublicKey,
+        Self::User,
+        Self::Variable,
+        Self::Webservice,
+    ];
+
+    /// The kinds that have records, and can therefore be listed.
+    pub const RECORDS: [Self; 10] = [
         Self::Configuration,
         Self::Group,
         Self::Host,
@@ -143,6 +168,7 @@ impl ResourceKind {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Configuration => "configuration",
+            Self::Folder => "folder",
             Self::Group => "group",
             Self::Host => "host",
             Self::HostFactory => "host_factory",
@@ -296,6 +322,25 @@ impl Id {
         Self { account, kind: self.kind, identifier: Arc::clone(&self.identifier) }
     }
 
+    /// The id of a kind in the same account, at a non-empty prefix of this identifier.
+    pub(crate) fn at_prefix(&self, kind: ResourceKind, prefix: &str) -> Self {
+        debug_assert!(!prefix.is_empty() && self.identifier.starts_with(prefix));
+        Self { account: self.account.clone(), kind, identifier: prefix.into() }
+    }
+
+    /// The paths of the folders strictly above a variable or folder, nearest first.
+    pub(crate) fn paths_above(&self) -> impl Iterator<Item = &str> {
+        let inherits = matches!(self.kind, ResourceKind::Variable | ResourceKind::Folder);
+        let path = if inherits { self.identifier() } else { "" };
+        path.rmatch_indices('/').map(move |(end, _)| &path[..end]).filter(|path| !path.is_empty())
+    }
+
+    /// The policies other than root that would be at or above a folder, nearest first.
+    pub(crate) fn policies_from_here(&self) -> impl Iterator<Item = Self> {
+        let paths = std::iter::once(self.identifier()).chain(self.paths_above());
+        paths.map(|path| self.at_prefix(ResourceKind::Policy, path))
+    }
+
     /// The identifier as a shared string.
     pub(crate) fn shared_identifier(&self) -> Arc<str> {
         Arc::clone(&self.identifier)
@@ -391,6 +436,14 @@ mod tests {
         {
             assert_eq!(Id::parse_shared(text), Id::parse(text, None));
         }
+    }
+
+    #[test]
+    fn kinds_are_in_the_order_of_their_names() {
+        assert!(ResourceKind::ALL.is_sorted_by_key(|kind| kind.as_str()));
+        assert!(ResourceKind::ALL.into_iter().enumerate().all(|(at, kind)| kind as usize == at));
+        let records = ResourceKind::ALL.into_iter().filter(|kind| *kind != ResourceKind::Folder);
+        assert!(records.eq(ResourceKind::RECORDS));
     }
 
     #[test]

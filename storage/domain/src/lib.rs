@@ -1,7 +1,7 @@
 //! The rules of Conclave as pure code: the state, permissions, and what each command does. This crate must
 //! not know about time sources, randomness, files, sockets, the database, HTTP, or the syntax of policies.
 //!
-//! Read it in this order: [`id`] and [`records`] (the rows), [`state`] (the rows in memory), [`rbac`]
+//! Read it in this order: [`id`] and [`records`] (the rows), [`state`] (the rows in memory), [`rbac`] and [`folder`]
 //! (permissions), [`command`], [`decide`] (from a command to events), [`event`], and [`evolve`] (from an event
 //! to writes). [`cluster_ca`] has the rows of the cluster's own certificates, and [`pki`] those of the CAs
 //! for services. [`journal`] records policy changes and undoes them. [`kv`] groups variables into paths for
@@ -28,6 +28,7 @@ pub mod effect;
 pub mod event;
 pub mod evolve;
 pub mod feature_level;
+pub mod folder;
 pub mod host_factory;
 pub mod id;
 mod incarnation;

@@ -2,10 +2,13 @@
 //!
 //! A role *holds* itself and every role it is a direct or indirect member of. It *has a privilege*
 //! on a resource if a role it holds owns the resource or has that permission on it, and it *sees*
-//! the resource if a role it holds owns it or has any permission on it. Permissions are not
-//! inherited along paths of names, and no role is special, not even `admin`.
+//! the resource if a role it holds owns it or has any permission on it. No role is special, not even `admin`.
 //!
-//! A check costs one lookup in the cached role closure for each permission on the resource.
+//! A variable or [folder](crate::folder) also has the permissions of the folders above it. Nothing else is inherited
+//! along paths. A folder has no owner, and is also visible to the roles that can read a policy at or above its path.
+//!
+//! A check costs one lookup in the cached role closure for each permission on the resource. Only if that fails, and the
+//! account has folder permits, does it look up each ancestor.
 //!
 //! An identity provider can put a user into groups for the lifetime of a token. The user then also
 //! holds the roles of these groups ([`Subject`]).
@@ -13,7 +16,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
-use crate::records::Resource;
+use crate::records::{PermissionKey, Resource};
 use crate::state::{Handle, RoleClosure, Slot, State};
 
 /// A role whose permissions are checked, with its groups according to an identity provider.
@@ -53,6 +56,44 @@ impl HeldRoles {
 
     fn iter(&self) -> impl Iterator<Item = Handle> {
         self.own.iter().chain(self.from_groups.iter().flat_map(RoleClosure::iter))
+    }
+
+    /// The resources and folders that they own or have a permission on, with duplicates.
+    fn reachable<'a>(&'a self, state: &'a State) -> impl Iterator<Item = Handle> {
+        let sides = self.iter().filter_map(|role| state.slot(role).role_data.as_deref());
+        sides.flat_map(|side| side.owned_resources.iter().chain(side.permitted_resources.iter()))
+    }
+
+    /// Whether [`Self::reachable`] has more items than this.
+    fn reach_more_than(&self, state: &State, count_max: usize) -> bool {
+        let mut sides = self.iter().filter_map(|role| state.slot(role).role_data.as_deref());
+        let mut count = 0;
+        sides.any(|side| {
+            count += side.owned_resources.len() + side.permitted_resources.len();
+            count > count_max
+        })
+    }
+
+    /// The roles among them that have a privilege on a folder itself; any privilege if it is `None`.
+    fn permitted_on(&self, folder: &Slot, privilege: Option<&str>) -> impl Iterator<Item = Handle> {
+        let grants = folder.permissions.as_slice();
+        let count = self.own.len() + self.from_groups.iter().map(RoleClosure::len).sum::<usize>();
+        // A folder can be shared with thousands of roles, and a role can hold thousands: go through the fewer.
+        let has_fewer_roles = count < grants.len();
+        let searched =
+            self.iter().take(if has_fewer_roles { count } else { 0 }).flat_map(move |role| {
+                let first = grants.partition_point(|grant| grant.role < role);
+                grants[first..].iter().take_while(move |grant| grant.role == role)
+            });
+        let scanned = &grants[..if has_fewer_roles { 0 } else { grants.len() }];
+        searched
+            .chain(scanned.iter().filter(move |grant| self.contains(grant.role)))
+            .filter(move |grant| privilege.is_none_or(|name| *grant.privilege == *name))
+            .map(|grant| grant.role)
+    }
+
+    fn have_permit(&self, folder: &Slot, privilege: Option<&str>) -> bool {
+        self.permitted_on(folder, privilege).next().is_some()
     }
 }
 
@@ -137,10 +178,24 @@ pub fn is_visible<'a>(
     AccessCheck::new(state, subject.into(), resource).is_some_and(|sight| sight.is_visible())
 }
 
-/// Resources that a role sees, of one account or all, of one kind or all, sorted by id.
+/// The permit on a folder itself by which a subject has a privilege; the one of the first role if there are several.
+pub fn folder_permit(
+    state: &State,
+    subject: Subject<'_>,
+    privilege: &str,
+    folder: &ResourceId,
+) -> Option<PermissionKey> {
+    let slot = state.slot(state.find(folder).filter(|_| folder.kind() == ResourceKind::Folder)?);
+    let roles = HeldRoles::of(state, subject)?;
+    let role = roles.permitted_on(slot, Some(privilege)).map(|role| &state.slot(role).id).min()?;
+    let (resource, role) = (folder.clone(), role.clone());
+    Some(PermissionKey { resource, role, privilege: privilege.to_owned() })
+}
+
+/// Resources that a role sees, of one account or all, of one kind or all, sorted by id. Folders are not listed.
 ///
 /// If few resources are reachable from the role, they are collected and sorted. Otherwise all
-/// resources are filtered lazily.
+/// resources are filtered lazily. The variables of folders are always read lazily.
 pub fn visible_resources<'a, 's>(
     state: &'a State,
     subject: impl Into<Subject<'s>>,
@@ -150,52 +205,86 @@ pub fn visible_resources<'a, 's>(
     let Some(roles) = HeldRoles::of(state, subject.into()) else {
         return Box::new(std::iter::empty());
     };
-    let sides = || roles.iter().filter_map(|role| state.slot(role).role_data.as_deref());
-    let reachable: usize =
-        sides().map(|side| side.owned_resources.len() + side.permitted_resources.len()).sum();
-    if reachable > COLLECT_RESOURCES_MAX {
+    if roles.reach_more_than(state, COLLECT_RESOURCES_MAX) {
         let handles = state.resource_handles(account, kind);
-        let visible = handles.filter(move |handle| is_visible_to(&roles, state.slot(*handle)));
+        let visible =
+            handles.filter(move |handle| is_visible_to(state, &roles, state.slot(*handle)));
         return Box::new(visible.filter_map(|handle| state.resource_row(handle)));
     }
-    let handles: HashSet<Handle> = sides()
-        .flat_map(|side| side.owned_resources.iter().chain(side.permitted_resources.iter()))
-        .collect();
-    let mut found: Vec<(&ResourceId, &Resource)> = handles
-        .into_iter()
-        .filter_map(|handle| state.resource_row(handle))
-        .filter(|(id, _)| account.is_none_or(|account| id.account() == account))
-        .filter(|(id, _)| kind.is_none_or(|kind| id.kind() == kind))
-        .collect();
+    let mut found: Vec<(&ResourceId, &Resource)> = Vec::new();
+    let mut folders: Vec<&ResourceId> = Vec::new();
+    let is_wanted = |one: ResourceKind| kind.is_none_or(|kind| kind == one);
+    for handle in roles.reachable(state).collect::<HashSet<_>>() {
+        let id = &state.slot(handle).id;
+        if account.is_some_and(|account| id.account() != account) {
+            continue;
+        }
+        if id.kind() == ResourceKind::Folder {
+            folders.extend(is_wanted(ResourceKind::Variable).then_some(id));
+        } else if is_wanted(id.kind()) {
+            found.extend(state.resource_row(handle));
+        }
+    }
     found.sort_unstable_by_key(|(id, _)| *id);
-    Box::new(found.into_iter())
+    let inherited = outermost(folders).into_iter().flat_map(|folder| state.variables_in(folder));
+    Box::new(merged(found.into_iter(), inherited))
+}
+
+/// The folders that are not below another one, in the order of their variables: `a-b/x` comes before `a/x`.
+fn outermost(mut folders: Vec<&ResourceId>) -> Vec<&ResourceId> {
+    folders.sort_by_cached_key(|id| (id.account().clone(), [id.identifier(), "/"].concat()));
+    folders.dedup_by(|inner, outer| {
+        inner.account() == outer.account()
+            && inner.paths_above().any(|path| path == outer.identifier())
+    });
+    folders
+}
+
+/// Merges two sorted lists, without duplicates.
+fn merged<'a>(
+    one: impl Iterator<Item = (&'a ResourceId, &'a Resource)>,
+    other: impl Iterator<Item = (&'a ResourceId, &'a Resource)>,
+) -> impl Iterator<Item = (&'a ResourceId, &'a Resource)> {
+    let (mut one, mut other) = (one.peekable(), other.peekable());
+    std::iter::from_fn(move || {
+        let Some(&(first, _)) = one.peek() else { return other.next() };
+        other.next_if(|(id, _)| *id < first).or_else(|| {
+            other.next_if(|(id, _)| *id == first);
+            one.next()
+        })
+    })
 }
 
 /// The resources that a subject sees, in arbitrary order and with duplicates; `None` if there are more than
-/// `count_max`. The work does not grow with the resources beyond that limit.
+/// `count_max`. The work does not grow with the resources beyond that limit. Folders are not listed.
 pub fn few_visible_resources<'a>(
     state: &'a State,
     subject: Subject<'_>,
     count_max: usize,
 ) -> Option<Vec<&'a ResourceId>> {
     let Some(roles) = HeldRoles::of(state, subject) else { return Some(Vec::new()) };
+    if roles.reach_more_than(state, count_max) {
+        return None;
+    }
     let mut found = Vec::new();
-    for side in roles.iter().filter_map(|role| state.slot(role).role_data.as_deref()) {
-        if found.len() + side.owned_resources.len() + side.permitted_resources.len() > count_max {
+    for handle in roles.reachable(state) {
+        let id = &state.slot(handle).id;
+        if id.kind() == ResourceKind::Folder {
+            let left = (count_max - found.len()).saturating_add(1);
+            found.extend(state.variables_in(id).take(left).map(|(id, _)| id));
+        } else {
+            found.extend(state.resource_row(handle).map(|(id, _)| id));
+        }
+        if found.len() > count_max {
             return None;
         }
-        let handles = side.owned_resources.iter().chain(side.permitted_resources.iter());
-        found.extend(handles.filter_map(|handle| Some(state.resource_row(handle)?.0)));
     }
     Some(found)
 }
 
-/// Whether any resource is visible to a subject.
+/// Whether any resource or folder is visible to a subject.
 pub fn sees_anything(state: &State, subject: Subject<'_>) -> bool {
-    HeldRoles::of(state, subject).is_some_and(|roles| {
-        let mut sides = roles.iter().filter_map(|role| state.slot(role).role_data.as_deref());
-        sides.any(|side| side.owned_resources.len() + side.permitted_resources.len() > 0)
-    })
+    HeldRoles::of(state, subject).is_some_and(|roles| roles.reach_more_than(state, 0))
 }
 
 /// Most resources that are collected and sorted instead of filtering all resources.
@@ -236,12 +325,17 @@ pub fn held_roles(state: &State, role: &RoleId) -> Vec<RoleId> {
     roles
 }
 
-/// Every role that has a privilege on a resource, sorted: its owner, roles with that permission,
-/// and all their direct and indirect members.
+/// Every role that has a privilege on a resource, sorted: its owner, roles with that permission on it or on a folder
+/// above it, and all their direct and indirect members.
 pub fn permitted_roles(state: &State, privilege: &str, resource: &ResourceId) -> Vec<RoleId> {
-    let Some(slot) = existing_slot(state, resource) else { return Vec::new() };
-    let granted = slot.permissions.iter().filter(|grant| *grant.privilege == *privilege);
-    with_members(state, slot.owner.into_iter().chain(granted.map(|grant| grant.role)).collect())
+    let slot = state.find(resource).map(|handle| state.slot(handle));
+    if !exists(resource, slot) {
+        return Vec::new();
+    }
+    let slots = slot.into_iter().chain(state.folders_above(resource));
+    let grants = slots.flat_map(|slot| &slot.permissions);
+    let granted = grants.filter(|grant| *grant.privilege == *privilege).map(|grant| grant.role);
+    with_members(state, slot.and_then(|slot| slot.owner).into_iter().chain(granted).collect())
 }
 
 fn with_members(state: &State, roles: Vec<Handle>) -> Vec<RoleId> {
@@ -314,39 +408,65 @@ pub fn cluster_resource(account: &AccountName) -> ResourceId {
 
 /// A check of one subject's access to one resource, both of which exist.
 struct AccessCheck<'a> {
+    state: &'a State,
     roles: HeldRoles,
-    slot: &'a Slot,
+    resource: &'a ResourceId,
+    /// `None` for a folder without permits of its own.
+    slot: Option<&'a Slot>,
 }
 
 impl<'a> AccessCheck<'a> {
-    fn new(state: &'a State, subject: Subject<'_>, resource: &ResourceId) -> Option<Self> {
+    fn new(state: &'a State, subject: Subject<'_>, resource: &'a ResourceId) -> Option<Self> {
         // Look up both handles before reading either slot, so that the cache misses overlap.
-        let (resource, role) = (state.find(resource), state.find(subject.role));
-        let (slot, _role) = (state.slot(resource?), role?);
-        slot.resource.as_ref()?;
-        Some(Self { roles: HeldRoles::of(state, subject)?, slot })
+        let (handle, role) = (state.find(resource), state.find(subject.role));
+        let (slot, _role) = (handle.map(|handle| state.slot(handle)), role?);
+        if !exists(resource, slot) {
+            return None;
+        }
+        Some(Self { state, roles: HeldRoles::of(state, subject)?, resource, slot })
     }
 
     fn allows(&self, privilege: &str) -> bool {
-        let mut grants = self.slot.permissions.iter();
-        is_owned_by(&self.roles, self.slot)
-            || grants.any(|one| *one.privilege == *privilege && self.roles.contains(one.role))
+        let (roles, privilege) = (&self.roles, Some(privilege));
+        self.slot.is_some_and(|slot| has_directly(roles, slot, privilege))
+            || inherits(self.state, roles, self.resource, privilege)
     }
 
     fn is_visible(&self) -> bool {
-        is_visible_to(&self.roles, self.slot)
+        let (state, roles) = (self.state, &self.roles);
+        self.slot.is_some_and(|slot| has_directly(roles, slot, None))
+            || inherits(state, roles, self.resource, None)
+            || (self.resource.kind() == ResourceKind::Folder && self.reads_enclosing_policy())
+    }
+
+    fn reads_enclosing_policy(&self) -> bool {
+        let root = std::iter::once(root_policy(self.resource.account()));
+        let policies = root.chain(self.resource.policies_from_here());
+        let mut handles = policies.filter_map(|policy| self.state.find(&policy));
+        handles.any(|policy| has_directly(&self.roles, self.state.slot(policy), Some("read")))
     }
 }
 
-fn is_owned_by(roles: &HeldRoles, resource: &Slot) -> bool {
+/// Every folder exists.
+fn exists(resource: &ResourceId, slot: Option<&Slot>) -> bool {
+    slot.is_some_and(|slot| slot.resource.is_some()) || resource.kind() == ResourceKind::Folder
+}
+
+/// Whether the roles own a resource or have a permission on it: any permission if `privilege` is `None`.
+fn has_directly(roles: &HeldRoles, resource: &Slot, privilege: Option<&str>) -> bool {
+    if resource.id.kind() == ResourceKind::Folder {
+        return roles.have_permit(resource, privilege);
+    }
     resource.owner.is_some_and(|owner| roles.contains(owner))
+        || resource.permissions.iter().any(|grant| {
+            privilege.is_none_or(|name| *grant.privilege == *name) && roles.contains(grant.role)
+        })
 }
 
-fn is_visible_to(roles: &HeldRoles, resource: &Slot) -> bool {
-    is_owned_by(roles, resource)
-        || resource.permissions.iter().any(|grant| roles.contains(grant.role))
+fn inherits(state: &State, roles: &HeldRoles, id: &ResourceId, privilege: Option<&str>) -> bool {
+    state.folders_above(id).any(|folder| roles.have_permit(folder, privilege))
 }
 
-fn existing_slot<'a>(state: &'a State, resource: &ResourceId) -> Option<&'a Slot> {
-    state.find(resource).map(|handle| state.slot(handle)).filter(|slot| slot.resource.is_some())
+fn is_visible_to(state: &State, roles: &HeldRoles, resource: &Slot) -> bool {
+    has_directly(roles, resource, None) || inherits(state, roles, &resource.id, None)
 }

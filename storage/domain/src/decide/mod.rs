@@ -10,6 +10,7 @@
 
 mod cluster;
 mod cluster_ca;
+mod folders;
 mod keys;
 mod pki;
 mod sites;
@@ -362,7 +363,13 @@ impl DecisionContext<'_> {
         }
         let mut secrets = BTreeSet::new();
         let checked = changes.iter().filter_map(|change| {
-            match check_policy_change(policy, change, &mut secrets, &roles_with_new_credentials) {
+            match check_policy_change(
+                self.state,
+                policy,
+                change,
+                &mut secrets,
+                &roles_with_new_credentials,
+            ) {
                 Ok(()) => self.with_next_version(change, &added_resources).map(Ok),
                 Err(reason) => Some(Err(Rejection::Invalid(reason::malformed_plan().then(reason)))),
             }
@@ -759,9 +766,11 @@ impl DecisionContext<'_> {
             return Err(Rejection::Stale { planned: based_on, current: record.revision });
         }
         let brought = resources_added_by(changes);
-        let checked = changes.iter().filter_map(|change| match check_api_change(account, change) {
-            Ok(()) => self.with_next_version(change, &brought).map(Ok),
-            Err(reason) => Some(Err(Rejection::Invalid(reason::malformed_plan().then(reason)))),
+        let checked = changes.iter().filter_map(|change| {
+            match check_api_change(self.state, account, change) {
+                Ok(()) => self.with_next_version(change, &brought).map(Ok),
+                Err(reason) => Some(Err(Rejection::Invalid(reason::malformed_plan().then(reason)))),
+            }
         });
         checked.collect()
     }
@@ -1089,6 +1098,7 @@ impl DecisionContext<'_> {
 ///
 /// Owners, members and grantees may belong to another account.
 fn check_policy_change(
+    state: &State,
     policy: &ResourceId,
     change: &Event,
     secrets: &mut BTreeSet<ResourceId>,
@@ -1171,12 +1181,13 @@ fn check_policy_change(
     if declared_by.is_some_and(|declared_by| declared_by != Some(policy)) {
         return Err(reason::not_declared_by(about, policy));
     }
+    folders::check_change(state, Some(policy), change, about)?;
     check_role_kind_and_root(change, about)
 }
 
 /// Checks one change in a plan that the HTTP API made outside a policy load: it must be a kind of
 /// change that the API makes, and concern `account`.
-fn check_api_change(account: &AccountName, change: &Event) -> Result<(), Reason> {
+fn check_api_change(state: &State, account: &AccountName, change: &Event) -> Result<(), Reason> {
     let about = match change {
         Event::RoleAdded { role, .. } | Event::RoleRemoved { role } => role,
         Event::ResourceAdded { resource, .. }
@@ -1245,6 +1256,7 @@ fn check_api_change(account: &AccountName, change: &Event) -> Result<(), Reason>
     if about.account() != account {
         return Err(reason::other_account(about, account));
     }
+    folders::check_change(state, None, change, about)?;
     check_role_kind_and_root(change, about)
 }
 

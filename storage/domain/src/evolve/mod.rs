@@ -645,7 +645,8 @@ impl EffectWriter<'_> {
     }
 
     fn account_deleted(&mut self, account: &AccountName) {
-        let within = self.state.resources(Some(account), None).map(|(id, _)| id.clone());
+        let records = self.state.resources(Some(account), None).map(|(id, _)| id);
+        let within = records.chain(self.state.folders(account)).cloned();
         self.apply_removal(CascadingRemoval::collect(self.state, within, Some(account)));
         let issuers = self.state.issuers(account).map(|(key, _)| RowKey::Issuer(key.clone()));
         self.effects.extend(issuers.map(Effect::Delete));

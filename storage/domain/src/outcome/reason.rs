@@ -138,6 +138,11 @@ reasons! {
         "{key} is of another account";
     not_declared_by(about, policy) => "a row of {about} is not marked as declared by {policy}";
     cannot_be_role(about) => "{about} cannot be a role";
+    folder_is_no_record(folder) => "{folder} is a folder, which can only be the resource of a permit";
+    folder_below_level(level) =>
+        "folder permits require feature level {level}; upgrade all members of the cluster first";
+    folder_path_invalid(folder) => "{folder} has an empty, '.' or '..' segment";
+    folder_outside_branch(folder, policy) => "{folder} is outside the branch {policy}";
     part_of_account(about) => "{about} cannot be changed while its account exists", was
         "{about} stays as it is while its account does";
     cannot_hold_secret(resource) => "{resource} cannot hold a secret";

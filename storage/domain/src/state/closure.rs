@@ -29,6 +29,11 @@ impl RoleClosure {
         self.roles.binary_search(&role).is_ok()
     }
 
+    /// The number of roles.
+    pub(crate) fn len(&self) -> usize {
+        self.roles.len()
+    }
+
     /// All roles, in arbitrary order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Handle> {
         self.roles.iter().copied()

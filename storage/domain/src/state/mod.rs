@@ -9,6 +9,7 @@
 //! the policy that declared them.
 
 mod closure;
+mod folders;
 mod handle;
 mod kv;
 mod leases;
@@ -42,6 +43,7 @@ use crate::site_types::Sites;
 use crate::time::{LogIndex, Timestamp};
 use closure::ClosureCache;
 pub(crate) use closure::RoleClosure;
+use folders::Folders;
 pub(crate) use handle::Handle;
 pub use leases::Leases;
 use replies::StoredReplies;
@@ -70,6 +72,7 @@ pub struct State {
     /// Interned privilege names, with the number of permissions that use each.
     privileges: InlineMap<Privilege, usize>,
     closure_cache: ClosureCache,
+    folders: InlineMap<AccountName, Folders>,
     /// Resources with a [`ROTATOR_ANNOTATION`].
     with_rotator: Set<ResourceId>,
     /// Policies with a [`CERTIFICATE_ANNOTATION`].

@@ -27,7 +27,7 @@ pub(crate) struct Slot {
     pub(crate) owner: Option<Handle>,
     pub(crate) role: Option<Box<Role>>,
     pub(crate) resource: Option<Arc<Resource>>,
-    /// Permission rows on this resource.
+    /// Permission rows on this resource. Those of a folder are sorted by the handle of their role.
     pub(crate) permissions: Vec<PermissionEntry>,
     /// By name, sorted.
     pub(crate) annotations: Vec<(Box<str>, Annotation)>,
@@ -82,7 +82,7 @@ pub(crate) struct RoleData {
     pub(crate) memberships: Set<(Handle, bool)>,
     /// Resources that it owns.
     pub(crate) owned_resources: HandleSet,
-    /// Resources that it has a permission row on.
+    /// Resources and folders that it has a permission row on.
     pub(crate) permitted_resources: HandleSet,
     /// Policy versions loaded by this role.
     pub(crate) loaded_versions: Set<(Handle, u32)>,
@@ -186,7 +186,23 @@ pub(crate) struct Slots {
 impl Slots {
     /// The handle of an id that some row refers to.
     pub(crate) fn find(&self, id: &Id) -> Option<Handle> {
-        self.find_hashed(id, self.by_id.hash(id))
+        self.find_hashed(id, self.hash(id))
+    }
+
+    /// As [`Self::find`], without having to allocate an id.
+    pub(crate) fn find_parts(
+        &self,
+        account: &AccountName,
+        kind: ResourceKind,
+        identifier: &str,
+    ) -> Option<Handle> {
+        let parts = (account, kind, identifier);
+        let mut candidates = self.by_id.candidates(self.by_id.hash(&parts));
+        candidates.find(|handle| parts_of(&self[*handle].id) == parts)
+    }
+
+    fn hash(&self, id: &Id) -> KeyHash {
+        self.by_id.hash(&parts_of(id))
     }
 
     fn find_hashed(&self, id: &Id, hash: KeyHash) -> Option<Handle> {
@@ -238,7 +254,7 @@ impl Slots {
 
     fn find_or_allocate(&mut self, id: &Id) -> Handle {
         let handle = self.find_near_recent(id).unwrap_or_else(|| {
-            let hash = self.by_id.hash(id);
+            let hash = self.hash(id);
             self.find_hashed(id, hash).unwrap_or_else(|| self.allocate(id, hash))
         });
         self.recent[id.kind() as usize] = Some(handle);
@@ -252,7 +268,8 @@ impl Slots {
         slot.reference_count -= 1;
         if slot.reference_count == 0 {
             let id = slot.id.clone();
-            self.by_id.remove(self.by_id.hash(&id), handle);
+            let hash = self.hash(&id);
+            self.by_id.remove(hash, handle);
             self.free.insert(handle);
             if let Some(ids) = self.ids_per_account.get_mut(id.account()) {
                 *ids -= 1;
@@ -287,6 +304,10 @@ impl Slots {
         self.by_id.insert(hash, handle);
         handle
     }
+}
+
+fn parts_of(id: &Id) -> (&AccountName, ResourceKind, &str) {
+    (id.account(), id.kind(), id.identifier())
 }
 
 impl Index<Handle> for Slots {

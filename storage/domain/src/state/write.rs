@@ -286,16 +286,30 @@ impl State {
         if grants.len() < 4 {
             grants.reserve_exact(1);
         }
-        grants.push(PermissionEntry { role, policy, privilege });
+        let entry = PermissionEntry { role, policy, privilege };
+        if key.resource.kind() == ResourceKind::Folder {
+            grants.insert(grants.partition_point(|grant| grant.role <= role), entry);
+            if grants.len() == 1 {
+                self.index_folder(resource);
+            }
+        } else {
+            grants.push(entry);
+        }
     }
 
     fn delete_permission(&mut self, key: &PermissionKey) {
         let Some((_, at)) = self.permission_entry(key) else { return };
         let Some(resource) = self.slots.find(&key.resource) else { return };
         let grants = &mut self.slots[resource].permissions;
-        let PermissionEntry { role, policy, privilege } = grants.swap_remove(at);
+        let is_folder = key.resource.kind() == ResourceKind::Folder;
+        let PermissionEntry { role, policy, privilege } =
+            if is_folder { grants.remove(at) } else { grants.swap_remove(at) };
+        let was_last = grants.is_empty();
         if !grants.iter().any(|grant| grant.role == role) {
             self.slots[role].role_data_mut().permitted_resources.remove(resource);
+        }
+        if is_folder && was_last {
+            self.unindex_folder(&key.resource);
         }
         if let Some(policy) = policy {
             if !self.slots[resource].permissions.iter().any(|grant| grant.policy == Some(policy)) {

@@ -110,9 +110,10 @@ pub(super) fn resource(id: Result<ResourceId, IdError>) -> Result<ResourceId, Re
     id.map_err(|error| {
         Rejection::Invalid(match error {
             IdError::Identifier => reason::invalid_identifier(IDENTIFIER_BYTES_MAX),
-            IdError::TooFewTokens(_) | IdError::Account(_) | IdError::Kind(_) => {
-                Reason::from_text(error.to_string())
-            }
+            IdError::TooFewTokens(_)
+            | IdError::Account(_)
+            | IdError::Kind(_)
+            | IdError::Folder(_) => Reason::from_text(error.to_string()),
         })
     })
 }

@@ -1,0 +1,44 @@
+//! Checks what a plan does with folders, which are paths and must never become records.
+
+use crate::event::Event;
+use crate::feature_level::FOLDERS;
+use crate::folder;
+use crate::id::{Id, ResourceId, ResourceKind};
+use crate::outcome::reason::{self, Reason};
+use crate::state::State;
+
+/// Checks one change of a plan, whose subject is `about`. `branch` is the policy that a load goes into.
+pub(super) fn check_change(
+    state: &State,
+    branch: Option<&ResourceId>,
+    change: &Event,
+    about: &ResourceId,
+) -> Result<(), Reason> {
+    let is_folder = |id: &&Id| id.kind() == ResourceKind::Folder;
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other changes name only their subject")]
+    let records = match change {
+        Event::PermissionAdded { key, .. } | Event::PermissionRemoved { key } => [&key.role; 2],
+        Event::MembershipAdded { key, .. } | Event::MembershipRemoved { key } => {
+            [about, &key.member]
+        }
+        Event::ResourceAdded { owner, .. } | Event::OwnerChanged { owner, .. } => [about, owner],
+        _ => [about; 2],
+    };
+    if let Some(id) = records.into_iter().find(is_folder) {
+        return Err(reason::folder_is_no_record(id));
+    }
+    // A removal can be anywhere: deleting a role also deletes the policies that it owns, with their permits.
+    if !is_folder(&about) || !matches!(change, Event::PermissionAdded { .. }) {
+        return Ok(());
+    }
+    if state.feature_level() < FOLDERS {
+        return Err(reason::folder_below_level(FOLDERS));
+    }
+    if !folder::is_valid_path(about.identifier()) {
+        return Err(reason::folder_path_invalid(about));
+    }
+    match branch.filter(|branch| !folder::is_in_branch(about, branch)) {
+        Some(branch) => Err(reason::folder_outside_branch(about, branch)),
+        None => Ok(()),
+    }
+}
