@@ -8,6 +8,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
 
 use conclave_domain::effect::{Row, RowKey};
+use conclave_domain::folder;
 use conclave_domain::id::ResourceId;
 use conclave_domain::journal::{Archive, Delta, Excerpt, Summary};
 use conclave_domain::records::{Sealed, Version};
@@ -73,10 +74,15 @@ impl Journal<'_> {
         access_to: Option<&ResourceId>,
         mut visit: impl FnMut(LogIndex, Delta) -> Visited,
     ) -> Result<(), StorageError> {
-        let id = access_to.map(ResourceId::to_text);
+        // The ID of the outermost folder is a prefix of those of all other folders above the resource.
+        let ids = access_to.map(|id| {
+            let outermost = folder::ancestors(id).last();
+            outermost.iter().chain([id]).map(ResourceId::to_text).collect::<Vec<_>>()
+        });
         let is_wanted = |key: &[u8]| {
-            let (Some(id), Some((table, rest))) = (&id, key.split_first()) else { return true };
-            *table == Table::Membership as u8 || rest.starts_with(id.as_bytes())
+            let (Some(ids), Some((table, rest))) = (&ids, key.split_first()) else { return true };
+            *table == Table::Membership as u8
+                || ids.iter().any(|id| rest.starts_with(id.as_bytes()))
         };
         let [from, to] = [through, after].map(|entry| entry_key(Table::Delta, entry));
         self.0.scan(&from, &to, &mut |key, value| {

@@ -5,12 +5,12 @@ use std::ops::ControlFlow;
 
 use conclave_domain::command::{Actor, Command, LoadMode};
 use conclave_domain::event::Event;
-use conclave_domain::feature_level::{JOURNAL, REVOCATION};
+use conclave_domain::feature_level::{FOLDERS, JOURNAL, REVOCATION};
 use conclave_domain::id::Id;
 use conclave_domain::journal::{Archive, TRASH_BYTES_MAX, check_trash_size};
 use conclave_domain::journal_types::JournalCommand;
 use conclave_domain::outcome::{self, Rejection};
-use conclave_domain::records::{Fingerprint, Sealed, Version};
+use conclave_domain::records::{Fingerprint, PermissionKey, Sealed, Version};
 use conclave_domain::time::LogIndex;
 use conclave_storage::engine::Profile;
 use conclave_storage::keys::Table;
@@ -164,6 +164,76 @@ fn restored_policy_does_not_govern_what_was_deleted_in_its_absence() {
         {
             assert!(matches!(node.ask("alice", command), Err(Rejection::Forbidden { .. })));
         }
+    }
+}
+
+fn folder_permit(path: &str) -> PermissionKey {
+    let resource = id(&format!("folder:{path}"));
+    PermissionKey { resource, role: id("user:bob"), privilege: "execute".into() }
+}
+
+fn share(node: &Node, branch: &str) -> LogIndex {
+    let (key, policy) = (folder_permit("app"), Some(id(branch)));
+    node.load(branch, vec![Event::PermissionAdded { key, policy }]).unwrap()
+}
+
+fn unshare(node: &Node, branch: &str) -> LogIndex {
+    node.load(branch, vec![Event::PermissionRemoved { key: folder_permit("app") }]).unwrap()
+}
+
+#[test]
+fn folder_permit_is_restored_but_not_into_the_next_policy_of_that_name() {
+    let node = Node::at_level(FOLDERS);
+    let is_shared =
+        || node.store.read(|view| view.state.permission(&folder_permit("app")).is_some());
+    share(&node, "policy:app");
+    node.ask("alice", JournalCommand::Undo(unshare(&node, "policy:app"))).unwrap();
+    assert!(is_shared());
+    let deletion = node.delete("policy:app").unwrap();
+    assert!(!is_shared());
+    node.undo(deletion).unwrap();
+    assert_eq!((is_shared(), node.first_value()), (true, Some(1)));
+
+    let revocation = unshare(&node, "policy:app");
+    node.delete("policy:app").unwrap();
+    node.declare("policy:root", "policy:app", "user:alice");
+    assert_eq!((node.undo(revocation), is_shared()), (Err(Rejection::UndoConflict), false));
+}
+
+#[test]
+fn deleted_value_is_not_restored_into_a_folder_that_its_restorer_has_shared_since() {
+    let node = Node::at_level(FOLDERS);
+    let deletion = node.delete(SECRET).unwrap();
+    share(&node, "policy:app");
+    assert_eq!(node.ask("alice", JournalCommand::Undo(deletion)), Err(Rejection::UndoConflict));
+    unshare(&node, "policy:app");
+    // The owner of the branch cannot revoke this one.
+    share(&node, "policy:root");
+    assert_eq!(node.undo(deletion), Err(Rejection::UndoConflict));
+    node.ask("alice", JournalCommand::Undo(deletion)).unwrap();
+
+    let deletion = node.delete(SECRET).unwrap();
+    unshare(&node, "policy:root");
+    share(&node, "policy:root");
+    node.undo(deletion).unwrap();
+    assert_eq!(node.first_value(), Some(1));
+}
+
+#[test]
+fn deltas_for_the_access_to_a_variable_have_the_permits_of_its_folders() {
+    let node = Node::at_level(FOLDERS);
+    let entry = share(&node, "policy:app");
+    for (resource, expected) in [("variable:app/a/b", 1), ("folder:app", 1), ("variable:b/c", 0)] {
+        let mut count = 0;
+        node.store.read(|view| {
+            let (after, resource) = (LogIndex(entry.0 - 1), id(resource));
+            let scan = view.journal().deltas(after, entry, Some(&resource), |_, delta| {
+                count += delta.changes.len();
+                Ok(ControlFlow::Continue(()))
+            });
+            scan.unwrap();
+        });
+        assert_eq!(count, expected, "{resource}");
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::archive::Archive;
 use super::delta::{Delta, Origin, RowChange, Summary};
-use super::rows::{grantee, subject};
+use super::rows::{anchor, grantee};
 use crate::effect::{Row, RowKey};
 use crate::id::Id;
 use crate::records::Resource;
@@ -31,7 +31,7 @@ impl Later {
         let mut keys: BTreeSet<_> = delta.changes.iter().map(|change| change.key.clone()).collect();
         let rows = delta.changes.iter().flat_map(RowChange::rows);
         let mut seen = BTreeSet::new();
-        for id in rows.flat_map(|row| [subject(row), grantee(row)]).flatten() {
+        for id in rows.flat_map(|row| [anchor(row), grantee(row)]).flatten() {
             let owners = std::iter::successors(Some(id), |id| Some(&state.resource(id)?.owner));
             keys.extend(owners.take_while(|id| seen.insert(*id)).cloned().map(RowKey::Resource));
         }
@@ -72,4 +72,24 @@ impl Later {
     pub(super) fn record(&self, id: &Id) -> Option<&Resource> {
         self.records.get(id)
     }
+}
+
+/// Those of these existing rows that did not exist before an entry.
+pub(super) fn added_since<A: Archive>(
+    archive: &A,
+    entry: LogIndex,
+    delta: &Delta,
+    keys: &BTreeSet<RowKey>,
+) -> Result<Vec<RowKey>, A::Error> {
+    if keys.is_empty() {
+        return Ok(Vec::new());
+    }
+    let is_wanted = |one: &Summary| one.added + one.changed + one.removed > 0;
+    let later = archive.changes_after(entry, &is_wanted, keys)?;
+    let own = keys.iter().filter_map(|key| delta.find(key));
+    let mut existed = BTreeMap::new();
+    for change in own.chain(later.iter().flat_map(|(_, _, changes)| changes)) {
+        existed.entry(&change.key).or_insert(change.before.is_some());
+    }
+    Ok(keys.iter().filter(|key| existed.get(key) == Some(&false)).cloned().collect())
 }

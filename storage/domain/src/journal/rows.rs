@@ -2,7 +2,7 @@
 #![expect(clippy::wildcard_enum_match_arm, reason = "the journal ignores most kinds of rows")]
 
 use crate::effect::{Row, RowKey};
-use crate::id::{Id, ResourceId};
+use crate::id::{Id, ResourceId, ResourceKind};
 use crate::journal_types::Attachment;
 use crate::records::{Credential, Digest, Sealed};
 use crate::state::State;
@@ -121,6 +121,12 @@ pub fn subject(row: &Row) -> Option<&Id> {
         Row::HostFactoryToken(_, token) => Some(&token.factory),
         _ => None,
     }
+}
+
+/// The record whose incarnation a row belongs to: its [`subject`] or, since a folder has no record, the policy that
+/// declared a permit on it.
+pub(super) fn anchor(row: &Row) -> Option<&Id> {
+    subject(row).filter(|id| id.kind() != ResourceKind::Folder).or_else(|| declaring_policy(row))
 }
 
 /// The role to which a row gives access: an owner, a member, or the holder of a privilege.

@@ -6,7 +6,7 @@ use super::authority::Authority;
 use super::delta::{Delta, RowChange};
 use super::later::Later;
 use super::rows::{
-    created_at, declaring_policy, grantee, is_equivalent, is_grant, policy_row, subject,
+    anchor, created_at, declaring_policy, grantee, is_equivalent, is_grant, policy_row, subject,
 };
 use crate::effect::{Row, RowKey};
 use crate::id::{Id, ResourceKind};
@@ -159,9 +159,9 @@ impl<'a> Selection<'a> {
         let removal = self.later.removal(&change.key).filter(|_| !exists).map(SkipReason::Removed);
         let missing = || {
             let old = change.before.as_deref()?;
-            self.find_missing([subject(old), grantee(old), declaring_policy(old)])
+            self.find_missing([anchor(old), grantee(old), declaring_policy(old)])
         };
-        let replaced = || self.find_replaced([subject(row), grantee(row)]);
+        let replaced = || self.find_replaced([anchor(row), grantee(row)]);
         removal.or_else(missing).or_else(replaced).map_or(verdict, Verdict::Skip)
     }
 

@@ -9,13 +9,16 @@ use std::sync::Arc;
 use super::archive::{Archive, Changes, Decision, Write};
 use super::authority::Authority;
 use super::delta::{Delta, RowChange, Summary};
-use super::later::Later;
-use super::rows::{attached_row, attachment, declaring_policy, grantee, policy_row, subject};
+use super::later::{Later, added_since};
+use super::rows::{
+    anchor, attached_row, attachment, declaring_policy, grantee, policy_row, subject,
+};
 use super::selection::{Selection, SkipReason, Verdict, compare, may_inherit};
 use crate::effect::{Effect, Row, RowKey};
 use crate::event::Event;
 use crate::evolve::removal_effects;
 use crate::feature_level::REVOCATION;
+use crate::folder;
 use crate::id::{Id, ResourceId, ResourceKind};
 use crate::issuer::issuer_policy;
 use crate::journal_types::{Attachment, JournalEvent};
@@ -102,6 +105,8 @@ pub fn plan<A: Archive>(
         planner.check_references();
         planner.remove_attachments();
         planner.restore(trash);
+        let later = added_since(archive, entry, &delta, &planner.revocable_folder_permits(actor))?;
+        planner.plan.conflicts.extend(later.into_iter().map(Conflict::WiderAccess));
     }
     Ok(planner.finish(actor))
 }
@@ -275,7 +280,7 @@ impl<'a> Planner<'a> {
 
     fn check_references(&mut self) {
         let rows = self.plan.changes.iter().filter_map(|change| change.after.as_deref());
-        for id in rows.flat_map(|row| [subject(row), grantee(row), declaring_policy(row)]).flatten()
+        for id in rows.flat_map(|row| [anchor(row), grantee(row), declaring_policy(row)]).flatten()
         {
             let exists = self.next.resource(id).is_some() || self.next.role(id).is_some();
             let retention = self.current.retention();
@@ -431,6 +436,19 @@ impl<'a> Planner<'a> {
         }
         self.plan.taken_from_trash.push(key);
         self.write(Effect::put(row));
+    }
+
+    /// The folder permits that cover restored values. Those that the actor cannot revoke are left out: an outer branch
+    /// has decided that they apply to whatever the actor stores there.
+    fn revocable_folder_permits(&self, actor: Option<Subject<'_>>) -> BTreeSet<RowKey> {
+        let variables = self.plan.restored.iter().filter_map(|attachment| {
+            if let Attachment::Value(id, _) = attachment { Some(id) } else { None }
+        });
+        let folders: BTreeSet<_> = variables.flat_map(folder::ancestors).collect();
+        let rows = folders.iter().flat_map(|folder| self.next.permissions(folder));
+        rows.filter(|(_, row)| authorize(self.current, actor, row.policy.clone()).is_ok())
+            .map(|(key, _)| RowKey::Permission(key))
+            .collect()
     }
 
     fn finish(mut self, actor: Option<Subject<'_>>) -> Result<Plan, Rejection> {
