@@ -71,6 +71,9 @@ pub enum EditError {
          annotations, and leading, trailing or repeated slashes from the IDs"
     )]
     Inexpressible(Id),
+    /// A folder is used as a record or role.
+    #[error("{}/ is a folder, which can only be the resource of a permit", .0.identifier())]
+    Folder(Id),
     /// No policy can remove the privilege.
     #[error("cannot revoke the {0} privilege because it was not granted by a policy")]
     NotFromPolicy(String),
@@ -98,10 +101,13 @@ pub fn load_mode(edits: &[Edit]) -> LoadMode {
 pub fn enclosing_policies(edits: &[Edit]) -> Vec<ResourceId> {
     let Some(first) = edits.first().map(Edit::target) else { return Vec::new() };
     let contains = |branch: &str, id: &Id| {
-        // By convention, these records may have the ID of their policy.
+        // By convention, these records may have the ID of their policy. So may its own folder.
         let may_be_unnamed = matches!(
             id.kind(),
-            ResourceKind::Group | ResourceKind::Layer | ResourceKind::Webservice
+            ResourceKind::Folder
+                | ResourceKind::Group
+                | ResourceKind::Layer
+                | ResourceKind::Webservice
         );
         let path = relative_path(id.kind(), id.identifier(), branch);
         path.is_some_and(|path| may_be_unnamed || !path.is_empty())
@@ -153,7 +159,12 @@ impl Edit {
     }
 
     fn statement(&self, policy: &ResourceId) -> Result<String, EditError> {
-        let id = self.target();
+        let (id, role) = self.ids();
+        let record = (!matches!(self, Self::Permit(_) | Self::Deny(_))).then_some(id);
+        let mut records = record.into_iter().chain(role);
+        if let Some(folder) = records.find(|id| id.kind() == ResourceKind::Folder) {
+            return Err(EditError::Folder(folder.clone()));
+        }
         let path = relative_path(id.kind(), id.identifier(), policy.identifier())
             .filter(|_| id.account() == policy.account())
             .ok_or_else(|| EditError::OutsidePolicy(id.clone(), policy.clone()))?;
@@ -359,6 +370,22 @@ mod tests {
         }
         let outside = render(&id("policy:app"), &permit(id("host:b"), "variable:apple/x"));
         assert!(matches!(outside, Err(EditError::OutsidePolicy(..))));
+    }
+
+    #[test]
+    fn folder_belongs_into_the_policy_of_its_own_path_and_is_never_a_record() {
+        let edits = permit(id("host:web"), "folder:shop/prod");
+        assert_eq!(enclosing_policies(&edits), ["policy:shop/prod", "policy:shop"].map(id));
+        for (branch, path) in [("root", "shop/prod"), ("shop", "prod"), ("shop/prod", "\"\"")] {
+            let text = render(&id(&format!("policy:{branch}")), &edits).unwrap();
+            assert!(text.ends_with(&format!("resource: !folder {path}\n")), "{text}");
+        }
+        assert!(matches!(render(&id("policy:sho"), &edits), Err(EditError::OutsidePolicy(..))));
+        let folder = id("folder:shop");
+        let [as_role] = permit(folder.clone(), "variable:x");
+        for edit in [Edit::declare(folder.clone()), Edit::Delete(folder.clone()), as_role] {
+            assert_eq!(render(&id("policy:root"), &[edit]), Err(EditError::Folder(folder.clone())));
+        }
     }
 
     #[test]

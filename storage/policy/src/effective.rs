@@ -3,8 +3,8 @@
 //!
 //! Each record is in the body of the nearest policy above it, with an id relative to that policy; a
 //! record with the same id as its policy has none. Grants are next to their role, permissions next
-//! to their resource. Public keys, credentials, secrets and the built-in records of an account are
-//! left out.
+//! to their resource, and those of a folder in the nearest policy at or above its path. Public keys, credentials,
+//! secrets and the built-in records of an account are left out.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -146,6 +146,8 @@ struct Renderer<'a> {
     suffixes: HashMap<String, Vec<&'a str>>,
     /// The records in each body, by kind and id.
     bodies: BTreeMap<Option<&'a str>, Vec<&'a ResourceId>>,
+    /// The folders whose permits are in each body.
+    folders: BTreeMap<Option<&'a str>, Vec<&'a ResourceId>>,
     /// Records that are not shown, only their members and permissions: the built-in ones of the
     /// account, or the rendered policy.
     hidden: Vec<ResourceId>,
@@ -165,6 +167,9 @@ const KINDS: [(ResourceKind, &str); 8] = [
 ];
 
 fn tag(kind: ResourceKind) -> Option<&'static str> {
+    if kind == ResourceKind::Folder {
+        return Some("folder");
+    }
     KINDS.iter().find(|(known, _)| *known == kind).map(|(_, tag)| *tag)
 }
 
@@ -193,11 +198,18 @@ impl<'a> Renderer<'a> {
             policies,
             suffixes,
             bodies: BTreeMap::new(),
+            folders: BTreeMap::new(),
             hidden: if top.is_some() { vec![policy.clone()] } else { vec![root, admin] },
             extras,
         };
         for (kind, _) in KINDS {
             renderer.collect(kind);
+        }
+        for folder in state.folders(account) {
+            let parent = renderer.position(folder).parent;
+            if renderer.is_rendered(parent) {
+                renderer.folders.entry(parent).or_default().push(folder);
+            }
         }
         renderer
     }
@@ -258,6 +270,8 @@ impl<'a> Renderer<'a> {
         let top = self.rendered_policy.map(|_| self.policy);
         let rows = |id| 1 + self.state.annotations(id).count() + self.state.permissions(id).len();
         let found: usize = top.into_iter().chain(self.rendered_records()).map(rows).sum();
+        let of_folders = self.folders.values().flatten().map(|id| self.state.permissions(id).len());
+        let found = found + of_folders.sum::<usize>();
         if found > bounds.rows {
             return Err(RenderLimitExceeded { parameter: "limit", allowed: bounds.rows, found });
         }
@@ -313,8 +327,10 @@ impl<'a> Renderer<'a> {
             if let Some((at, path)) = own.or(candidates.first()) {
                 return BodyPosition { parent: Some(path), local_id: identifier[..*at].to_owned() };
             }
-        } else if id.kind() != ResourceKind::Policy && owns(identifier) {
-            // The owner is a policy with the same id.
+        } else if id.kind() == ResourceKind::Folder
+            || (id.kind() != ResourceKind::Policy && owns(identifier))
+        {
+            // It belongs to the policy with the same id.
             if let Some(path) = self.policies.get(identifier) {
                 return BodyPosition { parent: Some(path), local_id: String::new() };
             }
@@ -334,6 +350,7 @@ impl<'a> Renderer<'a> {
         let mut nodes: Vec<RenderedNode> = records.iter().map(|id| self.record(id)).collect();
         let silent = self.hidden.iter().filter(|_| parent == self.rendered_policy);
         let mut about: Vec<&ResourceId> = silent.chain(records.iter().copied()).collect();
+        about.extend(self.folders.get(&parent).into_iter().flatten().copied());
         about.sort_unstable();
         nodes.extend(about.iter().filter_map(|id| self.grant(id)));
         for id in about {

@@ -1,6 +1,7 @@
 //! Errors in policy texts, with message, location and error code.
 
-use conclave_domain::id::Id;
+use conclave_domain::feature_level::FOLDERS;
+use conclave_domain::id::{Id, IdError};
 use conclave_domain::lease::InvalidAnnotation;
 use conclave_domain::text::SourceLocation;
 
@@ -162,6 +163,12 @@ pub enum ParseRejection {
     /// A type that can be referred to but not declared.
     #[error("{0} can be referenced, but not declared")]
     NotAStatement(&'static str),
+    /// A folder where a record is required.
+    #[error(
+        "A folder is a path and needs no declaration; use !folder only as the resource of !permit \
+         or !deny"
+    )]
+    MisplacedFolder,
     /// The text is too long.
     #[error("Policy text is longer than {} bytes", limits::TEXT_BYTES_MAX)]
     TooLong,
@@ -228,6 +235,12 @@ pub enum ResolveRejection {
     /// An entry that is not a statement. Conjur clients look for this wording.
     #[error("undefined method 'referenced_records' for {0}")]
     NotARecord(String),
+    /// A folder without an id at the top level of the root policy.
+    #[error("There is no folder for the whole account; specify a path, such as !folder shop/prod")]
+    FolderOfAccount,
+    /// An invalid path of a folder.
+    #[error("{0}")]
+    InvalidFolder(IdError),
     /// An invalid id.
     #[error("{thing}: {reason}")]
     InvalidId {
@@ -250,6 +263,13 @@ pub enum InvalidRecord {
     /// The policy to load into does not exist.
     #[error("Policy '{0}' does not exist")]
     NoSuchPolicy(String),
+    /// The cluster may have members that do not know folders.
+    #[error(
+        "!folder requires feature level {FOLDERS}, but the cluster is at level {0} until all its \
+         members run a version that supports it; upgrade all members, and see `conclave cluster \
+         status`"
+    )]
+    FoldersUnsupported(u32),
     /// Users can be created only in the root policy.
     #[error("User creation is disabled.")]
     UserOutsideRoot,
@@ -390,6 +410,8 @@ impl PolicyError {
                 | ResolveRejection::Duplicate(_)
                 | ResolveRejection::AdminRestriction
                 | ResolveRejection::NotARecord(_)
+                | ResolveRejection::FolderOfAccount
+                | ResolveRejection::InvalidFolder(_)
                 | ResolveRejection::InvalidId { .. } => "",
             },
             Self::DeletionInAppend => {
@@ -406,8 +428,8 @@ impl ParseRejection {
         match self {
             Self::UnexpectedScalar => "Please check the syntax for defining a new node.",
             Self::UnknownTag(_) => {
-                "The tag must be one of the following: !delete, !deny, !grant, !group, !host, \
-                 !host-factory, !layer, !permit, !policy, !revoke, !user, !variable, \
+                "The tag must be one of the following: !delete, !deny, !folder, !grant, !group, \
+                 !host, !host-factory, !layer, !permit, !policy, !revoke, !user, !variable, \
                  !webservice"
             }
             Self::Cidr(_) => {

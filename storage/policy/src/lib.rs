@@ -19,11 +19,13 @@ pub mod limits;
 pub mod load;
 mod no_effect;
 mod parse;
+mod permit_warnings;
 mod plan;
 mod resolve;
 mod review;
 mod scalar;
 mod syntax_location;
+mod warning_list;
 mod yaml;
 
 pub use cidr::parse as parse_range;

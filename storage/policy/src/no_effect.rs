@@ -4,21 +4,16 @@ use conclave_domain::id::ResourceId;
 use conclave_domain::records::{MembershipKey, PermissionKey};
 
 use super::resolve::Deletion;
-
-/// Most warnings that are listed for one load. The others are only counted.
-const LISTED_MAX: usize = 20;
+use super::warning_list::WarningList;
 
 #[derive(Debug, Default)]
-pub(super) struct NoEffectWarnings {
-    listed: Vec<String>,
-    omitted: usize,
-}
+pub(super) struct NoEffectWarnings(WarningList);
 
 impl NoEffectWarnings {
     /// Does not reveal whether another branch declared the row, which may be hidden from the caller.
     pub(super) fn unmatched(&mut self, deletion: &Deletion, target: &ResourceId) {
         let branch = target.identifier();
-        self.add(|| match deletion {
+        self.0.add(|| match deletion {
             Deletion::Record(id) => format!(
                 "!delete has no effect because {id} does not exist. Check the ID, which is \
                  relative to branch '{branch}'."
@@ -36,7 +31,7 @@ impl NoEffectWarnings {
     }
 
     pub(super) fn ignored_annotation(&mut self, resource: &ResourceId, name: &str) {
-        self.add(|| {
+        self.0.add(|| {
             format!(
                 "The change to annotation '{name}' of {resource} is ignored in append mode. To \
                  apply it, run `conclave policy update` on the branch that declared the record."
@@ -45,7 +40,7 @@ impl NoEffectWarnings {
     }
 
     pub(super) fn ignored_restriction(&mut self, role: &ResourceId) {
-        self.add(|| {
+        self.0.add(|| {
             format!(
                 "The change to restricted_to of {role} is ignored. To apply it, run `conclave policy \
                  update` on the branch that declared the role. A host from a host factory cannot be \
@@ -54,18 +49,7 @@ impl NoEffectWarnings {
         });
     }
 
-    fn add(&mut self, warning: impl FnOnce() -> String) {
-        if self.listed.len() < LISTED_MAX {
-            self.listed.push(warning());
-        } else {
-            self.omitted += 1;
-        }
-    }
-
-    pub(super) fn into_texts(mut self) -> Vec<String> {
-        if self.omitted > 0 {
-            self.listed.push(format!("Additional changes that have no effect: {}.", self.omitted));
-        }
-        self.listed
+    pub(super) fn into_texts(self) -> Vec<String> {
+        self.0.into_texts("changes that have no effect")
     }
 }

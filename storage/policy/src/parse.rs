@@ -20,6 +20,7 @@ pub(super) const TTL_ANNOTATION: &str = "dynamic/ttl";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NodeType {
     Record(ResourceKind),
+    Folder,
     Grant,
     Revoke,
     Permit,
@@ -56,6 +57,7 @@ impl NodeType {
             "variable" => Self::Record(ResourceKind::Variable),
             "webservice" => Self::Record(ResourceKind::Webservice),
             "host_factory" => Self::Record(ResourceKind::HostFactory),
+            "folder" => Self::Folder,
             "grant" => Self::Grant,
             "revoke" => Self::Revoke,
             "permit" => Self::Permit,
@@ -74,6 +76,7 @@ impl NodeType {
         match self {
             Self::Record(kind) => match kind {
                 ResourceKind::Configuration => "Configuration",
+                ResourceKind::Folder => "Folder",
                 ResourceKind::Group => "Group",
                 ResourceKind::Host => "Host",
                 ResourceKind::HostFactory => "HostFactory",
@@ -84,6 +87,7 @@ impl NodeType {
                 ResourceKind::Variable => "Variable",
                 ResourceKind::Webservice => "Webservice",
             },
+            Self::Folder => "Folder",
             Self::Grant => "Grant",
             Self::Revoke => "Revoke",
             Self::Permit => "Permit",
@@ -216,7 +220,7 @@ enum ParsedNode {
     Member(GrantMember),
     /// `!role`, allowed only for roles.
     Role(Reference),
-    /// `!resource`, allowed only for resources.
+    /// `!resource` or `!folder`, allowed only for resources.
     Resource(Reference),
 }
 
@@ -331,6 +335,9 @@ impl<'r, 't> StatementReader<'r, 't> {
                         ParsedNode::Role(_) => {
                             return Err(self.reject(item, ParseRejection::NotAStatement("Role")));
                         }
+                        ParsedNode::Resource(name) if name.kind == ResourceKind::Folder => {
+                            return Err(self.reject(item, ParseRejection::MisplacedFolder));
+                        }
                         ParsedNode::Resource(_) => {
                             return Err(
                                 self.reject(item, ParseRejection::NotAStatement("Resource"))
@@ -380,7 +387,10 @@ impl<'r, 't> StatementReader<'r, 't> {
                     );
                 }
                 match form {
-                    NodeType::Record(_) | NodeType::Role | NodeType::Resource => {
+                    NodeType::Record(_)
+                    | NodeType::Folder
+                    | NodeType::Role
+                    | NodeType::Resource => {
                         self.read_text(node, text)?.clone_into(&mut draft.id);
                     }
                     // An empty `!grant` is allowed and has no effect.
@@ -437,10 +447,16 @@ impl<'r, 't> StatementReader<'r, 't> {
     ) -> Result<(), PolicyError> {
         use ResourceKind::{Group, Host, HostFactory, Policy, User, Variable};
         match (form, name) {
-            (NodeType::Record(_) | NodeType::Role | NodeType::Resource, "id") => {
+            (
+                NodeType::Record(_) | NodeType::Folder | NodeType::Role | NodeType::Resource,
+                "id",
+            ) => {
                 draft.id = self.string("id", value)?;
             }
-            (NodeType::Record(_) | NodeType::Role | NodeType::Resource, "account") => {
+            (
+                NodeType::Record(_) | NodeType::Folder | NodeType::Role | NodeType::Resource,
+                "account",
+            ) => {
                 draft.account = Some(self.string("account", value)?);
             }
             (NodeType::Role | NodeType::Resource, "kind") => {
@@ -578,6 +594,10 @@ impl<'r, 't> StatementReader<'r, 't> {
                     layers: draft.layers,
                     body: draft.body,
                 })))
+            }
+            NodeType::Folder => {
+                let (kind, id, account) = (ResourceKind::Folder, draft.id, draft.account);
+                ParsedNode::Resource(Reference { node, location, kind, id, account })
             }
             NodeType::Role | NodeType::Resource => {
                 let text = draft
@@ -751,6 +771,12 @@ impl<'r, 't> StatementReader<'r, 't> {
         }
         let name = match self.parse_node(value, expected_reference.implied, depth)? {
             ParsedNode::Statement(Statement::Record(record)) => record.name,
+            ParsedNode::Role(name) | ParsedNode::Resource(name)
+                if name.kind == ResourceKind::Folder
+                    && expected_reference.expected != "Resource" =>
+            {
+                return Err(self.reject(value, ParseRejection::MisplacedFolder));
+            }
             ParsedNode::Role(name) if expected_reference.expected != "Resource" => name,
             ParsedNode::Resource(name) if expected_reference.expected != "Role" => name,
             ParsedNode::Statement(_)
@@ -782,6 +808,9 @@ impl<'r, 't> StatementReader<'r, 't> {
                 Ok(GrantMember { role: record.name, admin: false })
             }
             ParsedNode::Role(role) if role.kind.is_role() => Ok(GrantMember { role, admin: false }),
+            ParsedNode::Resource(name) if name.kind == ResourceKind::Folder => {
+                Err(self.reject(value, ParseRejection::MisplacedFolder))
+            }
             ParsedNode::Statement(_) | ParsedNode::Role(_) | ParsedNode::Resource(_) => {
                 Err(self.wrong_type("Member", "member", value))
             }

@@ -27,6 +27,7 @@ use conclave_domain::records::{
 };
 use conclave_domain::state::State;
 use conclave_domain::text::SourceLocation;
+use conclave_domain::{feature_level, folder};
 use ipnet::IpNet;
 
 use super::error::{InvalidRecord, PolicyError, ResolveRejection};
@@ -35,7 +36,7 @@ use super::no_effect::NoEffectWarnings;
 use super::resolve::{Deletion, DesiredRecord, DesiredState, resolve};
 use super::review::Review;
 use super::yaml::YamlTree;
-use super::{dynamic, parse};
+use super::{dynamic, parse, permit_warnings};
 
 /// Annotations with these names cause a warning: they are probably wrongly indented attributes.
 const KNOWN_ATTRIBUTES: [&str; 25] = [
@@ -238,6 +239,13 @@ impl<'p> Comparison<'p> {
                     plan.based_on = revision;
                     plan.warnings = warnings(desired);
                     plan.warnings.extend(planner.progress.no_effect.into_texts());
+                    let of_permits = permit_warnings::of_load(
+                        state,
+                        planner.actor,
+                        &plan.changes,
+                        &desired.deletions,
+                    );
+                    plan.warnings.extend(of_permits);
                     return Ok(ComparisonStep::Done(Box::new(plan)));
                 };
                 self.stage = next;
@@ -422,6 +430,7 @@ impl<'a> Planner<'a> {
         removal
             .permissions
             .extend(declared.permissions.into_iter().filter(|row| !permits.contains(row)));
+        removal.permissions.extend(self.permits_in_bodies(&removal.ids));
         removal.annotations.extend(declared.annotations.into_iter().filter(|(id, name)| {
             let record = self.desired.record(id);
             !record.is_some_and(|record| record.annotations.iter().any(|(n, _)| n == name))
@@ -514,6 +523,12 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
+    /// The folder permits that are removed with the policies among these records, unless the text repeats them.
+    fn permits_in_bodies(&self, removed: &[Id]) -> Vec<PermissionKey> {
+        let permits = removed.iter().flat_map(|id| folder::permits_in_body(self.state, id));
+        permits.filter(|key| !self.desired.folder_permits.contains(key)).collect()
+    }
+
     fn remove_id(&mut self, id: Id) {
         self.progress.plan.changes.push(Event::ResourceRemoved { resource: id.clone() });
         if id.kind().is_role() {
@@ -581,7 +596,14 @@ impl<'a> Planner<'a> {
         for permit in &self.desired.permits[range] {
             let resource = &permit.key.resource;
             let comes = self.desired.by_id.contains_key(resource);
-            if !comes && self.resource(resource).is_none() {
+            if resource.kind() == ResourceKind::Folder {
+                let level = self.state.feature_level();
+                if level < feature_level::FOLDERS {
+                    let object = InvalidRecord::FoldersUnsupported(level);
+                    let location = Some(permit.resource_location);
+                    return Err(PolicyError::Invalid { object, location });
+                }
+            } else if !comes && self.resource(resource).is_none() {
                 return Err(not_found(resource, permit.resource_location));
             }
             self.check_role(&permit.key.role, permit.role_location)?;
@@ -853,6 +875,12 @@ impl<'a> Planner<'a> {
                     if deleted.contains(self.target) {
                         return Err(self.self_deletion_error());
                     }
+                    let mut in_bodies = self.permits_in_bodies(&found.ids);
+                    in_bodies.retain(|key| {
+                        self.permission(key).is_some()
+                            && !dropped_permissions.contains(key)
+                            && self.progress.removed.permissions.insert(key.clone())
+                    });
                     for id in found.ids.into_iter().rev() {
                         self.remove_id(id);
                     }
@@ -861,7 +889,11 @@ impl<'a> Planner<'a> {
                             self.progress.plan.changes.push(Event::MembershipRemoved { key });
                         }
                     }
-                    for key in found.permissions {
+                    let declared = found
+                        .permissions
+                        .into_iter()
+                        .filter(|key| !self.progress.removed.permissions.contains(key));
+                    for key in declared.chain(in_bodies) {
                         if !deleted.contains(&key.resource) && !deleted.contains(&key.role) {
                             self.progress.plan.changes.push(Event::PermissionRemoved { key });
                         }

@@ -1,9 +1,10 @@
 //! Turns statements into the desired rows: makes ids absolute, adds default owners, flattens nested
 //! policies and sorts records so that owners come first. Does not use the state.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
 
+use conclave_domain::folder;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac::admin_role;
 use conclave_domain::records::{MembershipKey, PermissionKey};
@@ -108,6 +109,8 @@ pub(super) struct DesiredState {
     pub(super) grants: Vec<DesiredGrant>,
     /// Permissions, each once.
     pub(super) permits: Vec<DesiredPermit>,
+    /// Those of the permissions that are on folders.
+    pub(super) folder_permits: HashSet<PermissionKey>,
     /// Deletions in the order of the text.
     pub(super) deletions: Vec<Deletion>,
 }
@@ -423,6 +426,9 @@ impl Resolver<'_> {
                     let key = self.permission_key(&resource, role, privilege, resource_location)?;
                     if let Entry::Vacant(vacant) = self.permits.entry(key.clone()) {
                         vacant.insert(self.desired.permits.len());
+                        if resource.kind() == ResourceKind::Folder {
+                            self.desired.folder_permits.insert(key.clone());
+                        }
                         let role_location = *role_location;
                         self.desired.permits.push(DesiredPermit {
                             key,
@@ -491,14 +497,16 @@ impl Resolver<'_> {
         } else {
             path.clone()
         };
-        let id =
-            Id::new(account, name.kind, &identifier).map_err(|error| PolicyError::Resolve {
-                rejection: ResolveRejection::InvalidId {
-                    thing: format!("{} '{}'", kind_label(name.kind), truncated(&identifier)),
-                    reason: error.to_string(),
-                },
-                location: Some(name.location),
-            })?;
+        let id = if name.kind == ResourceKind::Folder {
+            folder::parse(&account, &identifier).map_err(ResolveRejection::InvalidFolder)
+        } else {
+            Id::new(account, name.kind, &identifier).map_err(|error| ResolveRejection::InvalidId {
+                thing: format!("{} '{}'", kind_label(name.kind), truncated(&identifier)),
+                reason: error.to_string(),
+            })
+        };
+        let location = Some(name.location);
+        let id = id.map_err(|rejection| PolicyError::Resolve { rejection, location })?;
         if let Some(nodes) = &mut self.resolved_nodes {
             nodes.insert(name.node, (id.clone(), reach));
         }
@@ -524,9 +532,13 @@ impl Resolver<'_> {
     /// login.
     fn path(name: &Reference, scope: &Scope, reach: ReferenceScope) -> Result<String, PolicyError> {
         let refuse = |rejection| PolicyError::Resolve { rejection, location: Some(name.location) };
-        let path = if name.id.trim().is_empty() {
+        // A folder whose name is a space must not turn into the folder of the whole policy.
+        let is_folder = name.kind == ResourceKind::Folder;
+        let written = if is_folder { name.id.as_str() } else { name.id.trim() };
+        let path = if written.is_empty() {
             match &scope.namespace {
                 Some(namespace) => namespace.clone(),
+                None if is_folder => return Err(refuse(ResolveRejection::FolderOfAccount)),
                 None => return Err(refuse(ResolveRejection::BlankId(name.kind.as_str()))),
             }
         } else if name.id.starts_with('/') {

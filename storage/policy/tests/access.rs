@@ -10,6 +10,8 @@ use conclave_domain::budget::{Budget, Exhausted};
 use conclave_domain::command::LoadMode;
 use conclave_domain::event::Event;
 use conclave_domain::evolve::evolve;
+use conclave_domain::feature_level::FOLDERS;
+use conclave_domain::folder;
 use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::nesting::deepest_new_membership;
 use conclave_domain::rbac;
@@ -20,6 +22,7 @@ use conclave_policy::{LoadRequest, PolicyRules};
 use proptest::prelude::*;
 
 const PRIVILEGES: [&str; 2] = ["execute", "read"];
+const FOLDER_PATHS: [&str; 3] = ["f", "f/0", "f/1"];
 
 fn admin() -> Id {
     "a:user:admin".parse().unwrap()
@@ -51,6 +54,7 @@ fn loaded(text: &str) -> State {
     let account = admin().account().clone();
     let mut state = State::new();
     apply(&mut state, &[Event::AccountCreated { account, signing_key, admin_key: api_key() }]);
+    apply(&mut state, &[Event::LevelRaised { level: FOLDERS }]);
     let events = plan(&state, LoadMode::Append, text);
     apply(&mut state, &events);
     state
@@ -68,16 +72,20 @@ fn policies() -> impl Strategy<Value = String> {
         let mut lines = Vec::new();
         for at in 0..count {
             lines.push(format!("- !group {{id: g{at}, owner: {}}}", owner(owners[at], at)));
-            lines.push(format!("- !variable {{id: v{at}, owner: {}}}", owner(owners[at + 7], count)));
+            lines.push(format!("- !variable {{id: f/{}/v{at}, owner: {}}}", at % 2, owner(owners[at + 7], count)));
         }
         for (role, member) in grants {
             let role = 1 + role % (count - 1);
             lines.push(format!("- !grant {{role: !group g{role}, member: !group g{}}}", member % role));
         }
         for (role, resource) in permits {
-            let kind = if resource < 45 { "!variable v" } else { "!group g" };
-            let (privilege, role, resource) = (PRIVILEGES[role / 30], role % count, resource % count);
-            lines.push(format!("- !permit {{role: !group g{role}, privileges: [{privilege}], resource: {kind}{resource}}}"));
+            let (privilege, role, at) = (PRIVILEGES[role / 30], role % count, resource % count);
+            let resource = match resource {
+                0..30 => format!("!variable f/{}/v{at}", at % 2),
+                30..48 => format!("!folder {}", FOLDER_PATHS[resource % 3]),
+                _ => format!("!group g{at}"),
+            };
+            lines.push(format!("- !permit {{role: !group g{role}, privileges: [{privilege}], resource: {resource}}}"));
         }
         lines.join("\n")
     })
@@ -88,13 +96,15 @@ fn predict(state: &State, events: &[Event], viewer: &Id) -> AccessChanges {
     preview.access_changes(viewer.into(), Budget::UNLIMITED).unwrap()
 }
 
-/// The changes by asking for every role, resource and privilege in whole states.
+/// The changes by asking for every role, resource, folder and privilege in whole states.
 fn checked_changes(before: &State, after: &State) -> Vec<AccessChange> {
     let ids = before.resources(None, None).chain(after.resources(None, None));
     let ids: BTreeSet<&Id> = ids.map(|(id, _)| id).collect();
     let mut changes = Vec::new();
-    for &resource in &ids {
-        let stays = before.resource(resource).is_some() && after.resource(resource).is_some();
+    let folders = FOLDER_PATHS.map(|path| folder::parse(admin().account(), path).unwrap());
+    for resource in folders.iter().chain(ids.iter().copied()) {
+        let stays = folders.contains(resource)
+            || (before.resource(resource).is_some() && after.resource(resource).is_some());
         for &role in ids.iter().filter(|id| id.kind() != ResourceKind::Policy) {
             let [before, after] = [before, after].map(|state| -> BTreeSet<String> {
                 let may = |privilege: &&str| rbac::is_allowed(state, role, privilege, resource);
@@ -117,6 +127,18 @@ fn checked_changes(before: &State, after: &State) -> Vec<AccessChange> {
     changes
 }
 
+/// Whether each privilege that a change adds or removes is also added or removed on a folder above its resource.
+fn follows_from_folders(change: &AccessChange, listed: &[AccessChange]) -> bool {
+    change.before.symmetric_difference(&change.after).all(|name| {
+        listed.iter().any(|one| {
+            one.role == change.role
+                && folder::covers(&one.resource, &change.resource)
+                && one.before.contains(name) == change.before.contains(name)
+                && one.after.contains(name) == change.after.contains(name)
+        })
+    })
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -129,7 +151,9 @@ proptest! {
             prop_assert_eq!(&roles, &rbac::permitted_roles(&state, "read", resource));
             for role in &roles {
                 let chain: Vec<_> = access.chain(role).collect();
-                prop_assert_eq!((&chain[0].role, &chain[chain.len() - 1].target), (role, resource));
+                let last = &chain[chain.len() - 1].target;
+                prop_assert_eq!(&chain[0].role, role);
+                prop_assert!(last == resource || folder::covers(last, resource));
                 for pair in chain.windows(2) {
                     let (role, member) = (pair[1].role.clone(), pair[0].role.clone());
                     let key = MembershipKey { role, member, ownership: pair[0].kind == GrantKind::Owner };
@@ -154,7 +178,10 @@ proptest! {
             let predicted = predict(&before, &events, &admin);
             let mut after = before.clone();
             apply(&mut after, &events);
-            prop_assert_eq!(predicted.changes, checked_changes(&before, &after), "{:?}", mode);
+            let mut expected = checked_changes(&before, &after);
+            let listed = predicted.changes;
+            expected.retain(|change| listed.contains(change) || !follows_from_folders(change, &listed));
+            prop_assert_eq!(listed, expected, "{:?}", mode);
         }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use conclave_domain::command::{self, Actor, Command, Envelope, LoadMode};
 use conclave_domain::evolve::execute;
+use conclave_domain::feature_level::NEWEST;
 use conclave_domain::id::{AccountName, Id};
 use conclave_domain::records::{Digest, Fingerprint, NewApiKey, RequestId, Sealed, SigningKey};
 use conclave_domain::state::State;
@@ -34,6 +35,7 @@ static STATE: LazyLock<State> = LazyLock::new(|| {
     let (root, mode) = (id("policy:root"), LoadMode::Append);
     let plan = plan(&state, &root, mode, text).expect("a valid policy");
     commit(&mut state, 2, load_command(root, mode, text, plan));
+    commit(&mut state, 3, Command::RaiseLevel { level: NEWEST });
     state
 });
 
@@ -80,7 +82,7 @@ fn check_load(policy: Id, mode: LoadMode, text: &str) -> bool {
     assert_eq!(first, planned(), "planning is not deterministic");
     match first {
         Ok(plan) => {
-            commit(&mut STATE.clone(), 3, load_command(policy, mode, text, plan));
+            commit(&mut STATE.clone(), 4, load_command(policy, mode, text, plan));
             true
         }
         Err((message, location)) => {

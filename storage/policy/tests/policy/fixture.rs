@@ -5,6 +5,7 @@ use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
 use conclave_domain::effect::Row;
 use conclave_domain::event::Event;
 use conclave_domain::evolve::execute;
+use conclave_domain::feature_level::FOLDERS;
 use conclave_domain::id::{AccountName, Id};
 use conclave_domain::outcome::Outcome;
 use conclave_domain::records::{
@@ -65,6 +66,17 @@ impl PolicyFixture {
             )
             .unwrap();
         fixture
+    }
+
+    /// Creates a state with a new account, at the feature level of folders.
+    pub(crate) fn with_folders() -> Self {
+        let mut fixture = Self::new();
+        fixture.enable_folders();
+        fixture
+    }
+
+    pub(crate) fn enable_folders(&mut self) {
+        self.execute(Actor::Node, Command::RaiseLevel { level: FOLDERS }).unwrap();
     }
 
     /// Executes a command as the next log entry.

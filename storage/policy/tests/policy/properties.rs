@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use conclave_domain::command::LoadMode;
 use conclave_domain::effect::Row;
-use conclave_domain::id::Id;
+use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::state::State;
 use conclave_policy::effective::{RenderLimits, render_body, render_policy, to_yaml};
 use conclave_policy::{ParseRejection, PolicyError, ResolveRejection, limits};
@@ -19,7 +19,7 @@ const MODES: [LoadMode; 3] = [LoadMode::Append, LoadMode::Update, LoadMode::Repl
 const POLICIES: [&str; 3] = ["root", "a", "a/b"];
 
 /// Fragments of policy texts, including some that make them invalid.
-const PIECES: [&str; 62] = [
+const PIECES: [&str; 63] = [
     "- ",
     "\n- ",
     "\n  ",
@@ -33,6 +33,7 @@ const PIECES: [&str; 62] = [
     "!policy",
     "!variable",
     "!webservice",
+    "!folder",
     "!host-factory",
     "!grant",
     "!permit",
@@ -104,6 +105,11 @@ fn role() -> impl Strategy<Value = (&'static str, &'static str)> {
     record().prop_filter("a role", |(kind, _)| !matches!(*kind, "variable" | "webservice"))
 }
 
+fn resource() -> impl Strategy<Value = (&'static str, &'static str)> {
+    let paths = select(["a", "b", "a/b", "a/b/c", "b/c/", "\"\""].as_slice());
+    prop_oneof![2 => record(), 1 => (Just("folder"), paths)]
+}
+
 /// A statement, written as one line.
 fn statement() -> impl Strategy<Value = String> {
     let owner = || prop::option::weighted(0.3, role());
@@ -124,7 +130,7 @@ fn statement() -> impl Strategy<Value = String> {
         2 => (role(), role(), any::<bool>()).prop_map(|((k, n), (mk, mn), admin)| {
             format!("!grant {{ role: !{k} {n}, member: {{ role: !{mk} {mn}, admin: {admin} }} }}")
         }),
-        2 => (role(), record()).prop_map(|((k, n), (rk, rn))| {
+        2 => (role(), resource()).prop_map(|((k, n), (rk, rn))| {
             format!("!permit {{ role: !{k} {n}, privilege: [ read, go ], resource: !{rk} {rn} }}")
         }),
     ]
@@ -136,7 +142,7 @@ fn deletion() -> impl Strategy<Value = String> {
         1 => (role(), role()).prop_map(|((k, n), (mk, mn))| {
             format!("!revoke {{ role: !{k} {n}, member: !{mk} {mn} }}")
         }),
-        1 => (role(), record()).prop_map(|((k, n), (rk, rn))| {
+        1 => (role(), resource()).prop_map(|((k, n), (rk, rn))| {
             format!("!deny {{ role: !{k} {n}, privilege: read, resource: !{rk} {rn} }}")
         }),
     ]
@@ -181,7 +187,7 @@ fn load_accepted_lines(
 
 /// A fixture with the policies `a` and `a/b`.
 fn fixture_with_policies() -> PolicyFixture {
-    let mut fixture = PolicyFixture::new();
+    let mut fixture = PolicyFixture::with_folders();
     let text = "- !policy a\n- !policy a/b\n";
     fixture.load(&id("policy:root"), LoadMode::Append, text).unwrap();
     fixture
@@ -223,7 +229,9 @@ fn check_references(state: &State) -> Result<(), String> {
                 record.policy.clone()
             }
             Row::Permission(key, record) => {
-                resource(&key.resource, &row)?;
+                if key.resource.kind() != ResourceKind::Folder {
+                    resource(&key.resource, &row)?;
+                }
                 role(&key.role, &row)?;
                 record.policy.clone()
             }
@@ -249,7 +257,7 @@ proptest! {
 
     #[test]
     fn any_policy_text_loads_or_returns_an_error_with_location(text in malformed_text(), mode in select(MODES.as_slice())) {
-        let mut fixture = PolicyFixture::new();
+        let mut fixture = PolicyFixture::with_folders();
         match fixture.load(&id("policy:root"), mode, &text) {
             Ok(_) => {}
             Err(PolicyError::EmptyText) => prop_assert!(text.trim().is_empty()),
@@ -317,7 +325,7 @@ proptest! {
                 prop_assert_eq!(&plan.credentials, &[], "{:?} {}\n{}", mode, policy, text);
             }
             if policy == parent {
-                let mut fresh = PolicyFixture::new();
+                let mut fresh = PolicyFixture::with_folders();
                 if fresh.load(&parent, LoadMode::Append, &text).is_ok() {
                     let again = render_policy(&fresh.state, &policy, RenderLimits::default()).unwrap();
                     prop_assert_eq!(to_yaml(&again), text);
@@ -401,7 +409,7 @@ proptest! {
         first in text(false),
         second in text(false),
     ) {
-        let (mut replaced, mut fresh) = (PolicyFixture::new(), PolicyFixture::new());
+        let (mut replaced, mut fresh) = (PolicyFixture::with_folders(), PolicyFixture::with_folders());
         load_accepted_lines(&mut replaced, "root", LoadMode::Replace, &first);
         let text = load_accepted_lines(&mut replaced, "root", LoadMode::Replace, &second).unwrap();
         fresh.load(&id("policy:root"), LoadMode::Append, &text).unwrap();

@@ -1,0 +1,278 @@
+//! What the log accepts of folders, and the permission check compared with a naive model on random policies.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use conclave_domain::access::{Access, GrantKind};
+use conclave_domain::access_change::Preview;
+use conclave_domain::budget::Budget;
+use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
+use conclave_domain::effect::Row;
+use conclave_domain::event::Event;
+use conclave_domain::feature_level::{FOLDERS, required_level};
+use conclave_domain::folder::{self, PRIVILEGES};
+use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::outcome::reason::{self, Reason};
+use conclave_domain::rbac::{self, Subject};
+use conclave_domain::records::{Annotation, MembershipKey, PermissionKey, RequestId, Resource};
+use conclave_domain::state::State;
+use conclave_domain::time::Timestamp;
+use proptest::collection::{btree_set, vec};
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use super::fixture::{PolicyFixture, id};
+
+fn load(fixture: &mut PolicyFixture, mode: LoadMode, text: &str) -> Vec<String> {
+    fixture.load(&id("policy:root"), mode, text).unwrap().0.warnings
+}
+
+fn key(resource: &str, role: &str) -> PermissionKey {
+    PermissionKey { resource: id(resource), role: id(role), privilege: "read".to_owned() }
+}
+
+fn permit(folder: &str) -> Event {
+    let key = key(&format!("folder:{folder}"), "user:admin");
+    Event::PermissionAdded { key, policy: Some(id("policy:shop")) }
+}
+
+fn load_into_shop(fixture: &PolicyFixture, change: Event) -> Command {
+    let policy = id("policy:shop");
+    Command::LoadPolicy {
+        based_on: fixture.state.account(policy.account()).unwrap().revision,
+        policy,
+        mode: LoadMode::Update,
+        text: String::new(),
+        text_sha256: String::new(),
+        changes: vec![change],
+    }
+}
+
+#[test]
+fn log_accepts_a_folder_only_in_a_permit_within_the_branch_and_from_its_level_on() {
+    let mut fixture = PolicyFixture::new();
+    load(&mut fixture, LoadMode::Append, "- !policy shop");
+    let assert_rejected = |fixture: &mut PolicyFixture, change: Event, why: Reason| {
+        let command = load_into_shop(fixture, change);
+        let error = fixture.execute(Actor::Node, command).unwrap_err();
+        assert!(error.ends_with(&why.to_string()), "{error}");
+    };
+    assert_rejected(&mut fixture, permit("shop"), reason::folder_below_level(FOLDERS));
+    for change in [permit("shop"), Event::PermissionRemoved { key: key("folder:a", "user:admin") }]
+    {
+        let envelope = Envelope {
+            request_id: RequestId([0; 16]),
+            actor: Actor::Node,
+            at: Timestamp(0),
+            client_ip: String::new(),
+            body: load_into_shop(&fixture, change).with_claims(Vec::new(), Some(Timestamp(1))),
+        };
+        assert_eq!(required_level(&envelope), FOLDERS);
+    }
+
+    fixture.enable_folders();
+    for path in ["bank", "shopping", "sho"] {
+        let why = reason::folder_outside_branch(id(&format!("folder:{path}")), id("policy:shop"));
+        assert_rejected(&mut fixture, permit(path), why);
+    }
+    for path in ["shop/../bank", "/shop", "shop/"] {
+        let why = reason::folder_path_invalid(id(&format!("folder:{path}")));
+        assert_rejected(&mut fixture, permit(path), why);
+    }
+    let (folder, policy) = (id("folder:shop/a"), Some(id("policy:shop")));
+    let member =
+        MembershipKey { role: id("policy:shop"), member: folder.clone(), ownership: false };
+    let annotation = Annotation { value: String::new(), policy: policy.clone() };
+    let owner = id("user:admin");
+    for change in [
+        Event::ResourceAdded { resource: folder.clone(), owner, policy: policy.clone() },
+        Event::ResourceRemoved { resource: folder.clone() },
+        Event::OwnerChanged { resource: id("policy:shop"), owner: folder.clone() },
+        Event::AnnotationSet { resource: folder.clone(), name: "a".to_owned(), annotation },
+        Event::MembershipAdded { key: member, admin_option: false, policy: policy.clone() },
+        Event::PermissionAdded { key: key("policy:shop", "folder:shop/a"), policy },
+    ] {
+        assert_rejected(&mut fixture, change, reason::folder_is_no_record(&folder));
+    }
+    for path in ["shop", "shop/prod"] {
+        let command = load_into_shop(&fixture, permit(path));
+        fixture.execute(Actor::Node, command).unwrap();
+    }
+
+    let account = folder.account().clone();
+    assert_eq!(fixture.state.folders(&account).count(), 2);
+    assert_eq!(folder::nearest_policy(&fixture.state, &folder), id("policy:shop"));
+    assert_eq!(folder::nearest_policy(&fixture.state, &id("folder:shopping")), id("policy:root"));
+    fixture.execute(Actor::Node, Command::DeleteAccount { account: account.clone() }).unwrap();
+    assert_eq!(fixture.state.folders(&account).count(), 0);
+}
+
+#[test]
+fn large_folder_is_one_change_one_preview_entry_and_a_capped_count() {
+    let mut fixture = PolicyFixture::with_folders();
+    let mut text = "- !policy shop\n- !host web\n- !group devs\n".to_owned();
+    for number in 0..1100 {
+        writeln!(text, "- !variable shop/prod/v{number}").unwrap();
+    }
+    load(&mut fixture, LoadMode::Append, &text);
+    let (web, admin) = (id("host:web"), id("user:admin"));
+    for (text, roles) in [
+        ("- !permit {role: !group devs, privilege: read, resource: !folder shop}", 2),
+        ("- !grant {role: !group devs, member: !host web}", 1),
+    ] {
+        let plan = fixture.plan(&id("policy:root"), LoadMode::Append, text).unwrap();
+        assert_eq!((plan.changes.len(), plan.warnings.len()), (1, 0));
+        let preview = Preview::of(&fixture.state, &plan.changes, Budget::UNLIMITED).unwrap();
+        let changes = preview.access_changes((&admin).into(), Budget::UNLIMITED).unwrap().changes;
+        assert_eq!(changes.len(), roles);
+        assert!(changes.iter().all(|change| change.resource == id("folder:shop")));
+        load(&mut fixture, LoadMode::Append, text);
+    }
+    assert_eq!(rbac::few_visible_resources(&fixture.state, (&web).into(), 1099), None);
+
+    let text = "- !permit {role: !host web, privilege: create, resource: !policy shop}";
+    let warnings = load(&mut fixture, LoadMode::Append, text);
+    assert!(matches!(&warnings[..], [one] if one.contains("at least 1000 existing secrets")));
+    let names: Vec<_> = (0..25).map(|number| format!("p{number}")).collect();
+    let names = names.join(", ");
+    let text = format!("- !permit {{role: !host web, privileges: [{names}], resource: !folder a}}");
+    let warnings = load(&mut fixture, LoadMode::Append, &text);
+    assert_eq!(warnings[20..], ["Additional warnings about permits: 5."]);
+}
+
+#[test]
+fn role_that_reaches_too_much_to_collect_lists_its_folders_too() {
+    let mut fixture = PolicyFixture::with_folders();
+    let text = "- !host web\n- !variable a/x\n- !variable ab/x\n\
+                - !permit {role: !host web, privilege: read, resource: !folder a}";
+    load(&mut fixture, LoadMode::Append, text);
+    let (mut state, web) = (fixture.state, id("host:web"));
+    let record = state.resource(&web).unwrap().clone();
+    let record = Resource { owner: web.clone(), ..record };
+    for number in 0..=1 << 15 {
+        state.put(&Row::Resource(id(&format!("webservice:{number}")), record.clone()));
+    }
+    let listed = rbac::visible_resources(&state, &web, None, Some(ResourceKind::Variable));
+    assert_eq!(listed.map(|(id, _)| id.identifier()).collect::<Vec<_>>(), ["a/x"]);
+}
+
+/// They are prefixes of each other in every way, and `-` and `0` sort on either side of `/`.
+const PATHS: [&str; 9] = ["a", "a-b", "a0", "ab", "a/b", "a/bc", "a/b/c", "b", "b/a"];
+const GROUPS: usize = 5;
+
+/// A policy as plain lists. A group is a member only of groups with higher numbers.
+#[derive(Debug, Clone)]
+struct Model {
+    variables: BTreeSet<String>,
+    grants: BTreeSet<(usize, usize)>,
+    /// Group, privilege, kind and path.
+    permits: Vec<(usize, &'static str, &'static str, &'static str)>,
+    /// How many of the first permits a second load denies.
+    denied: usize,
+}
+
+fn models() -> impl Strategy<Value = Model> {
+    let variable = (select(PATHS.as_slice()), select(["", "/x", "/y/z"].as_slice()));
+    let kinds = select(["folder", "folder", "variable"].as_slice());
+    let permit = (0..GROUPS, select(PRIVILEGES.as_slice()), kinds, select(PATHS.as_slice()));
+    (
+        btree_set(variable.prop_map(|(path, rest)| format!("{path}{rest}")), 0..14),
+        btree_set((0..GROUPS, 0..GROUPS), 0..8),
+        vec(permit, 0..16),
+        0..4_usize,
+    )
+        .prop_map(|(variables, mut grants, mut permits, denied)| {
+            grants.retain(|(role, member)| role > member);
+            permits.retain(|(_, _, kind, path)| *kind == "folder" || variables.contains(*path));
+            Model { denied: denied.min(permits.len()), variables, grants, permits }
+        })
+}
+
+impl Model {
+    fn state(&self) -> State {
+        let mut lines: Vec<_> = (0..GROUPS).map(|group| format!("- !group g{group}")).collect();
+        lines.extend(self.variables.iter().map(|path| format!("- !variable {path}")));
+        lines.extend(self.grants.iter().map(|(role, member)| {
+            format!("- !grant {{role: !group g{role}, member: !group g{member}}}")
+        }));
+        let mut fixture = PolicyFixture::with_folders();
+        for (tag, permits) in
+            [("permit", &self.permits[..]), ("deny", &self.permits[..self.denied])]
+        {
+            lines.extend(permits.iter().map(|(group, name, kind, path)| {
+                format!("- !{tag} {{role: !group g{group}, privilege: {name}, resource: !{kind} {path}}}")
+            }));
+            load(&mut fixture, LoadMode::Update, &lines.join("\n"));
+        }
+        fixture.state
+    }
+
+    fn holds(&self, group: usize, other: usize) -> bool {
+        group == other
+            || self.grants.iter().any(|&(role, member)| member == group && self.holds(role, other))
+    }
+
+    fn allows(&self, group: usize, privilege: &str, resource: &Id) -> bool {
+        let segments: Vec<&str> = resource.identifier().split('/').collect();
+        let mut kept = self.permits.iter().filter(|one| !self.permits[..self.denied].contains(one));
+        kept.any(|&(holder, name, kind, path)| {
+            let path: Vec<&str> = path.split('/').collect();
+            let applies = if path == segments {
+                kind == resource.kind().as_str()
+            } else {
+                kind == "folder" && segments.starts_with(&path)
+            };
+            applies && name == privilege && self.holds(group, holder)
+        })
+    }
+
+    fn sees(&self, group: usize, resource: &Id) -> bool {
+        PRIVILEGES.iter().any(|privilege| self.allows(group, privilege, resource))
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..Default::default() })]
+
+    #[test]
+    fn checks_lists_permitted_roles_and_access_agree_with_a_naive_model(model in models()) {
+        let state = &model.state();
+        let groups: Vec<Id> = (0..GROUPS).map(|group| id(&format!("group:g{group}"))).collect();
+        let variables: Vec<Id> = model.variables.iter().map(|path| id(&format!("variable:{path}"))).collect();
+        let folders = PATHS.map(|path| id(&format!("folder:{path}")));
+        for resource in variables.iter().chain(&folders) {
+            for privilege in PRIVILEGES {
+                let permitted = rbac::permitted_roles(state, privilege, resource);
+                let access = Access::of(state, privilege, resource);
+                prop_assert!(access.roles().eq(&permitted));
+                for (number, group) in groups.iter().enumerate() {
+                    let may = model.allows(number, privilege, resource);
+                    let denial = if model.sees(number, resource) { rbac::Denial::Forbidden } else { rbac::Denial::NotFound };
+                    prop_assert_eq!(rbac::authorize(state, group, privilege, resource).err(), (!may).then_some(denial));
+                    prop_assert_eq!(permitted.contains(group), may);
+                    if let Some(last) = access.chain(group).last() {
+                        let (target, role) = (last.target.clone(), last.role.clone());
+                        prop_assert!(target == *resource || folder::covers(&target, resource));
+                        let key = PermissionKey { resource: target, role, privilege: privilege.to_owned() };
+                        prop_assert!(last.kind == GrantKind::Permit && state.permission(&key).is_some());
+                    }
+                }
+            }
+        }
+        for (number, group) in groups.iter().enumerate() {
+            let expected: Vec<&Id> = variables.iter().filter(|id| model.sees(number, id)).collect();
+            // As a group from an identity provider, it has the same effect.
+            let by_token = Subject { role: &groups[GROUPS - 1], groups: std::slice::from_ref(group) };
+            let of_both = variables.iter().filter(|id| model.sees(number, id) || model.sees(GROUPS - 1, id));
+            prop_assert!(variables.iter().filter(|id| rbac::is_visible(state, by_token, id)).eq(of_both));
+            for kind in [None, Some(ResourceKind::Variable)] {
+                let listed: Vec<&Id> = rbac::visible_resources(state, group, None, kind).map(|(id, _)| id).collect();
+                prop_assert_eq!(&listed, &expected);
+            }
+            prop_assert_eq!(rbac::visible_resources(state, group, None, Some(ResourceKind::Folder)).count(), 0);
+            let few = rbac::few_visible_resources(state, group.into(), usize::MAX).unwrap();
+            prop_assert!(few.into_iter().collect::<BTreeSet<_>>().into_iter().eq(expected));
+            prop_assert!(!rbac::is_visible(state, group, &id("variable:a/b/absent")));
+        }
+    }
+}
