@@ -78,7 +78,7 @@ const ROLES: &[ResourceKind] = &[
     ResourceKind::HostFactory,
 ];
 /// Kinds that are resources.
-const RESOURCES: &[ResourceKind] = &ResourceKind::RECORDS;
+const RESOURCES: &[ResourceKind] = &ResourceKind::ALL;
 
 /// Rows with a selector come before the row with the same path.
 pub(super) static ROUTES: &[Route] = &[
@@ -274,7 +274,7 @@ pub(super) static ROUTES: &[Route] = &[
     route!(GET "/resources", Token Scan, "list" "list", "resources.list" => routes::resources::list::show),
     route!(GET "/resources/:account", Token Scan, "list" "list", "resources.list_account"
         => routes::resources::list::show),
-    route!(GET "/resources/:account/:kind" [RESOURCES], Token Scan, "list" "list",
+    route!(GET "/resources/:account/:kind" [&ResourceKind::RECORDS], Token Scan, "list" "list",
         "resources.list_kind" => routes::resources::list::show),
     route!(GET "/resources/:account/:kind/*id" ?"check" [RESOURCES], Token Read, "check" "check",
         "resources.check" => routes::resources::check::show),

@@ -24,7 +24,7 @@ pub struct ListArgs {
 }
 
 fn kinds() -> impl TypedValueParser<Value = String> {
-    let names = ResourceKind::RECORDS.map(ResourceKind::as_str).into_iter().chain(["secret"]);
+    let names = ResourceKind::ALL.map(ResourceKind::as_str).into_iter().chain(["secret"]);
     PossibleValuesParser::new(names)
         .map(|name| if name == "secret" { "variable".to_owned() } else { name })
 }

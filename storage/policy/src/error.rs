@@ -1,6 +1,5 @@
 //! Errors in policy texts, with message, location and error code.
 
-use conclave_domain::feature_level::FOLDERS;
 use conclave_domain::id::{Id, IdError};
 use conclave_domain::lease::InvalidAnnotation;
 use conclave_domain::text::SourceLocation;
@@ -263,13 +262,6 @@ pub enum InvalidRecord {
     /// The policy to load into does not exist.
     #[error("Policy '{0}' does not exist")]
     NoSuchPolicy(String),
-    /// The cluster may have members that do not know folders.
-    #[error(
-        "!folder requires feature level {FOLDERS}, but the cluster is at level {0} until all its \
-         members run a version that supports it; upgrade all members, and see `conclave cluster \
-         status`"
-    )]
-    FoldersUnsupported(u32),
     /// Users can be created only in the root policy.
     #[error("User creation is disabled.")]
     UserOutsideRoot,

@@ -19,6 +19,7 @@ use std::ops::Range;
 
 use conclave_domain::command::LoadMode;
 use conclave_domain::event::Event;
+use conclave_domain::folder;
 use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::records::{
@@ -27,7 +28,6 @@ use conclave_domain::records::{
 };
 use conclave_domain::state::State;
 use conclave_domain::text::SourceLocation;
-use conclave_domain::{feature_level, folder};
 use ipnet::IpNet;
 
 use super::error::{InvalidRecord, PolicyError, ResolveRejection};
@@ -596,14 +596,10 @@ impl<'a> Planner<'a> {
         for permit in &self.desired.permits[range] {
             let resource = &permit.key.resource;
             let comes = self.desired.by_id.contains_key(resource);
-            if resource.kind() == ResourceKind::Folder {
-                let level = self.state.feature_level();
-                if level < feature_level::FOLDERS {
-                    let object = InvalidRecord::FoldersUnsupported(level);
-                    let location = Some(permit.resource_location);
-                    return Err(PolicyError::Invalid { object, location });
-                }
-            } else if !comes && self.resource(resource).is_none() {
+            if !comes
+                && resource.kind() != ResourceKind::Folder
+                && self.resource(resource).is_none()
+            {
                 return Err(not_found(resource, permit.resource_location));
             }
             self.check_role(&permit.key.role, permit.role_location)?;

@@ -74,10 +74,8 @@ impl Journal<'_> {
         access_to: Option<&ResourceId>,
         mut visit: impl FnMut(LogIndex, Delta) -> Visited,
     ) -> Result<(), StorageError> {
-        // The ID of the outermost folder is a prefix of those of all other folders above the resource.
         let ids = access_to.map(|id| {
-            let outermost = folder::ancestors(id).last();
-            outermost.iter().chain([id]).map(ResourceId::to_text).collect::<Vec<_>>()
+            folder::ancestors(id).map(String::from).chain([id.to_text()]).collect::<Vec<_>>()
         });
         let is_wanted = |key: &[u8]| {
             let (Some(ids), Some((table, rest))) = (&ids, key.split_first()) else { return true };
