@@ -13,7 +13,7 @@ impl NoEffectWarnings {
     /// Does not reveal whether another branch declared the row, which may be hidden from the caller.
     pub(super) fn unmatched(&mut self, deletion: &Deletion, target: &ResourceId) {
         let branch = target.identifier();
-        self.0.add(|| match deletion {
+        self.add(|| match deletion {
             Deletion::Record(id) => format!(
                 "!delete has no effect because {id} does not exist. Check the ID, which is \
                  relative to branch '{branch}'."
@@ -31,7 +31,7 @@ impl NoEffectWarnings {
     }
 
     pub(super) fn ignored_annotation(&mut self, resource: &ResourceId, name: &str) {
-        self.0.add(|| {
+        self.add(|| {
             format!(
                 "The change to annotation '{name}' of {resource} is ignored in append mode. To \
                  apply it, run `conclave policy update` on the branch that declared the record."
@@ -40,13 +40,17 @@ impl NoEffectWarnings {
     }
 
     pub(super) fn ignored_restriction(&mut self, role: &ResourceId) {
-        self.0.add(|| {
+        self.add(|| {
             format!(
                 "The change to restricted_to of {role} is ignored. To apply it, run `conclave policy \
                  update` on the branch that declared the role. A host from a host factory cannot be \
                  restricted or disabled; delete it instead."
             )
         });
+    }
+
+    fn add(&mut self, warning: impl FnOnce() -> String) {
+        self.0.add(warning);
     }
 
     pub(super) fn into_texts(self) -> Vec<String> {

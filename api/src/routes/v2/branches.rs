@@ -1,13 +1,12 @@
 //! `/branches/{account}…`: manages policies as a tree of branches.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::collation::collation_key;
 use conclave_domain::event::Event;
-use conclave_domain::folder;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
 use conclave_domain::rbac::{self, Subject, root_policy};
 use conclave_domain::records::Annotation;
@@ -194,12 +193,8 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
             return Err(branch_not_found(&policy));
         }
         let removal = |resource: &ResourceId| Event::ResourceRemoved { resource: resource.clone() };
-        let below = state.resources_with_prefix(&account, &prefix).map(|(id, _)| id);
-        let deleted: Vec<_> = std::iter::once(&policy).chain(below).collect();
-        let permits: BTreeSet<_> =
-            deleted.iter().flat_map(|id| folder::permits_in_body(state, id)).collect();
-        let permits = permits.into_iter().map(|key| Event::PermissionRemoved { key });
-        let changes = deleted.iter().copied().map(removal).chain(permits).collect();
+        let mut changes = vec![removal(&policy)];
+        changes.extend(state.resources_with_prefix(&account, &prefix).map(|(id, _)| removal(id)));
         Ok(PlannedChange::new("update", &policy, changes))
     })
     .await?;

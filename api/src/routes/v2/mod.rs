@@ -6,6 +6,8 @@ pub(crate) mod authenticators;
 pub(crate) mod branches;
 pub(crate) mod members;
 
+use std::collections::BTreeSet;
+
 use conclave_api_core::audit::AuditEvent;
 use conclave_api_core::credentials::access_token::VerifiedToken;
 use conclave_api_core::error::{ApiError, record_missing};
@@ -17,9 +19,11 @@ use conclave_api_core::wire::json;
 use conclave_domain::command::{Actor, Command, RequiredPrivilege};
 use conclave_domain::digest::sha256;
 use conclave_domain::event::Event;
+use conclave_domain::folder;
 use conclave_domain::id::{AccountName, Id, ResourceKind, RoleId};
 use conclave_domain::outcome::Rejection;
 use conclave_domain::rbac::{self, Subject};
+use conclave_domain::records::PermissionKey;
 use conclave_domain::state::State;
 use http::StatusCode;
 use http::header::{ACCEPT, HeaderValue};
@@ -256,6 +260,18 @@ impl PlannedChange {
             RequiredPrivilege { privilege: privilege.to_owned(), resource: resource.clone() };
         Self { needs: vec![need], changes }
     }
+
+    /// Also removes the folder permits of the deleted policies, as a policy load does.
+    fn with_folder_permits(mut self, state: &State) -> Self {
+        let mut permits = BTreeSet::<PermissionKey>::new();
+        for change in &self.changes {
+            if let Event::ResourceRemoved { resource } = change {
+                permits.extend(folder::permits_in_body(state, resource));
+            }
+        }
+        self.changes.extend(permits.into_iter().map(|key| Event::PermissionRemoved { key }));
+        self
+    }
 }
 
 /// Plans a change on a linearizable view and commits it. If the account has changed meanwhile,
@@ -272,7 +288,7 @@ pub(crate) async fn plan_and_commit(
     for _ in 0..PLANS_MAX {
         call.linearizable_barrier().await?;
         let (planned, based_on) = call.with_view(|view, caller| {
-            let planned = plan(view, caller)?;
+            let planned = plan(view, caller)?.with_folder_permits(view.state);
             check_group_depth(view.state, &planned.changes, depth_max)?;
             conclave_policy::Review::new(view.state, caller.as_subject(), &planned.changes)
                 .check()
