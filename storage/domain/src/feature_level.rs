@@ -134,6 +134,7 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         (Command::Keys(_), _) => KEY_ROTATION,
         (Command::ImportSecret { .. }, _) => IMPORTED_VERSIONS,
         (Command::Journal(_), _) => JOURNAL,
+        (Command::WriteFolder(_), _) => FOLDERS,
         (Command::Kv(_) | Command::Lease { .. } | Command::RotateSecrets(_), _) => SECRET_DELIVERY,
         (Command::Sites(_) | Command::IssueSiteJoinToken { .. }, _) => SITES,
         (Command::RetentionTime(_), _) => RETENTION_TIME,

@@ -1,5 +1,5 @@
-//! The row, commands and events of key-value (KV) paths. These types are stored as they are declared, so fields
-//! never change and variants are only appended.
+//! The row, commands and events of key-value (KV) paths, and the writes to folders. These types are stored as they
+//! are declared, so fields never change and variants are only appended.
 
 use std::collections::BTreeMap;
 
@@ -34,6 +34,11 @@ impl KvPath {
     /// The path without the account.
     pub fn as_str(&self) -> &str {
         self.0.identifier()
+    }
+
+    /// The folder whose permits apply to its keys.
+    pub fn folder(&self) -> ResourceId {
+        self.0.at_prefix(ResourceKind::Folder, self.as_str())
     }
 
     /// The variable of a key.
@@ -91,6 +96,18 @@ pub enum KvCommand {
     SetMetadata(KvPath, BTreeMap<String, String>),
     /// Destroys all values of the keys that the actor can see, and deletes the variables that no policy declares.
     Purge(KvPath),
+}
+
+/// A change to the secrets of a folder: all of it happens, or none. See [`crate::folder_write`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FolderWrite {
+    /// The folder.
+    pub folder: ResourceId,
+    /// By name, which is relative to the folder and may contain slashes. `None` deletes a variable that no policy
+    /// declares.
+    pub values: BTreeMap<String, Option<NewValue>>,
+    /// Whether a variable that has a value may get another one.
+    pub overwrite: bool,
 }
 
 /// What a [`KvCommand`] did to the path itself. Its variables have ordinary events.

@@ -4,6 +4,7 @@
 use conclave_domain::command::Command;
 use conclave_domain::effect::RowKey;
 use conclave_domain::event::Event;
+use conclave_domain::folder_write;
 use conclave_domain::id::Id;
 use conclave_domain::journal::RowChange;
 use conclave_domain::journal::undo::Plan;
@@ -19,6 +20,9 @@ pub(crate) fn changes_login(command: &Command) -> bool {
         Command::SetSecret { resource, .. } | Command::ImportSecret { resource, .. } => {
             configures_login(resource)
         }
+        Command::WriteFolder(write) => write.values.keys().any(|name| {
+            folder_write::variable(&write.folder, name).is_ok_and(|id| configures_login(&id))
+        }),
         Command::AddMember { role, member } => configures_login(role) || configures_login(member),
         Command::LoadPolicy { changes, .. } => changes.iter().any(is_login_change),
         // The command of an undo has only an index, so its route calls `undo_changes_login`.

@@ -18,7 +18,7 @@ use crate::event::Event;
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::journal_types::JournalCommand;
 use crate::keys::KeyCommand;
-use crate::kv_types::KvCommand;
+use crate::kv_types::{FolderWrite, KvCommand};
 use crate::lease_types::LeaseCommand;
 use crate::pki::command::CaCommand;
 use crate::rbac::Subject;
@@ -391,6 +391,8 @@ pub enum Command {
     RetentionTime(RetentionTimeCommand),
     /// Changes the cluster's settings, or a member's addresses.
     Cluster(ClusterCommand),
+    /// Adds, changes and deletes secrets below a folder.
+    WriteFolder(FolderWrite),
 }
 
 impl Command {

@@ -16,7 +16,7 @@ use crate::event::v1::{
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::journal_types::JournalCommand;
 use crate::keys::KeyCommand;
-use crate::kv_types::KvCommand;
+use crate::kv_types::{FolderWrite, KvCommand};
 use crate::lease_types::LeaseCommand;
 use crate::pki::command::CaCommand;
 use crate::records::{Digest, Fingerprint, RequestId, Revision, RotatedValue, Sealed, Version};
@@ -233,6 +233,7 @@ enum CommandV1 {
         groups: Vec<RoleId>,
         command: Bytes,
     },
+    WriteFolder(FolderWrite),
 }
 
 impl From<&Envelope> for EnvelopeV1 {
@@ -423,6 +424,7 @@ impl From<&Command> for CommandV1 {
                 site: site.clone(),
             },
             Command::Kv(command) => Self::Kv(command.clone()),
+            Command::WriteFolder(write) => Self::WriteFolder(write.clone()),
             Command::Lease { now, command } => Self::Lease(*now, command.clone()),
             Command::RotateSecrets(values) => Self::RotateSecrets(values.clone()),
             Command::Keys(command) => Self::Keys(command.clone()),
@@ -588,6 +590,7 @@ impl TryFrom<CommandV1> for Command {
                 }
             }
             CommandV1::Kv(command) => Self::Kv(command),
+            CommandV1::WriteFolder(write) => Self::WriteFolder(write),
             CommandV1::Lease(now, command) => Self::Lease { now, command },
             CommandV1::RotateSecrets(values) => Self::RotateSecrets(values),
             CommandV1::Keys(command) => Self::Keys(command),

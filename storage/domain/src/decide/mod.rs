@@ -46,7 +46,7 @@ use crate::records::{
 };
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
-use crate::{kv, lease};
+use crate::{folder_write, kv, lease};
 
 /// Decides a command: the events that it causes, and its outcome.
 ///
@@ -169,6 +169,10 @@ impl DecisionContext<'_> {
                 envelope.subject().ok_or(Rejection::Unauthenticated)?,
                 command,
             ),
+            Command::WriteFolder(write) => {
+                let actor = envelope.subject().ok_or(Rejection::Unauthenticated)?;
+                Ok((folder_write::decide(self.state, actor, write)?, Outcome::Done))
+            }
             Command::Lease { now, command } => {
                 let events = lease::decide(self.state, envelope.subject(), *now, command)?;
                 Ok((events.into_iter().map(Event::Lease).collect(), Outcome::Done))

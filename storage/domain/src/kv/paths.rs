@@ -1,8 +1,8 @@
-//! Finds the mount, the owning policy and the keys of a path.
+//! Finds the mount and the keys of a path.
 
-use crate::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
+use crate::feature_level::FOLDERS;
+use crate::id::{AccountName, Id, ResourceId, ResourceKind};
 use crate::kv_types::KvPath;
-use crate::rbac::{Subject, holds, is_allowed};
 use crate::records::{SecretVersion, Version};
 use crate::state::{KV_ANNOTATION, State};
 
@@ -12,7 +12,6 @@ pub const BUILT_IN_MOUNT: &str = "conjur";
 pub const RESERVED_MOUNTS: [&str; 5] = ["sys", "auth", "connect", "agent", BUILT_IN_MOUNT];
 /// Maximum number of keys in a path.
 pub const KEYS_MAX: usize = 1000;
-pub(super) const WRITERS: &str = "writers";
 
 /// The version of Vault's KV API that a mount serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,38 +60,24 @@ pub(super) fn is_versioned(state: &State, path: &KvPath) -> bool {
 }
 
 /// Shortest first, and including the whole path.
-fn prefixes(path: &str) -> impl DoubleEndedIterator<Item = &str> {
+pub(super) fn prefixes(path: &str) -> impl DoubleEndedIterator<Item = &str> {
     path.match_indices('/').map(|(end, _)| &path[..end]).chain([path])
 }
 
-/// The nearest policy at or above a path, which owns the keys that writes add.
-pub fn owning_policy(state: &State, path: &KvPath) -> Option<ResourceId> {
-    prefixes(path.as_str())
-        .rev()
-        .filter_map(|name| Id::new(path.account().clone(), ResourceKind::Policy, name).ok())
-        .find(|policy| state.resource(policy).is_some())
+/// The mount to which a key passes when its owner is deleted; `None` if a policy declares it, or it is in no mount.
+pub fn heir(state: &State, id: &ResourceId) -> Option<ResourceId> {
+    if state.feature_level() < FOLDERS || state.resource(id)?.policy.is_some() {
+        return None;
+    }
+    let (path, _) = KvPath::of(id)?;
+    let name = mount(state, id.account(), path.as_str())?.name;
+    Id::new(id.account().clone(), ResourceKind::Policy, name).ok()
 }
 
-/// The group of a policy with this name, if it exists.
-pub(super) fn group(state: &State, policy: &ResourceId, name: &str) -> Option<RoleId> {
-    let name = format!("{}/{name}", policy.identifier());
-    let group = Id::new(policy.account().clone(), ResourceKind::Group, &name).ok()?;
-    state.role(&group).is_some().then_some(group)
-}
-
-/// Whether a subject may add keys to a path and write its metadata.
-pub fn may_add_keys(state: &State, subject: Subject<'_>, path: &KvPath) -> bool {
-    state.role(subject.role).is_some()
-        && owning_policy(state, path).is_some_and(|policy| {
-            is_allowed(state, subject, "create", &policy)
-                || group(state, &policy, WRITERS).is_some_and(|group| holds(state, subject, &group))
-        })
-}
-
-/// Whether a subject may change anything in a path.
-pub fn may_write(state: &State, subject: Subject<'_>, path: &KvPath) -> bool {
-    may_add_keys(state, subject, path)
-        || variables(state, path).any(|(_, id)| is_allowed(state, subject, "update", id))
+/// Whether the current version of a variable has a value.
+pub fn has_value(state: &State, id: &ResourceId) -> bool {
+    let newest = state.secret(id).and_then(|secret| secret.versions.last_key_value());
+    newest.is_some_and(|(_, record)| record.has_value())
 }
 
 /// The variables directly below a path, with or without a value, sorted by key. Deeper paths are skipped, not read.

@@ -4,9 +4,10 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::paths::{is_versioned, keys, variables};
+use super::paths::{is_versioned, keys, mount, variables};
 use crate::effect::{Effect, Row, RowKey};
 use crate::event::Event;
+use crate::feature_level::FOLDERS;
 use crate::id::{ResourceId, ResourceKind};
 use crate::journal_types::JournalEvent;
 use crate::kv_types::{KvEvent, KvHistory, KvPath, KvVersion};
@@ -118,7 +119,7 @@ fn changes<'a>(
             }
             // A path that has only metadata has no variable to be deleted with.
             Effect::Delete(RowKey::Resource(policy)) if policy.kind() == ResourceKind::Policy => {
-                for path in state.kv_paths_in(policy).filter(|path| !has_versions(state, path)) {
+                for path in state.kv_paths_in(policy).filter(|path| !is_kept(state, path)) {
                     changes.entry(path.clone()).or_default().is_purged = true;
                 }
             }
@@ -132,6 +133,12 @@ fn value_before(state: &State, variable: &ResourceId, added: Version) -> Option<
     let (version, record) =
         state.secret(variable)?.versions.iter().rfind(|(version, _)| **version < added)?;
     (!record.is_removed()).then_some(*version)
+}
+
+/// Whether a path outlives a policy above it.
+fn is_kept(state: &State, path: &KvPath) -> bool {
+    has_versions(state, path)
+        || state.feature_level() >= FOLDERS && mount(state, path.account(), path.as_str()).is_some()
 }
 
 fn has_versions(state: &State, path: &KvPath) -> bool {

@@ -2,39 +2,32 @@
 
 use std::collections::BTreeMap;
 
-use super::paths::{
-    KEYS_MAX, WRITERS, group, is_versioned, keys, may_add_keys, may_write, mount, owning_policy,
-    variables,
-};
+use super::paths::{KEYS_MAX, is_versioned, keys, variables};
+use super::place::{KEY_BYTES_MAX, Place, is_valid_key, may_write, set_value, shown};
 use super::versions::history;
 use crate::event::Event;
 use crate::id::ResourceId;
-use crate::issuer::DYNAMIC_PREFIX;
 use crate::journal_types::JournalEvent;
 use crate::kv_types::{KvCommand, KvEvent, KvPath};
 use crate::outcome::reason;
 use crate::outcome::{Outcome, Rejection};
 use crate::rbac::{Subject, is_allowed, is_visible};
-use crate::records::{Fingerprint, NewValue, PermissionKey, Version};
-use crate::state::{CERTIFICATE_ANNOTATION, ROTATOR_ANNOTATION, State};
+use crate::records::{NewValue, Version};
+use crate::state::State;
 
-/// Maximum length of a key that a write adds.
-pub const KEY_BYTES_MAX: usize = 512;
 /// Maximum size of the names and values of a path's custom metadata.
 pub const METADATA_BYTES_MAX: usize = 40 << 10;
-/// The groups of the owning policy that are granted privileges on a new key.
-pub const GROUP_PRIVILEGES: [(&str, &[&str]); 2] =
-    [("readers", &["read", "execute"]), (WRITERS, &["read", "execute", "update"])];
 
 type Decision = Result<(Vec<Event>, Outcome), Rejection>;
 
 pub(crate) fn decide(state: &State, actor: Subject<'_>, command: &KvCommand) -> Decision {
     let (KvCommand::Write { path, .. } | KvCommand::SetMetadata(path, _) | KvCommand::Purge(path)) =
         command;
-    let policy =
-        mount(state, path.account(), path.as_str()).and_then(|_| owning_policy(state, path));
-    let policy = policy.ok_or_else(|| Rejection::NotFound { resource: path.0.clone() })?;
-    let writer = Writer { state, actor, path, policy, may_add: may_add_keys(state, actor, path) };
+    let place = Place::of(state, path);
+    if !place.is_mounted {
+        return Err(Rejection::NotFound { resource: path.0.clone() });
+    }
+    let writer = Writer { state, actor, path, may_add: place.allows_adding(actor), place };
     // Even a command that names no key changes the path, and reveals its version.
     writer.require(may_write(state, actor, path))?;
     match command {
@@ -50,8 +43,8 @@ struct Writer<'a> {
     state: &'a State,
     actor: Subject<'a>,
     path: &'a KvPath,
-    policy: ResourceId,
     may_add: bool,
+    place: Place<'a>,
 }
 
 impl Writer<'_> {
@@ -63,6 +56,12 @@ impl Writer<'_> {
         as_version: Option<u32>,
     ) -> Decision {
         let (state, path) = (self.state, self.path);
+        // `update` on its folder does not create a path, not even one without keys.
+        self.require(
+            self.may_add
+                || variables(state, path).next().is_some()
+                || state.kv_history(path).is_some(),
+        )?;
         let present: BTreeMap<_, _> = keys(state, path).map(|(key, id, ..)| (key, id)).collect();
         let mut events = Vec::new();
         let (mut added, mut removed) = (0, 0);
@@ -71,7 +70,7 @@ impl Writer<'_> {
                 && is_visible(state, self.actor, id)
             {
                 self.require(self.may_update(id))?;
-                events.extend(self.set_value(id, None, as_version));
+                events.extend(set_value(state, id, None, as_version));
                 removed += 1;
             }
         }
@@ -86,14 +85,12 @@ impl Writer<'_> {
                 self.require(self.may_update(&id))?;
             } else {
                 self.require(self.may_add)?;
-                events.extend(self.add_variable(&id));
+                events.extend(self.place.add_variable(self.actor, &id)?);
                 changes_keys = true;
             }
-            events.extend(self.set_value(&id, value.as_ref(), as_version));
+            events.extend(set_value(state, &id, value.as_ref(), as_version));
         }
-        if changes_keys || added > 0 && self.is_dynamic() {
-            self.require_unmanaged()?;
-        }
+        self.place.check_change(changes_keys, added > 0)?;
         let current = history(state, path).map_or(0, |history| history.current_version());
         if check_and_set
             .is_some_and(|expected| expected != current && (expected > 0 || !present.is_empty()))
@@ -142,84 +139,18 @@ impl Writer<'_> {
             if state.resource(id).is_some_and(|variable| variable.policy.is_none()) {
                 deletions.push(Event::ResourceRemoved { resource: id.clone() });
             } else {
-                deletions.extend(self.set_value(id, None, None));
+                deletions.extend(set_value(state, id, None, None));
             }
         }
-        self.require_unmanaged()?;
+        self.place.require_unmanaged()?;
         events.extend(deletions);
         events.extend(is_complete.then(|| Event::Kv(KvEvent::Purged(path.clone()))));
         Ok((events, Outcome::Done))
     }
 
     fn variable(&self, key: &str) -> Result<ResourceId, Rejection> {
-        let is_valid =
-            !matches!(key, "" | "." | "..") && !key.contains('/') && key.len() <= KEY_BYTES_MAX;
-        self.path.variable(key).ok().filter(|_| is_valid).ok_or_else(|| {
-            let shown: String = key.chars().take(64).flat_map(char::escape_default).collect();
-            Rejection::Invalid(reason::invalid_key(shown, KEY_BYTES_MAX))
-        })
-    }
-
-    fn add_variable(&self, id: &ResourceId) -> Vec<Event> {
-        let mut events = vec![Event::ResourceAdded {
-            resource: id.clone(),
-            owner: self.policy.clone(),
-            policy: None,
-        }];
-        for (name, privileges) in GROUP_PRIVILEGES {
-            let Some(role) = group(self.state, &self.policy, name) else { continue };
-            events.extend(privileges.iter().map(|&privilege| Event::PermissionAdded {
-                key: PermissionKey {
-                    resource: id.clone(),
-                    role: role.clone(),
-                    privilege: privilege.to_owned(),
-                },
-                policy: None,
-            }));
-        }
-        events
-    }
-
-    /// `None` if the variable does not change.
-    fn set_value(
-        &self,
-        id: &ResourceId,
-        value: Option<&NewValue>,
-        as_version: Option<u32>,
-    ) -> Option<Event> {
-        let fingerprint = value.map_or(Fingerprint::REMOVED, |value| value.fingerprint);
-        let (next, is_unchanged) = self.state.next_secret_version(id, fingerprint);
-        let version = as_version.map_or(next, |number| next.max(Version(number)));
-        let value = value.map(|value| value.sealed.clone());
-        (!is_unchanged || version > next).then(|| Event::SecretVersionAdded {
-            resource: id.clone(),
-            version,
-            fingerprint,
-            value,
-        })
-    }
-
-    fn is_dynamic(&self) -> bool {
-        [self.path.as_str(), "/"].concat().starts_with(DYNAMIC_PREFIX)
-    }
-
-    /// In some paths the server gives keys a meaning: a new `ca-cert`, for example, would redirect a rotation.
-    fn require_unmanaged(&self) -> Result<(), Rejection> {
-        let (state, path) = (self.state, self.path.as_str());
-        let reason = if self.is_dynamic() {
-            reason::path_is_dynamic()
-        } else if self.policy.identifier() == path
-            && state.annotation(&self.policy, CERTIFICATE_ANNOTATION).is_some()
-        {
-            reason::path_is_certificate()
-        } else if variables(state, self.path)
-            .any(|(_, id)| state.annotation(id, ROTATOR_ANNOTATION).is_some())
-        {
-            reason::path_is_rotated()
-        } else {
-            return Ok(());
-        };
-        Err(Rejection::Invalid(reason))
+        let id = self.path.variable(key).ok().filter(|_| is_valid_key(key));
+        id.ok_or_else(|| Rejection::Invalid(reason::invalid_key(shown(key), KEY_BYTES_MAX)))
     }
 
     fn may_update(&self, id: &ResourceId) -> bool {

@@ -185,6 +185,26 @@ reasons! {
     path_is_rotated() =>
         "keys cannot be added or removed in a path that is used for a rotated password; change \
          the policy instead";
+    path_has_settings() =>
+        "secrets cannot be added or deleted below conjur/, which contains the server's settings; \
+         change the policy instead";
+    variable_of_ca(variable) =>
+        "{variable} is named in the annotations of a CA, so adding it requires the update \
+         privilege on that CA; use another name";
+
+    // Writes to folders
+    writes_to_folders_unavailable() =>
+        "writing to a folder is not supported by every member; finish the upgrade of the cluster";
+    too_many_secrets(count, max) =>
+        "the change has {count} secrets; the maximum is {max}, so split it into several changes";
+    invalid_secret_name(shown, max) =>
+        "the name \"{shown}\" is not valid; each part between slashes must have 1 to {max} bytes, \
+         and cannot be \".\" or \"..\"";
+    secret_id_too_long(shown, bytes, segments) =>
+        "the ID of \"{shown}\" would have more than {bytes} bytes or {segments} segments; use a \
+         shorter path";
+    variable_is_declared(variable, policy) =>
+        "{variable} is declared in the policy {policy}; delete it from that policy instead";
 
     // Leases
     about_variable(variable) => "{variable}: ";

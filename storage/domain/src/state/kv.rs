@@ -14,11 +14,29 @@ impl State {
         account: &AccountName,
         first: &str,
     ) -> impl Iterator<Item = &'a ResourceId> + use<'a> {
+        self.ids_from(account, ResourceKind::Variable, first)
+    }
+
+    pub(crate) fn ids_from<'a>(
+        &'a self,
+        account: &AccountName,
+        kind: ResourceKind,
+        first: &str,
+    ) -> impl Iterator<Item = &'a ResourceId> + use<'a> {
         let range = (Bound::Included(Arc::from(first)), Bound::Unbounded);
         let kinds = self.resources.get(account);
-        let entries =
-            kinds.map(|kinds| kinds[ResourceKind::Variable as usize].range::<Arc<str>>(range));
+        let entries = kinds.map(|kinds| kinds[kind as usize].range::<Arc<str>>(range));
         entries.into_iter().flatten().map(|(_, handle)| &self.slots[*handle].id)
+    }
+
+    /// Whether a variable directly below a path has a rotator. The other variables are not read.
+    pub(crate) fn has_rotated_key(&self, path: &KvPath) -> bool {
+        let Ok(first) = path.variable("") else { return false };
+        self.with_rotator
+            .range(first.clone()..)
+            .take_while(|id| id.account() == first.account() && id.kind() == first.kind())
+            .map_while(|id| id.identifier().strip_prefix(first.identifier()))
+            .any(|key| !key.contains('/'))
     }
 
     pub(crate) fn uses_kv(&self) -> bool {

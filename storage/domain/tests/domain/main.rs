@@ -5,6 +5,7 @@
 mod audited_jobs;
 mod certificates;
 mod declared_cas;
+mod folder_writes;
 mod golden;
 mod key_rotation;
 mod properties;

@@ -1,8 +1,8 @@
-//! One of every command and event of KV paths and leases.
+//! One of every command and event of KV paths, folders and leases.
 
 use conclave_domain::command::Command;
 use conclave_domain::event::Event;
-use conclave_domain::kv_types::{KvCommand, KvEvent, KvPath};
+use conclave_domain::kv_types::{FolderWrite, KvCommand, KvEvent, KvPath};
 use conclave_domain::lease_types::{
     Failure, Lease, LeaseCommand, LeaseEvent, LeaseId, LeaseState, RevocationReason, Step, TokenId,
 };
@@ -60,6 +60,12 @@ pub(super) fn commands() -> impl Iterator<Item = Command> {
         .into_iter()
         .chain(leases.map(|command| Command::Lease { now: Timestamp(8), command }))
         .chain([Command::RotateSecrets([(id("variable:x"), rotated)].into())])
+}
+
+pub(super) fn folder_write() -> Command {
+    let value = NewValue { sealed: Sealed(vec![4]), fingerprint: Fingerprint([5; 16]) };
+    let values = [("a/b".into(), Some(value)), ("c".into(), None)].into();
+    Command::WriteFolder(FolderWrite { folder: id("folder:shop/dev"), values, overwrite: true })
 }
 
 pub(super) fn events() -> [Event; 7] {

@@ -66,6 +66,7 @@ variants!(COMMANDS, command_name, Command:
     InstallCertificates, MarkCertificate, RetireCertificate,
     Reseal, ChainAudit, RefoundCluster, RaiseLevel, ForgetHistory, AsMember, WithAudit, ServiceCa,
     Keys, Journal, Kv, Lease, RotateSecrets, Sites, IssueSiteJoinToken, RetentionTime, Cluster,
+    WriteFolder,
 );
 variants!(EVENTS, event_name, Event:
     KeyringInstalled, AccountCreated, RoleAdded, RoleRemoved, ResourceAdded, OwnerChanged,
@@ -424,6 +425,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .chain(cluster::commands().map(Command::Cluster))
         .chain([Command::ExpireSecret { resource: id("variable:app/pw") }
             .with_claims(vec![id("group:eng")], Some(Timestamp(1_700_000_000_123)))])
+        .chain([delivery::folder_write()])
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {

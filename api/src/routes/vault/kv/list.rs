@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_domain::kv::has_value;
 use conclave_domain::rbac::is_visible;
 use serde_json::json;
 
@@ -15,10 +16,6 @@ pub(super) async fn show(call: &mut RequestContext, prefix: &str) -> Result<ApiR
     let (did, tried) = (format!("{user} listed {path}"), format!("{user} tried to list {path}"));
     call.add_audit_event("list", "list", vec![("path".into(), path)], did, tried);
     let data = call.scan(|view, caller, budget| {
-        let has_value = |id| {
-            let newest = view.state.secret(id).and_then(|secret| secret.versions.last_key_value());
-            newest.is_some_and(|(_, record)| record.has_value())
-        };
         let mut names = BTreeSet::new();
         for (rest, id) in descendants(view.state, &account, prefix) {
             budget.check()?;
@@ -28,7 +25,7 @@ pub(super) async fn show(call: &mut RequestContext, prefix: &str) -> Result<ApiR
             if !child.is_empty()
                 && !names.contains(name)
                 && is_visible(view.state, caller.as_subject(), id)
-                && has_value(id)
+                && has_value(view.state, id)
             {
                 names.insert(name);
             }

@@ -8,7 +8,7 @@ use conclave_api_core::wire::time::milliseconds;
 use conclave_domain::id::ResourceId;
 use conclave_domain::kv;
 use conclave_domain::kv_types::{KvHistory, KvPath, KvVersion};
-use conclave_domain::rbac::{Subject, is_visible};
+use conclave_domain::rbac::{Subject, is_allowed, is_visible};
 use conclave_domain::records::{SecretVersion, Version};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
@@ -73,6 +73,7 @@ impl<'a> SeenPath<'a> {
 
     pub(super) fn history(self) -> Result<Cow<'a, KvHistory>, ApiError> {
         let is_known = self.variables().next().is_some()
+            || is_allowed(self.state, self.caller, "read", &self.path.folder())
             || kv::may_add_keys(self.state, self.caller, self.path);
         kv::history(self.state, self.path).filter(|_| is_known).ok_or(ApiError::NOT_FOUND)
     }

@@ -9,6 +9,7 @@ use conclave_api_core::request::ignored::quoted;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::secret_value::{open_value, seal_value};
 use conclave_domain::digest::sha256;
+use conclave_domain::kv::convention;
 use conclave_domain::kv_types::{KvCommand, KvPath};
 use conclave_domain::outcome::{Outcome, Rejection};
 use conclave_domain::rbac;
@@ -201,10 +202,20 @@ impl Write {
         id: RequestId,
     ) -> Result<Option<VersionMetadata>, ApiError> {
         let Self { path, values, replace, check_and_set, as_version } = self;
-        let (removed, custom_metadata) = authorize(call, &path, |seen| {
+        let (removed, custom_metadata, warnings) = authorize(call, &path, |seen| {
             let removed =
                 seen.keys().filter(|(key, _)| values.get(*key).map_or(replace, Option::is_none));
-            (removed.map(|(_, id)| id.clone()).collect::<Vec<_>>(), seen.custom_metadata())
+            let removed: Vec<_> = removed.map(|(_, id)| id.clone()).collect();
+            let adds_variable = values.iter().any(|(key, value)| {
+                value.is_some()
+                    && path.variable(key).is_ok_and(|id| seen.state.resource(&id).is_none())
+            });
+            let warnings = if adds_variable {
+                convention::write_warnings(seen.state, &path, &removed)
+            } else {
+                Vec::new()
+            };
+            (removed, seen.custom_metadata(), warnings)
         })
         .await?;
         for (key, _) in values.iter().filter(|(_, value)| value.is_some()) {
@@ -216,6 +227,9 @@ impl Write {
         let command = KvCommand::Write { path, values, replace, check_and_set, as_version };
         match propose(call, id, command).await? {
             Ok(Outcome::SecretSet { version, .. }) => {
+                for warning in warnings {
+                    call.warn(warning);
+                }
                 let state = VersionState::readable(call.now);
                 Ok(Some(VersionMetadata { version: version.0, state, custom_metadata }))
             }

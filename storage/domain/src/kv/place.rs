@@ -1,0 +1,164 @@
+//! Who may add variables to a path, and what adding one does. Writes to KV paths and to folders share these rules.
+
+use super::convention;
+use super::paths::{mount, variables};
+use crate::ca_policy::annotations::Annotations;
+use crate::event::Event;
+use crate::feature_level::FOLDERS;
+use crate::folder::nearest_policy;
+use crate::id::{ResourceId, ResourceKind};
+use crate::issuer::DYNAMIC_PREFIX;
+use crate::kv_types::KvPath;
+use crate::outcome::{Rejection, reason};
+use crate::pki::records::CaId;
+use crate::rbac::{Subject, admin_role, is_allowed};
+use crate::records::{Fingerprint, NewValue, Version};
+use crate::state::{CERTIFICATE_ANNOTATION, State};
+
+/// Maximum length of a key that a write adds.
+pub const KEY_BYTES_MAX: usize = 512;
+/// The settings of authenticators, issuers and CAs are below this path.
+const SETTINGS_PREFIX: &str = "conjur/";
+const CA_VARIABLE_ANNOTATIONS: [&str; 3] =
+    ["ca/private-key", "ca/private-key-password", "ca/certificate-chain"];
+
+/// Whether a subject may add keys to a path and write its metadata.
+pub fn may_add_keys(state: &State, subject: Subject<'_>, path: &KvPath) -> bool {
+    Place::of(state, path).allows_adding(subject)
+}
+
+/// Whether a subject may change anything in a path.
+pub fn may_write(state: &State, subject: Subject<'_>, path: &KvPath) -> bool {
+    may_add_keys(state, subject, path)
+        || is_allowed(state, subject, "update", &path.folder())
+        || variables(state, path).any(|(_, id)| is_allowed(state, subject, "update", id))
+}
+
+/// Whether an undo may bring back, or delete again, a variable for a subject that cannot load policy. The variable
+/// may have been declared since, and the server may have begun to use its path.
+pub(crate) fn may_restore(state: &State, subject: Subject<'_>, id: &ResourceId) -> bool {
+    (state.resource(id).is_none() || is_allowed(state, subject, "update", id))
+        && KvPath::of(id)
+            .is_some_and(|(path, _)| Place::of(state, &path).require_unmanaged().is_ok())
+        && !controls_foreign_ca(state, subject, id)
+}
+
+pub(crate) fn is_valid_key(key: &str) -> bool {
+    !matches!(key, "" | "." | "..") && !key.contains(['/', '\0']) && key.len() <= KEY_BYTES_MAX
+}
+
+/// The beginning of a name, for a rejection.
+pub(crate) fn shown(name: &str) -> String {
+    name.chars().take(64).flat_map(char::escape_default).collect()
+}
+
+/// Sets or removes the value of a variable; `None` if that changes nothing.
+pub(crate) fn set_value(
+    state: &State,
+    id: &ResourceId,
+    value: Option<&NewValue>,
+    as_version: Option<u32>,
+) -> Option<Event> {
+    let fingerprint = value.map_or(Fingerprint::REMOVED, |value| value.fingerprint);
+    let (next, is_unchanged) = state.next_secret_version(id, fingerprint);
+    let version = as_version.map_or(next, |number| next.max(Version(number)));
+    let value = value.map(|value| value.sealed.clone());
+    (!is_unchanged || version > next).then(|| Event::SecretVersionAdded {
+        resource: id.clone(),
+        version,
+        fingerprint,
+        value,
+    })
+}
+
+/// A path with its nearest policy, which need not be in a mount.
+pub(crate) struct Place<'a> {
+    state: &'a State,
+    path: &'a KvPath,
+    policy: ResourceId,
+    pub(crate) is_mounted: bool,
+}
+
+impl<'a> Place<'a> {
+    pub(crate) fn of(state: &'a State, path: &'a KvPath) -> Self {
+        let policy = nearest_policy(state, &path.folder());
+        let is_mounted = mount(state, path.account(), path.as_str()).is_some();
+        Self { state, path, policy, is_mounted }
+    }
+
+    pub(crate) fn allows_adding(&self, subject: Subject<'_>) -> bool {
+        let state = self.state;
+        state.role(subject.role).is_some()
+            && (is_allowed(state, subject, "create", &self.policy)
+                || is_allowed(state, subject, "create", &self.path.folder())
+                || self.is_mounted && convention::is_writer(state, subject, &self.policy))
+    }
+
+    /// The variable gets the owner that a declaration in the nearest policy would give it.
+    pub(crate) fn add_variable(
+        &self,
+        actor: Subject<'_>,
+        id: &ResourceId,
+    ) -> Result<Vec<Event>, Rejection> {
+        if self.state.feature_level() >= FOLDERS && controls_foreign_ca(self.state, actor, id) {
+            return Err(Rejection::Invalid(reason::variable_of_ca(id)));
+        }
+        let is_root = self.policy.identifier() == "root";
+        let owner = if is_root { admin_role(id.account()) } else { self.policy.clone() };
+        let mut events = vec![Event::ResourceAdded { resource: id.clone(), owner, policy: None }];
+        if self.is_mounted {
+            events.extend(convention::permits(self.state, &self.policy, id));
+        }
+        Ok(events)
+    }
+
+    /// Checks a write that adds or removes keys, or that gives a variable without a value one.
+    pub(crate) fn check_change(
+        &self,
+        changes_keys: bool,
+        fills_variable: bool,
+    ) -> Result<(), Rejection> {
+        if changes_keys || fills_variable && self.is_below(DYNAMIC_PREFIX) {
+            self.require_unmanaged()?;
+        }
+        Ok(())
+    }
+
+    /// In some paths the server gives keys a meaning: a new `ca-cert`, for example, would redirect a rotation.
+    pub(crate) fn require_unmanaged(&self) -> Result<(), Rejection> {
+        let state = self.state;
+        let reason = if self.is_below(SETTINGS_PREFIX) {
+            reason::path_has_settings()
+        } else if self.is_below(DYNAMIC_PREFIX) {
+            reason::path_is_dynamic()
+        } else if self.policy.identifier() == self.path.as_str()
+            && state.annotation(&self.policy, CERTIFICATE_ANNOTATION).is_some()
+        {
+            reason::path_is_certificate()
+        } else if state.has_rotated_key(self.path) {
+            reason::path_is_rotated()
+        } else {
+            return Ok(());
+        };
+        Err(Rejection::Invalid(reason))
+    }
+
+    fn is_below(&self, prefix: &str) -> bool {
+        [self.path.as_str(), "/"].concat().starts_with(prefix)
+    }
+}
+
+/// Whether a CA that the subject may not change takes its key or chain from a variable, which can be in any path.
+fn controls_foreign_ca(state: &State, subject: Subject<'_>, variable: &ResourceId) -> bool {
+    state
+        .ids_from(variable.account(), ResourceKind::Webservice, SETTINGS_PREFIX)
+        .take_while(|id| id.identifier().starts_with(SETTINGS_PREFIX))
+        .filter(|id| CaId::of_webservice(id).is_some())
+        .any(|ca| {
+            let annotations = Annotations::of(state, ca);
+            CA_VARIABLE_ANNOTATIONS
+                .iter()
+                .any(|name| annotations.text(name) == Some(variable.identifier()))
+                && !is_allowed(state, subject, "update", ca)
+        })
+}
