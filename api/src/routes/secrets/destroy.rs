@@ -12,6 +12,7 @@ use conclave_api_types::destroy::Destroyed;
 use conclave_domain::budget::Budget;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::effect::Row;
+use conclave_domain::folder::ancestors;
 use conclave_domain::id::ResourceId;
 use conclave_domain::journal::Archive;
 use conclave_domain::journal_types::JournalCommand;
@@ -112,7 +113,7 @@ pub(crate) async fn scrub(call: &mut RequestContext) -> Result<ApiResponse, ApiE
     Ok(ApiResponse::json(&status.map_err(|error| ApiError::unavailable(error.0))?))
 }
 
-/// For a deleted variable, an enclosing policy stands in. The log checks which of them governs each deletion.
+/// For a deleted variable, its folder or an enclosing policy stands in. The log checks which of them governs each deletion.
 fn authorize(
     state: &State,
     caller: Subject<'_>,
@@ -121,7 +122,8 @@ fn authorize(
 ) -> Result<(), ApiError> {
     let mut policies = enclosing_policies(&[Edit::Delete(id.clone())])
         .into_iter()
-        .chain([rbac::root_policy(id.account())]);
+        .chain([rbac::root_policy(id.account())])
+        .chain(ancestors(id).take(1));
     if may_be_deleted && policies.any(|policy| rbac::is_allowed(state, caller, "update", &policy)) {
         return Ok(());
     }

@@ -12,7 +12,7 @@ use conclave_api_types::undo::UndoResult;
 use conclave_domain::access_change::Preview;
 use conclave_domain::budget::Budget;
 use conclave_domain::command::{Actor, Command};
-use conclave_domain::id::ResourceKind;
+use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::journal::undo::Plan;
 use conclave_domain::journal_types::JournalCommand;
 use conclave_domain::outcome::Rejection;
@@ -133,6 +133,11 @@ async fn with_plan<T>(
             Err(Rejection::Forbidden { resource, .. }) if resource.kind() == ResourceKind::User => {
                 return Err(only_admin());
             }
+            Err(Rejection::Forbidden { resource, .. })
+                if resource.kind() == ResourceKind::Folder =>
+            {
+                return Err(only_deleters(&viewer, entry, &resource));
+            }
             Err(Rejection::Forbidden { resource, .. }) => {
                 let is_visible = rbac::is_visible(view.state, viewer.subject, &resource);
                 let policy = if is_visible {
@@ -162,6 +167,20 @@ fn refusal(error: PlanError) -> ApiError {
         PlanError::Policy(error) => ApiError::Unprocessable(error.to_string()),
         PlanError::Refused(refusal) => refusal,
     }
+}
+
+fn only_deleters(viewer: &Viewer<'_>, entry: LogIndex, folder: &ResourceId) -> ApiError {
+    let folder = if rbac::is_visible(viewer.state, viewer.subject, folder) {
+        format!("{}/", folder.identifier())
+    } else {
+        "its folder".to_owned()
+    };
+    let text = format!(
+        "undoing change {} requires a permit to update {folder} that existed before the change; \
+         ask an administrator to undo it",
+        entry.0
+    );
+    ApiError::Plain(StatusCode::FORBIDDEN, text)
 }
 
 fn only_admin() -> ApiError {

@@ -3,12 +3,14 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::deleters;
 use super::delta::{Delta, RowChange, Summary};
 use super::rows::{declaring_policy, is_grant, subject};
 use crate::effect::{Row, RowKey};
 use crate::feature_level::REVOCATION;
-use crate::id::{ResourceId, ResourceKind};
-use crate::rbac::{Subject, is_allowed, may_restrict, root_policy};
+use crate::id::{Id, ResourceId, ResourceKind};
+use crate::kv::place::may_restore;
+use crate::rbac::{Subject, holds, is_allowed, may_restrict, root_policy};
 use crate::state::State;
 
 /// What one role, or the operator, may do with one entry.
@@ -16,6 +18,7 @@ pub struct Authority<'a> {
     state: &'a State,
     summary: &'a Summary,
     actor: Option<Subject<'a>>,
+    is_folder_deletion: bool,
     /// Whether the actor governs a policy that the entry names. Large entries ask for the same few again and again.
     known: RefCell<BTreeMap<ResourceId, bool>>,
 }
@@ -23,7 +26,8 @@ pub struct Authority<'a> {
 impl<'a> Authority<'a> {
     /// `actor` is `None` for the operator.
     pub fn new(state: &'a State, summary: &'a Summary, actor: Option<Subject<'a>>) -> Self {
-        Self { state, summary, actor, known: RefCell::default() }
+        let is_folder_deletion = summary.folders().next().is_some();
+        Self { state, summary, actor, is_folder_deletion, known: RefCell::default() }
     }
 
     /// Whether the actor governs enough of the entry to see it. Below [`REVOCATION`], that is all of it.
@@ -36,25 +40,28 @@ impl<'a> Authority<'a> {
         policies
             .filter(is_own)
             .chain(self.summary.scope.branch.as_ref())
-            .any(|policy| self.governs_policy(policy))
+            .any(|one| self.acts_for(one))
     }
 
     /// Whether the actor governs rows that no undo has reverted yet.
     pub fn governs_remainder(&self) -> bool {
         match self.summary.undone_by {
             None => self.governs_entry(),
-            Some(_) => self.summary.scope.remaining.iter().any(|one| self.governs_policy(one)),
+            Some(_) => self.summary.scope.remaining.iter().any(|one| self.acts_for(one)),
         }
     }
 
-    /// Whether the actor could have made the reverse of this change with a load.
+    /// Whether the actor could have made the reverse of this change with a load, or could have made the deletion
+    /// from a folder that it is a part of.
     pub fn governs(&self, delta: &Delta, change: &RowChange) -> bool {
         change.rows().all(|row| {
             let is_allowed = match (row, self.actor) {
                 (Row::Credential(role, _), Some(actor)) => may_restrict(actor.role, role),
                 _ => subject(row).is_some_and(|id| *id.account() == self.summary.account),
             };
-            is_allowed && self.governors(delta, change, row).any(|one| self.governs_policy(&one))
+            is_allowed
+                && (self.governors(delta, change, row).any(|one| self.governs_policy(&one))
+                    || self.could_delete(delta, row))
         })
     }
 
@@ -102,12 +109,16 @@ impl<'a> Authority<'a> {
         let mut policies = BTreeSet::new();
         for change in changes {
             policies.extend(change.rows().flat_map(|row| self.governors(delta, change, row)));
+            if self.is_folder_deletion {
+                policies.extend(change.rows().flat_map(|row| deleters::of_row(delta, row)));
+            }
         }
         policies.retain(|policy| *policy.account() == self.summary.account);
         policies
     }
 
     /// A load can delete any record on its path, whichever policy has declared it, so it can also take that back.
+    /// The same applies to the keys that have passed to their mount because it deleted their owner.
     fn governors(
         &self,
         delta: &Delta,
@@ -115,12 +126,31 @@ impl<'a> Authority<'a> {
         row: &Row,
     ) -> impl Iterator<Item = ResourceId> + use<> {
         let is_declared_grant = is_grant(row) && declaring_policy(row).is_some();
+        let is_handover = change.before.is_some() && change.rows().all(is_undeclared_variable);
         let branch = self.summary.scope.branch.as_ref().filter(|branch| {
-            change.after.is_none()
+            (change.after.is_none() || is_handover)
                 && !is_declared_grant
                 && subject(row).is_some_and(|id| is_on_path(id, branch))
         });
         delta.governor(self.state, row).into_iter().chain(branch.cloned())
+    }
+
+    fn could_delete(&self, delta: &Delta, row: &Row) -> bool {
+        let Some(actor) = self.actor.filter(|_| self.is_folder_deletion) else { return false };
+        deleters::of_row(delta, row).iter().any(|one| self.acts_for(one))
+            && subject(row).is_some_and(|id| may_restore(self.state, actor, id))
+    }
+
+    /// Whether the actor has the authority of a policy, folder or role that the entry names.
+    fn acts_for(&self, id: &Id) -> bool {
+        self.governs_policy(id) || self.is_folder_deletion && self.holds_recorded(id)
+    }
+
+    /// Whether the actor holds a role that the entry has recorded, in the same incarnation.
+    fn holds_recorded(&self, role: &Id) -> bool {
+        let recorded = self.summary.scope.lineage.get(role).zip(self.state.resource(role));
+        recorded.is_some_and(|(then, now)| then.created_at == now.created_at)
+            && self.actor.is_some_and(|actor| holds(self.state, actor, role))
     }
 
     fn governs_policy(&self, policy: &ResourceId) -> bool {
@@ -129,10 +159,20 @@ impl<'a> Authority<'a> {
         if let Some(governs) = known.get(policy) {
             return *governs;
         }
-        let governs = is_allowed(self.state, actor, "update", &self.successor(policy));
+        let governs = if policy.kind() == ResourceKind::Folder {
+            deleters::of_folder(self.state, policy).iter().any(|role| self.holds_recorded(role))
+        } else {
+            policy.kind() == ResourceKind::Policy
+                && is_allowed(self.state, actor, "update", &self.successor(policy))
+        };
         known.insert(policy.clone(), governs);
         governs
     }
+}
+
+fn is_undeclared_variable(row: &Row) -> bool {
+    let Row::Resource(id, record) = row else { return false };
+    id.kind() == ResourceKind::Variable && record.policy.is_none()
 }
 
 /// The ID of a user has the path after an `@`, with hyphens for slashes.

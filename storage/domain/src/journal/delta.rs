@@ -9,7 +9,7 @@ use super::rows::{created_at, declaring_policy, is_equivalent, is_grant, subject
 use crate::effect::{Row, RowKey};
 use crate::event::Event;
 use crate::feature_level::REVOCATION;
-use crate::id::{AccountName, ResourceId, RoleId};
+use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::journal_types::Attachment;
 use crate::rbac::root_policy;
 use crate::state::State;
@@ -43,7 +43,8 @@ pub struct Summary {
     pub origin: Origin,
     /// The account that it changed. A deletion can also cascade into others.
     pub account: AccountName,
-    /// The policies that govern the changed rows.
+    /// The policies that govern the changed rows. After a deletion from a folder, also the folders and the roles
+    /// through which the variables could be deleted.
     pub policies: BTreeSet<ResourceId>,
     /// The number of resources, memberships, permissions and annotations that it added.
     pub added: usize,
@@ -67,7 +68,8 @@ pub struct Summary {
 pub struct Scope {
     /// The policy on whose path the actor was allowed to delete any record.
     pub branch: Option<ResourceId>,
-    /// That policy, the ones that the summary names, and those that declared them.
+    /// That policy, the ones that the summary names, the roles that could update its folders, and the policies that
+    /// declared any of these.
     pub lineage: BTreeMap<ResourceId, Incarnation>,
     /// The policies with rows that the last undo has skipped, and that another one may still restore.
     pub remaining: BTreeSet<ResourceId>,
@@ -106,6 +108,11 @@ impl Summary {
     pub fn is_open_to(&self, state: &State, role: &RoleId) -> bool {
         *role.account() == self.account
             || (self.actor.as_ref() == Some(role) && state.feature_level() >= REVOCATION)
+    }
+
+    /// The folders from which a write has deleted secrets. An undo of that write has the same ones.
+    pub fn folders(&self) -> impl Iterator<Item = &ResourceId> {
+        self.policies.iter().filter(|id| id.kind() == ResourceKind::Folder)
     }
 
     /// The time from which the period for an undo is measured.

@@ -112,11 +112,15 @@ fn origin(command: &Command) -> Option<Origin> {
         | Command::AddMember { .. }
         | Command::RemoveMember { .. }
         | Command::EnrolHost { .. } => Some(Origin::Api),
+        Command::WriteFolder(write) if write.values.values().any(Option::is_none) => {
+            Some(Origin::Api)
+        }
         Command::Journal(JournalCommand::Undo(entry)) => Some(Origin::Undo(*entry)),
         Command::CreateAccount { .. }
         | Command::DeleteAccount { .. }
-        // An undo would revert only the added keys of a write. Paths have versions instead.
+        // An undo would revert only the added keys of a write. Paths and variables have versions instead.
         | Command::Kv(_)
+        | Command::WriteFolder(_)
         | Command::Keys(KeyCommand::ResetAdmin { .. })
         | Command::ServiceCa(CaCommand::Configure { .. }) => Some(Origin::System),
         _ => None,

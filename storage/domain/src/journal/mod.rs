@@ -7,6 +7,7 @@
 
 mod archive;
 mod authority;
+mod deleters;
 mod delta;
 mod destroy;
 mod execute;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::archive::{Archive, Decision, Write};
+use super::deleters;
 use super::delta::{Delta, Origin, RowChange, Scope, Summary};
 use super::rows::{attached_row, attachment, is_policy_row, policy_row, subject};
 use crate::command::{Actor, Command, Envelope};
@@ -62,7 +63,17 @@ impl Applied<'_> {
         });
         let deleted: BTreeSet<&RowKey> = deleted.collect();
         let delta = self.delta(&deleted);
+        let is_folder_deletion = match self.origin {
+            Origin::Api => matches!(self.envelope.unwrapped().1, Command::WriteFolder(_)),
+            Origin::Undo(entry) => {
+                archive.summary(entry)?.is_some_and(|undone| undone.folders().next().is_some())
+            }
+            Origin::Load(_) | Origin::System => false,
+        };
         let Some(mut summary) = self.summary(&delta) else { return Ok(Ok(Vec::new())) };
+        if is_folder_deletion {
+            self.add_deleters(&mut summary, &delta);
+        }
         let (mut writes, mut bytes, mut secrets) = (Vec::new(), 0, BTreeSet::new());
         for key in deleted.iter().filter(|_| summary.is_reversible) {
             let row = if let RowKey::SecretValue(id, version) = key {
@@ -130,6 +141,15 @@ impl Applied<'_> {
             }
         }
         context
+    }
+
+    /// A role that gets its permit later must not be able to bring back what was deleted before.
+    fn add_deleters(&self, summary: &mut Summary, delta: &Delta) {
+        let rows = delta.changes.iter().flat_map(RowChange::rows);
+        summary.policies.extend(rows.flat_map(|row| deleters::of_row(delta, row)));
+        let mut named = summary.policies.clone();
+        named.extend(summary.folders().flat_map(|folder| deleters::of_folder(self.after, folder)));
+        summary.scope = Scope::of(self.after, &named, None);
     }
 
     /// The policy that was loaded, or the one that owned a deleted branch.

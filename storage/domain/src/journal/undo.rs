@@ -111,13 +111,17 @@ pub fn plan<A: Archive>(
     Ok(planner.finish(actor))
 }
 
-/// Names a policy that the actor lacks. If there is none, the entry has changed only what is reserved for `admin`.
+/// Names a folder or policy that the actor lacks. If there is none, the entry has changed only what is reserved for `admin`.
 fn refusal(
     state: &State,
     summary: &Summary,
     authority: &Authority<'_>,
     actor: Option<Subject<'_>>,
 ) -> Result<Plan, Rejection> {
+    if let Some((actor, folder)) = actor.zip(summary.folders().next()) {
+        let (role, resource) = (actor.role.clone(), folder.clone());
+        return Err(Rejection::Forbidden { role, privilege: "update".into(), resource });
+    }
     authorize(state, actor, summary.policies.iter().map(|policy| authority.successor(policy)))?;
     Err(actor.map_or(Rejection::UndoConflict, |actor| Rejection::Forbidden {
         role: actor.role.clone(),
