@@ -39,6 +39,15 @@ impl NoEffectWarnings {
         });
     }
 
+    pub(super) fn ignored_owner(&mut self, variable: &ResourceId) {
+        self.0.add(|| {
+            format!(
+                "The owner of {variable} is ignored, because the variable was added without a \
+                 policy file. Use !permit to give the role access to it."
+            )
+        });
+    }
+
     pub(super) fn ignored_restriction(&mut self, role: &ResourceId) {
         self.add(|| {
             format!(

@@ -1,7 +1,8 @@
 //! Compares the desired rows with the state and plans the changes of a policy load.
 //!
 //! A load changes and removes only rows that its own policy declared, not those of other policies
-//! or of the API.
+//! or of the API. It can annotate a variable that a write has added, but never becomes its declaring policy, so
+//! removing the declaration again deletes no value.
 //!
 //! Order of the changes:
 //! 1. new owners for resources whose owner is removed;
@@ -21,6 +22,7 @@ use conclave_domain::command::LoadMode;
 use conclave_domain::event::Event;
 use conclave_domain::folder;
 use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::kv;
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::records::{
     Annotation, Membership, MembershipKey, PermissionKey, Resource, Revision, Role,
@@ -333,6 +335,11 @@ impl PlannedRemoval {
             self.ids.push(id);
         }
     }
+
+    /// Whether a record outlives its owner: the cascade passes a KV key to its mount, unless that is removed, too.
+    fn spares(&self, state: &State, owned: &Id) -> bool {
+        kv::heir(state, owned).is_some_and(|mount| !self.id_set.contains(&mount))
+    }
 }
 
 struct Planner<'a> {
@@ -461,7 +468,7 @@ impl<'a> Planner<'a> {
                     {
                         if self.new_owner(&owned).is_some() {
                             handovers.push(owned);
-                        } else {
+                        } else if !removal.spares(self.state, &owned) {
                             removal.add(owned);
                         }
                     }
@@ -666,6 +673,11 @@ impl<'a> Planner<'a> {
                     self.set_annotations(record);
                     self.add_public_key(record);
                 }
+                Some(resource)
+                    if resource.policy.is_none() && id.kind() == ResourceKind::Variable =>
+                {
+                    self.plan_written_variable(record, resource);
+                }
                 Some(resource) => {
                     if resource.owner != record.owner {
                         self.note_ignored(|| IgnoredChange::Owner(id.clone()));
@@ -681,6 +693,18 @@ impl<'a> Planner<'a> {
                 }
             }
         }
+    }
+
+    /// Plans the declaration of a variable that a write has added.
+    fn plan_written_variable(&mut self, record: &DesiredRecord, resource: &Resource) {
+        if resource.owner != record.owner {
+            self.note_ignored(|| IgnoredChange::Owner(record.id.clone()));
+            let names_owner = record.owner_location != record.location;
+            if names_owner && rbac::is_visible(self.state, self.actor, &record.id) {
+                self.progress.no_effect.ignored_owner(&record.id);
+            }
+        }
+        self.set_annotations(record);
     }
 
     fn add_role(&mut self, record: &DesiredRecord) {
@@ -962,7 +986,10 @@ impl<'a> Planner<'a> {
                 // Skip what is already removed, and what this load gives to another owner.
                 let is_skipped =
                     self.progress.removed.ids.contains(&owned_id) || owners.contains_key(&owned_id);
-                if !is_skipped && self.is_same_account(&owned_id) {
+                if !is_skipped
+                    && self.is_same_account(&owned_id)
+                    && !removal.spares(self.state, &owned_id)
+                {
                     take(&owned_id, &mut removal);
                 }
             }

@@ -8,6 +8,7 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::collation::collation_key;
 use conclave_domain::event::Event;
 use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::kv;
 use conclave_domain::rbac::{self, Subject, root_policy};
 use conclave_domain::records::Annotation;
 use conclave_domain::state::State;
@@ -193,8 +194,11 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
             return Err(branch_not_found(&policy));
         }
         let removal = |resource: &ResourceId| Event::ResourceRemoved { resource: resource.clone() };
-        let mut changes = vec![removal(&policy)];
-        changes.extend(state.resources_with_prefix(&account, &prefix).map(|(id, _)| removal(id)));
+        let below = state.resources_with_prefix(&account, &prefix).map(|(id, _)| id);
+        // The keys of a mount above the branch are not a part of it.
+        let is_above = |mount: ResourceId| mount.identifier().len() < policy.identifier().len();
+        let below = below.filter(|id| !kv::heir(state, id).is_some_and(is_above));
+        let changes = std::iter::once(&policy).chain(below).map(removal).collect();
         Ok(PlannedChange::new("update", &policy, changes))
     })
     .await?;

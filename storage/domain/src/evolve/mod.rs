@@ -6,7 +6,7 @@
 //!   the secret, credentials, policy versions (its own, and those it loaded), host factory tokens,
 //!   and the setting of an authenticator;
 //! - removing a role removes the resources that it owns in its account; those in other accounts get their
-//!   default owner, so an account survives the role that created it;
+//!   default owner, so an account survives the role that created it, and undeclared keys pass to their KV mount;
 //! - removing a policy removes the rows that it declared, and the issuer of dynamic secrets that it
 //!   stands for.
 //!
@@ -656,6 +656,9 @@ impl EffectWriter<'_> {
 
     fn apply_removal(&mut self, removal: CascadingRemoval<'_>) {
         self.effects.extend(removal.keys.into_iter().map(Effect::Delete));
+        for (key, mount) in &removal.heirs {
+            self.owner_changed(key, mount);
+        }
         for id in removal.orphans {
             if let Some(before) = self.state.resource(&id) {
                 let owner = default_owner(&id, before);

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::effect::RowKey;
-use crate::feature_level;
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::issuer::issuer_key;
 use crate::rbac::admin_role;
 use crate::state::State;
+use crate::{feature_level, kv};
 
 /// Everything that is removed together with a role or resource.
 pub(super) struct CascadingRemoval<'a> {
@@ -20,6 +20,8 @@ pub(super) struct CascadingRemoval<'a> {
     account: Option<&'a AccountName>,
     /// Records of other accounts whose owner is removed. They stay, and get their default owner.
     pub(super) orphans: BTreeSet<ResourceId>,
+    /// KV keys whose owner is removed, each with the mount that it passes to.
+    pub(super) heirs: BTreeMap<ResourceId, ResourceId>,
 }
 
 impl<'a> CascadingRemoval<'a> {
@@ -35,6 +37,7 @@ impl<'a> CascadingRemoval<'a> {
             pending: Vec::new(),
             account,
             orphans: BTreeSet::new(),
+            heirs: BTreeMap::new(),
         };
         for id in ids {
             removal.enqueue(id);
@@ -43,6 +46,13 @@ impl<'a> CascadingRemoval<'a> {
             removal.collect_role(&id);
             removal.collect_resource(&id);
             removal.collect_declared(&id);
+        }
+        for (key, mount) in std::mem::take(&mut removal.heirs) {
+            if removal.visited.contains(&key) || removal.visited.contains(&mount) {
+                removal.collect_resource(&key);
+            } else {
+                removal.heirs.insert(key, mount);
+            }
         }
         removal
     }
@@ -76,6 +86,8 @@ impl<'a> CascadingRemoval<'a> {
                 || owned == admin_role(owned.account());
             if is_elsewhere && is_kept {
                 self.orphans.insert(owned);
+            } else if let Some(mount) = kv::heir(state, &owned) {
+                self.heirs.insert(owned, mount);
             } else {
                 self.enqueue(owned);
             }
