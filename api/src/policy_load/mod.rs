@@ -4,3 +4,4 @@
 pub(crate) mod audit_events;
 pub(crate) mod complete;
 pub(crate) mod plan;
+mod secret_warnings;

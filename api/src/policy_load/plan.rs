@@ -20,6 +20,8 @@ use conclave_policy::{
     PreparedPolicy, Review,
 };
 
+use super::secret_warnings::secret_warnings;
+
 /// Rows to compare between two checks of the budget.
 const ROWS_PER_STEP: usize = 200;
 /// The least that a sealed API key and its digest add to a command, besides the ID of the role.
@@ -69,6 +71,7 @@ pub(crate) fn plan_load(
             let warnings =
                 review_certificates(state, request.policy.account(), &plan.changes, after, budget)?;
             plan.warnings.extend(warnings);
+            plan.warnings.extend(secret_warnings(state, &plan.changes, budget)?);
             return Ok(*plan);
         }
     }

@@ -4,9 +4,13 @@ use std::ops::Deref;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use conclave_api_core::ports::Secret;
+use conclave_api_core::request::secret_value::seal_value;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level;
-use conclave_domain::id::AccountName;
+use conclave_domain::folder_write::{self, FolderWrite};
+use conclave_domain::id::{AccountName, Id};
+use conclave_domain::records::NewValue;
 use serde_json::{Value, json};
 
 use crate::harness::{Reply, TestServer};
@@ -14,18 +18,23 @@ use crate::harness::{Reply, TestServer};
 /// The body of the policy `secret`.
 pub(super) const MOUNT: &str = "[!group readers, !group writers, \
     !variable mixed/allowed, !variable mixed/visible, !variable mixed/hidden]";
-const POLICY: &str = "
+pub(super) const POLICY: &str = "
 - [!user reader, !user writer, !user partial, !user viewer, !user stranger]
 - !policy {id: secret, annotations: {kv/version: '2'}}
 - !policy {id: team/kv, annotations: {kv/version: '1'}}
 - !policy {id: app, body: [!variable db/user, !variable db/password, !variable db/tls/key]}
 ";
-const GRANTS: &str = "
+pub(super) const GRANTS: &str = "
 - !grant {role: !group secret/readers, member: !user reader}
 - !grant {role: !group secret/writers, member: !user writer}
 - !permit {role: !user partial, privileges: [execute, update], resource: !variable secret/mixed/allowed}
 - !permit {role: [!user partial, !user viewer], privilege: read, resource: !variable secret/mixed/visible}
 ";
+
+/// A statement that permits a role, given as its tag and ID, on a folder.
+pub(super) fn permit(role: &str, privileges: &str, folder: &str) -> String {
+    format!("- !permit {{role: !{role}, privileges: [{privileges}], resource: !folder {folder}}}\n")
+}
 
 pub(super) struct Kv(TestServer);
 
@@ -120,8 +129,51 @@ impl Kv {
 
     /// Sends a request to Conjur's API as the administrator.
     pub(super) async fn conjur(&self, request: &str, body: impl Into<axum::body::Body>) -> Reply {
+        self.conjur_as("admin", request, body).await
+    }
+
+    pub(super) async fn conjur_as(
+        &self,
+        user: &str,
+        request: &str,
+        body: impl Into<axum::body::Body>,
+    ) -> Reply {
         let (method, path) = request.split_once(' ').unwrap();
-        self.send_as("demo/admin", &method.parse().unwrap(), path, body).await
+        self.send_as(&format!("demo/{user}"), &method.parse().unwrap(), path, body).await
+    }
+
+    /// Loads a text into the root policy, and returns the warnings, which its dry run must have too.
+    pub(super) async fn load_warnings(&self, method: &str, text: &str) -> String {
+        let request = format!("{method} /policies/demo/policy/root");
+        let preview = self.conjur(&format!("{request}?dryRun=true"), text.to_owned()).await.json();
+        let loaded = self.conjur(&request, text.to_owned()).await.is(201).json();
+        assert_eq!(preview["warnings"], loaded["warnings"]);
+        let warnings = loaded["warnings"].as_array().into_iter().flatten();
+        warnings.filter_map(Value::as_str).collect::<Vec<_>>().join("\n")
+    }
+
+    /// Commits a write to a folder, and returns its index.
+    pub(super) fn write_folder(
+        &self,
+        user: &str,
+        folder: &str,
+        values: &[(&str, Option<&str>)],
+    ) -> u64 {
+        let folder: Id = format!("demo:folder:{folder}").parse().unwrap();
+        let cipher = self.cipher.load_full().unwrap();
+        let seal = |name: &str, text: &str| {
+            let id = folder_write::variable(&folder, name).unwrap();
+            let (sealed, fingerprint) =
+                seal_value(&cipher, &id, &Secret::new(text.into())).unwrap();
+            NewValue { sealed, fingerprint }
+        };
+        let values = values.iter();
+        let values = values
+            .map(|&(name, text)| (name.to_owned(), text.map(|text| seal(name, text))))
+            .collect();
+        let actor = Actor::Role(format!("demo:user:{user}").parse().unwrap());
+        self.propose(actor, Command::WriteFolder(FolderWrite { folder, values, overwrite: true }));
+        self.state.applied_index()
     }
 
     pub(super) async fn variable(&self, id: &str) -> Reply {

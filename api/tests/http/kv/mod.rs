@@ -1,7 +1,10 @@
 //! Vault's key-value API.
 
 mod fixture;
+mod folder_deletions;
+mod folder_permits;
 mod metadata;
+mod policy_changes;
 mod reads;
 mod routing;
 mod writes;
