@@ -31,18 +31,20 @@ def refusal(kind, function, *arguments, **options):
 
 def read_returns_allowed_keys_and_reveals_only_visible_ones():
     names = ["mixed/allowed", "mixed/listed", "mixed/hidden", "listed/key", "hidden/key"]
+    admin.load('- !policy {id: partial, annotations: {kv/version: "2"}}')
     admin.load("".join(f"- !variable {name}\n" for name in names) + """
 - !permit {role: !host /shop, privileges: [read, execute], resource: !variable mixed/allowed}
 - !permit {role: !host /shop, privileges: [read], resources: [!variable mixed/listed, !variable listed/key]}
-""", policy="secret")
+""", policy="partial")
     for name in names:
-        admin.set(f"secret/{name}", "value")
+        admin.set(f"partial/{name}", "value")
     client = log_in(shop)
-    response = client.read("secret/data/mixed")
+    response = client.read("partial/data/mixed")
     assert response["data"]["data"] == {"allowed": "value"}, response
     assert "listed" in " ".join(response["warnings"]) and "hidden" not in json.dumps(response), response
-    refusal(Forbidden, read, client.secrets.kv.v2, "listed")
-    hidden, missing = (refusal(InvalidPath, read, client.secrets.kv.v2, path) for path in ("hidden", "missing"))
+    refusal(Forbidden, read, client.secrets.kv.v2, "listed", mount_point="partial")
+    hidden, missing = (refusal(InvalidPath, read, client.secrets.kv.v2, path, mount_point="partial")
+                       for path in ("hidden", "missing"))
     assert hidden.text == missing.text and missing.json == {"errors": []}, (hidden.text, missing.text)
 
 

@@ -41,7 +41,7 @@ def configure_authenticators():
     policy = f"""
 - !user carol
 - !host {{id: shop, annotations: {{authn-jwt/jwt/ref: main}}}}
-- !grant {{role: !group secret/readers, member: !user carol}}
+- !permit {{role: !user carol, privileges: [read, execute], resource: !folder secret}}
 - !policy
   id: conjur/authn-ldap/ldap
   body:

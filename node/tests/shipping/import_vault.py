@@ -79,7 +79,7 @@ def check_clients_read_the_same_at_both_servers(url: str) -> None:
     assert kv_get(url, "-version=1", "secret/types")["data"]["number"] == "1"
 
 
-def check_repeated_import_grants_groups_and_deletes_nothing(url: str) -> None:
+def check_repeated_import_deletes_nothing_and_its_advice_works(url: str) -> None:
     command = [str(CONCLAVE), "import", "--output=json", f"--from-vault={url}", f"--source-cert-file={ROOT_CERTIFICATE}"]
     run(CONCLAVE, "policy", "load", "-b", "root", "-f", "-", input=GROUPS)
     bao(url, "POST", "secret/data/top", data={"other": 1})
@@ -91,12 +91,17 @@ def check_repeated_import_grants_groups_and_deletes_nothing(url: str) -> None:
     assert "variable:secret/top/key" in report["only_here"], report
     assert "expiry of secret/brief" in str(report["not_copied"]), report
 
-    def permits(variable: str) -> set[str]:
-        found = json.loads(run(CONCLAVE, "resource", "show", "--output=json", f"variable:secret/{variable}"))
-        return {f"{one['role'].split(':group:secret/')[1]} {one['privilege']}" for one in found["permissions"]}
+    assert report["missing_grants"] == ["conclave grant group:secret/app/readers secret/app/",
+                                        "conclave grant group:secret/readers secret/",
+                                        "conclave grant group:secret/writers secret/ --write"], report
+    found = json.loads(run(CONCLAVE, "resource", "show", "--output=json", "variable:secret/top/other"))
+    assert found["permissions"] == [], found
+    for grant in report["missing_grants"]:
+        run(CONCLAVE, *grant.split()[1:])
+    assert json.loads(run(*command, "--check", input="root"))["missing_grants"] == []
 
-    assert permits("app/x/y") == {"app/readers read", "app/readers execute"}
-    assert permits("top/other") == {"readers read", "readers execute", "writers read", "writers execute", "writers update"}
+    run(CONCLAVE, "policy", "replace", "-b", "root", "-f", "-", input=report["root_statement"])
+    kv_get(url, "secret/types")
 
 
 def check_namespace_and_versions(url: str) -> None:
@@ -133,6 +138,6 @@ with openbao() as address:
     fill(address)
     check(address)
     check_clients_read_the_same_at_both_servers(address)
-    check_repeated_import_grants_groups_and_deletes_nothing(address)
+    check_repeated_import_deletes_nothing_and_its_advice_works(address)
     check_reserved_mount_becomes_plain_variables(address)
     check_namespace_and_versions(address)

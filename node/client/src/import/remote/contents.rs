@@ -27,8 +27,6 @@ pub(super) struct Contents {
     pub(super) versions: BTreeMap<LocalId, Versions>,
     /// What has no counterpart in the copy, and why.
     pub(super) not_copied: Vec<String>,
-    /// Roles that only the target has, and that relations may refer to.
-    pub(super) target_roles: BTreeSet<LocalId>,
     /// The same values with their types, if the source is Vault.
     pub(super) mount: Option<KvMount>,
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::kv::{GROUP_PRIVILEGES, RESERVED_MOUNTS};
+use conclave_domain::kv::{RESERVED_MOUNTS, convention};
 use conclave_domain::state::KV_ANNOTATION;
 use futures::stream::{self, StreamExt};
 use reqwest::{Method, StatusCode};
@@ -12,7 +12,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::contents::{Contents, Fields, KvMount, KvSecret, LocalId, Relation};
+use super::contents::{Contents, Fields, KvMount, KvSecret, LocalId};
 use crate::api::{Caller, ClientRequest, ClientResponse, escape_segment, parse_response};
 use crate::import::send::{CHUNK_SIZE, IN_FLIGHT, ImportSummary};
 use crate::import::values::ValueEntry;
@@ -20,11 +20,11 @@ use crate::progress::Progress;
 use crate::retry::Retry;
 use crate::session::Session;
 
-/// Adds the mount's annotation, and the permits that a KV write would add. `None` if the source has no mount, or if
-/// the target cannot have it; then all values are copied as plain variables.
+/// Adds the mount's annotation. `None` if the source has no mount, or if the target cannot have it; then all values
+/// are copied as plain variables.
 pub(super) fn declare_mount(source: &mut Contents, target: &Contents) -> Option<KvMount> {
     let mount = source.mount.take()?;
-    let version = if mount.is_versioned { "2" } else { "1" };
+    let version = version_of(&mount);
     let is_taken = |name: &&str| {
         let policy = target.records.get(&LocalId::new("policy", name));
         let found = policy.and_then(|policy| policy.annotations.get(KV_ANNOTATION));
@@ -41,29 +41,38 @@ pub(super) fn declare_mount(source: &mut Contents, target: &Contents) -> Option<
     }
     let policy = LocalId::new("policy", &mount.name);
     source.records.get_mut(&policy)?.annotations.insert(KV_ANNOTATION.into(), version.into());
-    add_permits(source, target, &policy);
     Some(mount)
 }
 
-fn add_permits(source: &mut Contents, target: &Contents, mount: &LocalId) {
-    let is_policy = |name: &&str| {
-        *name == mount.identifier || target.records.contains_key(&LocalId::new("policy", name))
+fn version_of(mount: &KvMount) -> &'static str {
+    if mount.is_versioned { "2" } else { "1" }
+}
+
+/// The statement without which a replacement of the root policy removes the mount; `None` if another policy declares it.
+pub(super) fn root_statement(mount: &KvMount, target: &Contents) -> Option<String> {
+    let existing = target.records.get(&LocalId::new("policy", &mount.name));
+    let (id, version) = (json!(mount.name), json!(version_of(mount)));
+    existing
+        .is_none_or(|record| record.policy == LocalId::root())
+        .then(|| format!("- !policy {{id: {id}, annotations: {{{KV_ANNOTATION}: {version}}}}}"))
+}
+
+/// The commands that give the mount's `readers` and `writers` groups access, since imported keys get no permits.
+pub(super) fn missing_grants(mount: &KvMount, target: &Contents) -> Vec<String> {
+    let has_folder = |group: &LocalId| {
+        target.relations.keys().any(|relation| {
+            let [given, receiver] = relation.ids();
+            given.is_folder() && receiver == group
+        })
     };
-    for variable in source.records.keys().filter(|id| id.kind == "variable") {
-        let Some(nearest) = directories(&variable.identifier).find(is_policy) else { continue };
-        for (group, privileges) in GROUP_PRIVILEGES {
-            let group = LocalId::new("group", &format!("{nearest}/{group}"));
-            if !target.records.contains_key(&group) {
-                continue;
-            }
-            for &privilege in privileges {
-                let (resource, role) = (variable.clone(), group.clone());
-                let permit = Relation::Permit { resource, role, privilege: privilege.to_owned() };
-                source.relations.insert(permit, mount.clone());
-            }
-            source.target_roles.insert(group);
-        }
-    }
+    let prefix = format!("{}/", mount.name);
+    let groups = target.records.keys().filter(|id| id.kind == "group");
+    groups
+        .filter(|group| group.identifier.starts_with(&prefix))
+        .filter_map(|group| {
+            convention::grant_command(&group.identifier).filter(|_| !has_folder(group))
+        })
+        .collect()
 }
 
 /// The variables of the mount that have been set in the target, but are not in the source.

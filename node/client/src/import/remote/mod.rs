@@ -109,6 +109,8 @@ pub(super) async fn import(
         not_copied: std::mem::take(&mut contents.not_copied),
         only_here: compare::check_target(&target, &contents)?,
         paused: paused.iter().map(ToString::to_string).collect(),
+        root_statement: mount.as_ref().and_then(|mount| kv::root_statement(mount, &target)),
+        missing_grants: mount.iter().flat_map(|mount| kv::missing_grants(mount, &target)).collect(),
     };
     report
         .only_here

@@ -19,7 +19,6 @@ type Statements = BTreeMap<LocalId, Vec<String>>;
 pub(super) fn plan(contents: &mut Contents) -> Vec<PolicySource> {
     let mut existing = BTreeSet::from([LocalId::root(), LocalId::admin()]);
     adapt_records(contents, &existing);
-    existing.append(&mut contents.target_roles);
     let Contents { records, relations, not_copied, .. } = contents;
     let mut loads = Vec::new();
     // In rounds, because the owner of a record can be in any other policy.

@@ -11,6 +11,9 @@ pub(super) struct Report {
     pub(super) not_copied: Vec<String>,
     pub(super) only_here: Vec<String>,
     pub(super) paused: Vec<String>,
+    /// What the root policy file needs for an imported mount.
+    pub(super) root_statement: Option<String>,
+    pub(super) missing_grants: Vec<String>,
 }
 
 impl Report {
@@ -19,6 +22,7 @@ impl Report {
         for (label, items) in [
             ("not copied", &self.not_copied),
             ("not in the source", &self.only_here),
+            ("group has no access to imported keys; to grant it, run", &self.missing_grants),
             ("schedule paused", &self.paused),
         ] {
             for item in items {
@@ -28,6 +32,13 @@ impl Report {
         if !self.paused.is_empty() {
             print_note("After you retire the source, run `conclave import --resume-schedules`.");
         }
+        if let Some(statement) = &self.root_statement {
+            print_note(
+                "Make sure that your root policy file declares the mount, because \
+                 `conclave policy replace` would otherwise remove it:",
+            );
+            print_note(format_args!("  {statement}"));
+        }
     }
 
     pub(super) fn added_to(&self, mut result: Value) -> Value {
@@ -35,6 +46,8 @@ impl Report {
         result["not_copied"] = json!(self.not_copied);
         result["only_here"] = json!(self.only_here);
         result["paused"] = json!(self.paused);
+        result["root_statement"] = json!(self.root_statement);
+        result["missing_grants"] = json!(self.missing_grants);
         result
     }
 
