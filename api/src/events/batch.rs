@@ -67,7 +67,7 @@ impl Batch {
             let kept = large.next(view, batch.through);
             let before = LogIndex(kept.as_ref().map_or(u64::MAX, |entry| entry.history.index));
             let read = journal.history_between(batch.through, before, |history| {
-                batch.push(view, Arc::new(Entry::read(journal, history)?), large);
+                batch.push(view, Arc::new(Entry::read(view, history)?), large);
                 let is_full = batch.events >= events_max;
                 Ok(if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
             });

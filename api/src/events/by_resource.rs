@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use conclave_domain::event::Event;
-use conclave_domain::id::{AccountName, ResourceId};
+use conclave_domain::id::{AccountName, ResourceId, ResourceKind};
 
 use super::scope::resource_of;
 
@@ -15,8 +15,10 @@ pub(super) struct Group {
 }
 
 pub(super) struct ByResource {
-    /// Sorted by account and identifier.
+    /// Sorted by account and identifier. Without folders.
     groups: Vec<Group>,
+    /// Folders are in no list of visible resources, and concern the filters for what is below them.
+    pub(super) folders: Vec<Group>,
     /// The positions of the events that have no resource.
     pub(super) others: Vec<usize>,
 }
@@ -32,13 +34,13 @@ impl ByResource {
             positions.entry(resource_of(event)).or_default().push(position);
         }
         let others = positions.remove(&None).unwrap_or_default();
-        let mut groups: Vec<Group> = positions
+        let (folders, mut groups): (Vec<Group>, Vec<Group>) = positions
             .into_iter()
             .filter_map(|(id, positions)| Some(Group { resource: id?.clone(), positions }))
-            .collect();
+            .partition(|group| group.resource.kind() == ResourceKind::Folder);
         groups
             .sort_unstable_by(|one, other| sort_key(&one.resource).cmp(&sort_key(&other.resource)));
-        Self { groups, others }
+        Self { groups, folders, others }
     }
 
     /// The resources of an account whose identifier starts with a text.
@@ -53,6 +55,14 @@ impl ByResource {
         let rest = self.not_before(sort_key(id)).iter();
         let mut of_any_kind = rest.take_while(|group| sort_key(&group.resource) == sort_key(id));
         of_any_kind.find(|group| group.resource == *id)
+    }
+
+    /// Includes all resources that an ID in a filter selects.
+    pub(super) fn named_by(&self, id: &ResourceId) -> &[Group] {
+        if id.kind() == ResourceKind::Folder {
+            return self.starting_with(id.account(), id.identifier());
+        }
+        self.find(id).map(std::slice::from_ref).unwrap_or_default()
     }
 
     fn not_before(&self, key: (&str, &str)) -> &[Group] {

@@ -5,10 +5,12 @@ use std::sync::OnceLock;
 
 use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::event::Event;
+use conclave_domain::folder;
 use conclave_domain::id::{ResourceId, RoleId};
 use conclave_domain::journal::{Archive as _, Delta, RowChange};
+use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
-use conclave_storage::{HistoryEntry, Journal, StorageError};
+use conclave_storage::{HistoryEntry, StorageError, View};
 
 use super::by_resource::ByResource;
 use super::describe::event_type;
@@ -16,22 +18,21 @@ use super::describe::event_type;
 pub(super) struct Entry {
     /// Its events include the removals that a deletion cascaded to.
     pub(super) history: HistoryEntry,
-    /// The roles that have gained or lost a membership, a permission or an ownership.
+    /// The roles that have gained or lost a membership, a permission or an ownership, or have lost a variable in one
+    /// of their folders.
     pub(super) grantees: BTreeSet<RoleId>,
     by_resource: OnceLock<ByResource>,
     types: OnceLock<Vec<&'static str>>,
 }
 
 impl Entry {
-    pub(super) fn read(
-        journal: Journal<'_>,
-        mut history: HistoryEntry,
-    ) -> Result<Self, StorageError> {
+    pub(super) fn read(view: &View<'_>, mut history: HistoryEntry) -> Result<Self, StorageError> {
         let mut roles = BTreeSet::new();
         if history.events.iter().any(|event| written_variable(event).is_none()) {
-            let delta = journal.delta(LogIndex(history.index))?;
+            let delta = view.journal().delta(LogIndex(history.index))?;
             add_cascaded_removals(&mut history, &delta);
             roles = grantees(&delta);
+            roles.extend(folder_grantees(view.state, &delta));
         }
         Ok(Self { history, grantees: roles, by_resource: OnceLock::new(), types: OnceLock::new() })
     }
@@ -85,4 +86,15 @@ fn grantees(delta: &Delta) -> BTreeSet<RoleId> {
         _ => None,
     });
     roles.cloned().collect()
+}
+
+/// The roles with a permit on a folder above a deleted variable, which nobody can see any more. The current permits
+/// suffice, because a role is also told about a later revocation.
+fn folder_grantees(state: &State, delta: &Delta) -> impl Iterator<Item = RoleId> {
+    let deleted = delta.changes.iter().filter_map(|change| {
+        let RowKey::Resource(id) = &change.key else { return None };
+        change.after.is_none().then_some(id)
+    });
+    let folders: BTreeSet<ResourceId> = deleted.flat_map(folder::ancestors).collect();
+    folders.into_iter().flat_map(|folder| state.permissions(&folder)).map(|(key, _)| key.role)
 }

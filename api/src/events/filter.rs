@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::id::ResourceId;
+use conclave_domain::folder;
+use conclave_domain::id::{ResourceId, ResourceKind};
 
 /// Selects events. The default selects all of them.
 #[derive(Debug, Clone, Default)]
 pub struct Filter {
-    /// Selects the events of these resources.
+    /// Selects the events of these resources, and of everything in those that are folders.
     pub resources: BTreeSet<ResourceId>,
     /// Also selects the events of the resources at or below this path.
     pub prefix: Option<String>,
@@ -24,6 +25,16 @@ impl Filter {
         self.selects_all_resources()
             || self.resources.contains(id)
             || self.prefix.as_deref().is_some_and(|prefix| prefixes(id).any(|one| one == prefix))
+            || folder::ancestors(id).any(|folder| self.resources.contains(&folder))
+            || (id.kind() == ResourceKind::Folder && self.selects_something_in(id))
+    }
+
+    /// A permit on a folder changes the access to everything below it.
+    fn selects_something_in(&self, folder: &ResourceId) -> bool {
+        let rest =
+            self.prefix.as_deref().and_then(|prefix| prefix.strip_prefix(folder.identifier()));
+        rest.is_some_and(|rest| rest.starts_with('/'))
+            || self.resources.iter().any(|id| folder::covers(folder, id))
     }
 
     pub(super) fn selects_type(&self, event: &str) -> bool {

@@ -11,7 +11,8 @@ use serde::Serialize;
 pub enum Message {
     /// The events of one log entry.
     Change(Change),
-    /// A membership, permission or ownership of a role that the caller holds has changed.
+    /// A membership, permission or ownership of a role that the caller holds has changed, or a variable in one of its
+    /// folders was deleted.
     AccessChanged {
         /// The index of the log entry.
         index: u64,

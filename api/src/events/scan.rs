@@ -1,5 +1,6 @@
 //! Turns the entries after a position into the messages for one watcher, with its permissions in one view.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use conclave_api_core::request::authorize::require_cluster_read;
@@ -152,7 +153,7 @@ impl<'a> Recipient<'a> {
     /// The positions of the events that the watcher receives, in arbitrary order.
     fn received_events(&self, entry: &Entry) -> Vec<usize> {
         let (index, history) = (entry.by_resource(), &entry.history);
-        let groups = self.candidates(index).into_iter();
+        let groups = self.candidates(index).into_iter().chain(&index.folders);
         let groups = groups.filter(|group| self.receives_resource(&group.resource));
         let mut positions: Vec<usize> =
             groups.flat_map(|group| &group.positions).copied().collect();
@@ -182,8 +183,10 @@ impl<'a> Recipient<'a> {
         }
         let is_below =
             |id: &ResourceId| prefix.is_some_and(|text| id.identifier().starts_with(text));
-        let named = self.filter.resources.iter().filter(|id| !is_below(id));
-        below.iter().chain(named.filter_map(|id| index.find(id))).collect()
+        let named = self.filter.resources.iter().flat_map(|id| index.named_by(id));
+        let named = named.filter(|group| !is_below(&group.resource));
+        let distinct: BTreeMap<_, _> = named.map(|group| (&group.resource, group)).collect();
+        below.iter().chain(distinct.into_values()).collect()
     }
 
     fn receives_resource(&self, id: &ResourceId) -> bool {

@@ -7,6 +7,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::timeline;
+use conclave_api_core::wire::path::canonical;
 use conclave_domain::id::Id;
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
@@ -86,7 +87,8 @@ async fn start(call: &mut RequestContext, hub: &Hub) -> Result<LogIndex, ApiErro
 fn filter(call: &RequestContext) -> Result<Filter, ApiError> {
     let account = &call.caller()?.account;
     let resources = call.query.values("resource").map(|text| {
-        Id::parse(text, Some(account)).ok().filter(|id| id.account() == account).ok_or_else(|| {
+        let id = Id::parse(text, Some(account)).and_then(canonical);
+        id.ok().filter(|id| id.account() == account).ok_or_else(|| {
             ApiError::InvalidArgument(format!(
                 "'resource' must have the form KIND:ID or {account}:KIND:ID, got {text:?}"
             ))

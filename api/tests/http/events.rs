@@ -265,6 +265,62 @@ async fn open_stream_follows_revocations_and_grants() {
 }
 
 #[tokio::test]
+async fn open_stream_follows_the_variables_and_members_of_a_folder_permit() {
+    let server = start().await;
+    patch(&server, "- !permit {role: !group readers, privilege: read, resource: !folder shop}")
+        .await;
+    let mut streams = Vec::new();
+    for query in ["", "resource=folder:shop/prod/"] {
+        streams.push(Stream::open(&server, WEB, query).await);
+    }
+    let mut expect = async |message: &str, event: Option<&str>| {
+        for stream in &mut streams {
+            assert_eq!(stream.expect(message).await["data"]["events"][0]["event"].as_str(), event);
+        }
+    };
+    patch(&server, "- !grant {role: !group readers, member: !host web}").await;
+    expect("access-changed", None).await;
+    patch(&server, "- [!variable shop/prod/db/key, !variable shopping]").await;
+    expect("change", Some("resource-added")).await;
+    for value in ["1", "2"] {
+        server.set_variable("shopping", value).await;
+        server.set_variable("shop/prod/db/key", value).await;
+        expect("change", Some("secret-version-added")).await;
+    }
+    patch(&server, "- !delete {record: !variable shop/prod/db/key}").await;
+    expect("access-changed", None).await;
+    patch(&server, "- !revoke {role: !group readers, member: !host web}").await;
+    expect("access-changed", None).await;
+}
+
+#[tokio::test]
+async fn folder_permit_is_one_event_for_those_who_see_the_folder() {
+    let server = start().await;
+    let after = server.state.applied_index();
+    let permits = "
+- !permit {role: !host web, privilege: read, resource: !folder web}
+- !permit {role: !group readers, privilege: read, resources: [!folder web/logs, !folder app]}";
+    server.load_policy("demo", &(variables("app", 40) + permits)).await;
+    let until = server.state.applied_index();
+    for (who, filter, expected) in [
+        (WEB, "", vec!["web", "web/logs"]),
+        (WEB, "prefix=app", vec![]),
+        (AUDITOR, "prefix=web/cache", vec!["web"]),
+        (AUDITOR, "resource=variable:app/a", vec!["app"]),
+        (AUDITOR, "resource=folder:web&resource=folder:web/logs", vec!["web", "web/logs"]),
+    ] {
+        let query = format!("after={after}&until={until}&event=permission-added&{filter}");
+        let messages = Stream::open(&server, who, &query).await.rest().await;
+        let events = messages.iter().filter_map(|one| one["data"]["events"].as_array()).flatten();
+        let mut paths: Vec<_> = events
+            .map(|event| event["resource"].as_str().unwrap().strip_prefix("demo:folder:").unwrap())
+            .collect();
+        paths.sort_unstable();
+        assert_eq!(paths, expected, "{who} {filter}");
+    }
+}
+
+#[tokio::test]
 async fn deletion_lists_its_grants_and_only_the_last_message_has_the_cursor() {
     let server = start().await;
     let mut admin = Stream::open(&server, ADMIN, "event=permission-removed").await;

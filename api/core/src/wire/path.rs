@@ -6,6 +6,9 @@
 
 use std::borrow::Cow;
 
+use conclave_domain::folder;
+use conclave_domain::id::{Id, IdError, ResourceKind};
+
 /// The raw segments of a path, for matching.
 pub fn split(path: &str) -> Vec<&str> {
     let mut segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
@@ -47,6 +50,15 @@ pub fn decode_tail(segments: &[&str]) -> Option<String> {
         text.push_str(&decode(segment)?);
     }
     Some(text)
+}
+
+/// An ID from a request in the form that the state uses. Clients can write a folder with a trailing slash.
+pub fn canonical(id: Id) -> Result<Id, IdError> {
+    if id.kind() == ResourceKind::Folder {
+        folder::parse(id.account(), id.identifier())
+    } else {
+        Ok(id)
+    }
 }
 
 fn hex_digit(byte: u8) -> Option<u8> {

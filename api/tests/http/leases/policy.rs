@@ -38,6 +38,38 @@ async fn lease_is_withdrawn_only_from_a_holder_who_is_no_longer_entitled() {
 }
 
 #[tokio::test]
+async fn revoking_a_folder_permit_withdraws_the_lease_and_tells_the_event_stream() {
+    let shop = Shop::new().await;
+    let change = |verb: &str| {
+        format!(
+            "- !{verb} {{role: !user stranger, privilege: execute, resource: !folder data/dynamic}}"
+        )
+    };
+    shop.server.load_policy("demo", &(change("permit") + "\n- !webservice conjur/audit")).await;
+    let (id, lease) = (shop.take("stranger").await, shop.next(Phase::Active).await);
+    assert!(!shop.advance(lease, Step::Withdraw));
+    let granted = shop.server.state.applied_index();
+    assert_eq!(shop.update_policy(&change("deny")).await.status, 201);
+    let revoked = shop.server.state.applied_index();
+    assert!(shop.renew("stranger", &id, Value::Null).await.status.is_client_error());
+    assert!(shop.advance(lease, Step::Withdraw));
+    assert_eq!(shop.leases(Phase::Revoking), [lease]);
+
+    let token = shop.server.auth_header("demo/stranger").await;
+    let headers = [("authorization", token.as_str()), ("accept", "application/json")];
+    let uri = format!("/events?after={granted}");
+    let messages = shop.server.send(&Method::GET, &uri, &headers, "").await.json();
+    assert_eq!(messages[0]["event"], "access-changed");
+    assert_eq!(messages[0]["data"]["index"], revoked);
+    for (at, has_access) in [(granted, true), (revoked, false)] {
+        let request = format!("GET /access/demo/variable/data/dynamic/database/rw?at={at}");
+        let roles = shop.send("admin", &request, "").await.json()["roles"].to_string();
+        let names = ["demo:user:stranger", "demo:folder:data/dynamic"];
+        assert_eq!(names.map(|name| roles.contains(name)), [has_access; 2], "{roles}");
+    }
+}
+
+#[tokio::test]
 async fn issuer_and_its_account_cannot_be_deleted_while_it_has_leases() {
     const DELETE: &str = "- !delete {record: !policy conjur/issuers/shop}";
     let shop = Shop::new().await;
