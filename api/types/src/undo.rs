@@ -31,6 +31,10 @@ pub struct UndoEntry {
     pub policy: Option<String>,
     /// The index of the change that was reverted, if the origin is `undo`.
     pub undoes: Option<u64>,
+    /// The change in one sentence, such as "Granted read, execute on shop/prod/ to host:shop". It covers only the rows
+    /// that the caller may see, and is null if the change is too large or too mixed.
+    #[serde(default)]
+    pub summary: Option<String>,
     /// The number of resources, memberships, permissions and annotations that were added.
     pub added: usize,
     /// The number that were changed.

@@ -8,7 +8,7 @@ use reqwest::Method;
 use serde::Deserialize;
 
 use crate::api::{Caller, ClientRequest, escape_segment, parse_response};
-use crate::ids::without_account;
+use crate::ids::{label, without_account};
 use crate::output::{OutputFormat, print_note, show_typed, with_hint};
 use crate::retry::Retry;
 use crate::session::Session;
@@ -98,12 +98,13 @@ async fn list(
 }
 
 fn entry_row(entry: &UndoEntry) -> Vec<String> {
-    let action = match (&entry.policy, entry.undoes) {
-        (Some(policy), _) => format!("load {}", without_account(policy)),
-        (None, Some(index)) => format!("undo {index}"),
-        (None, None) => "API request".to_owned(),
+    let action = match (&entry.summary, &entry.policy, entry.undoes) {
+        (Some(summary), ..) => summary.clone(),
+        (None, Some(policy), _) => format!("Loaded {}", without_account(policy)),
+        (None, None, Some(index)) => format!("Undid change {index}"),
+        (None, None, None) => "API request".to_owned(),
     };
-    let named: Vec<_> = entry.resources.iter().map(|id| without_account(id)).collect();
+    let named: Vec<_> = entry.resources.iter().map(|id| label(id)).collect();
     let resources = match entry.resource_count.saturating_sub(named.len()) {
         0 => named.join(", "),
         more => format!("{} and {more} more", named.join(", ")),

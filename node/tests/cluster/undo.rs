@@ -41,7 +41,9 @@ async fn trash_is_resealed_by_a_key_rotation_and_emptied_when_undo_is_disabled()
         .await
         .assert_exit_code(Exit::NotFound as i32);
     let list = cluster.admin_cli(&["undo"]).await;
-    assert!(list.assert_success().lines().nth(1).unwrap().starts_with(&entry));
+    let output = list.assert_success();
+    let newest = output.lines().nth(1).unwrap();
+    assert!(newest.starts_with(&entry) && newest.contains("Deleted secret kept"), "{newest}");
 
     let with_trash = rotate(node, 2).await;
     cluster.back_up().await;

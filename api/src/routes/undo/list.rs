@@ -13,6 +13,7 @@ use conclave_domain::journal::{Archive, Origin, RowChange, Summary};
 use conclave_domain::time::LogIndex;
 use serde_json::json;
 
+use super::sentence;
 use super::viewer::{
     PAGE_ITEMS_MAX, PAGE_WORK_MAX, Viewer, parse_index, requested_account, requested_entry,
 };
@@ -104,6 +105,7 @@ fn entry_document(viewer: &Viewer<'_>, summary: &Summary, changes: &[&RowChange]
         origin: origin.to_owned(),
         policy,
         undoes,
+        summary: sentence::describe(summary, changes),
         added: summary.added,
         changed: summary.changed,
         removed: summary.removed,

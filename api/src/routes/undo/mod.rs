@@ -4,6 +4,7 @@ mod conflicts;
 pub(crate) mod list;
 mod report;
 pub(crate) mod revert;
+mod sentence;
 mod skipped;
 pub(crate) mod trash;
 mod viewer;
