@@ -30,11 +30,13 @@ SHOP = """
 - !grant {role: !layer , members: [!host web, !user /carol, !user inner/erin]}
 - !permit {role: !host /reader, privileges: [read, execute], resource: !variable "odd: name #1"}
 - !permit {role: !host /reader, privilege: read, resource: !variable binary}
+- !permit {role: !user dave, privilege: read, resources: [!folder , !folder inner]}
+- !permit {role: !user dave, privilege: create, resource: !folder empty}
 """
 CHANGED_IN_THE_COPY = """
 - !variable {id: binary, owner: !policy /shop}
 - !host {id: web, restricted_to: 10.0.0.0/8, annotations: {count: "8"}}
-- !permit {role: !user /carol, privilege: execute, resource: !variable binary}
+- !permit {role: !user /carol, privilege: execute, resources: [!variable binary, !folder inner, !folder unrelated]}
 """
 # More than one page of the list.
 MANY = "".join(f"- !variable many/{number}\n" for number in range(510))
@@ -64,7 +66,7 @@ def new_account(name: str) -> dict[str, str]:
 
 
 def documents(login: dict[str, str]) -> Any:
-    """All resources and the members of two roles, without the account and without what depends on time."""
+    """All resources, a folder and the members of two roles, without the account and without what depends on time."""
     found = {}
     for one in conclave(login, "list", "-i"):
         notes = [note | {"name": note["name"].removeprefix("paused/")} for note in one["annotations"]]
@@ -72,6 +74,8 @@ def documents(login: dict[str, str]) -> Any:
         found[one["id"]] = {key: one[key] for key in one.keys() - {"created_at", "policy_versions", "secrets"}}
     for role in ("group:ops", "layer:shop"):
         found[f"members of {role}"] = conclave(login, "role", "show", role)["members"]
+    found["empty folder"] = conclave(login, "resource", "show", "folder:shop/empty")
+    assert len(found["empty folder"]["permissions"]) == len(found["empty folder"]["inherited_permissions"]) == 1
     return json.loads(json.dumps(found).replace(f'"{login["CONJUR_ACCOUNT"]}:', '"'))
 
 
@@ -152,7 +156,7 @@ def next_import_sets_changed_values_and_reports_differences(target: dict[str, st
     report = json.loads(done.stdout)
     assert (done.returncode, report["values_set"], report["api_keys"]) == (7, 1, 0), done
     assert report["differences"] == ["annotation count of host:shop/web"]
-    assert report["only_here"] == ["privilege execute of user:carol on variable:shop/binary"]
+    assert report["only_here"] == [f"privilege execute of user:carol on {one}" for one in ("folder:shop/inner", "variable:shop/binary")]
 
 
 def enrolled_host_is_copied_and_policy_files_keep_working(target: dict[str, str]) -> None:

@@ -20,9 +20,10 @@ pub(super) fn check_target(target: &Contents, source: &Contents) -> Result<Vec<S
             return Err(Failure::new(Exit::Refused, text));
         }
     }
-    let extra = target.relations.keys().filter(|one| {
-        source.records.contains_key(one.ids()[0]) && !source.relations.contains_key(one)
-    });
+    let extra = target
+        .relations
+        .keys()
+        .filter(|one| source.includes(one.ids()[0]) && !source.relations.contains_key(one));
     Ok(extra.map(ToString::to_string).collect())
 }
 

@@ -31,6 +31,8 @@ struct ResourceDocument {
     owner: String,
     policy: Option<String>,
     permissions: Vec<Permission>,
+    #[serde(default)]
+    inherited_permissions: Vec<Permission>,
     annotations: Vec<Annotation>,
     #[serde(default)]
     restricted_to: BTreeSet<String>,
@@ -50,6 +52,8 @@ struct Permission {
     privilege: String,
     role: String,
     policy: Option<String>,
+    /// Present if the permission is on a folder, which only Conclave has.
+    folder: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -61,6 +65,9 @@ struct Annotation {
 #[derive(Deserialize)]
 struct RoleDocument {
     members: Vec<Membership>,
+    /// The only source of the permissions on an empty folder.
+    #[serde(default)]
+    folder_permissions: Vec<Permission>,
 }
 
 #[derive(Deserialize)]
@@ -145,6 +152,9 @@ pub(super) async fn read_without_values(session: &mut Session) -> Result<Content
                 Relation::Grant { role: role.clone(), member, is_admin: grant.admin_option };
             contents.relations.insert(relation, policy_or_root(grant.policy.as_deref(), &account));
         }
+        for permission in document.folder_permissions {
+            add_permission(&mut contents, permission, None, &account);
+        }
     }
     Ok(contents)
 }
@@ -214,10 +224,8 @@ async fn get(session: &Session, path: &str) -> Result<Body, Failure> {
 
 fn add_resource(contents: &mut Contents, document: ResourceDocument, account: &str) {
     let id = LocalId::parse(&document.id, account);
-    for Permission { privilege, role, policy } in document.permissions {
-        let role = LocalId::parse(&role, account);
-        let relation = Relation::Permit { resource: id.clone(), role, privilege };
-        contents.relations.insert(relation, policy_or_root(policy.as_deref(), account));
+    for permission in document.permissions.into_iter().chain(document.inherited_permissions) {
+        add_permission(contents, permission, Some(&id), account);
     }
     if document.policy.is_none() && id != LocalId::root() && id != LocalId::admin() {
         let reason = "not set in the source; the record is imported into root, and replacing \
@@ -234,6 +242,20 @@ fn add_resource(contents: &mut Contents, document: ResourceDocument, account: &s
         version_numbers: document.secrets.iter().map(|one| one.version).collect(),
     };
     contents.records.insert(id, record);
+}
+
+/// `listed_by` is the resource whose document has the permission.
+fn add_permission(
+    contents: &mut Contents,
+    permission: Permission,
+    listed_by: Option<&LocalId>,
+    account: &str,
+) {
+    let Permission { privilege, role, policy, folder } = permission;
+    let folder = folder.map(|folder| LocalId::parse(&folder, account));
+    let Some(resource) = folder.or_else(|| listed_by.cloned()) else { return };
+    let relation = Relation::Permit { resource, role: LocalId::parse(&role, account), privilege };
+    contents.relations.insert(relation, policy_or_root(policy.as_deref(), account));
 }
 
 fn policy_or_root(policy: Option<&str>, account: &str) -> LocalId {

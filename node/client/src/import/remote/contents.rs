@@ -90,6 +90,11 @@ impl LocalId {
         Self::new("user", "admin")
     }
 
+    /// A folder is only a path, so it needs no record.
+    pub(super) fn is_folder(&self) -> bool {
+        self.kind == "folder"
+    }
+
     pub(super) fn in_account(&self, account: &str) -> FullId {
         let Self { kind, identifier } = self.clone();
         FullId { account: account.to_owned(), kind, identifier }
@@ -97,6 +102,17 @@ impl LocalId {
 }
 
 impl Contents {
+    /// Whether this is one of the records, or a folder with one of the variables in it.
+    pub(super) fn includes(&self, id: &LocalId) -> bool {
+        if !id.is_folder() {
+            return self.records.contains_key(id);
+        }
+        let start = LocalId::new("variable", &format!("{}/", id.identifier));
+        self.records.range(&start..).next().is_some_and(|(next, _)| {
+            next.kind == start.kind && next.identifier.starts_with(&start.identifier)
+        })
+    }
+
     /// Takes out the values of those variables that are copied.
     pub(super) fn take_values(&mut self, account: &str) -> Vec<ValueEntry> {
         let mut entries = Vec::new();

@@ -51,7 +51,7 @@ pub(super) fn plan(contents: &mut Contents) -> Vec<PolicySource> {
         if !existing.contains(policy) {
             *policy = LocalId::root();
         }
-        let has_both = relation.ids().into_iter().all(|id| existing.contains(id));
+        let has_both = relation.ids().into_iter().all(|id| id.is_folder() || existing.contains(id));
         let Some(line) = statement(relation, policy).filter(|_| has_both) else {
             not_copied.push(format!("{relation}: it refers to a record that is not imported"));
             return false;

@@ -4,8 +4,17 @@ use serde_json::json;
 
 use super::contents::{LocalId, Record, Relation};
 
-const KINDS: [&str; 8] =
-    ["user", "host", "group", "layer", "policy", "host_factory", "variable", "webservice"];
+const KINDS: [&str; 9] = [
+    "folder",
+    "user",
+    "host",
+    "group",
+    "layer",
+    "policy",
+    "host_factory",
+    "variable",
+    "webservice",
+];
 
 /// `None` if its policy cannot declare it.
 pub(super) fn declaration(id: &LocalId, record: &Record) -> Option<String> {
