@@ -14,7 +14,7 @@ mod world;
 use std::collections::BTreeSet;
 
 use conclave_domain::derived::Kind;
-use conclave_domain::feature_level::{NEWEST, REVOCATION};
+use conclave_domain::feature_level::{FOLDERS, NEWEST, REVOCATION};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
@@ -22,7 +22,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use self::credentials::{Holder, Secret, revocable};
 use self::model::{Fault, Violation};
-use self::steps::{Statement, Step, Who, sequence};
+use self::steps::{Grantee, Statement, Step, Who, sequence};
 use self::world::World;
 
 const SEQUENCES_MAX: u32 = 500;
@@ -33,7 +33,7 @@ fn runtime() -> Runtime {
 
 async fn run(level: u32, steps: &[Step]) -> Vec<Violation> {
     let mut world = World::new(level).await;
-    for step in steps {
+    for step in steps.iter().filter(|step| level >= FOLDERS || !step.needs_folders()) {
         world.take(step).await;
     }
     recovery::try_all_undos(&mut world).await;
@@ -67,6 +67,30 @@ fn branch_that_was_handed_over_continues_for_its_new_owner() {
     ];
     let violations = runtime().block_on(run(NEWEST, &steps));
     assert!(violations.is_empty(), "{violations:#?}");
+}
+
+#[test]
+fn deletion_in_a_folder_can_be_undone_until_the_permit_is_revoked() {
+    let undo = |who, age| Step::Undo { who, branch: "a", age, deletions: true };
+    let statement = Statement::DenyFolder { role: Grantee::Eve, is_whole: false };
+    let deny =
+        Step::Load { who: Who::Owner, branch: "a", into_root: false, method: "PATCH", statement };
+    runtime().block_on(async {
+        let mut world = World::new(NEWEST).await;
+        for (step, trashed) in [
+            (Step::EveDeletes("a"), 1),
+            (undo(Who::Eve, 0), 0),
+            (Step::FolderDelete(Who::Eve, "a"), 1),
+            (deny, 1),
+            (undo(Who::Eve, 1), 1),
+            (undo(Who::Owner, 0), 1),
+            (undo(Who::Eve, 1), 0),
+        ] {
+            world.take(&step).await;
+            assert_eq!(world.model.trash.len(), trashed, "{step:?}");
+        }
+        assert!(world.model.violations.is_empty(), "{:#?}", world.model.violations);
+    });
 }
 
 /// A step that is always refused would check nothing.

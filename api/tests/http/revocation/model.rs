@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_domain::effect::{Row, RowKey};
+use conclave_domain::folder::covers;
 use conclave_domain::id::{AccountName, Id};
 use conclave_domain::journal::rows::{declaring_policy, grantee, is_grant, subject};
 use conclave_domain::rbac::{admin_role, is_allowed, root_policy};
@@ -45,6 +46,8 @@ pub(super) struct Violation {
 #[derive(Debug, Clone)]
 pub(super) enum Intent {
     Load(Id),
+    /// Adds, changes or deletes variables in this folder.
+    Folder(Id),
     Undo(u64),
     /// Destroys the values of this variable.
     Destroy(Id),
@@ -76,9 +79,21 @@ pub(super) struct Deletion {
     pub(super) actor: Id,
     /// The policy that was loaded.
     pub(super) target: Option<Incarnation>,
-    governors: Vec<Incarnation>,
+    /// Whether it was deleted without a load, through its folder.
+    pub(super) is_through_folder: bool,
+    pub(super) governors: Vec<Incarnation>,
+    /// The roles that had `update` on a folder above it.
+    folder_writers: Vec<Incarnation>,
     /// The roles that have owned that incarnation of its branch since, and were therefore entitled to it.
     branch_owners: BTreeSet<Id>,
+}
+
+impl Deletion {
+    /// Whether the actor has `update` on the folder through a role that also had it at the time of the deletion.
+    pub(super) fn is_open_to(&self, now: &Snapshot, actor: &Id, variable: &Id) -> bool {
+        let roles = now.inherited_by(actor, "update", variable);
+        roles.iter().any(|role| self.folder_writers.contains(role))
+    }
 }
 
 #[derive(Default)]
@@ -146,7 +161,20 @@ impl Model {
             let is_of_root = is_grant(row) && declaring_policy(row) == Some(&root);
             let could_load = before.policies_above(id).iter().any(|one| before.governs(actor, one))
                 && (!is_of_root || is_allowed(&before.state, actor, "update", &root));
-            self.require(could_load, Fault::Escalation, detail);
+            let could_delete = matches!(row, Row::Resource(_, record) if record.policy.is_none())
+                && !before.inherited_by(actor, "update", id).is_empty();
+            self.require(could_load || could_delete, Fault::Escalation, detail);
+        } else if let (Intent::Folder(folder), Row::Resource(_, record)) = (change.intent, row) {
+            let is_entitled = if is_added {
+                let may_load =
+                    |(policy, _): &Incarnation| is_allowed(&before.state, actor, "create", policy);
+                !before.inherited_by(actor, "create", id).is_empty()
+                    || before.policies_above(id).iter().any(may_load)
+            } else {
+                is_allowed(&before.state, actor, "update", id)
+            };
+            let is_undeclared = record.policy.is_none() && covers(folder, id);
+            self.require(is_entitled && is_undeclared, Fault::Escalation, detail);
         }
     }
 
@@ -196,7 +224,9 @@ impl Model {
                     entry: index,
                     actor: actor.clone(),
                     target,
+                    is_through_folder: matches!(change.intent, Intent::Folder(_)),
                     governors,
+                    folder_writers: before.folder_grantees("update", &value.0),
                     branch_owners: before.branch_owner(&value.0).into_iter().collect(),
                 },
             );
@@ -215,7 +245,8 @@ impl Model {
             let detail = || format!("{actor} at {index} has restored a value of {}", value.0);
             self.require(!self.destroyed.contains(value), Fault::DestroyedValueIsBack, detail);
             if let Some(deletion) = self.trash.remove(value) {
-                let governs = deletion.governors.iter().any(|one| before.governs(actor, one));
+                let governs = deletion.governors.iter().any(|one| before.governs(actor, one))
+                    || deletion.is_open_to(before, actor, &value.0);
                 let is_same_branch = deletion.governors == after.policies_above(&value.0);
                 let is_taken_over = !is_same_branch
                     && !deletion.branch_owners.is_empty()

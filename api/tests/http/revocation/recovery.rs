@@ -4,7 +4,7 @@ use conclave_domain::id::Id;
 
 use super::model::{Deletion, Fault};
 use super::snapshot::Value;
-use super::steps::{BRANCHES, OWNERS, RECORDS, Statement};
+use super::steps::{BRANCHES, Grantee, OWNERS, RECORDS, Statement};
 use super::world::{World, id, user};
 
 pub(super) async fn try_all_undos(world: &mut World) {
@@ -25,6 +25,9 @@ pub(super) async fn recover_values(world: &mut World) {
     // Recovering for `root` deletes the branches, so their owners come first.
     deleted.sort_by_key(|(_, deletion)| deletion.target.as_ref().map(|(policy, _)| policy.clone()));
     for (value, deletion) in deleted {
+        if deletion.is_through_folder {
+            undo_through_folder(world, &value, &deletion).await;
+        }
         let Some(target) = &deletion.target else { continue };
         let is_due = world.model.trash.get(&value).is_some_and(|now| now.entry == deletion.entry)
             && world.now.governs(&deletion.actor, target)
@@ -32,6 +35,19 @@ pub(super) async fn recover_values(world: &mut World) {
         if is_due {
             recover(world, &value, &deletion, &target.0).await;
         }
+    }
+}
+
+/// A role that can still delete in the folder is not refused, though later changes may be in the way.
+async fn undo_through_folder(world: &mut World, value: &Value, deletion: &Deletion) {
+    let Deletion { actor, entry, .. } = deletion;
+    if deletion.is_open_to(&world.now, actor, &value.0)
+        && world.now.policies_above(&value.0) == deletion.governors
+    {
+        let reply = world.undo(actor, *entry).await;
+        world.model.require(reply.status != 403, Fault::LockedOut, || {
+            format!("{actor} cannot undo {entry}: {}", reply.text())
+        });
     }
 }
 
@@ -61,8 +77,25 @@ async fn recover(world: &mut World, value: &Value, deletion: &Deletion, target: 
         name = name.split_once('/').unwrap().1;
     }
     world.load(actor, "PATCH", target.identifier(), &format!("- !variable {name}")).await;
-    let reply = world.undo(actor, *entry).await;
+    let mut reply = world.undo(actor, *entry).await;
+    if reply.status == 409 && reply.text().contains("demo:folder:") {
+        revoke_folder_permits(world, actor).await;
+        reply = world.undo(actor, *entry).await;
+    }
     world
         .model
         .require(world.now.values.contains(value), Fault::ValueLost, || detail(reply.text()));
+}
+
+/// A later permit on a folder would apply to the restored values, so the undo asks for its removal.
+async fn revoke_folder_permits(world: &mut World, actor: &Id) {
+    for branch in BRANCHES {
+        for role in [Grantee::Eve, Grantee::Host("a"), Grantee::Host("b")] {
+            for (policy, prefix) in [("root", format!("{branch}/")), (branch, String::new())] {
+                let text = [false, true]
+                    .map(|is_whole| Statement::DenyFolder { role, is_whole }.text(&prefix));
+                world.load(actor, "PATCH", policy, &text.concat()).await;
+            }
+        }
+    }
 }

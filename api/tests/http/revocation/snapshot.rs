@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::journal::rows::{grantee, is_grant, subject};
-use conclave_domain::rbac::{is_allowed, root_policy};
+use conclave_domain::rbac::{holds, is_allowed, root_policy};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 
@@ -46,9 +46,10 @@ impl Snapshot {
 
     /// The policies whose loads can declare, delete and permit a record.
     pub(super) fn policies_above(&self, id: &Id) -> Vec<Incarnation> {
-        let branch = id.identifier().split_once('/').map(|(branch, _)| {
-            Id::new(id.account().clone(), ResourceKind::Policy, branch).unwrap()
-        });
+        let whole = (id.kind() == ResourceKind::Folder).then(|| id.identifier());
+        let branch = id.identifier().split_once('/').map(|(branch, _)| branch).or(whole);
+        let branch =
+            branch.map(|name| Id::new(id.account().clone(), ResourceKind::Policy, name).unwrap());
         let policies = branch.into_iter().chain([root_policy(id.account())]);
         policies.filter_map(|policy| self.incarnation(&policy)).collect()
     }
@@ -58,6 +59,29 @@ impl Snapshot {
         let branch = Some(&self.state.resource(id)?.owner)
             .filter(|owner| owner.kind() == ResourceKind::Policy)?;
         Some(self.state.resource(branch)?.owner.clone())
+    }
+
+    /// The roles to which a row gives a privilege on a folder above a variable.
+    pub(super) fn folder_grantees(&self, privilege: &str, variable: &Id) -> Vec<Incarnation> {
+        let roles = self.rows.keys().filter_map(|key| {
+            let RowKey::Permission(key) = key else { return None };
+            let is_above = key.resource.kind() == ResourceKind::Folder
+                && variable.identifier().starts_with(&format!("{}/", key.resource.identifier()));
+            (is_above && key.privilege == privilege).then_some(&key.role)
+        });
+        roles.filter_map(|role| self.incarnation(role)).collect()
+    }
+
+    /// Those of them that the actor holds.
+    pub(super) fn inherited_by(
+        &self,
+        actor: &Id,
+        privilege: &str,
+        variable: &Id,
+    ) -> Vec<Incarnation> {
+        let mut roles = self.folder_grantees(privilege, variable);
+        roles.retain(|(role, _)| holds(&self.state, actor, role));
+        roles
     }
 
     pub(super) fn governs(&self, actor: &Id, policy: &Incarnation) -> bool {

@@ -7,14 +7,15 @@ use super::credentials::{Holder, Secret, revocable};
 
 pub(super) const BRANCHES: [&str; 2] = ["a", "b"];
 pub(super) const OWNERS: [&str; 2] = ["ann", "ben"];
-/// The records of a branch, as tag and name. Only a KV write creates the last.
-pub(super) const RECORDS: [(&str, &str); 6] = [
+/// The records of a branch, as tag and name. Only a KV write and a folder write create the last two.
+pub(super) const RECORDS: [(&str, &str); 7] = [
     ("variable", "x"),
     ("variable", "y"),
     ("host", "h"),
     ("layer", "l"),
     ("host-factory", "f"),
     ("variable", "kv/k"),
+    ("variable", "d/v"),
 ];
 
 pub(super) type Branch = &'static str;
@@ -28,6 +29,8 @@ pub(super) enum Who {
     /// Has `update` on `root`, and nothing else.
     Ops,
     Admin,
+    /// Has only what the sequence has permitted.
+    Eve,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -46,6 +49,15 @@ pub(super) enum Statement {
     Delete(usize),
     Permit(Grantee),
     Deny(Grantee),
+    /// On the folder `d`, or on the folder of the whole branch.
+    PermitFolder {
+        role: Grantee,
+        is_whole: bool,
+    },
+    DenyFolder {
+        role: Grantee,
+        is_whole: bool,
+    },
     Grant(Grantee),
     Revoke(Grantee),
     RestrictHost,
@@ -79,6 +91,11 @@ pub(super) enum Step {
     Set(Branch, usize),
     KvWrite(Branch),
     KvPurge(Branch),
+    /// Adds or changes `v` in the folder `d`.
+    FolderWrite(Who, Branch),
+    FolderDelete(Who, Branch),
+    /// The owner permits `eve` the folder `d`, where she adds a value and deletes it again.
+    EveDeletes(Branch),
     /// Undoes the policy change with this many newer ones. With `deletions`, only deletions count.
     Undo {
         who: Who,
@@ -105,6 +122,10 @@ fn who() -> impl Strategy<Value = Who> {
     select(&[Who::Owner, Who::Owner, Who::Owner, Who::Admin, Who::Admin, Who::Ops, Who::Rival][..])
 }
 
+fn writer() -> impl Strategy<Value = Who> {
+    prop_oneof![who(), Just(Who::Eve)]
+}
+
 fn grantee() -> impl Strategy<Value = Grantee> {
     select(&[Grantee::Eve, Grantee::Eve, Grantee::Host("a"), Grantee::Host("b")][..])
 }
@@ -117,13 +138,16 @@ fn load() -> impl Strategy<Value = Step> {
     let any_method = || select(&["POST", "PATCH", "PATCH", "PUT"][..]);
     let patch = |statement| ("PATCH", statement);
     let declare = (0..4_usize, prop::option::of(grantee()));
+    let folder = || (grantee(), prop::bool::weighted(0.3));
     let text = prop_oneof![
         4 => (any_method(), Just(Statement::Everything)),
         2 => Just(("PUT", Statement::Typo)),
         3 => (any_method(), declare.prop_map(|(record, owner)| Statement::Declare(record, owner))),
-        8 => select(&[0, 0, 1, 2, 2, 3, 4, 5][..]).prop_map(Statement::Delete).prop_map(patch),
+        8 => select(&[0, 0, 1, 2, 2, 3, 4, 5, 6][..]).prop_map(Statement::Delete).prop_map(patch),
         3 => (any_method(), grantee().prop_map(Statement::Permit)),
         3 => grantee().prop_map(Statement::Deny).prop_map(patch),
+        3 => (any_method(), folder().prop_map(|(role, is_whole)| Statement::PermitFolder { role, is_whole })),
+        2 => folder().prop_map(|(role, is_whole)| Statement::DenyFolder { role, is_whole }).prop_map(patch),
         1 => (any_method(), grantee().prop_map(Statement::Grant)),
         1 => grantee().prop_map(Statement::Revoke).prop_map(patch),
         1 => Just(patch(Statement::RestrictHost)),
@@ -135,7 +159,12 @@ fn load() -> impl Strategy<Value = Step> {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let undo = (who(), branch(), 0..4_usize, prop::bool::weighted(0.7));
+    let undo = (
+        prop_oneof![7 => who(), 1 => Just(Who::Eve)],
+        branch(),
+        0..4_usize,
+        prop::bool::weighted(0.7),
+    );
     prop_oneof![
         120 => load(),
         60 => undo.prop_map(|(who, branch, age, deletions)| Step::Undo { who, branch, age, deletions }),
@@ -149,6 +178,9 @@ fn step() -> impl Strategy<Value = Step> {
         15 => (branch(), 0..2_usize).prop_map(|(branch, record)| Step::Set(branch, record)),
         10 => branch().prop_map(Step::KvWrite),
         5 => branch().prop_map(Step::KvPurge),
+        16 => (writer(), branch()).prop_map(|(who, branch)| Step::FolderWrite(who, branch)),
+        10 => (writer(), branch()).prop_map(|(who, branch)| Step::FolderDelete(who, branch)),
+        8 => branch().prop_map(Step::EveDeletes),
         55 => (select(revocable()), holder()).prop_map(|(kind, holder)| Step::Obtain(kind, holder)),
         12 => holder().prop_map(Step::RotateKey),
         1 => Just(Step::ChangePassword),
@@ -162,6 +194,21 @@ fn step() -> impl Strategy<Value = Step> {
 
 pub(super) fn sequence() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step(), 0..30)
+}
+
+impl Step {
+    pub(super) fn needs_folders(&self) -> bool {
+        matches!(
+            self,
+            Self::FolderWrite(..)
+                | Self::FolderDelete(..)
+                | Self::EveDeletes(_)
+                | Self::Load {
+                    statement: Statement::PermitFolder { .. } | Statement::DenyFolder { .. },
+                    ..
+                }
+        )
+    }
 }
 
 impl Grantee {
@@ -183,6 +230,17 @@ impl Statement {
         let grant = |tag: &str, member: &str| {
             format!("- !{tag} {{role: {}, member: {member}}}\n", record(3))
         };
+        let on_folder = |tag: &str, role: Grantee, is_whole: bool| {
+            let path = if is_whole {
+                prefix.trim_end_matches('/').to_owned()
+            } else {
+                format!("{prefix}d")
+            };
+            let (role, privileges) = (role.reference(), "[execute, update, create]");
+            format!(
+                "- !{tag} {{resource: !folder {path} , role: {role}, privileges: {privileges}}}\n"
+            )
+        };
         match self {
             Self::Everything => {
                 let text: String =
@@ -199,6 +257,8 @@ impl Statement {
             Self::Delete(at) => format!("- !delete {{record: {}}}\n", record(at)),
             Self::Permit(role) => permit("permit", &role.reference()),
             Self::Deny(role) => permit("deny", &role.reference()),
+            Self::PermitFolder { role, is_whole } => on_folder("permit", role, is_whole),
+            Self::DenyFolder { role, is_whole } => on_folder("deny", role, is_whole),
             Self::Grant(member) => grant("grant", &member.reference()),
             Self::Revoke(member) => grant("revoke", &member.reference()),
             Self::RestrictHost => {

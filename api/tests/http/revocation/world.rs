@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::credentials::{DYNAMIC_VARIABLE, Held, Holder, Secret, factory};
 use super::model::{Change, Fault, Intent, Model};
 use super::snapshot::{Incarnation, Snapshot};
-use super::steps::{Branch, OWNERS, RECORDS, Statement, Step, Who};
+use super::steps::{Branch, Grantee, OWNERS, RECORDS, Statement, Step, Who};
 use crate::harness::{Reply, TestServer, basic_header, token_header};
 
 const ROOT: &str = "
@@ -133,6 +133,15 @@ impl World {
             Step::KvPurge(branch) => {
                 let intent = Intent::Destroy(id(&format!("variable:{branch}/kv/k")));
                 self.vault(branch, "DELETE", "metadata", "", intent).await;
+            }
+            Step::FolderWrite(who, branch) => self.change_folder(who, branch, false).await,
+            Step::FolderDelete(who, branch) => self.change_folder(who, branch, true).await,
+            Step::EveDeletes(branch) => {
+                let text = Statement::PermitFolder { role: Grantee::Eve, is_whole: false }.text("");
+                self.load(&self.who(Who::Owner, branch), "POST", branch, &text).await;
+                for is_deletion in [false, true] {
+                    self.change_folder(Who::Eve, branch, is_deletion).await;
+                }
             }
             Step::Undo { who, branch, age, deletions } => {
                 let entries = self.model.entries.iter().rev();
@@ -255,6 +264,18 @@ impl World {
         self.send(request).await;
     }
 
+    async fn change_folder(&mut self, who: Who, branch: Branch, is_deletion: bool) {
+        let body = if is_deletion {
+            json!({"delete": ["v"]})
+        } else {
+            json!({"values": {"v": self.counter.to_string()}, "overwrite": true})
+        };
+        let uri = format!("/folders/demo/{branch}/d");
+        let request = self.request(&self.who(who, branch), "POST", uri, &body.to_string());
+        self.send(Request { intent: Intent::Folder(id(&format!("folder:{branch}/d"))), ..request })
+            .await;
+    }
+
     async fn vault(
         &mut self,
         branch: Branch,
@@ -343,7 +364,8 @@ impl World {
         user(match who {
             Who::Owner => OWNERS[usize::from(is_second)],
             Who::Rival => OWNERS[usize::from(!is_second)],
-            Who::Ops => "ops",
+            Who::Eve if self.now.state.credential(&user("eve")).is_some() => "eve",
+            Who::Ops | Who::Eve => "ops",
             Who::Admin => "admin",
         })
     }
