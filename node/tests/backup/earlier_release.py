@@ -14,6 +14,7 @@ import subprocess
 import sys
 import threading
 import urllib.error
+import urllib.parse
 
 import machines
 from machines import ACCOUNT, WORK, Machine, found, intact, leads, level, run, until
@@ -31,8 +32,21 @@ CA_POLICY = b"""
 - !variable counter
 - !webservice conjur/audit
 """
-JOURNAL_LEVEL = 11
+# Records whose IDs and privileges resemble those of a folder permit.
+TEAM_POLICY = b"""
+- [!user ann, !user ben, !user cy, !variable team]
+- !policy
+  id: team
+  annotations: {kv/version: "2"}
+  body: [!group readers, !group writers, !webservice , !variable declared, !policy {id: prod, body: [!variable key]}]
+- !grant {role: !group team/readers, member: !user ann}
+- !grant {role: !group team/writers, member: !user ben}
+- !permit {role: !user cy, privileges: [read, execute, update], resources: [!variable team, !webservice team]}
+- !permit {role: !user cy, privileges: [read, execute, create], resource: !policy team/prod}
+"""
+JOURNAL_LEVEL, KV_LEVEL = 11, 12
 SEGMENT_RECORDS = 8192
+PAGE = 1000
 COUNTER = f"/secrets/{ACCOUNT}/variable/counter"
 
 
@@ -104,6 +118,25 @@ def client(program, server, admin, *words):
         os.environ, HOME=str(WORK), CONJUR_APPLIANCE_URL=server.url, CONJUR_ACCOUNT=ACCOUNT,
         CONJUR_CERT_FILE=str(WORK / "root.pem"), CONJUR_AUTHN_LOGIN="admin", CONJUR_AUTHN_API_KEY=admin.key)
     return subprocess.run([program, *words], env=environment, check=True, capture_output=True, text=True).stdout
+
+
+def all_access(admin, machine):
+    """Returns the roles that have each privilege on each resource, and the number of resources that each role sees."""
+    token, access = admin.token(machine.url), {}
+
+    def get(path, **query):
+        return json.loads(admin.ask(machine.url, f"/resources/{ACCOUNT}{path}?{urllib.parse.urlencode(query)}", token=token))
+
+    offsets = range(0, get("", count="true")["count"], PAGE)
+    for resource in (one for offset in offsets for one in get("", limit=PAGE, offset=offset)):
+        _, kind, name = resource["id"].split(":", 2)
+        if name.startswith("bulk/") and name != "bulk/0":
+            continue
+        for privilege in ("read", "execute", "update", "create"):
+            access[kind, name, privilege] = get(f"/{kind}/{name}", permitted_roles="true", privilege=privilege)
+        if kind in ("user", "host", "group"):
+            access[kind, name, "sees"] = get("", role=resource["id"], count="true")
+    return access
 
 
 def check_journal_is_unavailable(admin, machine):
@@ -195,10 +228,15 @@ def main():
     admin.ask(n1.url, f"/policies/{ACCOUNT}/policy/root", CA_POLICY, admin.token(n1.url))
     admin.ask(n1.url, f"/policies/{ACCOUNT}/policy/root", b"- !variable old/db/user", admin.token(n1.url))
     admin.ask(n1.url, f"/secrets/{ACCOUNT}/variable/old/db/user", b"shop", admin.token(n1.url))
+    admin.ask(n1.url, f"/policies/{ACCOUNT}/policy/root", TEAM_POLICY, admin.token(n1.url))
+    if n1.status()["level_max"] >= KV_LEVEL:
+        pki(admin, n1, "team/data/db", {"data": {"password": "written"}})
     bulk = "".join(f"- !variable bulk/{number}\n" for number in range(SEGMENT_RECORDS))
     admin.ask(n1.url, f"/policies/{ACCOUNT}/policy/root", bulk.encode(), admin.token(n1.url))
     until("the audit records of the load", lambda: b"\nconclave_audit_spool_lag_records 0\n" in admin.ask(n1.url, "/metrics"))
     certificate, roots = issue(admin, host, n1)
+    access = all_access(admin, n1)
+    assert f"{ACCOUNT}:user:cy" in access["variable", "team", "execute"], access
     backup, export = WORK / "earlier.backup", WORK / "earlier.jsonl"
     n1.run("backup", "create", "--out", backup)
     subprocess.run([EARLIER, "audit", "export", "--config", n1.config, "--out", export], check=True)
@@ -227,6 +265,8 @@ def main():
     print(f"{load.end()} writes were acknowledged and read back during the upgrade")
     level([n1, n2, n3])
     until("the newest feature level", lambda: n1.status()["level"] == n1.status()["level_max"])
+    upgraded = all_access(admin, n1)
+    assert upgraded == access, {key: (access.get(key), now) for key, now in upgraded.items() if now != access.get(key)}
     assert issue(admin, host, n2)[1] == roots
     assert pki(admin, n1, "internal/revoke", {"serial_number": certificate["serial_number"]})["data"]["revocation_time"]
     check_undo_of_earlier_data(admin, host, n1, had_journal)
