@@ -60,6 +60,8 @@ enum Command {
     Layers,
     /// Measure how costs grow from 1,000 to 1,000,000 secrets, in this process and in a cluster.
     Scale(ScaleArgs),
+    /// Measure reads with 10,000 folder permits, and grants on a folder of 100,000 variables, on one node.
+    Folders(FigureArgs<scale::folders::Sizes>),
     /// Measure how long costly reads and dry runs delay writes, in a cluster.
     Stalls(StallsArgs),
     /// Measure event latency, the cost of idle streams and queries about past access, in a cluster.
@@ -289,6 +291,10 @@ async fn run(arguments: &Arguments) -> Result<String, BenchError> {
             let server = args.server.as_deref();
             let report = scale::capacity::run(args.secrets, server, &scratch, say).await?;
             if arguments.json { to_json(&report) } else { Ok(report.text()) }
+        }
+        Command::Folders(args) => {
+            let run = scale::folders::run(args.sizes, args.server.as_deref(), &scratch, say);
+            args.report(arguments.json, Box::pin(run)).await
         }
         Command::Stalls(args) => {
             let server = args.server.as_deref();

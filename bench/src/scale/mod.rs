@@ -7,6 +7,7 @@
 pub mod capacity;
 pub mod certificates;
 mod cluster;
+pub mod folders;
 mod policies;
 pub(crate) mod steps;
 mod store;

@@ -235,6 +235,11 @@ impl ApiClient {
         Ok(Self { endpoint, account: cluster.account().to_owned() })
     }
 
+    /// A client of the same node for another account.
+    pub(crate) fn in_account(&self, account: &str) -> Self {
+        Self { endpoint: self.endpoint.clone(), account: account.to_owned() }
+    }
+
     /// Where it is.
     pub(crate) fn endpoint(&self) -> &Endpoint {
         &self.endpoint
