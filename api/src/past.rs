@@ -10,7 +10,7 @@ use conclave_domain::access::Access;
 use conclave_domain::budget::{Budget, Exhausted};
 use conclave_domain::effect::{Effect, RowKey};
 use conclave_domain::event::Event;
-use conclave_domain::id::{AccountName, Id, ResourceId};
+use conclave_domain::id::{AccountName, Id, ResourceId, ResourceKind};
 use conclave_domain::journal::RowChange;
 use conclave_domain::journal::rows::subject;
 use conclave_domain::journal_types::Retention;
@@ -122,7 +122,7 @@ impl<'a> Past<'a> {
         Ok(Access::of(&state, privilege, resource))
     }
 
-    /// The significant net changes at or below a prefix, sorted by key.
+    /// The significant net changes at or below a prefix, and on the folders above it, sorted by key.
     pub fn changes(
         &self,
         from: LogIndex,
@@ -232,10 +232,13 @@ impl<'a> Past<'a> {
     }
 
     fn covers(&self, prefix: &str, id: &Id) -> bool {
-        let rest = id.identifier().strip_prefix(prefix);
+        let is_within = |path: &str, outer: &str| {
+            path.strip_prefix(outer)
+                .is_some_and(|rest| outer.is_empty() || rest.is_empty() || rest.starts_with('/'))
+        };
         id.account() == self.account
-            && rest
-                .is_some_and(|rest| prefix.is_empty() || rest.is_empty() || rest.starts_with('/'))
+            && (is_within(id.identifier(), prefix)
+                || id.kind() == ResourceKind::Folder && is_within(prefix, id.identifier()))
     }
 
     /// Also ends a scan when the budget is exhausted, so check the budget again after the scan.

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use conclave_api_core::wire::documents::{MembershipDocument, ResourceDocument, RoleDocument};
+use conclave_api_core::wire::documents::{
+    FolderDocument, MembershipDocument, ResourceDocument, RoleDocument,
+};
 use conclave_api_types::audit::{AuditPage, AuditRecord};
 use conclave_api_types::authn::{
     Account, Authenticators, HostFactoryToken, KeyAge, Provider, Status, WhoAmI,
@@ -663,7 +665,9 @@ pub(super) fn operations() -> Vec<Operation> {
             .query("permission", Words, "An alias for `privilege`")
             .responds(200, List("Id"), "Fully qualified role IDs")
             .errors([403, 404, 422]),
-        operation("resources.show", "Get a resource")
+        operation("resources.show", "Get a resource or the permissions on a folder")
+            .responds(200, json::<FolderDocument>(), "The folder, if the kind is `folder`")
+            .errors([422])
             .query(
                 "details",
                 Words,

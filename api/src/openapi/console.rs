@@ -88,7 +88,7 @@ pub(super) fn operations() -> Vec<Operation> {
         ),
         operation(
             "access.show",
-            "List the roles and grants that provide a privilege on a resource",
+            "List the roles and grants that provide a privilege on a resource or folder",
         )
         .query("privilege", Words, "The privilege. Defaults to `execute`")
         .query(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use conclave_api_core::commit::CommitError;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::COMMAND_BYTES_MAX;
 use conclave_api_core::settings::Settings;
@@ -9,7 +10,8 @@ use conclave_domain::access_change::Preview;
 use conclave_domain::budget::{Budget, Exhausted};
 use conclave_domain::ca_policy::review;
 use conclave_domain::event::{self, Event};
-use conclave_domain::id::AccountName;
+use conclave_domain::feature_level::FOLDERS;
+use conclave_domain::id::{AccountName, ResourceKind};
 use conclave_domain::journal::{RowChange, undo};
 use conclave_domain::nesting::deepest_new_membership;
 use conclave_domain::pki::records::CaId;
@@ -65,6 +67,7 @@ pub(crate) fn plan_load(
     loop {
         budget.check()?;
         if let ComparisonStep::Done(mut plan) = comparison.advance(ROWS_PER_STEP)? {
+            check_level(state, &plan.changes).map_err(PlanError::Refused)?;
             check_size(&plan, request.text).map_err(PlanError::Refused)?;
             check_group_depth(state, &plan.changes, group_depth_max).map_err(PlanError::Refused)?;
             let after = || Ok(Preview::of(state, &plan.changes, budget)?.after);
@@ -90,6 +93,17 @@ pub(crate) fn review_undo(
     let after = Preview::of_effects(state, &plan.effects, budget)?.after;
     Review::new(state, actor, &changes).check_undo(&after, settings.rules_for_policies())?;
     review_certificates(state, &plan.summary.account, &changes, || Ok(after), budget).map(drop)
+}
+
+/// Refuses a folder permit while a member cannot decode it. A dry run must report this, too.
+fn check_level(state: &State, changes: &[Event]) -> Result<(), ApiError> {
+    let is_on_folder = |change: &Event| matches!(change, Event::PermissionAdded { key, .. } if key.resource.kind() == ResourceKind::Folder);
+    let present = state.feature_level();
+    if present >= FOLDERS || !changes.iter().any(is_on_folder) {
+        return Ok(());
+    }
+    let refusal = CommitError::FeatureLevel { needed: FOLDERS, present };
+    Err(ApiError::unavailable(format!("cannot grant access to a folder: {refusal}")))
 }
 
 /// Refuses a load that cannot fit into one log entry. The estimate is a close lower bound; the log has the exact check.

@@ -8,7 +8,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::json;
 use conclave_api_types::access::{GrantStep, RoleAccess};
-use conclave_domain::access::{Access, Grant};
+use conclave_domain::access::{Access, Grant, GrantKind};
 use conclave_domain::id::RoleId;
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
@@ -65,9 +65,10 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 }
 
 /// A chain ends before a membership that `/roles` would not show to the viewer either, unless it is one of
-/// the viewer's own.
+/// the viewer's own. The resource itself lists its permits, including those of its folders.
 fn is_visible(state: &State, viewer: Subject<'_>, grant: &Grant) -> bool {
-    rbac::holds(state, viewer, &grant.role)
+    grant.kind == GrantKind::Permit
+        || rbac::holds(state, viewer, &grant.role)
         || [&grant.role, &grant.target].into_iter().any(|id| rbac::is_visible(state, viewer, id))
 }
 

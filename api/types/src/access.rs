@@ -38,7 +38,7 @@ pub struct RoleAccess {
 pub struct GrantStep {
     /// The kind of grant, such as `member` or `permit`.
     pub grant: String,
-    /// The ID of the target role or resource.
+    /// The ID of the target role or resource. For an inherited permit, it is the ID of the folder.
     pub of: String,
     /// The policy that declares the grant.
     pub policy: Option<String>,

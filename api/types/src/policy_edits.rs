@@ -53,7 +53,7 @@ pub struct PrivilegesEdit {
     pub role: String,
     /// The names of the privileges.
     pub privileges: Vec<String>,
-    /// The ID of the resource.
+    /// The ID of the resource, or of a folder, such as `demo:folder:shop/prod`.
     pub resource: String,
 }
 

@@ -5,7 +5,7 @@ use conclave_domain::command::Command;
 use conclave_domain::effect::RowKey;
 use conclave_domain::event::Event;
 use conclave_domain::folder_write;
-use conclave_domain::id::Id;
+use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::journal::RowChange;
 use conclave_domain::journal::undo::Plan;
 use conclave_domain::journal_types::{Attachment, JournalCommand};
@@ -68,4 +68,5 @@ fn is_login_change(change: &Event) -> bool {
 fn configures_login(id: &Id) -> bool {
     let branch = id.identifier().strip_prefix("conjur/").and_then(|rest| rest.split('/').next());
     branch.is_some_and(|branch| branch.starts_with("authn-") || branch == "ldap-sync")
+        || (id.kind() == ResourceKind::Folder && id.identifier() == "conjur")
 }

@@ -89,7 +89,8 @@ impl Fetches {
     /// Hosts and users that may read the key of a declared certificate because a policy permits it.
     pub(crate) fn consumers(&self, state: &State, policy: &ResourceId) -> Vec<Consumer> {
         let Some(key) = key_variable(policy) else { return Vec::new() };
-        let permissions = state.permissions(&key).into_iter();
+        let permissions =
+            state.permissions(&key).into_iter().chain(state.inherited_permissions(&key));
         let mut pending: Vec<RoleId> = permissions
             .filter(|(permission, _)| permission.privilege == "execute")
             .map(|(permission, _)| permission.role)

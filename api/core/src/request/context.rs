@@ -26,6 +26,7 @@ use crate::request::credential::Conditions;
 use crate::request::route_info::{Access, RouteInfo};
 use crate::request::run_to_end::Cancellation;
 use crate::services::Services;
+use crate::wire::path::canonical;
 use crate::wire::query::Query;
 use crate::wire::unread::UnreadFields;
 
@@ -176,7 +177,9 @@ impl RequestContext {
     pub fn id(&self) -> Result<ResourceId, ApiError> {
         match (&self.params.account, self.params.kind, &self.params.identifier) {
             (Some(account), Some(kind), Some(identifier)) => {
-                Id::new(account.clone(), kind, identifier).map_err(|_too_long| ApiError::NOT_FOUND)
+                let id = Id::new(account.clone(), kind, identifier)
+                    .map_err(|_too_long| ApiError::NOT_FOUND)?;
+                canonical(id).map_err(|error| ApiError::InvalidArgument(error.to_string()))
             }
             _ => Err(ApiError::NOT_FOUND),
         }

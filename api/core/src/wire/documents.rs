@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use conclave_domain::host_factory;
 use conclave_domain::id::{Id, ResourceId, ResourceKind, RoleId};
+use conclave_domain::rbac::{self, Subject};
 use conclave_domain::records::{
-    Digest, HostFactoryToken, Membership, MembershipKey, PolicyVersion,
+    Digest, HostFactoryToken, Membership, MembershipKey, Permission, PermissionKey, PolicyVersion,
 };
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
@@ -52,6 +53,9 @@ pub struct ResourceDocument {
     #[schemars(with = "Option<String>")]
     policy: Option<ResourceId>,
     permissions: Vec<PermissionDocument>,
+    /// The permissions on the folders above a variable, nearest first. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    inherited_permissions: Vec<FolderPermissionDocument>,
     annotations: Vec<AnnotationDocument>,
     #[serde(skip_serializing_if = "Option::is_none")]
     secrets: Option<Vec<SecretDocument>>,
@@ -82,6 +86,71 @@ struct PermissionDocument {
     #[serde(serialize_with = "text_if", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     policy: Option<ResourceId>,
+}
+
+impl From<(PermissionKey, Permission)> for PermissionDocument {
+    fn from((key, row): (PermissionKey, Permission)) -> Self {
+        Self { privilege: key.privilege, role: key.role, policy: row.policy }
+    }
+}
+
+/// A permission that applies to every variable below a folder.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "FolderPermission")]
+struct FolderPermissionDocument {
+    #[serde(flatten)]
+    permission: PermissionDocument,
+    /// The ID of the folder.
+    #[serde(serialize_with = "text")]
+    #[schemars(with = "String")]
+    folder: ResourceId,
+}
+
+impl From<(PermissionKey, Permission)> for FolderPermissionDocument {
+    fn from(row: (PermissionKey, Permission)) -> Self {
+        Self { folder: row.0.resource.clone(), permission: row.into() }
+    }
+}
+
+/// A folder in the form of a resource. It has no owner, and its annotations are always empty.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "FolderResource")]
+pub struct FolderDocument {
+    #[serde(serialize_with = "text")]
+    #[schemars(with = "String")]
+    id: ResourceId,
+    permissions: Vec<PermissionDocument>,
+    /// The permissions on the folders above this one, nearest first. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    inherited_permissions: Vec<FolderPermissionDocument>,
+    annotations: Vec<AnnotationDocument>,
+    /// The caller's privileges on the folder. Returned only with `details=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub privileges: Option<Vec<&'static str>>,
+    /// The caller's privileges on the policies at or above the folder's path, by policy ID. Returned only with
+    /// `details=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy_privileges: Option<BTreeMap<String, Vec<&'static str>>>,
+}
+
+/// The document of a folder, which may be empty.
+pub fn folder(state: &State, id: &ResourceId) -> FolderDocument {
+    FolderDocument {
+        id: id.clone(),
+        permissions: permissions(state, id),
+        inherited_permissions: inherited_permissions(state, id),
+        annotations: Vec::new(),
+        privileges: None,
+        policy_privileges: None,
+    }
+}
+
+fn permissions(state: &State, id: &ResourceId) -> Vec<PermissionDocument> {
+    state.permissions(id).into_iter().map(Into::into).collect()
+}
+
+fn inherited_permissions(state: &State, id: &ResourceId) -> Vec<FolderPermissionDocument> {
+    state.inherited_permissions(id).into_iter().map(Into::into).collect()
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -160,9 +229,6 @@ struct PolicyVersionDocument {
 /// Tokens that have expired at `at` are omitted.
 pub fn resource(state: &State, id: &ResourceId, at: Timestamp) -> Option<ResourceDocument> {
     let record = state.resource(id)?;
-    let permissions = state.permissions(id).into_iter().map(|(key, permission)| {
-        PermissionDocument { privilege: key.privilege, role: key.role, policy: permission.policy }
-    });
     let annotations = state.annotations(id).map(|(name, annotation)| AnnotationDocument {
         name: name.to_owned(),
         value: annotation.value.clone(),
@@ -173,7 +239,8 @@ pub fn resource(state: &State, id: &ResourceId, at: Timestamp) -> Option<Resourc
         id: id.clone(),
         owner: record.owner.clone(),
         policy: record.policy.clone(),
-        permissions: permissions.collect(),
+        permissions: permissions(state, id),
+        inherited_permissions: inherited_permissions(state, id),
         annotations: annotations.collect(),
         secrets: (id.kind() == ResourceKind::Variable).then(|| secrets(state, id)),
         policy_versions: (id.kind() == ResourceKind::Policy).then(|| policy_versions(state, id)),
@@ -291,16 +358,22 @@ pub struct RoleDocument {
     #[schemars(with = "Option<String>")]
     policy: Option<ResourceId>,
     members: Vec<MembershipDocument>,
+    /// The role's direct permissions on folders, as far as those are visible to the caller. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    folder_permissions: Vec<FolderPermissionDocument>,
 }
 
 /// The document of a role; `None` when it does not exist.
-pub fn role(state: &State, id: &RoleId) -> Option<RoleDocument> {
+pub fn role(state: &State, viewer: Subject<'_>, id: &RoleId) -> Option<RoleDocument> {
     let record = state.role(id)?;
+    let on_folders = state.permissions_of_role_on(id, Some(ResourceKind::Folder)).into_iter();
+    let on_folders = on_folders.filter(|(key, _)| rbac::is_visible(state, viewer, &key.resource));
     Some(RoleDocument {
         created_at: time::with_offset(record.created_at),
         id: id.clone(),
         policy: record.policy.clone(),
         members: members(state, id).into_iter().map(MembershipDocument::from).collect(),
+        folder_permissions: on_folders.map(Into::into).collect(),
     })
 }
 

@@ -6,6 +6,7 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::authorize::require_visible;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_api_core::wire::path::canonical;
 use conclave_api_types::policy_edits::{
     GeneratedLoad, MemberEdit, PolicyEdit, PolicyEdits, PrivilegesEdit,
 };
@@ -76,8 +77,18 @@ fn denials(
     });
     let denials = edit::denials(unwanted, granted).map_err(invalid)?;
     if denials.is_empty() {
-        let names = names.join(" or ");
-        return Err(invalid(format_args!("{role} has no direct {names} privilege on {resource}")));
+        let mut inherited = state.inherited_permissions(resource).into_iter().map(|(key, _)| key);
+        let inherited = inherited.find(|key| key.role == *role && names.contains(&key.privilege));
+        let advice = inherited.map(|key| {
+            format!(
+                "; revoke it on the folder {}/, from which it is inherited",
+                key.resource.identifier()
+            )
+        });
+        let (names, advice) = (names.join(" or "), advice.unwrap_or_default());
+        return Err(invalid(format_args!(
+            "{role} has no direct {names} privilege on {resource}{advice}"
+        )));
     }
     Ok(denials)
 }
@@ -101,7 +112,7 @@ fn parse_edits(edits: Vec<PolicyEdit>) -> Result<Vec<Edit>, ApiError> {
 }
 
 fn parse_edit(edit: PolicyEdit) -> Result<Edit, ApiError> {
-    let parse = |text: &str| Id::parse(text, None).map_err(invalid);
+    let parse = |text: &str| Id::parse(text, None).and_then(canonical).map_err(invalid);
     let privileges = |edit: PrivilegesEdit| -> Result<_, ApiError> {
         let (role, resource) = (parse(&edit.role)?, parse(&edit.resource)?);
         Ok(Privileges { role, names: edit.privileges, resource })

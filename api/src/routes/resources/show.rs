@@ -1,4 +1,4 @@
-//! `GET /resources/{account}/{kind}/{id}`: shows one resource.
+//! `GET /resources/{account}/{kind}/{id}`: shows one resource or folder.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_api_core::request::secret_value::open_host_factory_token;
 use conclave_api_core::wire::{documents, json};
-use conclave_domain::id::ResourceId;
+use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
 use conclave_policy::edit::{Edit, enclosing_policies};
@@ -30,6 +30,15 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let body = call.with_view(|view, caller| {
         let state = view.state;
         authorize::require_visible(state, caller.as_subject(), &resource)?;
+        if resource.kind() == ResourceKind::Folder {
+            let (mut document, subject) =
+                (documents::folder(state, &resource), caller.as_subject());
+            if wants_details {
+                document.privileges = Some(privileges(state, subject, &resource));
+                document.policy_privileges = Some(policy_privileges(state, subject, &resource));
+            }
+            return Ok(Zeroizing::new(json::to_vec(&document)));
+        }
         let mut document = documents::resource(state, &resource, now)
             .ok_or_else(|| ApiError::not_found(&resource))?;
         // A valid token lets anybody enrol hosts, so seeing the factory is not enough to see

@@ -12,7 +12,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let role = add_audit_event(call, "role", "get")?;
     let body = call.with_view(|view, caller| {
         authorize::require_visible(view.state, caller.as_subject(), &role)?;
-        documents::role(view.state, &role)
+        documents::role(view.state, caller.as_subject(), &role)
             .map(|document| json::to_vec(&document))
             .ok_or_else(|| ApiError::not_found(&role))
     })?;

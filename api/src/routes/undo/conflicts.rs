@@ -3,7 +3,7 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_types::undo::UndoConflict;
 use conclave_domain::effect::RowKey;
-use conclave_domain::id::Id;
+use conclave_domain::id::{Id, ResourceKind};
 use conclave_domain::journal::undo::{Conflict, Plan};
 use conclave_domain::journal_types::Attachment;
 use conclave_domain::rbac;
@@ -50,7 +50,7 @@ fn document(viewer: &Viewer<'_>, conflict: &Conflict) -> UndoConflict {
     let about = |key, problem: &str| {
         // What no longer exists was a part of the change, which the caller may see.
         let is_visible = |id: &Id| {
-            viewer.state.resource(id).is_none()
+            (id.kind() != ResourceKind::Folder && viewer.state.resource(id).is_none())
                 || rbac::is_visible(viewer.state, viewer.subject, id)
         };
         match describe(viewer.state, key).filter(|(id, _)| is_visible(id)) {

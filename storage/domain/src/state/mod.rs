@@ -43,7 +43,6 @@ use crate::site_types::Sites;
 use crate::time::{LogIndex, Timestamp};
 use closure::ClosureCache;
 pub(crate) use closure::RoleClosure;
-use folders::Folders;
 pub(crate) use handle::Handle;
 pub use leases::Leases;
 use replies::StoredReplies;
@@ -56,6 +55,14 @@ pub const ROTATOR_ANNOTATION: &str = "rotation/rotator";
 pub const CERTIFICATE_ANNOTATION: &str = "certificate/profile";
 /// The annotation that makes a policy a KV mount.
 pub const KV_ANNOTATION: &str = "kv/version";
+
+/// The folders of one account that have permits; never empty.
+#[derive(Debug, Default, Clone)]
+struct Folders {
+    by_path: InlineMap<Arc<str>, Handle>,
+    /// No path is longer. Saves a very deep ID from hashing each of its prefixes.
+    length_max: usize,
+}
 
 /// All rows except secret values and audit records.
 ///
@@ -225,14 +232,25 @@ impl State {
 
     /// Permissions granted directly to a role, by resource and privilege.
     pub fn permissions_of_role(&self, role: &RoleId) -> Vec<(PermissionKey, Permission)> {
+        self.permissions_of_role_on(role, None)
+    }
+
+    /// As [`Self::permissions_of_role`], optionally only on the resources of one kind.
+    pub fn permissions_of_role_on(
+        &self,
+        role: &RoleId,
+        kind: Option<ResourceKind>,
+    ) -> Vec<(PermissionKey, Permission)> {
         let Some(handle) = self.slots.find(role) else { return Vec::new() };
         let resources =
             self.slots[handle].role_data.iter().flat_map(|side| side.permitted_resources.iter());
-        sorted(resources.flat_map(|resource| {
-            let slot = &self.slots[resource];
-            let own = slot.permissions.iter().filter(move |grant| grant.role == handle);
-            own.map(move |grant| self.permission_row(slot, grant))
-        }))
+        let slots = resources.map(|resource| &self.slots[resource]);
+        sorted(slots.filter(|slot| kind.is_none_or(|kind| slot.id.kind() == kind)).flat_map(
+            |slot| {
+                let own = slot.permissions.iter().filter(move |grant| grant.role == handle);
+                own.map(move |grant| self.permission_row(slot, grant))
+            },
+        ))
     }
 
     /// One permission row.
