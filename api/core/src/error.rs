@@ -37,6 +37,8 @@ pub enum ApiError {
     Plain(StatusCode, String),
     /// A console session has no valid proof of reauthentication. Not 401, because the session remains valid.
     ReauthenticationRequired,
+    /// The caller lacks a privilege; the text says which.
+    MissingPrivilege(String),
     /// The record does not exist, or the caller may not see it.
     RecordMissing {
         /// Kind as text; can be unknown, where requests name any kind.
@@ -82,6 +84,8 @@ pub enum ApiError {
     IssuerInUse(String),
     /// A repeated request cannot get the credential that its first attempt created.
     AlreadyApplied(String),
+    /// A change would overwrite a value without having been asked to.
+    ValueExists(String),
     /// A variable has as many leases as it allows.
     LeaseLimit(String),
     /// An authenticator cannot be used.
@@ -272,7 +276,7 @@ impl ApiError {
             Self::Credential { response, .. } => response.status(),
             Self::Gone { .. } => StatusCode::GONE,
             Self::Operation(refusal) => describe_exit(refusal.exit).0,
-            Self::ReauthenticationRequired => StatusCode::FORBIDDEN,
+            Self::ReauthenticationRequired | Self::MissingPrivilege(_) => StatusCode::FORBIDDEN,
             Self::BadRequest(_) => StatusCode::BAD_REQUEST,
             Self::RecordMissing { .. }
             | Self::IssuerMissing { .. }
@@ -292,6 +296,7 @@ impl ApiError {
             | Self::UndoConflict { .. }
             | Self::IssuerInUse(_)
             | Self::AlreadyApplied(_)
+            | Self::ValueExists(_)
             | Self::ConfirmationRequired(_) => StatusCode::CONFLICT,
             Self::Directory { is_slow: true, .. } => StatusCode::GATEWAY_TIMEOUT,
             Self::Directory { is_slow: false, .. } => StatusCode::BAD_GATEWAY,
@@ -319,6 +324,8 @@ impl ApiError {
             | Self::IssuerRefused(text)
             | Self::IssuerInUse(text)
             | Self::AlreadyApplied(text)
+            | Self::ValueExists(text)
+            | Self::MissingPrivilege(text)
             | Self::LeaseLimit(text)
             | Self::MethodNotAllowed(text) => text.into(),
             Self::ReauthenticationRequired => {
@@ -379,6 +386,7 @@ impl ApiError {
             Self::Unavailable { .. } => plain("unavailable"),
             Self::BadRequest(_) => plain("bad_request"),
             Self::ReauthenticationRequired => plain("reauthentication_required"),
+            Self::MissingPrivilege(_) => plain("forbidden"),
             Self::IssuerMissing { id } => json!({"error": {
                 "code": "not_found",
                 "message": ISSUER_MISSING,
@@ -407,7 +415,9 @@ impl ApiError {
                 "target": "accounts",
             }}),
             Self::Unprocessable(_) | Self::IssuerRefused(_) => plain("unprocessable_entity"),
-            Self::IssuerInUse(_) | Self::AlreadyApplied(_) => plain("conflict"),
+            Self::IssuerInUse(_) | Self::AlreadyApplied(_) | Self::ValueExists(_) => {
+                plain("conflict")
+            }
             Self::LeaseLimit(_) => plain("too_many_leases"),
             Self::InvalidField { field, message } => json!({"error": {
                 "code": "validation_failed",

@@ -1,5 +1,7 @@
 //! Types of fields that several bodies use.
 
+use std::fmt;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use zeroize::Zeroizing;
@@ -8,13 +10,19 @@ use zeroize::Zeroizing;
 pub type Omitted<T> = Option<Option<T>>;
 
 /// A sensitive value.
-#[derive(JsonSchema)]
+#[derive(Clone, JsonSchema)]
 #[schemars(transparent, inline)]
 pub struct SecretText(#[schemars(with = "String")] pub Zeroizing<String>);
 
 impl From<String> for SecretText {
     fn from(text: String) -> Self {
         Self(Zeroizing::new(text))
+    }
+}
+
+impl fmt::Debug for SecretText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SecretText")
     }
 }
 

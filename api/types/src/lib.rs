@@ -12,6 +12,7 @@ pub mod certificates;
 pub mod console;
 pub mod destroy;
 pub mod field;
+pub mod folders;
 pub mod issuer_status;
 pub mod issuers;
 pub mod journal;
