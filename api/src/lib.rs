@@ -26,6 +26,7 @@ mod protocols;
 pub mod router;
 mod routes;
 mod sealed;
+mod secret_files;
 
 pub use crate::sealed::{SealedReason, sealed_router};
 pub use app::{App, api_service, health_service};

@@ -1,5 +1,6 @@
 //! The parsers of requests with plain arguments and results, for the fuzz targets in `node/fuzz`.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use conclave_api_core::acme::jws::{Jws, PublicKey};
@@ -12,6 +13,9 @@ use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::time::Timestamp;
 use ipnet::IpNet;
 use serde_json::Value;
+
+use crate::secret_files::read::{format_of, read};
+use crate::secret_files::write::{ExportFormat, write};
 
 /// The names and values in a query or form; `None` if there are too many.
 pub fn query_pairs(text: &str) -> Option<Vec<(String, String)>> {
@@ -45,6 +49,27 @@ pub fn json_pairs(body: &Value) -> Option<Vec<(String, String)>> {
 /// A value as it is written in responses.
 pub fn json_response(value: &Value) -> Vec<u8> {
     json::to_vec(value)
+}
+
+/// The keys and values of a file in the format that its name selects.
+pub fn read_secret_file(name: &str, bytes: &[u8]) -> Option<BTreeMap<String, String>> {
+    let entries = read(name, format_of(name), bytes).ok()?.into_iter();
+    Some(entries.map(|(key, entry)| (key, entry.value.as_str().to_owned())).collect())
+}
+
+/// An export in dotenv format; `None` if that cannot represent a key or value.
+pub fn write_dotenv(values: &BTreeMap<String, String>) -> Option<String> {
+    write_secret_file(ExportFormat::Dotenv, values)
+}
+
+/// An export in JSON format.
+pub fn write_json(values: &BTreeMap<String, String>) -> Option<String> {
+    write_secret_file(ExportFormat::Json, values)
+}
+
+fn write_secret_file(format: ExportFormat, values: &BTreeMap<String, String>) -> Option<String> {
+    let values = values.iter().map(|(key, value)| (key.as_str(), value.as_bytes()));
+    Some(write(format, values).ok()?.text.as_str().to_owned())
 }
 
 /// The claims of an access token.

@@ -1,8 +1,9 @@
-//! Tests of the HTTP API with a real OpenLDAP server, for `authn-ldap` and LDAP Sync, and with NIST's certificates,
-//! for `authn-cert`.
+//! Tests of the HTTP API with a real OpenLDAP server, for `authn-ldap` and LDAP Sync, with NIST's certificates,
+//! for `authn-cert`, and with the dotenv libraries of Node.js and Python, for exports.
 
 #![expect(clippy::unwrap_used, reason = "a failed step fails the test")]
 
+mod dotenv;
 #[expect(dead_code, reason = "this tier uses only a part of it")]
 #[path = "../http/harness/mod.rs"]
 mod harness;

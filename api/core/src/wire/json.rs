@@ -91,6 +91,35 @@ pub fn zeroize_strings(value: &mut Value) {
     }
 }
 
+/// Decodes the text between the quotes of a valid JSON string; `None` if it has half of a surrogate pair.
+///
+/// `serde_json` would do this in a buffer that it does not wipe, and every PEM key has escapes.
+pub fn unescape(mut rest: &str) -> Option<Zeroizing<String>> {
+    let mut text = Zeroizing::new(String::with_capacity(rest.len()));
+    while let Some((plain, escaped)) = rest.split_once('\\') {
+        let unit = |at| u16::from_str_radix(escaped.get(at..at + 5)?.strip_prefix('u')?, 16).ok();
+        let (character, length) = match escaped.chars().next()? {
+            'b' => ('\u{8}', 1),
+            'f' => ('\u{c}', 1),
+            'n' => ('\n', 1),
+            'r' => ('\r', 1),
+            't' => ('\t', 1),
+            'u' => {
+                let second = unit(6).filter(|_| escaped.get(5..6) == Some("\\"));
+                let character =
+                    char::decode_utf16([unit(0)?].into_iter().chain(second)).next()?.ok()?;
+                (character, 6 * character.len_utf16() - 1)
+            }
+            other => (other, 1),
+        };
+        text.push_str(plain);
+        text.push(character);
+        rest = escaped.get(length..)?;
+    }
+    text.push_str(rest);
+    Some(text)
+}
+
 /// Appends a value as JSON to `bytes`.
 pub fn write(bytes: &mut Vec<u8>, value: &impl Serialize) {
     write_to(bytes, value);

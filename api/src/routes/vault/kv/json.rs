@@ -5,6 +5,7 @@ use std::fmt;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::Secret;
+use conclave_api_core::wire::json::unescape;
 use conclave_domain::kv::KEYS_MAX;
 use serde::de::{Deserializer as _, Error as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -74,7 +75,10 @@ impl Stored {
     pub(super) fn new(value: &RawValue) -> Option<Self> {
         let text = value.get();
         Some(match text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
-            Some(content) => Self { bytes: unescape(content)?, is_json: false },
+            Some(content) => {
+                let bytes = std::mem::take(&mut *unescape(content)?).into_bytes();
+                Self { bytes: Secret::new(bytes), is_json: false }
+            }
             None => Self { bytes: Secret::new(text.into()), is_json: true },
         })
     }
@@ -86,33 +90,6 @@ impl Stored {
         merge(target, patch.get(), 0, &mut bytes)?;
         Ok(Self { bytes: Secret::new(std::mem::take(&mut *bytes)), is_json: true })
     }
-}
-
-/// `serde_json` would do this in a buffer that it does not wipe, and every PEM key has escapes.
-fn unescape(mut rest: &str) -> Option<Secret> {
-    let mut text = Zeroizing::new(String::with_capacity(rest.len()));
-    while let Some((plain, escaped)) = rest.split_once('\\') {
-        let unit = |at| u16::from_str_radix(escaped.get(at..at + 5)?.strip_prefix('u')?, 16).ok();
-        let (character, length) = match escaped.chars().next()? {
-            'b' => ('\u{8}', 1),
-            'f' => ('\u{c}', 1),
-            'n' => ('\n', 1),
-            'r' => ('\r', 1),
-            't' => ('\t', 1),
-            'u' => {
-                let second = unit(6).filter(|_| escaped.get(5..6) == Some("\\"));
-                let character =
-                    char::decode_utf16([unit(0)?].into_iter().chain(second)).next()?.ok()?;
-                (character, 6 * character.len_utf16() - 1)
-            }
-            other => (other, 1),
-        };
-        text.push_str(plain);
-        text.push(character);
-        rest = escaped.get(length..)?;
-    }
-    text.push_str(rest);
-    Some(Secret::new(std::mem::take(&mut *text).into_bytes()))
 }
 
 fn merge(target: &str, patch: &str, depth: usize, out: &mut Vec<u8>) -> Result<(), ApiError> {

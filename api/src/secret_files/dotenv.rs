@@ -1,0 +1,145 @@
+//! Parses dotenv files. The format has no specification, so a line that common parsers read differently gets a warning.
+
+use zeroize::Zeroizing;
+
+use super::entry::{
+    self, COMMENT, ESCAPES, Entries, Entry, FileError, INVISIBLE, TYPOGRAPHIC,
+    has_invisible_character, has_typographic_quote,
+};
+
+pub(super) const QUOTES: [char; 3] = ['"', '\'', '`'];
+
+pub(super) fn parse(text: &str) -> Result<Entries, FileError> {
+    let (mut entries, mut rest, mut line) = (Entries::new(), text, 1);
+    while !rest.is_empty() {
+        let after = if let Some((key, source)) = assignment(rest) {
+            let (entry, after) = value(line, source).ok_or_else(|| {
+                FileError::new(line, "the closing quote is missing or is followed by other text")
+            })?;
+            if entries.get(key).is_none_or(|earlier| earlier.value != entry.value) {
+                entry::add(&mut entries, key, entry)?;
+            }
+            after
+        } else {
+            skip_comment(rest).ok_or_else(|| {
+                FileError::new(line, "expected KEY=value; enclose multiline values in quotes")
+            })?
+        };
+        line += rest[..rest.len() - after.len()].matches('\n').count();
+        rest = after;
+    }
+    Ok(entries)
+}
+
+/// Whitespace within a line. Files that were concatenated can have a byte order mark on any line.
+pub(super) fn is_space(c: char) -> bool {
+    c != '\n' && c.is_whitespace() || c == '\u{feff}'
+}
+
+/// The first line, and the text after its line break.
+fn split_line(text: &str) -> (&str, &str) {
+    text.split_once('\n').unwrap_or((text, ""))
+}
+
+/// The text after the first line, if that is blank or a comment.
+fn skip_comment(text: &str) -> Option<&str> {
+    let (line, after) = split_line(text.trim_start_matches(is_space));
+    (line.is_empty() || line.starts_with('#')).then_some(after)
+}
+
+/// The key on the first line, and everything after its equals sign.
+pub(super) fn assignment(text: &str) -> Option<(&str, &str)> {
+    let text = text.trim_start_matches(is_space);
+    let exported = text.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t']));
+    exported.and_then(|rest| key(rest.trim_start_matches(is_space))).or_else(|| key(text))
+}
+
+fn key(text: &str) -> Option<(&str, &str)> {
+    let is_letter = |c: char| c.is_alphanumeric() || matches!(c, '_' | '\u{300}'..='\u{36f}');
+    let rest = text.trim_start_matches(|c| is_letter(c) || matches!(c, '.' | '-' | ':'));
+    let key = &text[..text.len() - rest.len()];
+    let rest = rest.trim_start_matches(is_space).strip_prefix('=')?;
+    // `KEY:=value` is from a Makefile, and `KEY: =value` is YAML.
+    (key.starts_with(is_letter) && !key.ends_with(':')).then_some((key, rest))
+}
+
+/// The value at the beginning of `source`, and the text after its last line.
+fn value(line: usize, source: &str) -> Option<(Entry, &str)> {
+    let start = source.trim_start_matches(is_space);
+    let Some(quote) = start.chars().next().filter(|c| QUOTES.contains(c)) else {
+        let (source, after) = split_line(source);
+        return Some((unquoted(line, source), after));
+    };
+    let (inside, mut is_escaped) = (&start[1..], false);
+    let end = inside.find(|c: char| {
+        let is_end = c == quote && !is_escaped;
+        is_escaped = quote == '"' && c == '\\' && !is_escaped;
+        is_end
+    })?;
+    let after = skip_comment(&inside[end + 1..])?;
+    Some((quoted(line, quote, &inside[..end]), after))
+}
+
+fn quoted(line: usize, quote: char, raw: &str) -> Entry {
+    let value = if quote == '"' { unescape(raw) } else { Zeroizing::new(raw.to_owned()) };
+    let spans = format!("The value spans {} lines.", raw.split('\n').count());
+    let warnings = [
+        (value.len() != raw.len(), ESCAPES),
+        (raw.contains('\n'), spans.as_str()),
+        (quote == '`' || quote == '"' && has_expansion(raw), NOT_EXPANDED),
+        (has_invisible_character(raw), INVISIBLE),
+    ];
+    Entry::new(line, value, &warnings)
+}
+
+const NOT_EXPANDED: &str = "Variables and commands are not expanded.";
+
+fn unquoted(line: usize, source: &str) -> Entry {
+    let mut signs = source.match_indices('#').map(|(at, _)| at);
+    let comment = signs.find(|at| source[..*at].ends_with(is_space));
+    let raw = source[..comment.unwrap_or(source.len())].trim_matches(is_space);
+    let warnings = [
+        (has_expansion(raw), NOT_EXPANDED),
+        (comment.is_some(), COMMENT),
+        (raw.contains('#'), "The # is part of the value."),
+        (has_typographic_quote(raw), TYPOGRAPHIC),
+        (has_shell_syntax(raw), "The whole rest of the line is the value."),
+        (has_invisible_character(raw), INVISIBLE),
+    ];
+    Entry::new(line, Zeroizing::new(raw.to_owned()), &warnings)
+}
+
+fn unescape(mut rest: &str) -> Zeroizing<String> {
+    let mut text = Zeroizing::new(String::with_capacity(rest.len()));
+    while let Some((plain, escaped)) = rest.split_once('\\') {
+        let (character, length) = match escaped.chars().next() {
+            Some('n') => ('\n', 1),
+            Some('r') => ('\r', 1),
+            Some('t') => ('\t', 1),
+            Some(same @ ('"' | '\\' | '$')) => (same, 1),
+            _ => ('\\', 0),
+        };
+        text.push_str(plain);
+        text.push(character);
+        rest = &escaped[length..];
+    }
+    text.push_str(rest);
+    text
+}
+
+fn has_expansion(raw: &str) -> bool {
+    let begins_name = |c: char| c.is_ascii_alphabetic() || matches!(c, '_' | '{' | '(');
+    raw.match_indices('$')
+        .any(|(at, _)| !raw[..at].ends_with('\\') && raw[at + 1..].starts_with(begins_name))
+}
+
+/// Whether the value looks like `==`, a second statement, or a line that is continued.
+fn has_shell_syntax(raw: &str) -> bool {
+    let is_statement = |word: &str| {
+        let rest = word.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
+        word.starts_with(';') || rest.len() < word.len() && rest.starts_with('=')
+    };
+    raw.starts_with('=')
+        || raw.ends_with([';', '\\'])
+        || raw.split(is_space).skip(1).any(is_statement)
+}
