@@ -11,6 +11,7 @@ mod cluster;
 mod conjur;
 mod connect;
 mod console;
+mod folders;
 mod kv;
 mod leases;
 mod operation;
@@ -38,6 +39,7 @@ fn operations() -> Vec<Operation> {
         conjur::operations(),
         connect::operations(),
         certificates::operations(),
+        folders::operations(),
         kv::operations(),
         leases::operations(),
         undo::operations(),

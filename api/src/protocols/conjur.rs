@@ -175,6 +175,13 @@ pub(super) static ROUTES: &[Route] = &[
         "secrets.destroy" => routes::secrets::destroy::delete),
     route!(POST "/scrub/:account/:kind/*id" [&[ResourceKind::Variable]], Token Read, "cluster" "scrub",
         "secrets.scrub" => routes::secrets::destroy::scrub),
+    route!(GET "/folders/:account/*id", Token Scan, "list" "list", "folders.show" => routes::folders::list::show),
+    route!(POST "/folders/:account/*id", Token Write, "update" "update", "folders.change"
+        => routes::folders::change::create),
+    route!(GET "/folder-exports/:account/*id", Token Scan, "fetch" "fetch", "folders.export"
+        => routes::folders::export::show),
+    route!(GET "/folder-diffs/:account/*id", Token Scan, "list" "list", "folders.diff"
+        => routes::folders::diff::show),
     route!(GET "/policies/:account/:kind/*id" [&[ResourceKind::Policy]], Token Scan, "policy" "read",
         "policies.show" => routes::policies::show::show),
     route!(POST "/policies/:account/:kind/*id" [&[ResourceKind::Policy]], Token Write, "policy" "create",

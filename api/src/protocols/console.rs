@@ -35,6 +35,7 @@ const MOUNTED: &[&str] = &[
     "cluster.",
     "diff.",
     "events.",
+    "folders.",
     "health.",
     "issuers.list",
     "ldap_sync.",

@@ -14,6 +14,7 @@ pub(crate) mod connect;
 pub(crate) mod console;
 pub(crate) mod diff;
 pub(crate) mod events;
+pub(crate) mod folders;
 pub(crate) mod host_factories;
 pub(crate) mod issuers;
 pub(crate) mod journal;

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use crate::harness::TestServer;
-use crate::requests::request_of;
+use crate::requests::{names_a_record, request_of};
 
 /// Routes that any valid token may use, and that then show nothing of the account.
 const OPEN_TO_ANY_TOKEN: &[&str] = &[
@@ -36,6 +36,8 @@ const OPEN_TO_ANY_TOKEN: &[&str] = &[
     "changes.show",
     "events.watch",
     "policies.generate",
+    "folders.show",
+    "folders.diff",
 ];
 
 /// As [`OPEN_TO_ANY_TOKEN`], for the tokens of the account in the path.
@@ -214,7 +216,7 @@ async fn every_route_refuses_and_records_roles_without_privileges() {
             assert!(reply.status.as_u16() < 500, "{who} {route:?}");
             assert!(!reply.text().contains("canary"), "{who} {route:?}");
             if allowed && route.name != "whoami.show" {
-                assert!(!reply.text().contains("demo:"), "{who} {route:?}");
+                assert!(!names_a_record(&reply.text()), "{who} {route:?}");
             }
             let result = if allowed { "success" } else { "failure" };
             assert_eq!(records[0]["result"], result, "{who} {route:?}");

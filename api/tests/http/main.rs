@@ -21,6 +21,7 @@ mod dynamic_issuers;
 mod dynamic_policy;
 mod events;
 mod examples;
+mod folder_routes;
 mod fuzz;
 mod gcp;
 #[expect(dead_code, reason = "some of it is only for the other tiers")]

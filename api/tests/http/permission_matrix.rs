@@ -6,6 +6,8 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::feature_level;
 use http::Method;
 
 use crate::harness::TestServer;
@@ -27,7 +29,7 @@ const ROLES: [&str; 10] = [
 ];
 
 /// The resources: kind, and identifier in the URL.
-const RESOURCES: [(&str, &str); 11] = [
+const RESOURCES: [(&str, &str); 12] = [
     ("variable", "app%2Fv"),
     ("webservice", "app%2Fw"),
     ("group", "app%2Fg"),
@@ -39,6 +41,7 @@ const RESOURCES: [(&str, &str); 11] = [
     ("branch", "app%2Fp"),
     ("authenticator", "ci"),
     ("issuer", "aws"),
+    ("folder", "app"),
 ];
 
 /// The media type of the v2 API.
@@ -230,6 +233,24 @@ fn issuers(id: &str) -> Vec<Action> {
     ]
 }
 
+/// The folder has no permit of its own, so the privileges on its variable and its policy decide.
+fn folders(id: &str) -> Vec<Action> {
+    let uri = format!("/folders/demo/{id}");
+    let preview =
+        |name, body: &str| Action::new(name, Method::POST, format!("{uri}?dryRun=true"), body);
+    let temporary = r#"{"values":{"temporary":"1"},"skip_existing":true}"#;
+    vec![
+        Action::new("GET folder", Method::GET, uri.clone(), ""),
+        Action::new("GET export", Method::GET, format!("/folder-exports/demo/{id}"), ""),
+        Action::new("GET diff", Method::GET, format!("/folder-diffs/demo/{id}?with=other"), ""),
+        preview("POST new key", r#"{"values":{"new":"1"}}"#),
+        preview("POST overwrite", r#"{"values":{"v":"other"},"overwrite":true}"#),
+        preview("POST copy", r#"{"copy":{"new":"app/v"}}"#),
+        Action::new("POST delete", Method::POST, uri.clone(), r#"{"delete":["temporary"]}"#)
+            .before(Method::POST, &uri, temporary),
+    ]
+}
+
 fn tokens(id: &str) -> Vec<Action> {
     let uri =
         format!("/host_factory_tokens?host_factory=demo:host_factory:{id}&expiration=2050-12-31");
@@ -252,6 +273,7 @@ fn actions(kind: &str, id: &str) -> Vec<Action> {
         "branch" => return branches(id).into_iter().map(v2).collect(),
         "authenticator" => return authenticators(id).into_iter().map(v2).collect(),
         "issuer" => return issuers(id),
+        "folder" => return folders(id),
         _ => {}
     }
     let mut all: Vec<Action> = resource_actions(kind, id)
@@ -371,6 +393,9 @@ async fn permission_matrix_equals_the_reviewed_table() {
          # by matrix.rs.\n",
     );
     for (kind, id) in RESOURCES {
+        if kind == "folder" {
+            server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::FOLDERS });
+        }
         write!(table, "\n{:<18}", format!("{kind} {}", id.replace("%2F", "/"))).unwrap();
         for role in ROLES {
             let name = role.strip_prefix("demo/").unwrap_or("stranger");

@@ -7,3 +7,8 @@ pub(crate) fn request_of(route: &str) -> (&'static str, Option<&'static str>) {
     let rest = rest.unwrap_or_else(|| panic!("add the route {route} to tables/requests.txt"));
     rest.split_once(' ').map_or((rest, None), |(path, body)| (path, Some(body)))
 }
+
+/// Whether a response names a record of the account. The listing of a folder repeats the requested path, which is not one.
+pub(crate) fn names_a_record(response: &str) -> bool {
+    response.replace(r#""id":"demo:folder:secret/app""#, "").contains("demo:")
+}

@@ -5,4 +5,4 @@ mod editable;
 pub(crate) mod generate;
 pub(crate) mod load;
 pub(crate) mod show;
-mod undo_header;
+pub(crate) mod undo_header;

@@ -1,4 +1,4 @@
-//! Tells the client of a load that deleted something which entry to undo. The body stays as Conjur defines it.
+//! Tells the client of a change that deleted something which entry to undo. The body stays as Conjur defines it.
 
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
@@ -20,8 +20,8 @@ pub(super) fn is_removal(change: &Event) -> bool {
     )
 }
 
-/// The load has succeeded, so an error only omits the header.
-pub(super) async fn add(
+/// The change has succeeded, so an error only omits the header.
+pub(crate) async fn add(
     call: &mut RequestContext,
     command: &RequestId,
     response: ApiResponse,

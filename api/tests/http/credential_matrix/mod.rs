@@ -15,6 +15,7 @@ use self::credentials::{Kind, Presented};
 use self::fixture::{CANARY, Case, Fixture};
 use crate::harness::Reply;
 use crate::mocks::issuer::MockIssuer;
+use crate::requests::names_a_record;
 
 /// Routes whose credential needs a partner that only another test has, and that test.
 const TESTED_ELSEWHERE: [(&str, &str); 4] = [
@@ -109,7 +110,7 @@ impl Observed {
         if secrets.iter().any(|secret| text.contains(secret)) {
             return Err("the response contains a secret");
         }
-        if !may_name_account && text.contains("demo:") {
+        if !may_name_account && names_a_record(&text) {
             return Err("the response names a record");
         }
         if self.has_written { Err("the request has changed the state") } else { Ok(()) }

@@ -40,6 +40,9 @@ fn costly_reads() -> Vec<(&'static str, String)> {
         ("access.show", "/access/chaos/variable/deep/v?limit=1000".into()),
         ("roles.graph", "/roles/chaos/group/deep/g50?graph".into()),
         ("vault.kv_read", "/v1/conjur?list=true".into()),
+        ("folders.show", "/folders/chaos/wide".into()),
+        ("folders.export", "/folder-exports/chaos/wide?format=json".into()),
+        ("folders.diff", "/folder-diffs/chaos/wide?with=secret/wide&with=sandbox".into()),
         ("roles.all", "/roles/chaos/user/admin?all".into()),
         ("policies.show", "/policies/chaos/policy/root?depth=64&limit=100000".into()),
         ("certificates.list", "/certificates/chaos?limit=1000&details=true".into()),
@@ -76,6 +79,11 @@ fn costly_writes() -> Vec<(&'static str, String, String)> {
         ("policies.replace", SANDBOX.into(), variables(1_000)),
         ("policies.replace", SANDBOX.into(), nested_groups(95)),
         ("vault.kv_write", "/v1/secret/data/wide".into(), format!("{{\"data\":{{{keys}}}}}")),
+        (
+            "folders.change",
+            "/folders/chaos/copy?dryRun=true".into(),
+            r#"{"copy_from":"wide"}"#.into(),
+        ),
         ("secrets.set", "/secrets/chaos/variable/large".into(), "w".repeat(BODY_BYTES_MAX)),
         ("host_factories.create_tokens", format!("/host_factory_tokens?{tokens}"), String::new()),
     ]

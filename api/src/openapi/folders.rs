@@ -1,0 +1,43 @@
+//! Describes the routes that work with the secrets of a folder.
+
+use conclave_api_types::folders::{
+    Folder, FolderChange, FolderChangeResult, FolderDiff, FolderExport,
+};
+
+use super::operation::BodyType::Json;
+use super::operation::ParameterType::{Number, Text, Texts};
+use super::operation::{Operation, json, operation};
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![
+        operation("folders.show", "List the variables and subfolders that the caller can see")
+            .query("key", Text, "List only the variable and the subfolder with this name")
+            .query("limit", Number, "The maximum number of keys, up to 1000. Defaults to 1000")
+            .query("offset", Number, "The number of keys to skip")
+            .responds(200, json::<Folder>(), "The contents of the folder, which can be empty")
+            .errors([422]),
+        operation("folders.change", "Set, import, copy or delete secrets in one atomic change")
+            .query("dryRun", Text, "If true, return the changes without applying them")
+            .accepts(json::<FolderChange>(), "The change")
+            .responds(
+                200,
+                json::<FolderChangeResult>(),
+                "The result for each key. After a deletion, X-Conclave-Undo has the index to undo",
+            )
+            .responds(409, Json("Error"), "A key already has a value, and `overwrite` is not set")
+            .errors([403, 404, 422]),
+        operation("folders.export", "Get the values of a folder and its subfolders as a file")
+            .query("format", Text, "The format of the file: `dotenv` (the default) or `json`")
+            .responds(200, json::<FolderExport>(), "The file")
+            .responds(403, Json("Error"), "The caller cannot read one of the visible values")
+            .responds(404, Json("Error"), "The folder contains no visible variable")
+            .responds(422, Json("Error"), "The format cannot represent one of the keys"),
+        operation(
+            "folders.diff",
+            "Compare the keys and values of folders without returning values",
+        )
+        .required_query("with", Texts, "The path of another folder. Can be given up to 5 times")
+        .responds(200, json::<FolderDiff>(), "The keys, with a cell for each folder")
+        .errors([422]),
+    ]
+}

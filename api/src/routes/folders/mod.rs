@@ -1,0 +1,12 @@
+//! `/folders`, `/folder-exports` and `/folder-diffs`: work with all the secrets below a path. A folder needs no
+//! privilege of its own, because each variable is checked and audited separately.
+
+mod audit;
+pub(crate) mod change;
+pub(crate) mod diff;
+pub(crate) mod export;
+mod input;
+pub(crate) mod list;
+mod names;
+mod plan;
+mod reader;

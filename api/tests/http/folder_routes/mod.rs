@@ -1,0 +1,5 @@
+//! The routes that list, change, export and compare the secrets of a folder.
+
+mod changes;
+mod fixture;
+mod reads;
