@@ -673,6 +673,8 @@ pub(super) fn operations() -> Vec<Operation> {
                 Words,
                 "If true, include the caller's privileges and version timestamps",
             )
+            .header("X-Conclave-If-Missing", "If `empty`, return 204 instead of 404")
+            .responds(204, Empty, "The resource does not exist or is not visible to the caller")
             .responds(200, json::<ResourceDocument>(), "The resource")
             .errors([403, 404]),
         // Roles.

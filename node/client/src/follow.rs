@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use zeroize::Zeroizing;
 
 use super::session::Session;
-use super::{batch, ids, retry};
+use super::{batch, ids, lookup, retry};
 use crate::atomic_directory::{self, File};
 use crate::events::{EventStream, Subscription};
 use crate::output::print_note;
@@ -139,15 +139,11 @@ type Files = BTreeMap<&'static str, Zeroizing<String>>;
 async fn fetch(session: &mut Session, policy: &str) -> Result<Files, Failure> {
     session.renew().await?;
     let id = |name: &str| format!("{policy}/{name}");
-    let read = async |names: &[&str]| {
-        let ids: Vec<String> = names.iter().map(|name| id(name)).collect();
-        batch::values(&session.api, &session.token, &ids).await
-    };
-    let values: Map<String, Value> = match read(&FILES).await {
-        Err(missing) if missing.exit == Exit::NotFound => read(&FILES[..2]).await?,
-        values => values?,
-    };
     let account = session.api.account();
+    let optional = ids::literal(account, ResourceKind::Variable, &id(FILES[2]))?;
+    let count = if lookup::has_value(session, &optional).await? { 3 } else { 2 };
+    let ids: Vec<String> = FILES[..count].iter().map(|name| id(name)).collect();
+    let values: Map<String, Value> = batch::values(&session.api, &session.token, &ids).await?;
     let found = FILES.iter().filter_map(|name| {
         let value = values.get(&format!("{account}:variable:{}", id(name)))?.as_str()?;
         Some((*name, Zeroizing::new(value.to_owned())))

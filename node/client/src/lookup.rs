@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
-use crate::api::{Caller, ClientRequest, parse_response};
+use crate::api::{Caller, ClientRequest, escape_segment, parse_response};
 use crate::ids::{self, FullId};
 use crate::output::{shell_word, with_hint};
 use crate::session::Session;
@@ -18,6 +18,9 @@ pub(super) struct Resource {
     pub(super) permissions: Vec<Permission>,
     #[serde(default)]
     secrets: Vec<SecretVersion>,
+    /// The caller's own privileges.
+    #[serde(default)]
+    pub(super) privileges: Vec<String>,
 }
 
 /// A privilege that was granted directly to a role.
@@ -46,18 +49,54 @@ impl Resource {
 
 /// `None` if the resource does not exist or is not visible.
 pub(super) async fn resource(session: &Session, id: &Id) -> Result<Option<Resource>, Failure> {
-    find(session, ClientRequest::new(Method::GET, path("resources", id))).await
+    find(session, optional(Method::GET, &FullId::from(id)).query("details", "true")).await
 }
 
 /// Whether the resource exists and is visible.
 pub(super) async fn is_visible(session: &Session, id: &Id) -> Result<bool, Failure> {
-    let request = ClientRequest::new(Method::HEAD, path("resources", id));
+    exists(session, &FullId::from(id)).await
+}
+
+/// As [`is_visible`], for an ID that may be invalid.
+pub(super) async fn exists(session: &Session, id: &FullId) -> Result<bool, Failure> {
+    let request = optional(Method::HEAD, id);
     let response = session.api.send(Caller::Token(&session.token), request).await?;
-    if response.status == StatusCode::NOT_FOUND {
-        Ok(false)
-    } else {
-        response.success().map(|_| true)
+    if is_missing(response.status) { Ok(false) } else { response.success().map(|_| true) }
+}
+
+/// Whether the variable is visible and has a value.
+pub(super) async fn has_value(session: &Session, id: &Id) -> Result<bool, Failure> {
+    Ok(resource(session, id).await?.is_some_and(|variable| variable.versions().is_some()))
+}
+
+/// The first variable at any depth in a folder that is visible to `role`, or else to the caller.
+pub(super) async fn first_variable(
+    session: &Session,
+    folder: &Id,
+    role: Option<&Id>,
+) -> Result<Option<Id>, Failure> {
+    #[derive(Deserialize)]
+    struct Listed {
+        id: Id,
     }
+    let path = format!("/resources/{}/variable", escape_segment(folder.account().as_str()));
+    let request = ClientRequest::new(Method::GET, path)
+        .query("under", folder.identifier())
+        .query("limit", "1")
+        .query_opt("acting_as", role);
+    let listed: Option<Vec<Listed>> = find(session, request).await?;
+    Ok(listed.into_iter().flatten().next().map(|variable| variable.id))
+}
+
+/// A request for a resource that is not audited as a failure if the resource is missing.
+fn optional(method: Method, id: &FullId) -> ClientRequest {
+    ClientRequest::new(method, format!("/resources/{}", id.path()))
+        .header("x-conclave-if-missing", "empty")
+}
+
+/// Release 0.1.0 responds to an [`optional`] request with 404.
+fn is_missing(status: StatusCode) -> bool {
+    matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_FOUND)
 }
 
 /// Resolves the ID of an existing record. Text that looks like a full ID is taken literally if only the literal
@@ -120,13 +159,13 @@ pub(super) async fn value(
     Err(with_hint(&failure, hint))
 }
 
-/// The document that a request returns; `None` for a 404 response.
+/// The document that a request returns; `None` if the resource is missing.
 pub(super) async fn find<T: DeserializeOwned>(
     session: &Session,
     request: ClientRequest,
 ) -> Result<Option<T>, Failure> {
     let response = session.api.send(Caller::Token(&session.token), request).await?;
-    if response.status == StatusCode::NOT_FOUND {
+    if is_missing(response.status) {
         return Ok(None);
     }
     parse_response(&response.success()?).map(Some)
@@ -139,12 +178,10 @@ pub(super) fn path(route: &str, id: &Id) -> String {
 
 /// The server does not reveal whether a record is missing or hidden.
 pub(super) fn not_found(id: &Id) -> Failure {
-    let kind = id.kind();
-    Failure::new(
-        Exit::NotFound,
-        format!(
-            "{id} does not exist, or you have no privileges on it; check the ID with \
-             `conclave list -k {kind}`"
-        ),
-    )
+    let (problem, kind) = if id.kind() == ResourceKind::Folder {
+        (format!("the folder {} is not visible to you", ids::short(id)), ResourceKind::Variable)
+    } else {
+        (format!("{id} does not exist, or you have no privileges on it"), id.kind())
+    };
+    Failure::new(Exit::NotFound, format!("{problem}; check the ID with `conclave list -k {kind}`"))
 }

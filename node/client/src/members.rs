@@ -6,6 +6,7 @@ use conclave_domain::id::Id;
 use conclave_policy::edit::{Edit, Member};
 use reqwest::Method;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::api::{Caller, ClientRequest};
@@ -107,7 +108,20 @@ fn members_request(method: Method, role: &Id) -> ClientRequest {
 }
 
 async fn members(session: &Session, role: &Id) -> Result<Option<Vec<Membership>>, Failure> {
-    lookup::find(session, members_request(Method::GET, role)).await
+    find_if_visible(session, role, members_request(Method::GET, role)).await
+}
+
+/// A request about a hidden role would be audited as a failure.
+async fn find_if_visible<T: DeserializeOwned>(
+    session: &Session,
+    role: &Id,
+    request: ClientRequest,
+) -> Result<Option<T>, Failure> {
+    if lookup::is_visible(session, role).await? {
+        lookup::find(session, request).await
+    } else {
+        Ok(None)
+    }
 }
 
 /// Reports and returns whether the member still holds the role through one of `rows`; `None` if that is hidden.
@@ -119,7 +133,7 @@ async fn report_remaining(
     let (group, member) = (short(&grant.role), short(&grant.member));
     let request =
         ClientRequest::new(Method::GET, lookup::path("roles", &grant.member)).query("all", "true");
-    let Some(held) = lookup::find::<Vec<Id>>(session, request).await? else {
+    let Some(held) = find_if_visible::<Vec<Id>>(session, &grant.member, request).await? else {
         print_note(format_args!(
             "Note: indirect memberships were not checked because {member} is not visible to you."
         ));

@@ -5,6 +5,7 @@ use std::time::Duration;
 use conclave_api_types::console::Changes;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
+use conclave_domain::id::ResourceKind;
 use reqwest::{Method, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -14,6 +15,7 @@ use zeroize::Zeroizing;
 use crate::api::{Caller, ClientRequest, ClientResponse, parse_response};
 use crate::retry::Retry;
 use crate::session::Session;
+use crate::{ids, lookup};
 
 /// The webservice that guards audit records and the change history.
 pub const AUDIT: &str = "conjur/audit";
@@ -52,6 +54,16 @@ impl Operator {
     pub async fn open() -> Result<Self, Failure> {
         let session = Session::open_with(|api| api.logs_in_locally = true).await?;
         Ok(Self { session, cursor: None })
+    }
+
+    /// Whether the login has the privilege to view the cluster. Unlike an attempt, this is never audited as a failure.
+    pub async fn may_view_cluster(&self) -> bool {
+        let Ok(id) = ids::literal(self.session.api.account(), ResourceKind::Webservice, CLUSTER)
+        else {
+            return false;
+        };
+        let found = lookup::resource(&self.session, &id).await.ok().flatten();
+        found.is_some_and(|webservice| webservice.privileges.iter().any(|name| name == "read"))
     }
 
     /// Reads a document that needs `read` on `webservice`. The fields of `filter` become query parameters.

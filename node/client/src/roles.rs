@@ -3,14 +3,16 @@
 use clap::{Args, Subcommand};
 use conclave_common::exit::Failure;
 use conclave_common::text::Text;
+use conclave_domain::id::ResourceKind;
 use reqwest::Method;
 use serde_json::Value;
 
 use super::api::{ClientRequest, parse_response};
 use super::ids::FullId;
+use super::lookup;
 use super::members::{self, MemberArgs};
-use super::resources::{ExistsArgs, IdArg, exists};
-use super::session;
+use super::resources::{ExistsArgs, IdArg};
+use super::session::{self, Session};
 use crate::output::{self, OutputFormat};
 
 /// Inspect roles and manage their members.
@@ -69,7 +71,10 @@ pub async fn role(command: RoleCommand, output: OutputFormat) -> Result<(), Fail
             output::show_document(&answer, output, output::pretty_json)
         }
         RoleCommand::Exists(args) => {
-            let exists = exists(|account| path(account, &args.id.id)).await?;
+            let session = Session::open().await?;
+            let id = FullId::parse_role(session.api.account(), None, &args.id.id)?;
+            let is_role = id.kind.parse().is_ok_and(ResourceKind::is_role);
+            let exists = is_role && lookup::exists(&session, &id).await?;
             args.verdict.show_result(output, "exists", exists)
         }
         RoleCommand::AddMember(args) => members::add(args, output).await,

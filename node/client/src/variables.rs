@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 use conclave_common::exit::{Exit, Failure};
-use conclave_domain::id::ResourceKind;
+use conclave_domain::id::{IDENTIFIER_BYTES_MAX, ResourceKind};
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
@@ -116,16 +116,26 @@ async fn get(args: &VariableGetArgs, output: OutputFormat) -> Result<(), Failure
         .collect();
     // --version allows only one id, so do not split it.
     let is_exact = args.exact || args.version.is_some() || split_ids.len() <= ids.len();
-    if is_exact {
+    // Decide by lookups, because a read of a missing variable is audited as a failure.
+    if is_exact || (have_values(&session, ids).await? && !have_values(&session, &split_ids).await?)
+    {
         return read(&session, ids, args.version).await?.show(output);
     }
-    let found = match read(&session, &split_ids, None).await {
-        Err(missing) if missing.exit == Exit::NotFound => {
-            read(&session, ids, None).await.map_err(|_| missing)?
+    read(&session, &split_ids, None).await?.show(output)
+}
+
+async fn have_values(session: &Session, texts: &[String]) -> Result<bool, Failure> {
+    for text in texts {
+        // A long list exceeds the maximum length of one ID.
+        if text.len() > IDENTIFIER_BYTES_MAX {
+            return Ok(false);
         }
-        found => found?,
-    };
-    found.show(output)
+        let id = lookup::resolve(session, ResourceKind::Variable, text).await?;
+        if !lookup::has_value(session, &id).await? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// The result of reading variables.

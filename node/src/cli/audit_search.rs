@@ -232,6 +232,11 @@ async fn node_names(connection: &mut Connection, output: OutputFormat) -> NodeNa
     if matches!(output, OutputFormat::Json) || !stdout().is_terminal() {
         return NodeNames::new();
     }
+    if let Connection::Https(operator, _) = connection
+        && !operator.may_view_cluster().await
+    {
+        return NodeNames::new();
+    }
     let members = connection.status().await.map(|status| status.members).unwrap_or_default();
     members.into_iter().map(|member| (member.id, member.name)).collect()
 }

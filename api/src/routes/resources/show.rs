@@ -12,11 +12,25 @@ use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::rbac::{self, Subject};
 use conclave_domain::state::State;
 use conclave_policy::edit::{Edit, enclosing_policies};
+use http::StatusCode;
 use zeroize::Zeroizing;
 
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let resource = call.id()?;
     let user = call.user();
+    let (now, wants_details) = (call.now, call.query.is_true("details"));
+    // For a client that asks whether a resource exists, "no" is a result and not a failure.
+    if call.header("x-conclave-if-missing") == Some("empty")
+        && !call.with_view(|view, caller| {
+            Ok(rbac::is_visible(view.state, caller.as_subject(), &resource))
+        })?
+    {
+        let message =
+            format!("{user} looked up {resource}, which does not exist or is not visible");
+        let subject = vec![("resource".into(), resource.to_string())];
+        call.add_audit_event("resource", "get", subject, message.clone(), message);
+        return Ok(ApiResponse::empty(StatusCode::NO_CONTENT));
+    }
     call.add_audit_event(
         "resource",
         "get",
@@ -26,7 +40,6 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     );
     // A browser gets no tokens.
     let cipher = call.services.cipher().ok().filter(|_| !call.is_from_console());
-    let (now, wants_details) = (call.now, call.query.is_true("details"));
     let body = call.with_view(|view, caller| {
         let state = view.state;
         authorize::require_visible(state, caller.as_subject(), &resource)?;

@@ -10,14 +10,12 @@ use clap::Args;
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser as _};
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::id::Id;
-use reqwest::{Method, StatusCode};
 
-use crate::api::{Caller, ClientRequest};
 use crate::events::text::describe;
 use crate::events::{EventStream, Message, Subscription};
-use crate::ids::{self, FullId};
 use crate::output::{OutputFormat, print, print_note};
 use crate::session::Session;
+use crate::{ids, lookup};
 
 /// Arguments of `watch`.
 #[derive(Debug, Args)]
@@ -103,10 +101,7 @@ async fn resolve(session: &Session, texts: &[String]) -> Result<Vec<Id>, Failure
     let mut resources = Vec::new();
     for text in texts {
         let id = ids::resource(session.api.account(), text)?;
-        let path = format!("/resources/{}", FullId::from(&id).path());
-        let request = ClientRequest::new(Method::GET, path);
-        let response = session.api.send(Caller::Token(&session.token), request).await?;
-        if response.status == StatusCode::NOT_FOUND {
+        if !lookup::is_visible(session, &id).await? {
             let id = ids::short(&id);
             print_note(format_args!("Warning: {id} does not exist or is not visible to you."));
         }
