@@ -87,6 +87,19 @@ impl ClientEnvironment {
             credential_storage: text_var("CONJUR_CREDENTIAL_STORAGE"),
         }
     }
+
+    /// The variables that are set and take precedence over a saved login.
+    pub(crate) fn login_overrides(&self, uses_jwt: bool) -> Vec<&'static str> {
+        let variables = [
+            ("CONJUR_AUTHN_LOGIN", self.login.is_some()),
+            ("CONJUR_AUTHN_API_KEY", self.api_key.is_some()),
+            ("CONJUR_AUTHN_TOKEN_FILE", self.token_file.is_some()),
+            ("CONJUR_AUTHN_TOKEN", self.token.is_some()),
+            ("CONJUR_AUTHN_JWT_TOKEN", uses_jwt && self.jwt.is_some()),
+            ("JWT_TOKEN_PATH", uses_jwt && self.jwt_file.is_some()),
+        ];
+        variables.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
+    }
 }
 
 /// The environment variables of Consul's command, for `connect ca`.

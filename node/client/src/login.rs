@@ -123,7 +123,20 @@ pub async fn login(args: LoginArgs, output: OutputFormat) -> Result<(), Failure>
 
 fn save_login(settings: &Settings, entry: &netrc::NetrcEntry) -> Result<(), Failure> {
     let text = netrc::set_entry(&netrc::read(&settings.netrc)?, &settings.own_machines(), entry);
-    netrc::write(&settings.netrc, &text)
+    netrc::write(&settings.netrc, &text)?;
+    warn_about_overrides(settings, "commands will not use this login");
+    Ok(())
+}
+
+fn warn_about_overrides(settings: &Settings, consequence: &str) {
+    let names = ClientEnvironment::read().login_overrides(settings.authn.kind == AuthnType::Jwt);
+    if !names.is_empty() {
+        output::print_note(format_args!(
+            "Warning: {consequence}, because credentials in the environment take precedence. To \
+             remove them, run: unset {}",
+            names.join(" ")
+        ));
+    }
 }
 
 async fn login_at_provider(
@@ -161,6 +174,7 @@ pub fn logout(output: OutputFormat) -> Result<(), Failure> {
         let machines = if netrc::has_entry(&before, &own) { own } else { settings.machines() };
         netrc::write(&settings.netrc, &netrc::remove_entries(&before, &machines))?;
     }
+    warn_about_overrides(&settings, "logging out has no effect in this shell");
     output.show(&json!({ "logged_out": known }), || {
         if known { "Logged out" } else { "Not logged in" }.to_owned()
     })

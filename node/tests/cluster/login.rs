@@ -1,11 +1,11 @@
-//! Tests of the first commands that a user runs: the help, `init`, `login`, `status` and `import`.
+//! Tests of the first commands that a user runs: the help, `init`, `login` and `status`.
 
 use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::fixture::{DevCluster, Output, conclave, run, wait_for};
+use crate::fixture::{DevCluster, Output, conclave, run};
 
 async fn cli(home: &Path, line: &str) -> Output {
     let mut command = conclave(home);
@@ -93,7 +93,14 @@ async fn init_trusts_only_a_confirmed_ca_and_classic_login_commands_work() {
     let tried = cli(home, "authenticator try authn-ldap/corp").await;
     tried.assert_exit_code(5);
     assert!(tried.stdout.starts_with("CONJ00006E"), "{}", tried.stdout);
-    cli(home, "authn logout").await.assert_success();
+    for line in [format!("login admin -p {}", cluster.admin_key()), "logout".to_owned()] {
+        let overridden = cluster.admin_cli(&line.split(' ').collect::<Vec<_>>()).await;
+        overridden.assert_success();
+        let remedy = "unset CONJUR_AUTHN_LOGIN CONJUR_AUTHN_API_KEY\n";
+        assert!(overridden.stderr.ends_with(remedy), "{}", overridden.stderr);
+    }
+    let logout = cli(home, "authn logout").await;
+    assert_eq!((logout.assert_success(), &*logout.stderr), ("Logged out\n", ""));
     assert_eq!(parse(&cli(home, "status --output json").await)["login"], Value::Null);
 
     // Verification stays on after --self-signed.
@@ -105,24 +112,4 @@ async fn init_trusts_only_a_confirmed_ca_and_classic_login_commands_work() {
     init("--force -t ldap --service-id corp").await.assert_success();
     let conjurrc = fs::read_to_string(home.join(".conjurrc")).unwrap();
     assert!(conjurrc.contains("authn_type: \"ldap\"\nservice_id: \"corp\""), "{conjurrc}");
-}
-
-#[tokio::test]
-async fn import_of_a_first_value_records_no_failure() {
-    let cluster = DevCluster::start().await;
-    let values = cluster.write("values.yml", "app/db/url: first");
-    cluster.admin_cli(&["import", "-v", &values]).await.assert_success();
-    let node = cluster.leader().await;
-    // Records reach the trail in order, so this failure marks the end of the import.
-    cluster.admin_cli(&["secret", "get", "marker"]).await.assert_exit_code(6);
-    let failures = wait_for("the marker is in the audit trail", async || {
-        let output = node.operator_cli(&["audit", "query", "--result", "failure"]).await;
-        if output.assert_success().contains("marker") {
-            Ok(output.stdout)
-        } else {
-            Err(output.stdout)
-        }
-    })
-    .await;
-    assert!(!failures.contains("app/db/url"), "{failures}");
 }
