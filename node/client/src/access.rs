@@ -4,18 +4,18 @@ use clap::Args;
 use conclave_api_types::access::{Access, GrantStep, RoleAccess};
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
-use conclave_domain::id::Id;
+use conclave_domain::id::{Id, ResourceKind};
 use reqwest::Method;
 
 use super::api::ClientRequest;
 use super::session::Session;
-use super::{ids, lookup, time_arg};
-use crate::output::{OutputFormat, print_note};
+use super::{id_hints, ids, lookup, time_arg};
+use crate::output::{OutputFormat, print_note, shell_word};
 
 /// Arguments of `access`.
 #[derive(Debug, Args)]
 pub struct AccessArgs {
-    /// ID of a variable, or KIND:ID for any other resource.
+    /// ID of a variable, a folder with a trailing slash, or KIND:ID for any other resource.
     id: String,
     /// Privilege, such as read, execute or update.
     #[arg(default_value = "execute")]
@@ -31,13 +31,37 @@ pub struct AccessArgs {
 /// When the server refuses.
 pub async fn access(args: AccessArgs, output: OutputFormat) -> Result<(), Failure> {
     let session = Session::open().await?;
-    let resource = ids::resource(session.api.account(), &args.id)?;
+    let resource = ids::resource_or_folder(session.api.account(), &args.id)?;
+    let command = |folder: &str| {
+        let at = args.at.as_deref().map(|at| format!(" --at {}", shell_word(at)));
+        let privilege = shell_word(&args.privilege);
+        format!("conclave access {folder} {privilege}{}", at.unwrap_or_default())
+    };
     let Access { roles, index, .. } =
-        permitted_roles(&session, &args.privilege, &resource, args.at).await?;
+        match permitted_roles(&session, &args.privilege, &resource, args.at.clone()).await {
+            Ok(access) => access,
+            Err(failure) => {
+                return Err(id_hints::explain(&session, failure, &args.id, command).await);
+            }
+        };
+    if args.privilege == "execute" {
+        id_hints::suggest_for_policy(&session, &resource, command).await;
+    }
+    let is_folder = resource.kind() == ResourceKind::Folder;
+    if is_folder {
+        print_note(format_args!(
+            "Showing the permits on {} and its parent folders. Owners, and permits on subfolders or \
+             single secrets, are not included.",
+            ids::short(&resource)
+        ));
+    }
     match index {
         // A resource that exists has an owner.
-        Some(index) if roles.is_empty() => {
-            print_note(format_args!("{resource} did not exist at index {index}."));
+        Some(index) if roles.is_empty() && !is_folder => {
+            let missing =
+                Failure::new(Exit::NotFound, format!("{resource} did not exist at index {index}."));
+            let missing = id_hints::explain(&session, missing, &args.id, command).await;
+            print_note(Text::document(&missing.message));
         }
         Some(index) => print_note(format_args!("Showing access as of index {index}.")),
         None => {}
@@ -79,25 +103,26 @@ async fn permitted_roles(
     }
 }
 
-/// The first step by which a role has a privilege; `None` if it does not have it.
-pub(super) async fn reason(
+/// How a role has a privilege; `None` if it does not have it.
+pub(super) async fn of_role(
     session: &Session,
     role: &Id,
     privilege: &str,
     resource: &Id,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<RoleAccess>, Failure> {
     let (roles, role) =
         (permitted_roles(session, privilege, resource, None).await?.roles, role.to_text());
-    Ok(roles.iter().find(|access| access.role == role).map(|access| match access.chain.first() {
-        Some(step) => describe(step, privilege),
-        None => "through roles that are not visible to you".to_owned(),
-    }))
+    Ok(roles.into_iter().find(|access| access.role == role))
 }
 
 fn describe(step: &GrantStep, privilege: &str) -> String {
+    let target = ids::label(&step.of);
     match step.grant.as_str() {
+        "permit" if ids::without_account(&step.of).starts_with("folder:") => {
+            format!("permitted to {privilege} in folder {target}")
+        }
         "permit" => format!("permitted to {privilege}"),
-        grant => format!("{grant} of {}", ids::without_account(&step.of)),
+        grant => format!("{grant} of {target}"),
     }
 }
 

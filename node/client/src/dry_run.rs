@@ -1,33 +1,33 @@
 //! Summarizes the response to a policy dry run.
 
+use std::collections::BTreeMap;
+
 use conclave_common::text::Text;
 use conclave_domain::access_change::ALL_PRIVILEGES;
 use serde_json::Value;
 
-use crate::ids::without_account;
+use crate::ids::{label, without_account};
+
+/// Most secrets of one folder that are listed by name if their privileges change in the same way.
+const NAMED_SECRETS_MAX: usize = 3;
 
 /// The records that would change, and the roles that would gain or lose privileges.
 pub(super) fn summary(branch: &str, preview: &Value) -> Text {
     let mut text =
         Text::line(format_args!("Dry run for policy '{branch}'. No changes were applied."));
     let records = record_rows(preview);
-    if records.is_empty() {
+    let access = with_access_changes(Text::default(), &preview["access"]);
+    if !records.is_empty() {
+        text = text.then("").then(table(&["ACTION", "RESOURCE", "DETAILS"], records));
+    } else if access.is_empty() {
         return text.then("The policy is valid and would not change anything.");
     }
-    text = text.then("").then(table(&["ACTION", "RESOURCE", "DETAILS"], records));
-    with_access_changes(text, &preview["access"])
+    text.then(access)
 }
 
 /// Appends the roles that would gain or lose privileges.
 pub(super) fn with_access_changes(mut text: Text, access: &Value) -> Text {
-    let row = |change: &Value| {
-        ["role", "resource"]
-            .map(|key| id(&change[key]))
-            .into_iter()
-            .chain(["before", "after"].map(|key| privileges(&change[key])))
-            .collect()
-    };
-    let changes: Vec<_> = items(&access["changes"]).iter().map(row).collect();
+    let changes = access_rows(items(&access["changes"]));
     if !changes.is_empty() {
         text = text
             .then("")
@@ -42,6 +42,30 @@ pub(super) fn with_access_changes(mut text: Text, access: &Value) -> Text {
         text = text.then("The list of privilege changes is truncated.");
     }
     text
+}
+
+/// Groups the changes by role and folder.
+fn access_rows(changes: &[Value]) -> Vec<Vec<String>> {
+    let mut groups = BTreeMap::<_, Vec<String>>::new();
+    for change in changes {
+        let resource = change["resource"].as_str().unwrap_or_default();
+        let variable = without_account(resource).strip_prefix("variable:");
+        let folder = variable.and_then(|id| id.rsplit_once('/')).map(|(folder, _)| folder);
+        let [before, after] = ["before", "after"].map(|key| privileges(&change[key]));
+        groups
+            .entry((id(&change["role"]), folder, before, after))
+            .or_default()
+            .push(label(resource));
+    }
+    let mut rows = Vec::new();
+    for ((role, folder, before, after), mut resources) in groups {
+        if let Some(folder) = folder.filter(|_| resources.len() > NAMED_SECRETS_MAX) {
+            resources = vec![format!("{} secrets in {folder}/", resources.len())];
+        }
+        let row = |resource| vec![role.clone(), resource, before.clone(), after.clone()];
+        rows.extend(resources.into_iter().map(row));
+    }
+    rows
 }
 
 /// Why a dry run rejected a policy.
@@ -101,9 +125,37 @@ fn privileges(list: &Value) -> String {
 }
 
 fn id(full: &Value) -> String {
-    without_account(full.as_str().unwrap_or_default()).to_owned()
+    label(full.as_str().unwrap_or_default())
 }
 
 fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn access_is_grouped_by_role_and_folder() {
+        let change = |role: &str, resource: &str, after: &str| {
+            let (role, resource) = (format!("a:user:{role}"), format!("a:{resource}"));
+            json!({ "role": role, "resource": resource, "before": [], "after": [after] })
+        };
+        let mut changes = vec![change("bob", "folder:dev", "read")];
+        changes.extend((0..4).map(|key| change("ann", &format!("variable:prod/{key}"), "read")));
+        changes.push(change("ann", "variable:prod/4", "update"));
+        let text = summary("root", &json!({ "access": { "changes": changes } })).to_string();
+        let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert_eq!(
+            text.lines().skip(3).map(words).collect::<Vec<_>>(),
+            [
+                "user:ann 4 secrets in prod/ none read",
+                "user:ann variable:prod/4 none update",
+                "user:bob dev/ none read"
+            ]
+        );
+    }
 }

@@ -1,11 +1,13 @@
 //! Parses the ids of resources and roles on the command line: `app/db` if the command implies the kind,
-//! `variable:app/db`, or the full `account:variable:app/db`.
+//! `variable:app/db`, or the full `account:variable:app/db`. Where folders are accepted, `app/db/` is one.
 
 use clap::Args;
 use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::id::{Id, ResourceKind};
+use conclave_domain::folder;
+use conclave_domain::id::{AccountName, Id, ResourceKind};
 
 use super::api::escape_segment;
+use super::output::shell_word;
 
 /// An ID that is positional, or given with `-i` as in Conjur's command line.
 #[derive(Debug, Args)]
@@ -68,6 +70,26 @@ impl FullId {
         }
     }
 
+    /// As [`Self::parse`], but text that has no kind and ends with a slash is a folder.
+    pub(super) fn parse_with_folders(
+        account: &str,
+        kind: Option<&str>,
+        text: &str,
+    ) -> Result<Self, Failure> {
+        let folder_kind = ResourceKind::Folder.as_str();
+        let kind = if text.ends_with('/') { Some(folder_kind) } else { kind };
+        let id = Self::parse(account, kind, text).map_err(|failure| {
+            Failure::new(failure.exit, format!("{failure}, or a folder, such as app/db/"))
+        })?;
+        if id.kind != folder_kind {
+            return Ok(id);
+        }
+        AccountName::new(&id.account)
+            .and_then(|account| folder::parse(&account, &id.identifier))
+            .map(|folder| Self::from(&folder))
+            .context(Exit::Usage, format_args!("invalid folder {text:?}"))
+    }
+
     /// As [`Self::parse`], but also accepts the login of a host, `host/app/web`, if there is no default kind.
     pub(super) fn parse_role(
         account: &str,
@@ -118,6 +140,21 @@ pub(super) fn resource(account: &str, text: &str) -> Result<Id, Failure> {
     validate(&FullId::parse(account, Some("variable"), text)?.to_string())
 }
 
+/// As [`resource`], but text that has no kind and ends with a slash is a folder.
+pub(super) fn resource_or_folder(account: &str, text: &str) -> Result<Id, Failure> {
+    validate(&FullId::parse_with_folders(account, Some("variable"), text)?.to_string())
+}
+
+/// The shortest argument of a suggested command that [`resource_or_folder`] parses as `id`.
+pub(super) fn argument(account: &str, id: &Id) -> String {
+    let is_meant = |text: &String| {
+        !text.starts_with('-')
+            && resource_or_folder(account, text).is_ok_and(|parsed| parsed == *id)
+    };
+    let shortest = [id.identifier().to_owned(), short(id)].into_iter().find(is_meant);
+    shell_word(&shortest.unwrap_or_else(|| id.to_text()))
+}
+
 /// Parses the value of `--prefix`. An ID with a kind would match nothing.
 pub(super) fn path_prefix(text: &str) -> Result<String, String> {
     match FullId::parse("", None, text) {
@@ -164,9 +201,15 @@ fn validate(full: &str) -> Result<Id, Failure> {
     full.parse().context(Exit::Usage, format_args!("invalid ID {full:?}"))
 }
 
-/// `KIND:ID`, for messages.
+/// `KIND:ID`, or `PATH/` for a folder, for messages.
 pub(super) fn short(id: &Id) -> String {
-    without_account(&id.to_text()).to_owned()
+    label(&id.to_text())
+}
+
+/// As [`short`], for the text of a full ID.
+pub(super) fn label(full: &str) -> String {
+    let id = without_account(full);
+    id.strip_prefix("folder:").map_or_else(|| id.to_owned(), |path| format!("{path}/"))
 }
 
 /// `KIND:ID` of a full ID.
@@ -189,6 +232,26 @@ mod tests {
         }
         for text in ["pay", "pay/db:5432", "/variable:pay", "/a:variable:pay"] {
             assert_eq!(path_prefix(text).as_deref(), Ok(text));
+        }
+    }
+
+    #[test]
+    fn trailing_slash_marks_a_folder_unless_the_id_has_a_kind() {
+        for (text, full, suggested) in [
+            ("a/b/", "acct:folder:a/b", "a/b/"),
+            ("folder:a/b", "acct:folder:a/b", "a/b/"),
+            ("acct:folder:a b/", "acct:folder:a b", "'a b/'"),
+            ("acct:folder:user:x", "acct:folder:user:x", "acct:folder:user:x"),
+            ("a/b", "acct:variable:a/b", "a/b"),
+            ("variable:a/b/", "acct:variable:a/b/", "variable:a/b/"),
+            ("group:a", "acct:group:a", "group:a"),
+            ("other:group:a", "other:group:a", "other:group:a"),
+        ] {
+            let id = resource_or_folder("acct", text).unwrap();
+            assert_eq!((&*id.to_text(), &*argument("acct", &id)), (full, suggested));
+        }
+        for text in ["/", "/a/", "a//", "a/../", "folder:a//b"] {
+            assert_eq!(resource_or_folder("acct", text).unwrap_err().exit, Exit::Usage, "{text}");
         }
     }
 

@@ -17,7 +17,7 @@ use super::load_error::LoadError;
 use super::resources::{ListFilter, list_kind};
 use super::session::Session;
 use super::settings::replace_private_file;
-use super::{dry_run, input, lookup, undo};
+use super::{dry_run, input, load_warnings, lookup, undo};
 use crate::output::{self, OutputFormat, shell_word};
 
 /// Load and inspect policies.
@@ -244,21 +244,12 @@ async fn load(mode: Mode, args: PolicyLoadArgs, output: OutputFormat) -> Result<
         output::print_note(format_args!("{done} policy '{branch}'"));
         undo::print_hint(undo_index);
     }
-    let document: Warnings = serde_json::from_slice(&body).unwrap_or_default();
-    for warning in document.warnings {
-        output::print_note(format_args!("Warning: {warning}"));
-    }
+    load_warnings::print(&load_warnings::parse(&body));
     if is_summary {
         return output::show_document(&body, output, |preview| dry_run::summary(&branch, preview));
     }
     // Like Conjur's clients, always print the response: it contains new API keys.
     output::show_document(&body, output, output::pretty_json)
-}
-
-/// The part of a load's response that must not be overlooked.
-#[derive(Default, serde::Deserialize)]
-struct Warnings {
-    warnings: Vec<String>,
 }
 
 async fn show(args: PolicyShowArgs, output: OutputFormat) -> Result<(), Failure> {

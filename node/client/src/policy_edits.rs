@@ -3,6 +3,7 @@
 use clap::Args;
 use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
+use conclave_domain::folder;
 use conclave_domain::id::{Id, ResourceKind};
 use conclave_policy::LoadMode;
 use conclave_policy::edit::{self, Edit};
@@ -11,9 +12,13 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use crate::api::parse_response;
+use crate::folders::route::write_access_hint;
 use crate::output::{OutputFormat, shell_word, with_hint};
 use crate::session::Session;
-use crate::{dry_run, ids, lookup, undo};
+use crate::{dry_run, ids, load_warnings, lookup, undo};
+
+/// Variables in these places configure Conclave, so write access to a folder does not allow adding them.
+const MANAGED_PATHS: [&str; 2] = ["conjur/", "data/dynamic/"];
 
 /// The options of every command that generates policy.
 #[derive(Debug, Args)]
@@ -34,6 +39,14 @@ impl EditArgs {
     /// Whether the command must not change anything.
     pub(super) fn is_preview(&self) -> bool {
         self.print || self.dry_run
+    }
+
+    /// These options as the end of a suggested command.
+    pub(super) fn to_arguments(&self) -> String {
+        let branch = self.branch.as_deref().map(|name| format!(" --branch {}", shell_word(name)));
+        let print = if self.print { " --print" } else { "" };
+        let dry_run = if self.dry_run { " --dry-run" } else { "" };
+        format!("{}{print}{dry_run}", branch.unwrap_or_default())
     }
 
     /// The policy given with `--branch`.
@@ -88,7 +101,9 @@ impl EditArgs {
                 let comment = format!("# conclave policy {verb} -b {} -f FILE", shell_word(branch));
                 text = text.then(comment).then(Text::document(&load.text));
             } else {
-                document["dry_run"] = load.dry_run(session).await?;
+                let body = load.send(session, true).await?;
+                load_warnings::print(&load_warnings::parse(&body));
+                document["dry_run"] = parse_response(&body)?;
                 text = text.then(dry_run::summary(branch, &document["dry_run"]));
             }
             documents.push(document);
@@ -112,24 +127,42 @@ pub(super) struct Load {
     policy: Id,
     is_append: bool,
     text: String,
+    /// The folder, if the load only adds a secret to it.
+    adds_to: Option<Id>,
 }
 
 impl Load {
     fn new(policy: Id, edits: &[Edit]) -> Result<Self, Failure> {
         let text =
             edit::render(&policy, edits).map_err(|error| Failure::new(Exit::Usage, error))?;
-        Ok(Self { policy, is_append: edit::load_mode(edits) == LoadMode::Append, text })
+        let is_managed =
+            |id: &Id| MANAGED_PATHS.iter().any(|path| id.identifier().starts_with(path));
+        let adds_to = match edits {
+            [Edit::Declare(record)] if !is_managed(&record.id) => {
+                folder::ancestors(&record.id).next()
+            }
+            _ => None,
+        };
+        Ok(Self { policy, is_append: edit::load_mode(edits) == LoadMode::Append, text, adds_to })
     }
 
     pub(super) fn branch(&self) -> &str {
         self.policy.identifier()
     }
 
-    /// Loads the text and returns the response, which contains any new API keys.
+    /// Loads the text, prints the warnings, and returns the response, which contains any new API keys.
     pub(super) async fn apply(&self, session: &Session) -> Result<Zeroizing<Vec<u8>>, Failure> {
-        self.send(session, false).await
+        let body = self.send(session, false).await?;
+        load_warnings::print(&load_warnings::parse(&body));
+        Ok(body)
     }
 
+    /// Loads the text, and returns the warnings instead of printing them.
+    pub(super) async fn apply_quietly(&self, session: &Session) -> Result<Vec<String>, Failure> {
+        Ok(load_warnings::parse(&self.send(session, false).await?))
+    }
+
+    /// Checks the load. Its warnings are printed only when it is applied or previewed.
     pub(super) async fn dry_run(&self, session: &Session) -> Result<Value, Failure> {
         parse_response(&self.send(session, true).await?)
     }
@@ -139,8 +172,7 @@ impl Load {
         session: &Session,
         is_dry_run: bool,
     ) -> Result<Zeroizing<Vec<u8>>, Failure> {
-        let (method, privilege) =
-            if self.is_append { (Method::POST, "create") } else { (Method::PATCH, "update") };
+        let method = if self.is_append { Method::POST } else { Method::PATCH };
         let (branch, text) = (self.branch(), Zeroizing::new(self.text.clone().into_bytes()));
         let response =
             session.api.load_policy(&session.token, method, branch, text, is_dry_run).await?;
@@ -152,16 +184,32 @@ impl Load {
             Some(error) => Failure::new(Exit::Refused, error.message),
             None => response.to_failure(),
         };
+        if failure.exit == Exit::Refused
+            && failure.message.contains("Unrecognized data type '!folder'")
+        {
+            return Err(with_hint(&failure, "This server does not support folders. Upgrade it."));
+        }
         // A dry run has no error codes, so only Conjur's message identifies a missing record.
         if failure.exit == Exit::Refused && failure.message.contains("' not found in account '") {
             failure.exit = Exit::NotFound;
             return Err(with_hint(&failure, "Check the ID with `conclave list`."));
         }
         if matches!(response.status, StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) {
-            let hint =
-                format!("This change requires the {privilege} privilege on policy '{branch}'.");
-            failure = with_hint(&failure, hint);
+            failure = with_hint(&failure, self.permission_hint(session).await);
         }
         Err(failure)
+    }
+
+    async fn permission_hint(&self, session: &Session) -> String {
+        if let Some(folder) = &self.adds_to {
+            return write_access_hint(session, folder).await;
+        }
+        let (branch, privilege) = (self.branch(), if self.is_append { "create" } else { "update" });
+        let scope =
+            if branch == "root" { "in the account".to_owned() } else { format!("under {branch}/") };
+        format!(
+            "Ask an administrator of policy '{branch}' to make this change. It requires the {privilege} \
+             privilege on that policy, which gives access to every secret {scope}."
+        )
     }
 }

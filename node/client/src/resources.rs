@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 use super::api::{Caller, ClientRequest, HttpsClient, Token, escape_segment, parse_response};
 use super::ids::FullId;
-use super::session::{self, session};
+use super::lookup;
+use super::session::{self, Session, session};
 use crate::output::{self, OutputFormat};
 
 /// Arguments of `list`.
@@ -24,7 +25,8 @@ pub struct ListArgs {
 }
 
 fn kinds() -> impl TypedValueParser<Value = String> {
-    let names = ResourceKind::ALL.map(ResourceKind::as_str).into_iter().chain(["secret"]);
+    let listed = ResourceKind::ALL.into_iter().filter(|kind| *kind != ResourceKind::Folder);
+    let names = listed.map(ResourceKind::as_str).chain(["secret"]);
     PossibleValuesParser::new(names)
         .map(|name| if name == "secret" { "variable".to_owned() } else { name })
 }
@@ -129,7 +131,7 @@ impl ExitCodeArgs {
 /// Arguments of `resource permitted-roles`.
 #[derive(Debug, Args)]
 pub struct PermittedRolesArgs {
-    /// Resource in the form KIND:ID, such as variable:app/db/password.
+    /// Resource in the form KIND:ID, such as variable:app/db/password, or a folder, such as app/db/.
     id: String,
     /// Privilege, such as read, execute or update.
     privilege: String,
@@ -138,7 +140,7 @@ pub struct PermittedRolesArgs {
 /// Arguments of `check`.
 #[derive(Debug, Args)]
 pub struct CheckArgs {
-    /// Resource in the form KIND:ID, such as variable:app/db/password.
+    /// Resource in the form KIND:ID, such as variable:app/db/password, or a folder, such as app/db/.
     id: String,
     /// Privilege, such as read, execute or update.
     privilege: String,
@@ -280,7 +282,7 @@ async fn fetch_all(
 /// When the server refuses.
 pub async fn resource(command: ResourceCommand, output: OutputFormat) -> Result<(), Failure> {
     let path = |account: &str, id: &str| -> Result<String, Failure> {
-        Ok(format!("/resources/{}", FullId::parse(account, None, id)?.path()))
+        Ok(format!("/resources/{}", FullId::parse_with_folders(account, None, id)?.path()))
     };
     match command {
         ResourceCommand::Show(IdArg { id }) => {
@@ -288,8 +290,9 @@ pub async fn resource(command: ResourceCommand, output: OutputFormat) -> Result<
             output::show_document(&answer, output, output::pretty_json)
         }
         ResourceCommand::Exists(args) => {
-            let exists = exists(|account| path(account, &args.id.id)).await?;
-            args.verdict.show_result(output, "exists", exists)
+            let session = Session::open().await?;
+            let id = FullId::parse_with_folders(session.api.account(), None, &args.id.id)?;
+            args.verdict.show_result(output, "exists", lookup::exists(&session, &id).await?)
         }
         ResourceCommand::PermittedRoles(args) => {
             let answer = session::send(|api| {
@@ -304,26 +307,13 @@ pub async fn resource(command: ResourceCommand, output: OutputFormat) -> Result<
     }
 }
 
-/// Whether the object at this path exists, even if the caller may not read it.
-pub(super) async fn exists(
-    path: impl FnOnce(&str) -> Result<String, Failure>,
-) -> Result<bool, Failure> {
-    let answer =
-        session::send(|api| Ok(ClientRequest::new(Method::HEAD, path(api.account())?))).await?;
-    match answer.status {
-        StatusCode::NOT_FOUND => Ok(false),
-        StatusCode::FORBIDDEN => Ok(true),
-        _ => answer.success().map(|_| true),
-    }
-}
-
 /// `conclave check`.
 ///
 /// # Errors
 /// When the server refuses the request.
 pub async fn check(args: CheckArgs, output: OutputFormat) -> Result<(), Failure> {
     let answer = session::send(|api| {
-        let id = FullId::parse(api.account(), None, &args.id)?;
+        let id = FullId::parse_with_folders(api.account(), None, &args.id)?;
         let role =
             args.role.map(|role| FullId::parse_role(api.account(), None, &role)).transpose()?;
         Ok(ClientRequest::new(Method::GET, format!("/resources/{}", id.path()))

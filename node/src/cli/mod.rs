@@ -262,12 +262,14 @@ Examples:
 Examples:
   conclave check variable:app/db/password execute  # prints true or false
   conclave check -e webservice:ci authenticate     # exits with 6 if the result is false
+  conclave check app/db/ create                    # can you add secrets to this folder?
   conclave check variable:app/db/password execute -r host:app/web-01")]
     Check(client::CheckArgs),
     /// Show who has access to a resource, and why.
     #[command(after_help = "\
 Examples:
   conclave access variable:app/db/password  # show who can read the secret
+  conclave access app/db/                   # show who can read the whole folder
   conclave access policy:app update         # show who can update the policy
   conclave access app/db/password --at 7d   # show who could read the secret a week ago")]
     Access(client::AccessArgs),
@@ -277,20 +279,22 @@ Examples:
   conclave diff --from 7d
   conclave diff --from 2026-11-01 --to 2026-12-01 --prefix app")]
     Diff(client::DiffArgs),
-    /// Grant a role access to a secret or another resource.
+    /// Grant a role access to a secret, a folder or another resource.
     #[command(after_help = "\
 Examples:
-  conclave grant host:app/web app/db/password
-  conclave grant group:ops app/db/password --privilege read,execute,update
+  conclave grant host:shop/web shop/prod/       # read all secrets in the folder, including later ones
+  conclave grant group:devs shop/dev/ --write   # also add, change and delete them
+  conclave grant group:ops app/db/password --privilege read,update
   conclave grant user:alice app/db/password --print")]
     Grant(client::PrivilegeArgs),
-    /// Revoke a role's access to a secret or another resource.
+    /// Revoke a role's access to a secret, a folder or another resource.
     #[command(after_help = "\
 Examples:
-  conclave revoke host:app/web app/db/password
+  conclave revoke host:shop/web shop/prod/
+  conclave revoke group:devs shop/dev/ --write
   conclave revoke group:ops app/db/password --privilege update --dry-run
 
-The command prints a warning if the role still has access through a group or ownership.")]
+The command prints a warning if the role still has access, such as through a folder, a group or ownership.")]
     Revoke(client::PrivilegeArgs),
     /// Create an identity for an application.
     #[command(subcommand)]

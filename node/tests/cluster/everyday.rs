@@ -3,7 +3,7 @@
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
-use crate::fixture::DevCluster;
+use crate::fixture::{self, DevCluster, wait_for};
 
 /// Runs a command as `admin`, asserts its exit code, and returns standard output and standard error.
 async fn run(cluster: &DevCluster, command: &str, code: i32) -> (String, String) {
@@ -112,4 +112,122 @@ async fn access_is_removed_wherever_it_was_declared() {
     ok("role remove-member shop/ops host:shop/web").await;
     error("role remove-member shop/ops host:shop/web", 6).await;
     assert_eq!(ok("check variable:shop/pin execute -r host/shop/web").await, "false\n");
+
+    folder_access_is_explained(&cluster).await;
+}
+
+async fn folder_access_is_explained(cluster: &DevCluster) {
+    let ok = async |command: &str| run(cluster, command, 0).await.0;
+    let says = async |command: &str, code: i32, text: &str| {
+        let (_, message) = run(cluster, command, code).await;
+        assert_eq!(message.matches(text).count(), 1, "{command}: {message}");
+        message
+    };
+    ok("secret create shop/prod/KEY -v one").await;
+    let policy = "- !policy shop/prod\n- !variable shop/dev/KEY";
+    cluster.admin().await.load_policy(policy).await;
+
+    let corrected = "conclave grant host:shop/job shop/prod/\n";
+    says("grant host:shop/job shop/prod", 6, corrected).await;
+    says("grant host:shop/job shop/prod/*", 6, corrected).await;
+    says("grant host:shop/job policy:shop/prod", 0, corrected).await;
+    says("grant host:shop/job policy:shop/dev --write", 2, "shop/dev/ --write").await;
+    says("revoke host:shop/job shop/prod", 6, "conclave revoke host:shop/job shop/prod/").await;
+    says("access shop/prod", 6, "conclave access shop/prod/").await;
+    says("app add shop/api -s shop/prod", 6, "app add shop/api --secret shop/prod/").await;
+    says("grant host:shop/job shop/prdo/ --dry-run", 0, "contains no secrets").await;
+    says("grant host:shop/job policy:shop -p create --dry-run", 0, "every secret in shop/").await;
+    says("app add signer -s conjur/", 0, "private keys of CAs").await;
+
+    let key = ok("app add shop/api --secret shop/prod/").await;
+    let as_api = async |line: &str| {
+        let arguments: Vec<_> = line.split(' ').collect();
+        let mut command = cluster.admin_command(cluster.leader().await.client(), &arguments);
+        command.env("CONJUR_AUTHN_LOGIN", "host/shop/api");
+        command.env("CONJUR_AUTHN_API_KEY", key.trim_end());
+        fixture::run(command).await
+    };
+    let denied = as_api("secret create shop/dev/NEW -v two").await.stderr;
+    assert!(denied.contains("conclave grant") && denied.contains("shop/dev/ --write"), "{denied}");
+    let denied = as_api("grant host:shop/api shop/dev/").await.stderr;
+    assert!(denied.contains("every secret in the account"), "{denied}");
+    assert!(ok("access shop/prod/KEY").await.contains("in folder shop/prod/"));
+    assert_eq!(
+        ok("resource permitted-roles folder:shop/prod read").await,
+        ok("resource permitted-roles shop/prod/ read").await
+    );
+    assert_eq!(run_json(cluster, "resource show shop/prod/").await["id"], "dev:folder:shop/prod");
+
+    let granted = run_json(cluster, "grant host:shop/api shop/dev/ --write").await;
+    assert_eq!(granted["granted"], json!(["read", "execute", "update", "create"]));
+    assert_eq!(ok("check shop/dev/ create -r host:shop/api").await, "true\n");
+    says("revoke host:shop/api shop/dev/", 0, "shop/dev/ --privilege ").await;
+    let revoked = run_json(cluster, "revoke host:shop/api shop/dev/ --write").await;
+    assert_eq!(revoked["revoked"], json!(["update", "create"]));
+
+    // Each warning contains the command that removes the next source of access.
+    ok("grant host:shop/api shop/prod/KEY").await;
+    ok("grant group:shop/ops shop/").await;
+    ok("role add-member shop/ops host:shop/api").await;
+    let before = run_json(cluster, "diff --from 0s").await["to"].take();
+    for permit in ["group:shop/ops on shop/", "host:shop/api on variable:shop/prod/KEY"] {
+        ok("grant host:shop/api shop/prod/").await;
+        let message = says("revoke host:shop/api shop/prod/", 0, "still has").await;
+        assert!(message.contains(permit), "{message}");
+        let (_, remedy) = message.split_once("that permit, run: conclave ").unwrap();
+        ok(remedy.lines().next().unwrap()).await;
+    }
+    as_api("secret get shop/prod/KEY").await.assert_exit_code(6);
+    assert!(ok(&format!("access shop/prod/ --at {before}")).await.contains("host:shop/api"));
+    assert!(!ok("access shop/prod/ --at 0s").await.contains("host:shop/api"));
+}
+
+#[tokio::test]
+async fn successful_commands_record_no_failure() {
+    let cluster = DevCluster::start().await;
+    cluster.write("values.yml", "app/db/url: first");
+    cluster.write("prod.env", "PORT=80\n");
+    for command in [
+        "import -v values.yml",
+        "secret create a/b/c/KEY -v one",
+        "secret create top,level -v one",
+        "secret get top,level",
+        "secret set variable:a/b/c/KEY -v two",
+        "secret restore a/b/c/KEY --version 1",
+        "secret import prod.env a/prod",
+        "secret copy a/prod/ a/dev/",
+        "secret diff a/prod a/dev",
+        "secret export a/dev",
+        "run --from a/prod --from a/dev -- true",
+        "app add a/b/web --secret a/b/c/KEY --secret a/prod/",
+        "grant user:bob a/b/c/KEY --write",
+        "grant user:bob a/empty/ --dry-run",
+        "access a/prod/",
+        "revoke user:bob a/b/c/KEY --write",
+        "revoke host:a/b/web a/prod/",
+        "role add-member app/secrets-managers user:bob",
+        "role remove-member app/secrets-managers user:bob",
+        "resource exists variable:nothing",
+        "role exists user:nobody",
+        "watch nothing --after 1 --until 1",
+        "secret delete a/b/c/KEY",
+        "secret delete app/db/url",
+        "undo",
+        "status",
+    ] {
+        run(&cluster, command, 0).await;
+    }
+    // Records reach the trail in order, so this failure marks the end.
+    run(&cluster, "secret get marker", 6).await;
+    let node = cluster.leader().await;
+    let failures = wait_for("the marker is in the audit trail", async || {
+        let output = node.operator_cli(&["audit", "query", "--result", "failure"]).await;
+        if output.assert_success().contains("marker") {
+            Ok(output.stdout)
+        } else {
+            Err(output.stdout)
+        }
+    })
+    .await;
+    assert!(failures.lines().all(|line| line.contains("marker")), "{failures}");
 }

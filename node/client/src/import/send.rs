@@ -18,9 +18,9 @@ use super::policy_files::PolicyFile;
 use super::values::{self, ValueEntry};
 use crate::api::{HttpsClient, Token, escape_segment, parse_response};
 use crate::labels::label;
-use crate::output;
 use crate::progress::Progress;
 use crate::session::Session;
+use crate::{load_warnings, output};
 
 /// Number of values that are sent concurrently.
 pub(super) const IN_FLIGHT: usize = 8;
@@ -119,6 +119,7 @@ pub(super) async fn load_texts(
             .success()
             .map_err(|failure| with_file_position(&step.file, position, &failure))?;
         tally.keys += save_api_keys(keys_file, &body)?;
+        load_warnings::print(&load_warnings::parse(&body));
         if let Some(journal) = &mut journal {
             journal.record_policy(&step.name, &step.branch, &sha256)?;
         }
@@ -250,7 +251,8 @@ async fn send_value(
     entry: &ValueEntry,
 ) -> Result<ValueOutcome, Failure> {
     let id = &entry.id.identifier;
-    let current = unless_refused(current_version(api, token, id).await)?.flatten();
+    let variable = unless_refused(metadata(api, token, id).await)?.unwrap_or_default();
+    let current = current_version(&variable);
     let mut newest = None;
     for (number, value) in entry.versions.iter().filter(|(number, _)| Some(**number) > current) {
         // A rejected version must not leave an outdated value current. The comparison reports the gap.
@@ -262,8 +264,9 @@ async fn send_value(
     if let Some(result) = newest {
         return result.map(|()| ValueOutcome::Set);
     }
-    // Fetching an empty variable would be recorded as a failure in the audit trail.
+    // Fetching an empty or unreadable variable would be recorded as a failure in the audit trail.
     if current.is_some()
+        && variable["privileges"].as_array().is_some_and(|held| held.contains(&json!("execute")))
         && unless_refused(api.secret(token, id, None).await)?.as_ref() == Some(&entry.value)
     {
         return Ok(ValueOutcome::Unchanged);
@@ -279,14 +282,14 @@ fn unless_refused<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
     }
 }
 
-async fn current_version(
-    api: &HttpsClient,
-    token: &Token,
-    id: &str,
-) -> Result<Option<u32>, Failure> {
+async fn metadata(api: &HttpsClient, token: &Token, id: &str) -> Result<Value, Failure> {
     let path =
         format!("/resources/{}/variable/{}", escape_segment(api.account()), escape_segment(id));
-    let resource: Value = parse_response(&api.call(token, Method::GET, &path, &[], None).await?)?;
-    let versions = resource["secrets"].as_array().into_iter().flatten();
-    Ok(versions.filter_map(|one| one["version"].as_u64()?.try_into().ok()).max())
+    let query = [("details", "true".to_owned())];
+    parse_response(&api.call(token, Method::GET, &path, &query, None).await?)
+}
+
+fn current_version(variable: &Value) -> Option<u32> {
+    let versions = variable["secrets"].as_array().into_iter().flatten();
+    versions.filter_map(|one| one["version"].as_u64()?.try_into().ok()).max()
 }
