@@ -94,6 +94,7 @@ pub struct ClientRequest {
     body: Option<(&'static str, Zeroizing<Vec<u8>>)>,
     media_type: Option<&'static str>,
     accepts_base64: bool,
+    prints_warnings: bool,
     timeout: Duration,
     headers: Vec<(&'static str, String)>,
     retry: Retry,
@@ -110,6 +111,7 @@ impl ClientRequest {
             body: None,
             media_type: None,
             accepts_base64: false,
+            prints_warnings: true,
             timeout: DEADLINE,
         }
     }
@@ -185,6 +187,13 @@ impl ClientRequest {
     #[must_use]
     pub fn accepts_base64(mut self) -> Self {
         self.accepts_base64 = true;
+        self
+    }
+
+    /// Ignores the `Warning` headers, for a caller that reports the same warnings from the body.
+    #[must_use]
+    pub(crate) fn without_printed_warnings(mut self) -> Self {
+        self.prints_warnings = false;
         self
     }
 
@@ -489,8 +498,12 @@ impl HttpsClient {
         caller: Caller<'_>,
         ask: ClientRequest,
     ) -> Result<ClientResponse, ConnectionError> {
-        let timeout = ask.timeout;
-        ClientResponse::read(self.build(caller, ask).timeout(timeout).send().await?).await
+        let (timeout, prints_warnings) = (ask.timeout, ask.prints_warnings);
+        let mut response = self.build(caller, ask).timeout(timeout).send().await?;
+        if !prints_warnings {
+            response.headers_mut().remove(WARNING);
+        }
+        ClientResponse::read(response).await
     }
 
     /// The HTTP request, without a time limit or retries.

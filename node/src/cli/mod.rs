@@ -244,6 +244,7 @@ The file secrets.yml maps environment variables to secrets:
 Examples:
   conclave run -- ./server
   conclave run --from app/db -- ./server      # pass every secret under app/db
+  conclave run --from app/common --from app/prod -- ./server
   conclave run --watch -- ./server            # restart when a secret changes
   conclave run --watch --reload HUP -- nginx -g 'daemon off;'")]
     Run(client::RunArgs),

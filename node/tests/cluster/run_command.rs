@@ -117,6 +117,62 @@ async fn from_passes_keys_but_neither_credentials_nor_reserved_names() {
 }
 
 #[tokio::test]
+async fn later_folders_override_earlier_ones_and_each_warning_is_printed_once() {
+    let setup = Setup::start().await;
+    let cli =
+        async |line: &str| setup.cluster.admin_cli(&line.split(' ').collect::<Vec<_>>()).await;
+    let write = async |folder: &str, change: Value| {
+        let request = setup.admin.post(&format!("/folders/{ACCOUNT}/shop%2F{folder}"));
+        assert!(request.json(&change).send().await.status.is_success());
+    };
+    let values = json!({"A": "base", "B": "base", "EMPTY_VALUE": "", "tf_Var": "1", "db/URL": "1"});
+    write("base", json!({ "values": values })).await;
+    write("base", json!({"values": {"BINARY": "/w=="}, "base64": true})).await;
+    write("prod", json!({"values": {"A": "prod"}})).await;
+    write("team", json!({"values": {"B": "team", "C": "team"}})).await;
+
+    let output = cli("run --from shop/base/ --from shop/prod -- env").await;
+    for line in ["A=prod", "B=base", "EMPTY_VALUE=", "TF_VAR=1"] {
+        assert!(output.assert_success().lines().any(|found| found == line), "{line}");
+    }
+    for text in ["BINARY", "shop/base/db/", "tf_Var as TF_VAR"] {
+        assert_eq!(output.stderr.matches(text).count(), 1, "{}", output.stderr);
+    }
+    let kept = cli("run --keep-case --from shop/base -- printenv tf_Var").await;
+    assert!(kept.assert_success() == "1\n" && !kept.stderr.contains("tf_Var"));
+    write("binary", json!({"values": {"A": "/w==", "C": "Yw=="}, "base64": true})).await;
+    let output = cli("run --from shop/base --from shop/binary -- env").await;
+    assert!(!output.assert_success().lines().any(|line| line.starts_with("A=")));
+    // Without a folder permit, an empty folder could be one whose secrets are hidden.
+    cli("run --from shop/base --from shop/local -- env")
+        .await
+        .assert_exit_code(Exit::NotFound as i32);
+
+    let policy = "
+- !permit {role: !host reader, privilege: execute, resources: [!variable shop/team/B, !variable shop/team/C]}
+- !permit
+  role: !host reader
+  privilege: execute
+  resources: [!folder shop/base, !folder shop/prod, !folder shop/local]";
+    setup.admin.load_policy(policy).await;
+    let layers = "--from shop/base --from shop/prod --from shop/local --from shop/team sh -c";
+    let arguments: Vec<_> = layers.split(' ').chain(["echo got $A $B; exec cat"]).collect();
+    let daemon = setup.watch("log", &arguments);
+    setup.wait_for(&["log"], "got prod team").await;
+    cli("revoke host:reader shop/team/B -p execute").await.assert_success();
+    setup.wait_for(&["log"], "B can no longer be read").await;
+    write("prod", json!({"delete": ["A"]})).await;
+    setup.wait_for(&["log"], "got base team").await;
+    write("local", json!({"values": {"A": "local"}})).await;
+    setup.wait_for(&["log"], "got local team").await;
+    drop(daemon);
+    let log = setup.read("log");
+    for text in ["BINARY", "shop/base/db/", "tf_Var", "shop/local/ has no secrets"] {
+        assert_eq!(log.matches(text).count(), 1, "{log}");
+    }
+}
+
+#[tokio::test]
 async fn watch_applies_each_change_once_and_outlasts_a_missing_privilege() {
     let setup = Setup::start().await;
     setup.put(json!({"key-a": "1", "key-b": "1"})).await;
@@ -145,7 +201,7 @@ async fn watch_applies_each_change_once_and_outlasts_a_missing_privilege() {
     let revoke = revoke.body("- !revoke {role: !group kv/readers, member: !host reader}");
     revoke.send().await.assert_status(StatusCode::CREATED);
     setup.put(json!({"key-a": "3", "key-b": "3", "key-c": "3"})).await;
-    setup.wait_for(&logs, "warning").await;
+    setup.wait_for(&logs, "cannot refresh").await;
     setup.admin.load_policy("- !grant {role: !group kv/readers, member: !host reader}").await;
     setup.wait_for(&logs, "got 33").await;
 

@@ -26,9 +26,13 @@ pub struct RunArgs {
     /// Replace $NAME with VALUE in the file's entries. Can be repeated.
     #[arg(short = 'D', long, value_name = "NAME=VALUE", value_parser = parse_definition)]
     define: Vec<(String, String)>,
-    /// Set an environment variable for each secret directly under this path. Can be repeated.
+    /// Set an environment variable for each secret directly in this folder. Can be repeated, and later folders
+    /// override earlier ones.
     #[arg(long, value_name = "PATH", value_parser = parse_path, requires = "command")]
     pub(super) from: Vec<String>,
+    /// With --from, use the names of the secrets as they are, instead of converting them to uppercase.
+    #[arg(long, requires = "from")]
+    pub(super) keep_case: bool,
     /// Update the files and restart the command when a secret changes.
     #[arg(long)]
     pub(super) watch: bool,

@@ -11,6 +11,7 @@ mod entry;
 mod format;
 mod group_probe;
 mod keys;
+mod layer;
 mod manifest;
 mod outage;
 mod process;
@@ -92,7 +93,7 @@ async fn fetch<'a>(
         manifest.variables().into_iter().partition(|id| id.starts_with(DYNAMIC_PREFIX));
     // Static secrets are read first, so that no database user is created if one is missing.
     let mut batches = Batch::read_all(server, &static_ids).await?;
-    let mut keys = Keys::new(&args.from, &manifest.environment);
+    let mut keys = Keys::new(&args.from, args.keep_case, &manifest.environment);
     keys.read(server).await?;
     let mut renewals = Vec::new();
     for id in dynamic_ids {

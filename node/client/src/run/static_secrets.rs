@@ -93,7 +93,7 @@ impl StaticSecrets<'_> {
     pub(super) fn publish(&self, values: &watch::Sender<Values>) {
         values.send_modify(|values| {
             values.variables = self.batches.iter().flat_map(|batch| batch.values.clone()).collect();
-            values.keys.clone_from(&self.keys.values);
+            values.keys = self.keys.values();
         });
     }
 
