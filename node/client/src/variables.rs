@@ -10,12 +10,17 @@ use conclave_domain::id::{IDENTIFIER_BYTES_MAX, ResourceKind};
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
+use crate::folders::copy::{CopyArgs, copy};
+use crate::folders::diff::{DiffFoldersArgs, diff};
+use crate::folders::export::{ExportFolderArgs, export};
+use crate::folders::import::{ImportFolderArgs, import};
 use crate::output::{self, OutputFormat};
 use crate::resources::{ListFilter, list_kind};
 use crate::session::Session;
+use crate::variable_create::{self, CreateArgs};
 use crate::variable_delete::{self, DeleteArgs};
 use crate::variable_destroy::{self, DestroyArgs};
-use crate::variable_writes::{self, CreateArgs, RestoreArgs, SetArgs};
+use crate::variable_writes::{self, RestoreArgs, SetArgs};
 use crate::{batch, lookup};
 
 /// Create, read and update secrets.
@@ -35,11 +40,14 @@ When you request several secrets, binary values are printed as {\"base64\": …}
 Examples:
   conclave variable set app/db/password               # Prompt for the value
   conclave variable set app/tls/key -f key.pem        # Store the exact contents of a file
-  pwgen -s 40 1 | tr -d '\\n' | conclave variable set app/db/password -f -")]
+  conclave variable set app/db/password --generate    # Generate a random value")]
     Set(SetArgs),
     /// List the secrets that are visible to you.
     List(ListFilter),
     /// Create a secret and set its first value. Fails if the secret already has a value.
+    ///
+    /// The secret is added to its folder, which requires write access to that folder. With --branch or --print, or if
+    /// its ID contains no slash, it is declared in a policy instead.
     #[command(after_help = "\
 Examples:
   conclave variable create shop/db/password               # Prompt for the value
@@ -69,6 +77,32 @@ Examples:
   conclave variable destroy app/old-token --deleted
   conclave variable destroy app/db/password --status")]
     Destroy(DestroyArgs),
+    /// Import a dotenv, JSON or YAML file into a folder. Either all keys are written, or none.
+    #[command(after_help = "\
+Examples:
+  conclave variable import .env shop/dev
+  conclave variable import .env shop/dev --overwrite --dry-run
+  conclave variable import - shop/dev --format json < secrets.json")]
+    Import(ImportFolderArgs),
+    /// Export the secrets of a folder as dotenv or JSON.
+    #[command(after_help = "\
+Examples:
+  conclave variable export shop/dev --out .env
+  conclave variable export shop/dev --format json")]
+    Export(ExportFolderArgs),
+    /// Compare two folders, without showing their values.
+    #[command(after_help = "\
+Examples:
+  conclave variable diff shop/dev shop/prod
+  conclave variable diff shop/staging shop/prod --exit-code")]
+    Diff(DiffFoldersArgs),
+    /// Copy a secret, or all secrets of a folder.
+    #[command(after_help = "\
+Examples:
+  conclave variable copy shop/dev/API_KEY shop/prod/              # Keep the name
+  conclave variable copy shop/dev/API_KEY shop/dev/OLD_API_KEY    # Use another name
+  conclave variable copy shop/dev/ shop/staging/ --skip-existing  # Copy what is missing")]
+    Copy(CopyArgs),
 }
 
 /// Arguments of `variable get`.
@@ -98,10 +132,14 @@ pub async fn variable(command: VariableCommand, output: OutputFormat) -> Result<
         VariableCommand::Get(args) => get(&args, output).await,
         VariableCommand::Set(args) => variable_writes::set(args, output).await,
         VariableCommand::List(filter) => list_kind(Some("variable"), filter, output).await,
-        VariableCommand::Create(args) => variable_writes::create(args, output).await,
+        VariableCommand::Create(args) => variable_create::create(args, output).await,
         VariableCommand::Restore(args) => variable_writes::restore(args, output).await,
         VariableCommand::Destroy(args) => variable_destroy::destroy(args, output).await,
         VariableCommand::Delete(args) => variable_delete::delete(args, output).await,
+        VariableCommand::Import(args) => import(args, output).await,
+        VariableCommand::Export(args) => export(args, output).await,
+        VariableCommand::Diff(args) => diff(args, output).await,
+        VariableCommand::Copy(args) => copy(args, output).await,
     }
 }
 

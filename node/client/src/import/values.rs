@@ -17,6 +17,7 @@ use zeroize::Zeroizing;
 
 use super::yaml::{self, YamlNode, YamlValue};
 use crate::ids::FullId;
+use crate::output::{shell_word, with_hint};
 
 /// The values of a variable by version number.
 pub(super) type Versions = BTreeMap<u32, Zeroizing<Vec<u8>>>;
@@ -44,7 +45,8 @@ pub(super) fn parse(
 ) -> Result<Vec<ValueEntry>, Failure> {
     let is_json = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("json"));
     let raw = if is_json { from_json(text) } else { from_yaml(text) };
-    let raw = raw.map_err(|(line, error)| error_at(path, line, &error))?;
+    let raw =
+        raw.map_err(|(line, error)| with_dotenv_hint(error_at(path, line, &error), path, text))?;
     let mut entries = Vec::with_capacity(raw.len());
     let mut seen = std::collections::HashMap::with_capacity(raw.len());
     for RawEntry { id: text, value, line } in raw {
@@ -66,6 +68,20 @@ pub(super) fn parse(
         entries.push(ValueEntry { id, value, versions: Versions::new(), line });
     }
     Ok(entries)
+}
+
+/// Points to the right command if the first entry of the file has the form `KEY=value`.
+fn with_dotenv_hint(failure: Failure, path: &Path, text: &str) -> Failure {
+    let first = text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
+    let key = first.and_then(|line| line.split_once('=')).map(|(key, _)| key);
+    if key.is_none_or(|key| key.contains(": ") || key.contains(['{', '"'])) {
+        return failure;
+    }
+    let file = shell_word(&path.to_string_lossy());
+    with_hint(
+        &failure,
+        format!("To import a .env file, run `conclave secret import {file} FOLDER`."),
+    )
 }
 
 /// An error at a line of a file.
