@@ -65,9 +65,11 @@ async fn secrets_are_created_listed_and_restored_without_yaml() {
     assert!(error("policy update -b shop bad.yml", 0).await.contains("dev:group:shop/x"));
     error("policy load -b shop", 2).await;
     error("policy load -b shop bad.yml -f bad.yml", 2).await;
+    ok("variable create shop/declared -v one --branch shop").await;
     cluster.write("new.yml", "- !group g");
     let summary = ok("policy replace dev:policy:shop new.yml --dry-run --summary").await;
-    assert!(summary.contains("delete  variable:shop/pin"), "{summary}");
+    assert!(summary.contains("delete  variable:shop/declared"), "{summary}");
+    assert!(!summary.contains("shop/pin"), "{summary}");
     cluster.write("delete.yml", "- !delete {record: !variable pin}");
     ok("policy update shop delete.yml").await;
     error("variable get shop/pin", 6).await;
@@ -209,14 +211,16 @@ async fn successful_commands_record_no_failure() {
         "role remove-member app/secrets-managers user:bob",
         "resource exists variable:nothing",
         "role exists user:nobody",
-        "watch nothing --after 1 --until 1",
         "secret delete a/b/c/KEY",
         "secret delete app/db/url",
         "undo",
         "status",
     ] {
-        run(&cluster, command, 0).await;
+        let (_, notes) = run(&cluster, command, 0).await;
+        assert!(!notes.contains("was ignored"), "{command}: {notes}");
     }
+    let now = run_json(&cluster, "diff --from 0s").await["to"].take();
+    run(&cluster, &format!("watch nothing --after {now} --until {now}"), 0).await;
     // Records reach the trail in order, so this failure marks the end.
     run(&cluster, "secret get marker", 6).await;
     let node = cluster.leader().await;

@@ -27,6 +27,7 @@ mod recovery;
 mod reports;
 mod retries;
 mod run_command;
+mod secret_folders;
 mod settings;
 mod site_operations;
 mod status;

@@ -80,7 +80,7 @@ fn listed_node(cluster: &DevCluster, name: &str) -> Value {
 }
 
 /// Runs the examples in one shell, with the variables that `conclave dev` prints.
-async fn run_examples(cluster: &DevCluster, node: &str, page: &str) {
+pub(crate) async fn run_examples(cluster: &DevCluster, node: &str, page: &str) {
     assert!(page.contains(" # prints "), "the page states no results");
     let home = tempfile::tempdir().unwrap();
     let binaries = Path::new(env!("CARGO_BIN_EXE_conclave")).parent().unwrap();

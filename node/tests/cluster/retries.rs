@@ -10,6 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::fixture::{ACCOUNT, DevCluster, Output, conclave, run};
 
 const UNAVAILABLE: &str = "503 Service Unavailable";
+const NOT_FOUND: &str = "404 Not Found";
 /// Closes the connection instead of responding.
 const LOST: &str = "";
 
@@ -43,11 +44,12 @@ async fn command_succeeds_while_the_load_balancer_still_routes_to_the_killed_lea
 
 #[tokio::test]
 async fn write_is_repeated_with_the_same_idempotency_key() {
-    let responses = &[LOST, UNAVAILABLE, "502 Bad Gateway", "201 Created"];
+    // The first request looks up the current version.
+    let responses = &[NOT_FOUND, LOST, UNAVAILABLE, "502 Bad Gateway", "201 Created"];
     let (output, keys) = against_mock("secret set token -v x", responses).await;
     output.assert_success();
-    assert!(keys[0].is_some());
-    assert_eq!(keys, vec![keys[0].clone(); responses.len()]);
+    assert!(keys[1].is_some());
+    assert_eq!(keys[1..], vec![keys[1].clone(); responses.len() - 1]);
 }
 
 #[tokio::test]
@@ -62,6 +64,15 @@ async fn unsafe_and_hopeless_requests_are_sent_once() {
         let (output, keys) = against_mock(line, responses).await;
         output.assert_exit_code(8);
         assert_eq!(keys, [None], "{line}");
+    }
+}
+
+#[tokio::test]
+async fn folder_commands_ask_to_upgrade_a_server_without_their_routes() {
+    for line in ["import - a", "export a", "diff a b", "copy a/ b/"] {
+        let (output, _) = against_mock(&format!("secret {line}"), &[NOT_FOUND, NOT_FOUND]).await;
+        output.assert_exit_code(6);
+        assert!(output.stderr.contains("upgrade the server"), "{}", output.stderr);
     }
 }
 

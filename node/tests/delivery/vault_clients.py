@@ -7,6 +7,7 @@ import os
 import sys
 
 import vault_external_secrets
+import vault_folders
 import vault_hvac
 import vault_logins
 from vault_page import DEADLINE_S, Machine, admin, deploy, example, log_in, shop, spring, vault_agent
@@ -104,6 +105,7 @@ run_all([
     *(Case(case, name, name=f"{name}_{case.__name__}") for name in ("vault", "bao")
       for case in (reads_ordinary_variables_but_cannot_write_them, puts_patches_deletes_and_rolls_back)),
     *vault_hvac.CASES,
+    *vault_folders.CASES,
     opentofu_applies_changes_and_destroys,
     *vault_external_secrets.CASES,
     *after_first_example(templates_render_at_a_follower_without_voters_and_follow_changes),
