@@ -14,6 +14,15 @@ pub struct Changes {
     pub topics: Vec<String>,
 }
 
+/// A folder on which the user holds a permit.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ConsoleFolder {
+    /// Whether the user can add secrets to it.
+    pub can_create: bool,
+    /// The path, without a trailing slash.
+    pub path: String,
+}
+
 /// The login methods available to a browser without a session.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ConsoleLoginMethods {
@@ -67,6 +76,9 @@ pub struct ConsoleSession {
     pub details: Option<ConsoleSessionDetails>,
     /// Seconds until the session expires.
     pub ends_in: i64,
+    /// The first 100 folders on which the user holds a permit. They may be empty.
+    #[serde(default)]
+    pub folders: Vec<ConsoleFolder>,
     /// The URL of the leader.
     pub leader_url: Option<String>,
     /// The user's login name.

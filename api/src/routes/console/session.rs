@@ -13,16 +13,19 @@ use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::settings::Settings;
 use conclave_api_types::console::{
-    ConsoleLoginMethods, ConsoleSession, ConsoleSessionDetails, LoginMethod, VisiblePages,
+    ConsoleFolder, ConsoleLoginMethods, ConsoleSession, ConsoleSessionDetails, LoginMethod,
+    VisiblePages,
 };
 use conclave_authn::Registry;
 use conclave_authn::oidc::code_flow::OidcCodeConfig;
 use conclave_domain::cluster_ca::ROOT_CA;
 use conclave_domain::id::{AccountName, ResourceId, ResourceKind};
 use conclave_domain::issuer::ISSUERS_POLICY;
-use conclave_domain::rbac;
 use conclave_domain::state::State;
+use conclave_domain::{folder, folder_write, rbac};
 use conclave_policy::dynamic::DYNAMIC_PREFIX;
+
+const FOLDERS_MAX: usize = 100;
 
 /// Refuses requests of other sites.
 pub(super) fn require_page(call: &RequestContext) -> Result<(), ApiError> {
@@ -110,6 +113,7 @@ pub(super) async fn document(
     let ways = ways(call, logins, &caller.account)?;
     let settings = call.services.settings();
     let sees = call.with_unauthenticated_view(|view| Ok(sight(view.state, &caller, &settings)))?;
+    let folders = call.with_unauthenticated_view(|view| Ok(folders(view.state, &caller)))?;
     let wants_details = call.query.has("details");
     let details = call.with_unauthenticated_view(|view| {
         Ok(wants_details.then(|| details(view.state, &caller)))
@@ -122,6 +126,7 @@ pub(super) async fn document(
         ends_in: session.seconds_left(call.now),
         ways: way_documents(call, &caller.account, &ways),
         sees,
+        folders,
         details,
         takes_writes: call.services.check_takes_writes().is_ok(),
         leader_url: call.services.proposer.status().leader_url,
@@ -149,6 +154,22 @@ fn groups(state: &State, caller: &VerifiedToken) -> Vec<String> {
     }
     let groups = roles.iter().filter(|role| role.kind() == ResourceKind::Group);
     groups.map(ToString::to_string).collect()
+}
+
+/// An empty folder is in no list of resources, so the console could not find it otherwise.
+fn folders(state: &State, caller: &VerifiedToken) -> Vec<ConsoleFolder> {
+    let subject = caller.as_subject();
+    let has_permit = |id: &&ResourceId| {
+        folder::PRIVILEGES
+            .iter()
+            .any(|name| rbac::folder_permit(state, subject, name, id).is_some())
+    };
+    let permitted = state.folders(&caller.account).filter(has_permit).take(FOLDERS_MAX);
+    let documents = permitted.map(|id| ConsoleFolder {
+        can_create: folder_write::may_create(state, subject, id),
+        path: id.identifier().to_owned(),
+    });
+    documents.collect()
 }
 
 /// Which pages have something for a caller, so that the console offers no others. Their routes check for
