@@ -1,6 +1,7 @@
 // The frame of the console: log-in, navigation, search, session. Pages are loaded when opened.
 
 import { address, go, link } from './lib/address.js';
+import { setProofPrompt } from './lib/api.js';
 import { loadHealth, staleNotice, verdict } from './lib/health.js';
 import { Dialog, Icon } from './lib/layout.js';
 import { followChanges, followEvents } from './lib/live.js';
@@ -19,6 +20,8 @@ import { h, html, render, signal, useEffect, useLayoutEffect, useRef, useState }
 const PAGES = [
   { name: 'overview', title: 'Overview', icon: 'home', load: async () => (await import('./pages/overview.js')).Overview },
   { name: 'secrets', title: 'Secrets', icon: 'key', load: async () => (await import('./pages/secrets.js')).Secrets },
+  { name: 'folder', of: 'secrets', load: async () => (await import('./pages/folder.js')).FolderPage },
+  { name: 'compare', title: 'Compare folders', of: 'secrets', load: async () => (await import('./pages/compare.js')).Compare },
   { name: 'secret', of: 'secrets', load: async () => (await import('./pages/secret.js')).Secret },
   { name: 'identities', title: 'Identities', icon: 'users', needs: 'identities', load: async () => (await import('./pages/identities.js')).Identities },
   { name: 'identity', of: 'identities', load: async () => (await import('./pages/identities.js')).Identity },
@@ -39,7 +42,7 @@ const PAGES = [
   { name: 'account', title: 'Account', load: async () => (await import('./pages/account.js')).Account },
   { name: 'enable-monitoring', title: 'Enable monitoring', of: 'overview', load: async () => (await import('./forms/enable-monitoring.js')).EnableMonitoring },
   { name: 'new-secret', title: 'Create secret', of: 'secrets', load: async () => (await import('./pages/new-secret.js')).NewSecret },
-  { name: 'import-secrets', title: 'Import .env file', of: 'secrets', load: async () => (await import('./pages/import-secrets.js')).ImportSecrets },
+  { name: 'import-secrets', title: 'Import secrets', of: 'secrets', load: async () => (await import('./pages/import-secrets.js')).ImportSecrets },
   { name: 'deleted', title: 'Recently deleted', of: 'secrets', load: async () => (await import('./pages/history.js')).Deleted },
 ];
 
@@ -238,6 +241,7 @@ addEventListener('keydown', (event) => {
   }
 });
 
+setProofPrompt(async () => (await import('./forms/reauthentication.js')).askForProof());
 setTheme(localStorage.getItem('conclave.theme') ?? '');
 const root = /** @type {HTMLElement} */ (document.getElementById('app'));
 root.replaceChildren();

@@ -2,6 +2,7 @@
 
 import { go, link } from '../lib/address.js';
 import { useAction } from '../lib/api.js';
+import { baseName, changeFolder, folderLink, isFolderPath, notice, parentOf } from '../lib/folders.js';
 import { Field, FormDialog } from '../lib/form.js';
 import { split } from '../lib/parts.js';
 import { ChangePreview, usePolicyChange } from '../lib/policy-change.js';
@@ -15,31 +16,43 @@ function describe(kind) {
   return { title: `Delete ${kind}`, list, scope: `the ${kind} and everything that it owns` };
 }
 
+/** A secret that no policy declares can be deleted without a policy load. @param {Resource} resource */
+function isDeletedInFolder({ id, policy, privileges }) {
+  const [kind, name] = split(id);
+  return kind === 'variable' && !policy && isFolderPath(parentOf(name)) && Boolean(privileges?.includes('update'));
+}
+
 /** @param {{resource?: Resource}} props */
 export function DeleteButton({ resource }) {
   const [isOpen, setOpen] = useState(false);
-  if (!resource || !hasPolicyPrivilege(resource, 'update')) return null;
+  if (!resource || !(isDeletedInFolder(resource) || hasPolicyPrivilege(resource, 'update'))) return null;
   return html`<button type="button" class="danger" onClick=${() => setOpen(true)}>${describe(split(resource.id)[0]).title}</button>
-    ${isOpen && h(DeleteDialog, { id: resource.id, close: () => setOpen(false) })}`;
+    ${isOpen && h(DeleteDialog, { id: resource.id, needsLoad: !isDeletedInFolder(resource), close: () => setOpen(false) })}`;
 }
 
-/** @param {{id: string, close: () => void}} props */
-function DeleteDialog({ id, close }) {
+/** @param {{id: string, needsLoad: boolean, close: () => void}} props */
+function DeleteDialog({ id, needsLoad, close }) {
   const [kind, name] = split(id);
   const { title, list, scope } = describe(kind);
   const [typed, setTyped] = useState('');
-  const change = usePolicyChange([{ op: 'delete', id }]);
+  const change = usePolicyChange(needsLoad ? [{ op: 'delete', id }] : []);
   async function submit() {
-    await change.apply();
-    go(list);
+    if (needsLoad) {
+      await change.apply();
+      go(list);
+    } else {
+      const { index } = await changeFolder(parentOf(name), { delete: [baseName(name)] });
+      notice.value = { path: parentOf(name), text: `Deleted ${baseName(name)}.`, index };
+      go(folderLink(parentOf(name)));
+    }
   }
   // A name can contain a newline, which cannot be typed into the field.
   const isConfirmed = typed.replace(/\s/g, '') === name.replace(/\s/g, '');
   return h(
     FormDialog,
-    { title, text: 'Delete', isDanger: true, action: useAction(), isReady: change.isReady && isConfirmed, submit, close },
-    html`<p>This deletes ${scope}. Unless undo is disabled, you can revert this on the History page for a limited time.</p>`,
+    { title, text: 'Delete', isDanger: true, action: useAction(), isReady: (!needsLoad || change.isReady) && isConfirmed, submit, close },
+    html`<p>This deletes ${scope}. Unless undo is disabled, you can revert this for a limited time.</p>`,
     h(Field, { label: `Type ${name} to confirm`, required: true, value: typed, onChange: setTyped }),
-    h(ChangePreview, { change }),
+    needsLoad && h(ChangePreview, { change }),
   );
 }

@@ -11,6 +11,9 @@ import { GrantAccess, RevokeAccess, revocable } from './secret-dialogs.js';
 
 const PRIVILEGES = { execute: 'Read', update: 'Write', read: 'View metadata' };
 
+/** @param {string} id */
+const isFolder = (id) => split(id)[0] === 'folder';
+
 /** @param {PageProps & {secret: Resource}} props */
 export function AccessCard({ address: { rest: name, query }, secret }) {
   const privilege = query.get('privilege') ?? 'execute';
@@ -29,7 +32,7 @@ export function AccessCard({ address: { rest: name, query }, secret }) {
 
   /** @param {Access['roles'][0]} access */
   function revokeButton({ role, chain }) {
-    if (!revocable(secret, role).length) return chain[0]?.grant === 'permit' && soft('Managed in another policy');
+    if (!revocable(secret, role).length) return chain[0]?.grant === 'permit' && soft(isFolder(chain[0].of) ? 'Managed on the folder' : 'Managed in another policy');
     return html`<button type="button" class="small danger" aria-label="Revoke ${split(role).join(' ')}" onClick=${() => setRevoking(role)}>Revoke</button>`;
   }
   /** @param {Access['roles'][0]} one */
@@ -59,7 +62,7 @@ export function AccessCard({ address: { rest: name, query }, secret }) {
     shown({ from: found, show }),
     h(Command, { text: `conclave access ${quoted(`variable:${name}`)} ${quoted(privilege)}${at && ` --at ${at}`}` }),
     isGranting && h(GrantAccess, { secret, report, close: () => setGranting(false) }),
-    revoking && h(RevokeAccess, { secret, report, role: revoking, inherited, close: () => setRevoking('') }),
+    revoking && h(RevokeAccess, { resource: secret, report, role: revoking, inherited, close: () => setRevoking('') }),
   );
 }
 
@@ -69,11 +72,12 @@ const declaredIn = ({ chain }) => [...new Set(chain.flatMap(({ policy }) => (pol
 /** @param {Access['roles'][0]} props */
 function Chain({ chain, is_partly_hidden: isHidden, is_truncated: isTruncated, has_other_chains: hasOthers }) {
   const steps = chain.map(({ grant, of }) => {
-    if (grant === 'permit') return 'Direct grant';
+    if (grant === 'permit') return isFolder(of) ? html`Permit on ${h(IdLink, { id: of })}` : 'Direct grant';
     return html`${grant === 'owner' ? 'Owner' : 'Member'} of ${split(of)[0] === 'variable' ? 'this secret' : h(IdLink, { id: of })}`;
   });
-  // After a membership, the final grant goes without saying.
-  if (chain.length > 1 && chain.at(-1)?.grant === 'permit') steps.pop();
+  // After a membership, a final grant on the secret itself goes without saying.
+  const last = chain.at(-1);
+  if (chain.length > 1 && last?.grant === 'permit' && !isFolder(last.of)) steps.pop();
   if (isHidden) steps.push(soft('Memberships that you are not permitted to view'));
   if (isTruncated) steps.push(soft(`Only the first ${chain.length} grants are shown`));
   return html`<ol class="steps">${steps.map((step) => html`<li>${step}</li>`)}</ol>

@@ -1,4 +1,4 @@
-// The dialogs that grant or revoke access to a secret.
+// The dialogs that grant or revoke access to a secret, and revoke it on a folder.
 
 import { useAction } from '../lib/api.js';
 import { Field, FormDialog, NOTHING_PICKED, Picker, useDraft } from '../lib/form.js';
@@ -36,18 +36,21 @@ export function GrantAccess({ secret, close, report }) {
   );
 }
 
-/** The role's direct permissions that come from a policy that the user may update. @param {Resource} secret @param {string} role */
-export const revocable = (secret, role) =>
-  secret.permissions.filter((one) => one.role === role && secret.policy_privileges?.[one.policy ?? '']?.includes('update'));
+/** The role's direct permissions that come from a policy that the user may update. @param {Resource} resource @param {string} role */
+export const revocable = (resource, role) =>
+  resource.permissions.filter((one) => one.role === role && resource.policy_privileges?.[one.policy ?? '']?.includes('update'));
 
-/** @param {AccessProps & {role: string, inherited: string[]}} props `inherited`: privileges known to have another source */
-export function RevokeAccess({ secret, role, inherited, close, report }) {
-  const [granted] = useState(revocable(secret, role).map((one) => one.privilege));
+/**
+ * @param {Omit<AccessProps, 'secret'> & {resource: Resource, role: string, inherited: string[]}} props
+ *   `inherited`: privileges known to have another source
+ */
+export function RevokeAccess({ resource, role, inherited, close, report }) {
+  const [granted] = useState(revocable(resource, role).map((one) => one.privilege));
   const [privileges, setPrivileges] = useState(granted);
-  const change = usePolicyChange(privileges.length ? [{ op: 'deny', role, privileges, resource: secret.id }] : []);
+  const change = usePolicyChange(privileges.length ? [{ op: 'deny', role, privileges, resource: resource.id }] : []);
   const name = split(role).join(' ');
   const kept = (change.isReady && keptPrivileges(change, role, privileges)) || inherited;
-  const remains = kept.length ? `The ${name} keeps access (${kept.join(', ')}) through a group, a layer or ownership.` : '';
+  const remains = kept.length ? `The ${name} keeps access (${kept.join(', ')}) through a folder, a group, a layer or ownership.` : '';
   async function submit() {
     await change.apply();
     report(`Revoked the direct grant to ${name}. ${remains}`);
@@ -60,7 +63,7 @@ export function RevokeAccess({ secret, role, inherited, close, report }) {
         <legend>Privileges to revoke from ${name}</legend>
         ${granted.map((one) => html`<label class="check"><input type="checkbox" checked=${privileges.includes(one)} onChange=${() => toggle(one)} />${one}</label>`)}
       </fieldset>
-      ${remains && html`<p class="callout warn" role="alert">${remains} To remove that access, review the memberships of ${h(IdLink, { id: role })}.</p>`}`,
+      ${remains && html`<p class="callout warn" role="alert">${remains} To remove that access, review the page of ${h(IdLink, { id: role })}.</p>`}`,
     h(ChangePreview, { change }),
   );
 }

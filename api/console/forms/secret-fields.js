@@ -17,29 +17,33 @@ const generate = () => Array.from(crypto.getRandomValues(new Uint8Array(24)), (b
 /** @param {string} text @param {() => void} onClick */
 const smallButton = (text, onClick) => html`<button type="button" class="small" onClick=${onClick}>${text}</button>`;
 
-/** @param {{text: string, onChange: (file: UploadedFile) => void}} props */
-export function FileButton({ text, onChange }) {
+/** Returns the `view` to put into a form, `open`, which lets the user choose a file, and `read`. @param {(file: UploadedFile) => void} onChange */
+export function useFileReader(onChange) {
   const input = useRef(/** @type {HTMLInputElement | null} */ (null));
   const action = useAction();
-  /** @param {{target: HTMLInputElement}} event */
-  const read = ({ target }) =>
+  /** @param {File} [file] */
+  const read = (file) =>
     action.run(async () => {
-      const file = target.files?.[0];
-      // Otherwise the same file could not be chosen again after it was corrected.
-      target.value = '';
       if (!file) return;
       if (file.size > FILE_MIB_MAX * 2 ** 20) throw formError(`${file.name} is larger than ${FILE_MIB_MAX} MiB. Choose a smaller file.`);
       onChange({ name: file.name, bytes: new Uint8Array(await file.arrayBuffer()) });
     });
-  return html`<button type="button" class="small" onClick=${() => input.current?.click()}>${h(Icon, { name: 'upload' })}${text}</button>
-    <input ref=${input} type="file" hidden onChange=${read} />${action.error && h(Result, { of: action })}`;
+  /** @param {FieldEvent} event */
+  function chosen({ target }) {
+    void read(target.files?.[0]);
+    // Otherwise the same file could not be chosen again after it was corrected.
+    target.value = '';
+  }
+  const view = html`<input ref=${input} type="file" hidden onChange=${chosen} />${action.error && h(Result, { of: action })}`;
+  return { view, read, open: () => input.current?.click() };
 }
 
 /**
  * A masked text area, because a password input would drop the newlines of a pasted key.
- * @param {{label: string, value: SecretInput, onChange: (value: SecretInput) => void}} props
+ * @param {{label: string, value: SecretInput, mayBeEmpty?: boolean, onChange: (value: SecretInput) => void}} props
  */
-export function ValueField({ label, value: { text, file }, onChange }) {
+export function ValueField({ label, value: { text, file }, mayBeEmpty, onChange }) {
+  const reader = useFileReader((chosen) => onChange({ text, file: chosen }));
   const [isVisible, setVisible] = useState(false);
   useEffect(() => {
     if (!text) setVisible(false);
@@ -67,10 +71,10 @@ export function ValueField({ label, value: { text, file }, onChange }) {
     : { value: text.replace(/\r\n?/g, '\n'), class: isVisible ? '' : 'masked', onPaste };
   return h(
     Field,
-    { label, rows: 3, required: true, onChange: setText, ...content },
+    { label, rows: 3, required: !mayBeEmpty, onChange: setText, ...content },
     html`<div class="buttons">
         ${smallButton('Generate', () => setText(generate()))}
-        ${h(FileButton, { text: 'Upload file', onChange: (chosen) => onChange({ text, file: chosen }) })}
+        <button type="button" class="small" onClick=${reader.open}>${h(Icon, { name: 'upload' })}Upload file</button>${reader.view}
         ${file ? smallButton('Remove file', () => setText(text)) : smallButton(isVisible ? 'Mask' : 'Unmask', () => setVisible(!isVisible))}
         ${!file && text && html`<span class="hint">${counted([...text].length, 'character')}${lines > 1 && `, ${lines} lines`}</span>`}
       </div>
@@ -84,15 +88,17 @@ export function ValueField({ label, value: { text, file }, onChange }) {
 }
 
 /**
- * Suggests the user's own policies, unless any path is allowed.
+ * Suggests the user's own folders and policies, unless any path is allowed.
  * @param {{label: string, hint: string, value: string, onChange: (value: string) => void, required?: boolean}} props
  */
 export function PathField({ hint, ...props }) {
   const { data: policies = [] } = useLoaded('', async (signal) => {
-    if (session.value?.sees.root_policy) return [];
+    if (session.value?.sees.root_policy || !session.value?.sees.creates) return [];
     const options = { accept: 'application/x.secretsmgr.v2beta+json', query: { limit: 5 }, signal };
     const { branches } = /** @type {Branches} */ (await get(`/branches/${part(account.value)}`, options));
     return branches.map(({ branch, name }) => `${branch}/${name}/`.replace(/^\/+/, ''));
   });
-  return h(Field, { ...props, hint: policies.length ? `Start with the path of a policy that you manage, such as ${policies.join(' or ')}` : hint });
+  const folders = session.value?.sees.root_policy ? [] : (session.value?.folders ?? []).filter((one) => one.can_create);
+  const paths = [...new Set([...folders.map(({ path }) => `${path}/`), ...policies])].slice(0, 5);
+  return h(Field, { ...props, hint: paths.length ? `Start with a path that you can write to, such as ${paths.join(' or ')}` : hint });
 }

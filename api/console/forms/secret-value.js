@@ -5,38 +5,19 @@ import { useAction } from '../lib/api.js';
 import { Diff } from '../lib/diff.js';
 import { Field, FormDialog, Submit, download, useDraft } from '../lib/form.js';
 import { Command, Icon, Result, local, quoted, soft } from '../lib/parts.js';
-import { readValue, valueBody, writeValue } from '../lib/secrets.js';
-import { stage } from '../lib/session.js';
-import { h, html, useLayoutEffect, useRef, useState } from '../lib/ui.js';
+import { useRevealed } from '../lib/revealed.js';
+import { readText, readValue, valueBody, writeValue } from '../lib/secrets.js';
+import { h, html, useRef } from '../lib/ui.js';
 import { NO_VALUE, ValueField } from './secret-fields.js';
 
-const SHOWN_MS = 30_000;
-
-/** Values on the page. They go after a time, when the tab is left, and when the session ends. @param {number} version */
-function useRevealed(version) {
-  const [revealed, setRevealed] = useState({ version, values: /** @type {string[]} */ ([]) });
-  const setValues = (/** @type {string[]} */ values) => setRevealed({ version, values });
-  const isOver = stage.value !== 'in' || revealed.version !== version;
-  useLayoutEffect(() => {
-    if (!revealed.values.length) return;
-    const hide = () => setValues([]);
-    const timer = setTimeout(hide, isOver || document.hidden ? 0 : SHOWN_MS);
-    document.addEventListener('visibilitychange', hide);
-    return () => {
-      clearTimeout(timer);
-      document.removeEventListener('visibilitychange', hide);
-    };
-  }, [revealed, isOver]);
-  return { values: isOver ? [] : revealed.values, setValues };
-}
-
 /**
- * Values are fetched only on request, because each read is audited.
  * @param {{name: string, version: number, versions: SecretVersion[], refresh: () => void, restore?: () => void}} props
  *   version 0 is whichever is current
  */
 export function Value({ name, version, versions, refresh, restore }) {
-  const { values, setValues } = useRevealed(version);
+  /** @type {ReturnType<typeof useRevealed<string>>} */
+  const [values, update] = useRevealed(version);
+  const setValues = (/** @type {string[]} */ texts) => update(() => texts);
   const action = useAction();
   const newest = versions[versions.length - 1].version;
   const chosen = version || newest;
@@ -47,12 +28,9 @@ export function Value({ name, version, versions, refresh, restore }) {
     action.run(async () => {
       const texts = [];
       for (const one of wanted) {
-        const bytes = await readValue(name, one);
-        try {
-          texts.push(new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes));
-        } catch {
-          return `The value is binary (${bytes.byteLength} bytes). Download it instead.`;
-        }
+        const text = await readText(name, one);
+        if (typeof text === 'number') return `The value is binary (${text} bytes). Download it instead.`;
+        texts.push(text);
       }
       // There may be a newer version than the page knows of.
       if (wanted.includes(0)) refresh();

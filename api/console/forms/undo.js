@@ -4,7 +4,7 @@ import { changes, get, part, useAction, useLoaded } from '../lib/api.js';
 import { Dialog } from '../lib/dialog.js';
 import { GainsAndLosses } from '../lib/dry-run.js';
 import { FormDialog, formError } from '../lib/form.js';
-import { Command, Tag, counted, shown, split, table, useFirst } from '../lib/parts.js';
+import { Command, Tag, counted, plainId, shown, table, useFirst } from '../lib/parts.js';
 import { account } from '../lib/session.js';
 import { h, html } from '../lib/ui.js';
 
@@ -15,8 +15,6 @@ const TRUNCATED = 'Only the first 1,000 items are listed.';
 
 /** @param {number} index */
 const path = (index) => `/undo/${part(account.value)}/${index}`;
-/** Not a link, because the resource may no longer exist. @param {string} id */
-export const plainId = (id) => split(id).join(' ');
 
 /** @param {{index: number, close: () => void}} props */
 export function ChangeDetails({ index, close }) {

@@ -3,6 +3,7 @@
 import { signal } from './ui.js';
 
 /** @typedef {{page: string, rest: string, query: URLSearchParams}} Address */
+/** @typedef {Record<string, string | string[] | number | undefined>} Query */
 
 /** @returns {Address} */
 function read() {
@@ -23,11 +24,17 @@ addEventListener('hashchange', () => {
   address.value = read();
 });
 
-/** @param {string} page @param {string} [rest] @param {Record<string, string | number | undefined>} [query] */
+/** Empty values are left out, and an array repeats its name. @param {Query} query */
+export function queryString(query) {
+  const pairs = Object.entries(query).flatMap(([name, values]) => [values ?? []].flat().map((value) => [name, String(value)]));
+  const text = String(new URLSearchParams(pairs.filter(([, value]) => value)));
+  return text && `?${text}`;
+}
+
+/** @param {string} page @param {string} [rest] @param {Query} [query] zero is left out, too */
 export function link(page, rest = '', query = {}) {
-  const pairs = Object.entries(query).flatMap(([name, value]) => (value ? [[name, String(value)]] : []));
   const path = rest && `/${rest.split('/').map(encodeURIComponent).join('/')}`;
-  return `#/${page}${path}${pairs.length ? `?${new URLSearchParams(pairs)}` : ''}`;
+  return `#/${page}${path}${queryString(Object.fromEntries(Object.entries(query).filter(([, value]) => value)))}`;
 }
 
 /** @param {string} to @param {boolean} [isSameStep] leaves no step in the history */

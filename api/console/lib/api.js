@@ -1,5 +1,6 @@
 // Requests to the public API, with the rights of the session.
 
+import { queryString } from './address.js';
 import { HEADERS, REFRESH, ROOT, ended, loginCount, used } from './session.js';
 import { signal, useEffect, useRef, useState } from './ui.js';
 
@@ -24,7 +25,7 @@ export class Refusal extends Error {
 /**
  * @typedef {object} Options
  * @property {string} [method]
- * @property {Record<string, string | number | undefined>} [query] empty values are left out
+ * @property {import('./address.js').Query} [query]
  * @property {string | URLSearchParams | Blob | BufferSource} [body]
  * @property {unknown} [json] sent as the body, in JSON format
  * @property {Record<string, string>} [headers]
@@ -45,6 +46,13 @@ const refreshes = new WeakSet();
 let writtenIndex = '';
 /** The headers with the proof of reauthentication, until it expires. @type {Record<string, string> | undefined} */
 let proof;
+/** @type {() => Promise<{headers: Record<string, string>, expiresIn: number}>} */
+let askForProof;
+
+/** Sets the dialog that asks the user to authenticate again. It is built on this module. @param {typeof askForProof} prompt */
+export function setProofPrompt(prompt) {
+  askForProof = prompt;
+}
 
 /** Controls requests that do not prolong the session. */
 export function refreshController() {
@@ -63,8 +71,7 @@ export const part = encodeURIComponent;
 export async function send(path, options = {}) {
   const { method = 'GET', query = {}, json, accept, signal, also = [], isReadOnly } = options;
   const body = json === undefined ? options.body : JSON.stringify(json);
-  const pairs = Object.entries(query).flatMap(([name, value]) => (value !== undefined && value !== '' ? [[name, String(value)]] : []));
-  const url = `${ROOT}api${path}${pairs.length ? `?${new URLSearchParams(pairs)}` : ''}`;
+  const url = `${ROOT}api${path}${queryString(query)}`;
   const isRefresh = signal !== undefined && refreshes.has(signal);
   const isChange = method !== 'GET' && !query.dryRun && !isReadOnly;
   /** @type {Record<string, string>} */
@@ -104,7 +111,7 @@ export async function send(path, options = {}) {
 }
 
 async function reauthenticate() {
-  const { headers, expiresIn } = await (await import('../forms/reauthentication.js')).askForProof();
+  const { headers, expiresIn } = await askForProof();
   proof = headers;
   setTimeout(() => proof === headers && (proof = undefined), expiresIn * 1000);
 }

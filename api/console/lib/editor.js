@@ -114,7 +114,8 @@ export function Editor({ name, versions, privileges, reload }) {
     });
 
   return html`<form class="form" onSubmit=${submit}>
-      <p class="soft">To change or remove a statement that was loaded into a parent or nested policy, edit that policy.</p>
+      <p class="soft">To change or remove a statement that was loaded into a parent or nested policy, edit that policy.
+        ${' '}To grant access to every secret under a path, use <code>resource: !folder PATH</code> in a <code>!permit</code>.</p>
       ${current.notice && !isEdited && html`<p class="callout">${current.notice}</p>`}
       ${h(CodeArea, {
         label: 'Policy text',

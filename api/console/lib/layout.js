@@ -17,11 +17,14 @@ const PATHS = {
   clock: `${RING}M10 6v4l3 2`,
   close: 'M5 5l10 10M15 5L5 15',
   cluster: `${circle(10, 4.5, 2.3)}${circle(4.5, 15, 2.3)}${circle(15.5, 15, 2.3)}M9 7l-3.5 5.5M11 7l3.5 5.5M7 15h6`,
+  columns: 'M3 3.5h14v13H3zM10 3.5v13',
   copy: 'M7 7h10v10H7zM13 4V3H3v10h1',
   down: 'M10 4v12M6 12l4 4 4-4',
   download: 'M10 3v10M6 9l4 4 4-4M3 14v3h14v-3',
+  edit: 'M3.5 16.5l1-4L13.5 3.5l3 3-9 9zM11.5 5.5l3 3',
   eye: `M2 10c4-7 12-7 16 0-4 7-12 7-16 0${circle(10, 10, 2)}`,
   folder: 'M2.5 4H8l2 2.5h7.5V16h-15z',
+  hide: 'M2 10c4-7 12-7 16 0-4 7-12 7-16 0M4 3.5l12 13',
   home: 'M3 9l7-6 7 6v8h-5v-5H8v5H3z',
   info: `${RING}M10 9.5V14M10 6.5v.1`,
   key: `${circle(6.5, 13.5, 3.5)}M9 11l7.5-7.5M15 5l2.5 2.5M12.5 7.5l2 2`,
@@ -35,6 +38,7 @@ const PATHS = {
   sort: 'M6.5 8L10 4.5 13.5 8M6.5 12l3.5 3.5 3.5-3.5',
   sync: 'M3 6.5h13M13 3l3.5 3.5L13 10M17 13.5H4M7 10l-3.5 3.5L7 17',
   terminal: 'M3.5 5.5L8 10l-4.5 4.5M10.5 15h6',
+  trash: 'M3.5 5.5h13M7.5 5.5V3h5v2.5M5 5.5l.7 11.5h8.6L15 5.5M8.5 9v5M11.5 9v5',
   up: 'M10 16V4M6 8l4-4 4 4',
   upload: 'M10 13V3M6 7l4-4 4 4M3 14v3h14v-3',
   user: `${circle(10, 6.5, 3.2)}M4 17c0-6 12-6 12 0`,
@@ -108,7 +112,10 @@ export function Dialog({ label, close, isCover, isLarge, children }) {
   </dialog>`;
 }
 
-/** @param {{text: string, label: string}} props `label`: "API key" and "Copy API key" both name the button "Copy API key" */
+/**
+ * @param {{text: string | (() => Promise<string>), label: string}} props `text` can be fetched on request.
+ *   `label`: "API key" and "Copy API key" both name the button "Copy API key"
+ */
 export function CopyButton({ text, label }) {
   const [result, setResult] = useState('');
   useEffect(() => {
@@ -117,13 +124,13 @@ export function CopyButton({ text, label }) {
   }, [result]);
   async function copy() {
     try {
-      await navigator.clipboard.writeText(text);
+      await navigator.clipboard.writeText(typeof text === 'string' ? text : await text());
       setResult('Copied');
     } catch {
       setResult('Copy failed');
     }
   }
-  const name = label.startsWith('Copy') ? label : `Copy ${label}`;
+  const name = label.startsWith('Copy ') ? label : `Copy ${label}`;
   return html`<span class="copy">
     <button type="button" class="quiet" aria-label=${name} title=${name} onClick=${copy}>
       ${h(Icon, { name: result === 'Copied' ? 'check' : 'copy' })}

@@ -66,12 +66,12 @@ export function ChangeButton({ action, text, onClick, isMain }) {
 /** Rows of a list on one page. */
 export const PAGE = 100;
 
-/** @param {{offset: number, hasMore: boolean, to: (offset: number) => string}} props */
-export function Pages({ offset, hasMore, to }) {
+/** @param {{offset: number, size?: number, hasMore: boolean, to: (offset: number) => string}} props */
+export function Pages({ offset, size = PAGE, hasMore, to }) {
   if (!offset && !hasMore) return null;
   return html`<p class="pages">
-    ${offset > 0 && html`<a class="button" href=${to(Math.max(0, offset - PAGE))}>Previous</a>`}
-    ${hasMore && html`<a class="button" href=${to(offset + PAGE)}>Next</a>`}
+    ${offset > 0 && html`<a class="button" href=${to(Math.max(0, offset - size))}>Previous</a>`}
+    ${hasMore && html`<a class="button" href=${to(offset + size)}>Next</a>`}
   </p>`;
 }
 
@@ -139,13 +139,18 @@ export function split(id) {
   return name.length ? [kind, name.join(':')] : ['', id];
 }
 
+/** Not a link, because the resource may not exist. @param {string} id */
+export const plainId = (id) => `${split(id).join(' ')}${split(id)[0] === 'folder' ? '/' : ''}`;
+
 /** @param {{id: string}} props */
 export function IdLink({ id }) {
   const [kind, name] = split(id);
   if (kind && !id.startsWith(`${account.value}:`)) return html`<span class="id">${id}</span>`;
   const isIdentity = ['user', 'host', 'group', 'layer'].includes(kind);
-  const to = isIdentity ? link('identity', `${kind}/${name}`) : kind === 'policy' ? link('policy', name) : kind === 'variable' && link('secret', name);
-  return html`<span class="id">${soft(kind)}${kind && '\u00a0'}${to ? html`<a href=${to}>${name}</a>` : name}</span>`;
+  const page = { policy: 'policy', variable: 'secret', folder: 'folder' }[kind];
+  const to = isIdentity ? link('identity', `${kind}/${name}`) : page && link(page, name);
+  const text = kind === 'folder' ? `${name}/` : name;
+  return html`<span class="id">${soft(kind)}${kind && '\u00a0'}${to ? html`<a href=${to}>${text}</a>` : text}</span>`;
 }
 
 /** What does the same on the command line. @param {{text: string}} props */

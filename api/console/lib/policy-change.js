@@ -11,7 +11,7 @@ import { h, html } from './ui.js';
 /** @typedef {{branch: string, mode: 'load' | 'update', policy: string}} Load */
 /** @typedef {ReturnType<typeof usePolicyChange>} PolicyChange */
 
-const KIND = '(user|host|group|layer|policy|variable|webservice|host_factory):';
+const KIND = '(user|host|group|layer|policy|variable|folder|webservice|host_factory):';
 
 /** A replacer for JSON that adds the account to the IDs of an edit. @this {object} @param {string} key @param {string} value */
 function qualify(key, value) {

@@ -1,7 +1,7 @@
-// Records of the audit trail: fetching and showing them.
+// Records of the audit trail and of the policy history: fetching and showing them.
 
 import { Refusal, get, part } from './api.js';
-import { IdLink, Tag, Time, soft, table } from './parts.js';
+import { IdLink, Tag, Time, plainId, soft, table } from './parts.js';
 import { session } from './session.js';
 import { h, html } from './ui.js';
 
@@ -105,4 +105,16 @@ export function Records({ records }) {
     ];
   };
   return table('Records', ['Time', 'Actor', 'Action', 'Resource', 'Result', 'Source IP'], records, cells, (record) => field(record, 'meta', 'number'));
+}
+
+/** @param {UndoEntry} props */
+export function ChangeSummary({ summary, origin, policy, undoes, added, changed, removed, resources, resource_count: count }) {
+  if (summary) return html`<div class="id">${summary}</div>`;
+  const other = origin === 'api' ? 'API request' : 'System change';
+  const cause = undoes ? `Undid change ${undoes}` : policy ? `Loaded ${plainId(policy)}` : other;
+  const counts = Object.entries({ added, changed, removed }).flatMap(([verb, number]) => (number ? `${number} ${verb}` : []));
+  return html`<div class="id">
+    ${cause}${counts.length > 0 && `: ${counts.join(', ')}`}
+    <div class="hint">${resources.map(plainId).join(', ')}${count > resources.length && ` and ${count - resources.length} more`}</div>
+  </div>`;
 }

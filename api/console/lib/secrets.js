@@ -13,6 +13,16 @@ export const secretId = (name) => `${account.value}:variable:${name}`;
 /** @param {string} name @param {number} version 0 for the current one */
 export const readValue = async (name, version) => (await send(valuePath(name), { query: { version: version || undefined } })).arrayBuffer();
 
+/** Returns the number of bytes if the value is not text. @param {string} name @param {number} version */
+export async function readText(name, version) {
+  const bytes = await readValue(name, version);
+  try {
+    return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
+  } catch {
+    return bytes.byteLength;
+  }
+}
+
 /** @param {string} name @param {string | BufferSource} body */
 export const writeValue = (name, body) => send(valuePath(name), { method: 'POST', body });
 

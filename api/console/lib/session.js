@@ -19,6 +19,9 @@ export const trouble = signal('');
 /** Seconds left, once the page has to ask; otherwise 0. */
 export const endsSoon = signal(0);
 
+/** Whether there is any place where the user can add a secret. */
+export const addsSecrets = () => Boolean(session.value?.sees.creates || session.value?.folders?.some((folder) => folder.can_create));
+
 const WARNING_MS = 120_000;
 
 /** Requests that wait until somebody has logged in again. @type {(() => void)[]} */

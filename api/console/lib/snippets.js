@@ -1,12 +1,16 @@
-// Example code that fetches a secret. Names appear only in URLs, percent-encoded, so no language can interpret them.
+// Example code that fetches a secret. Names are percent-encoded in URLs or quoted, so no language can interpret them.
 
+import { isFolderPath, parentOf } from './folders.js';
 import { download } from './form.js';
 import { useSessionDetails } from './identity.js';
-import { CodeBlock, shown } from './parts.js';
+import { CodeBlock, quoted, shown } from './parts.js';
 import { ROOT, account } from './session.js';
 import { h, html, useState } from './ui.js';
 
-/** @typedef {{login: string, secret: string, name: string, ca: string}} Target two URLs, a Kubernetes name, and PEM */
+/**
+ * @typedef {{login: string, secret: string, name: string, ca: string, host: string, secrets: string[]}} Target `login` and `secret`
+ *   are URLs, `name` is for Kubernetes, and `ca` is PEM
+ */
 
 const CA_FILE = 'conclave-ca.pem';
 const KEY = 'CONJUR_AUTHN_API_KEY';
@@ -18,6 +22,19 @@ const indent = (text, width) => text.trimEnd().replace(/^/gm, ' '.repeat(width))
 function apiUrl(...segments) {
   const { href } = new URL(`../${segments.map(encodeURIComponent).join('/')}`, ROOT);
   return href.replace(/[!$'()*]/g, (character) => `%${character.charCodeAt(0).toString(16)}`);
+}
+
+/** `--from` passes the secrets of a folder that the host can read. Others need a file. @param {Target} target */
+function run({ host, secrets }) {
+  const settings = { APPLIANCE_URL: apiUrl().slice(0, -1), ACCOUNT: account.value, CERT_FILE: CA_FILE, AUTHN_LOGIN: `host/${host}` };
+  const folders = [...new Set(secrets.map(parentOf))].filter(isFolderPath).map((path) => ` --from ${quoted(path)}`);
+  const entries = secrets.filter((name) => !isFolderPath(parentOf(name)))
+    .map((name) => quoted(`${name.toUpperCase().replace(/\W|^(?=\d)/g, '_')}: !var ${JSON.stringify(name.replaceAll('$', '$$$$'))}`));
+  return [
+    ...Object.entries(settings).map(([name, value]) => `export CONJUR_${name}=${quoted(value)}`),
+    ...(entries.length ? [`printf '%s\\n' ${entries.join(' ')} > conclave-secrets.yml`] : []),
+    `conclave run${folders.join('')}${entries.length ? ' -f conclave-secrets.yml' : ''} -- ./your-app`,
+  ].join('\n');
 }
 
 /** Credentials go through standard input, where other processes cannot see them. @param {Target} target */
@@ -116,12 +133,16 @@ ${indent(target.ca, 12)}
     - {name: secrets, emptyDir: {medium: Memory}}`;
 
 /** @type {Record<string, (target: Target) => string>} */
-const LANGUAGES = { curl, Python: python, Go: go, Kubernetes: kubernetes };
+const LANGUAGES = { 'conclave run': run, curl, Python: python, Go: go, Kubernetes: kubernetes };
 
-/** @param {{host: string, secret?: string}} props */
-export function Snippets({ host, secret = 'SECRET_NAME' }) {
-  const [language, setLanguage] = useState('curl');
+/** @param {{host: string, secrets: string[]}} props */
+export function Snippets({ host, secrets: known }) {
+  const [language, setLanguage] = useState('conclave run');
+  const secrets = known.length ? known : ['FOLDER/SECRET_NAME'];
+  const [secret] = secrets;
   const target = {
+    host,
+    secrets,
     login: apiUrl('authn', account.value, `host/${host}`, 'authenticate'),
     secret: apiUrl('secrets', account.value, 'variable', secret),
     name: ['app', ...(host.toLowerCase().slice(0, 59).match(/[a-z\d]+/g) ?? [])].join('-'),
@@ -131,7 +152,8 @@ export function Snippets({ host, secret = 'SECRET_NAME' }) {
   return shown({
     from: useSessionDetails(),
     show: ({ ca_certificates: ca }) => html`
-      <p>To fetch <code>${secret}</code>, set <code>${KEY}</code> to the API key and save the CA certificate in the working directory.</p>
+      <p>${language === 'conclave run' ? 'To start the application with its secrets in environment variables' : html`To fetch <code>${secret}</code>`},
+        ${' '}set <code>${KEY}</code> to the API key and save the CA certificate in the working directory.</p>
       <p><button type="button" onClick=${() => download(CA_FILE, ca)}>Download ${CA_FILE}</button></p>
       <div class="tabs" role="group" aria-label="Language">${tabs}</div>
       ${h(CodeBlock, { text: LANGUAGES[language]({ ...target, ca }), label: `${language} example` })}

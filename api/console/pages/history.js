@@ -1,9 +1,10 @@
 // The timeline of policy changes, and the recently deleted secrets.
 
-import { ChangeDetails, UndoChange, plainId } from '../forms/undo.js';
+import { ChangeDetails, UndoChange } from '../forms/undo.js';
 import { link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
 import { Command, EmptyState, IdLink, PageHeader, Time, counted, shown, soft, split, table } from '../lib/parts.js';
+import { ChangeSummary } from '../lib/records.js';
 import { account } from '../lib/session.js';
 import { h, html, useState } from '../lib/ui.js';
 
@@ -19,7 +20,7 @@ export function History({ address }) {
   /** @param {UndoEntry} entry */
   const cells = (entry) => [
     html`<button type="button" class="small" onClick=${() => open(entry.index)}>Change ${entry.index}</button>`,
-    h(Description, entry),
+    h(ChangeSummary, entry),
     h(Time, { at: entry.at, isRelative: true }),
     actor(entry),
     entry.can_undo ? undo.button(entry.index, 'Undo', `change ${entry.index}`) : soft(entry.undone_by ? `Undone by change ${entry.undone_by}` : 'Not available'),
@@ -79,14 +80,3 @@ const retention = (page, text) => page && (page.undo_days ? `${text} for ${count
 
 /** @param {{actor: string | null}} entry */
 const actor = (entry) => (entry.actor ? h(IdLink, { id: entry.actor }) : soft('System'));
-
-/** @param {UndoEntry} props */
-function Description({ origin, policy, undoes, added, changed, removed, resources, resource_count: count }) {
-  const other = origin === 'api' ? 'API request' : 'System change';
-  const cause = undoes ? `Undid change ${undoes}` : policy ? `Loaded ${plainId(policy)}` : other;
-  const counts = Object.entries({ added, changed, removed }).flatMap(([verb, number]) => (number ? `${number} ${verb}` : []));
-  return html`<div class="id">
-    ${cause}${counts.length > 0 && `: ${counts.join(', ')}`}
-    <div class="hint">${resources.map(plainId).join(', ')}${count > resources.length && ` and ${count - resources.length} more`}</div>
-  </div>`;
-}

@@ -144,10 +144,12 @@ function Secrets({ address, id, held }) {
   /** @param {Resource} secret */
   const cells = (secret) => {
     const name = split(secret.id)[1];
-    const privileges = new Set(secret.permissions.filter((one) => roles.has(one.role)).map((one) => one.privilege));
-    return [html`<a href=${link('secret', name)}>${name}</a>`, roles.has(secret.owner) ? 'All (owner)' : [...privileges].join(', ')];
+    const inherited = secret.inherited_permissions?.filter((one) => roles.has(one.role)) ?? [];
+    const privileges = new Set([...secret.permissions.filter((one) => roles.has(one.role)), ...inherited].map((one) => one.privilege));
+    const reasons = [...new Set(inherited.map((one) => one.folder))].map((folder) => html`<div class="hint">Permit on ${h(IdLink, { id: folder })}</div>`);
+    return [html`<a href=${link('secret', name)}>${name}</a>`, [roles.has(secret.owner) ? 'All (owner)' : [...privileges].join(', '), reasons]];
   };
-  const empty = h(EmptyState, { icon: 'key', title: 'No secrets.' }, 'Grant access on the page of a secret, or add this role to a group.');
+  const empty = h(EmptyState, { icon: 'key', title: 'No secrets.' }, 'Share a folder, grant access to a secret, or add this role to a group.');
   const list = shown({
     from: found,
     needs: 'You must be an owner or a member of this role to list its accessible secrets.',
@@ -155,7 +157,7 @@ function Secrets({ address, id, held }) {
       ${h(Pages, { offset, hasMore: rows.length === PAGE, to: (to) => link('identity', address.rest, { offset: to }) })}`,
   });
   const [kind, host] = split(id);
-  const secret = found.data?.[0] && split(found.data[0].id)[1];
+  const secrets = found.data?.slice(0, 1).map((one) => split(one.id)[1]) ?? [];
   return html`${h(Card, { title: 'Accessible secrets', isWide: true }, list)}
-    ${kind === 'host' && h(Card, { title: 'Connect', isWide: true }, h(Snippets, { host, secret }))}`;
+    ${kind === 'host' && h(Card, { title: 'Connect', isWide: true }, h(Snippets, { host, secrets }))}`;
 }

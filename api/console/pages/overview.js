@@ -4,14 +4,14 @@ import { link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
 import { CertificateTable } from '../lib/certificates.js';
 import { HealthSummary, writesRefused } from '../lib/health.js';
-import { Card, EmptyState, Icon, IdLink, PageHeader, Time, annotation, counted, shown, soft, split, table } from '../lib/parts.js';
-import { actor, field, findRecords } from '../lib/records.js';
-import { account, session } from '../lib/session.js';
+import { Card, EmptyState, Icon, IdLink, PageHeader, Time, annotation, counted, shown, soft, split, table, useFirst } from '../lib/parts.js';
+import { ChangeSummary, actor, findRecords } from '../lib/records.js';
+import { account, addsSecrets, session } from '../lib/session.js';
 import { h, html } from '../lib/ui.js';
 
 const [ROWS, SECRET_ROWS] = [5, 10];
-/** Syslog severities of audit records. */
-const [FAILED, POLICY_CHANGED] = [4, 5];
+/** The syslog severity of the audit record of a failure. */
+const FAILED = 4;
 const TOTALS = /** @type {const} */ ([
   { kind: 'variable', title: 'Secrets', icon: 'key', href: link('secrets') },
   { kind: 'host', title: 'Hosts', icon: 'application', href: link('identities', 'host') },
@@ -26,7 +26,7 @@ export function Overview() {
     ${h(HealthSummary, { describe: describeCluster })}
     ${sees?.creates && readOnly && html`<p class="callout">${readOnly}</p>`}
     ${session.value?.login === 'admin' && !sees?.audit && !sees?.cluster && h(MonitoringHint, {})}
-    ${sees?.root_policy && sees.creates ? h(Totals, {}) : h(OwnSecrets, {})}
+    ${sees?.root_policy && sees.creates ? h(Totals, {}) : [h(OwnFolders, {}), h(OwnSecrets, {})]}
     ${sees?.certificates && h(ExpiringCertificates, {})}
     ${sees?.audit && html`<div class="cards">${h(RecentFailures, {})}${h(PolicyChanges, {})}</div>`}`;
 }
@@ -35,11 +35,11 @@ export function Overview() {
 function QuickActions({ creates, certificates }) {
   /** @param {string} page @param {import('../lib/layout.js').IconName} name @param {string} text */
   const action = (page, name, text, style = '') => html`<a class=${`button ${style}`} href=${link(page)}>${h(Icon, { name })}${text}</a>`;
-  if (!creates) return null;
+  if (!addsSecrets()) return null;
   return html`${action('new-secret', 'plus', 'Create secret', 'main')}
-    ${action('import-secrets', 'upload', 'Import .env file')}
-    ${action('new-application', 'application', 'Add application')}
-    ${certificates && action('new-certificate', 'certificate', 'Issue certificate')}`;
+    ${action('import-secrets', 'upload', 'Import secrets')}
+    ${creates && action('new-application', 'application', 'Add application')}
+    ${creates && certificates && action('new-certificate', 'certificate', 'Issue certificate')}`;
 }
 
 function MonitoringHint() {
@@ -86,6 +86,12 @@ function FirstSteps() {
   </ol>`);
 }
 
+function OwnFolders() {
+  const { some, more } = useFirst(session.value?.folders ?? [], 'folders', 12);
+  const items = some.map(({ path }) => html`<li key=${path}><a href=${link('folder', path)}>${h(Icon, { name: 'folder' })}${path}/</a></li>`);
+  return some.length ? h(Card, { title: 'Your folders' }, html`<ul class="folders">${items}</ul>`, more) : null;
+}
+
 function OwnSecrets() {
   /** @type {import('../lib/api.js').Loaded<Resource[]>} */
   const secrets = useLoaded('', (signal) => getResources('variable', { query: { limit: SECRET_ROWS + 1 }, signal }), ['policy']);
@@ -95,7 +101,7 @@ function OwnSecrets() {
     const version = secret.secrets?.at(-1)?.version ?? soft('no value');
     return [html`<a href=${link('secret', name)}>${name}</a>`, annotation(secret, 'description'), version];
   };
-  const advice = session.value?.sees.creates
+  const advice = addsSecrets()
     ? 'Create a secret or import a .env file to get started.'
     : `Secrets that you can access appear here. To request access, send your username (${session.value?.login}) to the secret's owner.`;
   /** @param {Resource[]} found */
@@ -123,32 +129,27 @@ function ExpiringCertificates() {
   return h(Card, { title: 'Certificates expiring within 30 days', actions }, shown({ from: expiring, rows: 1, show }));
 }
 
-/** @param {AuditRecord[]} records @param {(record: AuditRecord) => import('../lib/ui.js').Children} describe */
-const feed = (records, describe) => html`<ul class="feed">
-  ${records.slice(0, ROWS).map((record) => html`<li>
-    ${describe(record)}<div class="hint">${actor(record)} · ${h(Time, { at: record.timestamp, isRelative: true })}</div>
-  </li>`)}
+/** @typedef {import('../lib/ui.js').Children} Children */
+
+/** @param {[what: Children, who: Children, when: string][]} items */
+const feed = (items) => html`<ul class="feed">
+  ${items.slice(0, ROWS).map(([what, who, at]) => html`<li>${what}<div class="hint">${who} · ${h(Time, { at, isRelative: true })}</div></li>`)}
 </ul>`;
 
 function RecentFailures() {
   const failures = useLoaded('', (signal) => findRecords('', { severity: FAILED, limit: ROWS }, signal), ['audit']);
   /** @param {AuditPage} page */
-  const show = ({ records }) => (records.length ? feed(records, (record) => record.message) : nothingToReport('No recent failures.'));
+  const show = ({ records }) => (records.length ? feed(records.map((one) => [one.message, actor(one), one.timestamp])) : nothingToReport('No recent failures.'));
   const actions = html`<a href=${link('audit')}>View audit log</a>`;
   return h(Card, { title: 'Recent failures', actions }, shown({ from: failures, show }));
 }
 
 function PolicyChanges() {
-  const changes = useLoaded('', (signal) => findRecords('', { severity: POLICY_CHANGED, msgid: 'policy', limit: 200 }, signal), ['audit']);
-  /** @param {AuditRecord} record */
-  const describe = (record) => {
-    const id = field(record, 'policy', 'id');
-    return id ? html`${h(IdLink, { id })}, version ${field(record, 'policy', 'version')}` : record.message;
-  };
-  /** A request has one record for each change. @param {AuditPage} page */
-  const show = ({ records }) => {
-    const requests = [...Map.groupBy(records, (record) => record.procid || record.timestamp).values()];
-    return records.length ? feed(requests.map(([first]) => first), describe) : nothingToReport('No recent policy changes.');
-  };
-  return h(Card, { title: 'Policy changes' }, shown({ from: changes, show }));
+  const changes = useLoaded('', (signal) => get(`/undo/${part(account.value)}`, { query: { all: 'true', limit: ROWS }, signal }), ['policy']);
+  /** @param {{entries: UndoEntry[]}} page */
+  const show = ({ entries }) =>
+    entries.length
+      ? feed(entries.map((entry) => [h(ChangeSummary, entry), entry.actor ? h(IdLink, { id: entry.actor }) : 'System', entry.at]))
+      : nothingToReport('No recent policy changes.');
+  return h(Card, { title: 'Policy changes', actions: html`<a href=${link('history')}>View history</a>` }, shown({ from: changes, show }));
 }

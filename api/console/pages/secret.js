@@ -5,6 +5,7 @@ import { AccessCard } from '../forms/secret-access.js';
 import { NewValue, RestoreVersion, Value } from '../forms/secret-value.js';
 import { address as currentAddress, go, link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
+import { crumbsAbove } from '../lib/folders.js';
 import { LeaseCard } from '../lib/leases.js';
 import { About, Card, Command, CopyButton, EmptyState, PageHeader, Time, annotation, isDynamic, local, quoted, shown } from '../lib/parts.js';
 import { Readers } from '../lib/readers.js';
@@ -57,12 +58,10 @@ export function Secret({ address }) {
     </div>
     ${dialog === 'restore' && h(RestoreVersion, { name, version, saved, close })}`;
 
-  const branches = name.split('/').slice(0, -1);
-  const crumbs = ['Secrets', ...branches].map((text, at) => [text, link('secrets', '', { under: branches.slice(0, at).join('/') })]);
   const needs = html`The secret <code>${name}</code> does not exist, or you do not have the <code>read</code> privilege on it.`;
   return html`${h(
     PageHeader,
-    { title: name, crumbs, description: found.data && annotation(found.data, 'description') },
+    { title: name, crumbs: crumbsAbove(name), description: found.data && annotation(found.data, 'description') },
     h(CopyButton, { text: name, label: 'name' }),
     h(DeleteButton, { resource: found.data }),
   )}

@@ -1,12 +1,14 @@
-// All secrets that one may see: a search over all, and a tree of their branches.
+// All secrets that one may see: a search over all, and a tree of their folders.
 
+import { NewFolder } from '../forms/folder-dialogs.js';
 import { link } from '../lib/address.js';
 import { get, part, useLoaded } from '../lib/api.js';
+import { folderLink, permittedBelow } from '../lib/folders.js';
 import {
   Command, EmptyState, Icon, PAGE, PageHeader, Pages, Time, annotation, counted, isDynamic, quoted, shown, soft, split, table, useFirst,
 } from '../lib/parts.js';
-import { account, session } from '../lib/session.js';
-import { h, html, useLayoutEffect } from '../lib/ui.js';
+import { account, addsSecrets, session } from '../lib/session.js';
+import { h, html, useLayoutEffect, useState } from '../lib/ui.js';
 
 /** @param {PageProps} props */
 export function Secrets({ address: { query } }) {
@@ -27,6 +29,7 @@ export function Secrets({ address: { query } }) {
     ['policy'],
   );
   const count = counts.data?.count;
+  const [isNaming, setNaming] = useState(false);
 
   /** @param {string} name @param {string} first the order after the first click @param {string} second */
   function sortable(name, first, second) {
@@ -54,13 +57,15 @@ export function Secrets({ address: { query } }) {
     ? html`Results for “${search}”. <a href=${link('secrets', '', { under })}>Show all</a>`
     : 'Passwords, tokens and keys that you can access.';
   const actions =
-    session.value?.sees.creates &&
+    addsSecrets() &&
     html`<a class="button" href=${link('deleted')}>Recently deleted</a>
-      <a class="button" href=${link('import-secrets', '', { under })}>${h(Icon, { name: 'upload' })}Import .env file</a>
+      ${session.value?.sees.creates && html`<button type="button" onClick=${() => setNaming(true)}>${h(Icon, { name: 'folder' })}New folder</button>`}
+      <a class="button" href=${link('import-secrets', '', { under })}>${h(Icon, { name: 'upload' })}Import secrets</a>
       <a class="button main" href=${link('new-secret', '', { under })}>${h(Icon, { name: 'plus' })}Create secret</a>`;
   return html`${h(PageHeader, { title: 'Secrets', description }, actions)}
+    ${isNaming && h(NewFolder, { path: under, close: () => setNaming(false) })}
     <div class="with-tree">
-      <nav aria-label="Branches">${shown({ from: counts, show: (data) => h(Tree, { ...data, search, sort }) })}</nav>
+      <nav aria-label="Folders">${shown({ from: counts, show: (data) => h(Tree, { ...data, search, sort }) })}</nav>
       <section>${shown({ from: rows, rows: 10, show: list })}</section>
     </div>
     ${h(Command, { text: `conclave list -k variable${search && ` --words ${quoted(search)}`}${under && ` --under ${quoted(under)}`}` })}`;
@@ -78,11 +83,16 @@ function cells(secret) {
   ];
 }
 
-/** The branches above the chosen one, and those directly below. @param {Counts & {under: string, search: string, sort: string}} props */
+/**
+ * The folders above the chosen one, and those directly below. They narrow a search, and otherwise lead to their pages.
+ * @param {Counts & {under: string, search: string, sort: string}} props
+ */
 function Tree({ branches, branch_count: total, under, search, sort }) {
-  const { some, more } = useFirst(branches, 'branches', 30);
+  const empty = search ? [] : [...new Set(permittedBelow(under))].filter((name) => !branches.some((branch) => branch.name === name));
+  const folders = [...branches, ...empty.map((name) => ({ name, count: 0 }))].toSorted((a, b) => (a.name < b.name ? -1 : 1));
+  const { some, more } = useFirst(folders, 'folders', 30);
   const path = under ? under.split('/') : [];
-  const to = (/** @type {string[]} */ names) => link('secrets', '', { under: names.join('/'), search, sort });
+  const to = (/** @type {string[]} */ names) => (search ? link('secrets', '', { under: names.join('/'), search, sort }) : folderLink(names.join('/')));
   const folder = () => h(Icon, { name: 'folder' });
   /** @param {number} depth @returns {import('preact').VNode} */
   const level = (depth) => html`<li>
@@ -94,13 +104,13 @@ function Tree({ branches, branch_count: total, under, search, sort }) {
     </ul>
   </li>`;
   return html`<ul class="tree">${level(0)}</ul>
-    ${more || (total > branches.length && html`<p class="soft">Showing ${branches.length} of ${total} branches. Use the search to find others.</p>`)}`;
+    ${more || (total > branches.length && html`<p class="soft">Showing ${branches.length} of ${total} folders. Use the search to find others.</p>`)}`;
 }
 
 /** @param {{isFiltered: boolean}} props */
 function NoSecrets({ isFiltered }) {
   const clear = html`<a class="button" href=${link('secrets')}>Clear filters</a>`;
-  const create = session.value?.sees.creates && html`<a class="button" href=${link('new-secret')}>Create your first secret</a>`;
+  const create = addsSecrets() && html`<a class="button" href=${link('new-secret')}>Create your first secret</a>`;
   const advice = create ? 'Store a value, and then grant access to it.' : 'Ask the owner of a secret to grant you access.';
   return html`<div role="status">
     ${isFiltered

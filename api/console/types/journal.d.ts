@@ -28,6 +28,8 @@ interface UndoEntry {
   removed: number;
   resources: string[];
   resource_count: number;
+  /** Absent if the change is too mixed for one sentence. */
+  summary?: string | null;
   can_undo: boolean;
   undone_by: number | null;
 }

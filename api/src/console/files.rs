@@ -34,6 +34,9 @@ pub(super) const FILES: &[(&str, &[u8])] = embed![
     "forms/change-certificate.js",
     "forms/delete.js",
     "forms/enable-monitoring.js",
+    "forms/folder-change.js",
+    "forms/folder-dialogs.js",
+    "forms/folder-keys.js",
     "forms/ldap-config.js",
     "forms/ldap-setup.js",
     "forms/ldap-steps.js",
@@ -47,6 +50,7 @@ pub(super) const FILES: &[(&str, &[u8])] = embed![
     "forms/secret-dialogs.js",
     "forms/secret-fields.js",
     "forms/secret-value.js",
+    "forms/share-folder.js",
     "forms/undo.js",
     "icon.svg",
     "lib/address.js",
@@ -58,9 +62,9 @@ pub(super) const FILES: &[(&str, &[u8])] = embed![
     "lib/csv.js",
     "lib/dialog.js",
     "lib/diff.js",
-    "lib/dotenv.js",
     "lib/dry-run.js",
     "lib/editor.js",
+    "lib/folders.js",
     "lib/form.js",
     "lib/health.js",
     "lib/identity.js",
@@ -73,6 +77,7 @@ pub(super) const FILES: &[(&str, &[u8])] = embed![
     "lib/policy-change.js",
     "lib/readers.js",
     "lib/records.js",
+    "lib/revealed.js",
     "lib/secrets.js",
     "lib/session.js",
     "lib/snippets.js",
@@ -84,6 +89,8 @@ pub(super) const FILES: &[(&str, &[u8])] = embed![
     "pages/certificate.js",
     "pages/certificates.js",
     "pages/cluster.js",
+    "pages/compare.js",
+    "pages/folder.js",
     "pages/history.js",
     "pages/identities.js",
     "pages/import-secrets.js",
@@ -170,7 +177,7 @@ mod tests {
         let embedded: BTreeSet<String> = FILES.iter().map(|(name, _)| (*name).to_owned()).collect();
         assert_eq!(embedded, found);
         let bytes: usize = FILES.iter().map(|(_, content)| content.len()).sum();
-        assert!(bytes <= 400 << 10, "{bytes} bytes");
+        assert!(bytes <= 480_000, "{bytes} bytes");
         assert!(INDEX.contains(BASE) && !index(".").contains(BASE));
     }
 }

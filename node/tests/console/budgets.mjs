@@ -46,20 +46,20 @@ await inBrowser(async (browser) => {
     assert.ok(kilobytes > 50 && kilobytes <= kilobytesMax);
     return files.size;
   }
-  await test('a first visit loads at most 16 files and 160 KB, all pages 400 KB', async () => {
+  await test('a first visit loads at most 16 files and 160 KB, all pages 480 KB', async () => {
     await sees(page, 'Healthy 1 voter');
     assert.ok((await checkSize('first visit', 160)) <= 16);
-    for (const address of ['secret/app/db/url', 'identities', 'policies', 'history', 'audit', 'cluster', 'leases', 'certificates', 'authenticators', 'ldap-sync', 'secrets']) {
+    for (const address of ['secret/app/db/url', 'folder/app/db', 'compare/app/db', 'identities', 'policies', 'history', 'audit', 'cluster', 'leases', 'certificates', 'authenticators', 'ldap-sync', 'secrets']) {
       await visit(page, address);
       await page.locator('main section').first().waitFor();
       await settled(page);
     }
-    await checkSize('all pages', 400);
+    await checkSize('all pages', 480);
     // This also counts the forms that were not opened above.
     const source = new URL('../../../api/console/', import.meta.url);
     const files = ['.', 'forms', 'lib', 'pages'].flatMap((directory) => readdirSync(new URL(directory, source)).map((name) => `${directory}/${name}`));
     const bytes = files.filter((name) => /\.(js|css|svg)$/.test(name)).reduce((sum, name) => sum + statSync(new URL(name, source)).size, 0);
-    assert.ok(bytes <= 400_000, `the console has ${bytes} bytes`);
+    assert.ok(bytes <= 480_000, `the console has ${bytes} bytes`);
   });
   await visit(page, 'secrets');
   await test('the list of many secrets is accessible', async () => {
@@ -77,19 +77,20 @@ await inBrowser(async (browser) => {
   }
   await testTime('first data with an empty cache', 1000, () => tools.send('Network.clearBrowserCache').then(reload));
   await testTime('first data again', 500, reload);
-  /** @param {string} query @param {string} name */
-  const timeOf = (query, name) => async () => {
+  /** @param {string} address @param {string} name */
+  const timeOf = (address, name) => async () => {
     await visit(page, 'none');
     await page.evaluate(whenListed, name);
     const time = await page.evaluate(async (to) => {
       const start = performance.now();
       location.hash = to;
       return (await window.listed) - start;
-    }, `#/secrets?${query}`);
-    await link(page, 'All').waitFor();
+    }, `#/${address}`);
+    await link(page, address.startsWith('folder') ? 'Compare' : 'All').waitFor();
     return time;
   };
-  await testTime('the last page', 1000, timeOf('offset=100000', 'team-99/service-999/password'));
-  await testTime('a branch', 1000, timeOf('under=team-99', 'team-99/service-0/password'));
-  await testTime('a search through all', 1000, timeOf('search=98+777+pass', 'team-98/service-777/password'));
+  await testTime('the last page', 1000, timeOf('secrets?offset=100000', 'team-99/service-999/password'));
+  await testTime('a branch', 1000, timeOf('secrets?under=team-99', 'team-99/service-0/password'));
+  await testTime('a folder', 1000, timeOf('folder/team-99/service-0', 'team-99/service-0/password'));
+  await testTime('a search through all', 1000, timeOf('secrets?search=98+777+pass', 'team-98/service-777/password'));
 });

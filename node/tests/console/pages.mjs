@@ -40,15 +40,18 @@ export async function testPages(browser, { admin, account, id }) {
     await enter(button(page, 'Show'));
     await sees(page, 'set-by-keyboard');
   });
-  await test('the tree leads to the secrets of a branch, in pages of 100, and to odd names', { needs: [loggedIn] }, async () => {
+  await test('the tree leads to a folder, to its secrets in pages of 100, and to odd names', { needs: [loggedIn] }, async () => {
     await turnTo('Secrets');
     await enter(link(page, id));
-    await enter(link(page, 'x-many'));
-    await sees(page, '1–100 of 120 secrets');
+    await enter(link(page, 'List all secrets'));
+    await sees(page, '1–100 of 127 secrets');
     await enter(link(page, 'Next'));
-    await sees(page, '101–120 of 120 secrets');
+    await sees(page, '101–127 of 127 secrets');
+    await enter(link(page, 'x-many'));
+    await sees(page, /^120 secrets$/);
     await enter(link(page, id));
-    await enter(link(page, `${id}/<u>odd</u> name?#%2F`));
+    await enter(link(page, '<u>odd<'));
+    await enter(link(page, 'u> name?#%2F'));
     await sees(page, 'No value yet.');
     await browser.check(page, 'odd name');
   });

@@ -28,7 +28,8 @@ export async function testPolicy(browser, { admin, account, id }) {
   const previewed = await test('a dry run tells who gains and who loses access, and changes nothing', { needs: [opened] }, async () => {
     await (await tabTo(page.getByLabel('Load mode'))).press('ArrowDown');
     await dryRun('- !host new\n- !grant {role: !group web/consumers, member: !host new}\n- !delete {record: !group "<u>team"}\n');
-    await row(page, 'Access changes', `host ${id}/newgains execute, readvariable ${id}/web/tls.key`).waitFor();
+    await row(page, 'Access changes', `host ${id}/newgains execute, read3 secrets in ${id}/web/`).locator('summary').press('Enter');
+    await link(page, `${id}/web/tls.key`).waitFor();
     await row(page, 'Access changes', `user reader@${id}loses readvariable ${id}/password`).waitFor();
     assert.ok(!(await exists(`host/${id}/new`)));
     await browser.check(page, 'dry run');

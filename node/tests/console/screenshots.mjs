@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { admin, api, certificatesIssued, load, makeLeader, nodeThatIs, secretPath, until } from './cluster.mjs';
+import { account, admin, api, certificatesIssued, load, makeLeader, nodeThatIs, secretPath, until } from './cluster.mjs';
 import { button, heading, inBrowser, link, row, sees, settled, test, visit } from './support.mjs';
 
 const { BLESS, CONSOLE_SCREENSHOTS } = process.env;
@@ -20,6 +20,8 @@ const pageNames = [...source.matchAll(/^ {2}\{ name: '([\w-]+)'/gm)].map(([, nam
 /** What follows the name of a page in its address. */
 const SUBJECTS = {
   secret: '/app/db/password',
+  folder: '/shop/dev',
+  compare: '/shop/dev',
   identity: '/group/app/secrets-managers',
   policy: '/root',
   certificate: '?policy=apic/portal-server',
@@ -34,6 +36,19 @@ await load(`
 - !webservice {id: conjur/authn-jwt/ci, annotations: {description: Deployment pipelines}}
 - !webservice {id: conjur/ldap-sync/corp, annotations: {ldap-sync/base_dn: "dc=example,dc=com"}}
 `);
+await load(`
+- !host shop
+- !permit {role: !group developers, privileges: [read, execute, update, create], resource: !folder shop/dev}
+- !permit {role: !host shop, privileges: [read, execute], resource: !folder shop/prod}
+`);
+for (const [name, more] of Object.entries({
+  dev: { FEATURE_NEW_CHECKOUT: 'true', LOG_LEVEL: 'debug', SENTRY_DSN: 'https://errors.example.com/1', STRIPE_API_KEY: 'test-key' },
+  staging: { LOG_LEVEL: 'info', SENTRY_DSN: 'https://errors.example.com/1', STRIPE_API_KEY: 'test-key' },
+  prod: { LOG_LEVEL: 'info', STRIPE_API_KEY: 'live-key' },
+})) {
+  const values = { DATABASE_URL: `postgres://db.${name}.example.com/shop`, PORT: '8080', SMTP_HOST: 'mail.example.com', ...more };
+  await api('POST', `/folders/${account}/shop%2F${name}`, JSON.stringify({ values }));
+}
 await certificatesIssued(14);
 await api('POST', secretPath('app/db/password'), 'second value');
 await api('GET', secretPath('app/db/password'));
@@ -78,6 +93,13 @@ async function testPhone(browser) {
     await checkPhoneLayout(page, 'dialog');
     await button(dialog, 'Cancel').click();
   });
+  await test('the dialog that shares a folder fits a phone', async () => {
+    await visit(page, `folder${SUBJECTS.folder}`);
+    await button(page, 'Share folder').click();
+    await row(page, 'Folder access', 'developers').waitFor();
+    await checkPhoneLayout(page, 'share');
+    await button(page, 'Cancel').click();
+  });
   await test('the menu of a phone opens on request and closes after navigation', async () => {
     const menu = page.getByRole('navigation', { name: 'Pages' });
     await menu.waitFor({ state: 'hidden' });
@@ -105,6 +127,8 @@ async function testDesktop(browser) {
   for (const [name, table, text, colorScheme] of [
     ['overview', 'Certificates', 'Fetched by 1 of 1', 'light'],
     ['secret', 'Records', 'pods/gateway', 'light'],
+    ['folder', 'Keys', 'STRIPE_API_KEY', 'light'],
+    ['compare', 'Comparison', 'Missing', 'dark'],
     ['cluster', 'Elections', /n\d/, 'dark'],
   ]) {
     await test(`${name} has something to show`, async () => {
@@ -136,11 +160,11 @@ async function testDesktop(browser) {
   });
   await test('a new application has a preview to show', async () => {
     await visit(page, 'new-application');
-    await page.getByLabel('Secrets to read').fill('app db');
-    await page.getByRole('checkbox', { name: 'app/db/password' }).check();
-    await page.getByRole('checkbox', { name: 'app/db/url' }).check();
+    await page.getByLabel('Folders and secrets to read').fill('shop prod');
+    await page.getByRole('checkbox', { name: 'shop/dev/', exact: true }).waitFor({ state: 'detached' });
+    await page.getByRole('checkbox', { name: 'shop/prod/', exact: true }).check();
     await page.getByLabel('Name', { exact: true }).fill('checkout');
-    await page.getByRole('row').filter({ hasText: 'app/db/url' }).waitFor();
+    await page.getByRole('row').filter({ hasText: 'shop/prod/' }).waitFor();
     await page.getByText('YAML for policy').click();
     assert.deepEqual(await page.evaluate(overflowing), []);
     await publish('new-application', 'light');

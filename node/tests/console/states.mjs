@@ -8,6 +8,7 @@ export async function testStates(browser, { admin, nobody, id, markup }) {
   const pages = [
     ['overview', 'Overview', 'Healthy 1 voter', 'No secrets yet', 'certificates/'],
     ['secrets', 'Secrets', markup, 'No secrets found.', 'resources/'],
+    [`folder/${id}`, `${id}/`, '<u>odd<', 'No secrets in this folder.', 'folders/'],
     [`secret/${id}/password`, `${id}/password`, markup, `The secret ${id}/password does not exist`, 'resources/'],
     ['identities', 'Identities', markup, 'No users found.', 'resources/'],
     [`identity/user/reader@${id}`, `reader@${id}`, `${id}/<u>team`, `The user reader@${id} does not exist`, 'roles/'],

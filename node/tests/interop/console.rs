@@ -52,8 +52,8 @@ fn secrets_are_created_shared_and_restored() {
 }
 
 #[test]
-fn env_files_are_imported() {
-    run_script(1, 0, Path::new("node"), "tasks/import.mjs");
+fn folders_are_imported_shared_compared_and_exported() {
+    run_script(1, 0, Path::new("node"), "tasks/folders.mjs");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { admin, api, credentials, folder, load, secretPath } from '../cluster.mjs';
 import { button, inBrowser, link, sees, test, visit } from '../support.mjs';
 import { task } from '../task.mjs';
@@ -35,7 +35,7 @@ await inBrowser(async (browser) => {
     await visit(page, 'overview');
     await user.click(link(page, 'Add application'));
     await user.fill(page.getByLabel('Name', { exact: true }), `${user.mode} ${ODD}`);
-    await user.fill(page.getByLabel('Secrets to read'), 'odd');
+    await user.fill(page.getByLabel('Folders and secrets to read'), 'odd');
     await user.check(page.getByRole('checkbox', { name: 'shop/odd' }));
     await user.fill(page.getByLabel('Your password'), admin.key);
     await user.click(button(page, 'Add application'));
@@ -56,6 +56,9 @@ await inBrowser(async (browser) => {
     }
     const [ca] = await Promise.all([page.waitForEvent('download'), button(page, 'Download conclave-ca.pem').click()]);
     await ca.saveAs(join(cwd, ca.suggestedFilename()));
+    writeFileSync(join(cwd, 'your-app'), '#!/bin/sh\nenv', { mode: 0o755 });
+    env.PATH = `${dirname(process.env.CONCLAVE)}:${env.PATH}`;
+    assert.match(run('sh', await save('conclave run', 'run.sh')), new RegExp(`^ODD_\\w+_LINE=${VALUE}$`, 'm'));
     assert.equal(run('sh', await save('curl', 'example.sh')), VALUE);
     assert.equal(run(PYTHON, await save('Python', 'example.py')), VALUE);
     assert.equal(run('go', 'run', await save('Go', 'example.go')), VALUE);

@@ -37,7 +37,7 @@ async function testOrdinaryUsers(browser) {
   await test('the owner of an empty branch can create secrets and applications', async () => {
     const page = await browser.openAs(owner);
     await sees(page, 'No secrets yet');
-    assert.deepEqual(await actions(page), ['Create secret', 'Import .env file', 'Add application']);
+    assert.deepEqual(await actions(page), ['Create secret', 'Import secrets', 'Add application']);
     await page.context().close();
   });
 }

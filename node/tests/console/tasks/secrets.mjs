@@ -48,7 +48,7 @@ await inBrowser(async (browser) => {
     await create(user, name, async () => {
       await user.fill(field('Value'), 'typed-value\n second line\n');
       assert.equal(await field('Value').evaluate((area) => getComputedStyle(area).webkitTextSecurity), 'disc');
-      await sees(page, 'YAML for policy shop');
+      await sees(page, 'The secret is added to');
       if (user.mode === 'mouse') await browser.check(page, 'new secret');
       await user.click(button(page, 'Remove newline'));
     });
@@ -74,6 +74,8 @@ await inBrowser(async (browser) => {
       assert.ok(await button(page, 'Create secret').isDisabled());
     }
     await field('Name').fill('shop/resumed');
+    await field('Description (optional)').fill('Declared in policy');
+    await sees(page, 'YAML for policy shop');
     await page.route('**/api/secrets/**', (route) => route.abort(), { times: 1 });
     await button(page, 'Create secret').click();
     await sees(page, 'was created, but saving its value failed');
@@ -86,9 +88,11 @@ await inBrowser(async (browser) => {
     await visit(page, 'new-secret');
     await field('Name').fill('shop/contested');
     await field('Value').fill('mine');
-    await page.route('**/api/secrets/**', (route) => write('shop/contested', 'theirs').then(() => route.continue()), { times: 1 });
+    await sees(page, 'The secret is added to');
+    await load('- !variable contested', 'shop');
+    await write('shop/contested', 'theirs');
     await button(page, 'Create secret').click();
-    await sees(page, 'already has a different value');
+    await sees(page, 'already exists. Open it');
     assert.equal(await read('shop/contested'), 'theirs');
     await link(page, 'Cancel').click();
   });

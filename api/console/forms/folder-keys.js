@@ -1,0 +1,152 @@
+// The keys of a folder, with masked values that can be shown, copied and edited in place.
+
+import { link } from '../lib/address.js';
+import { changes, useAction } from '../lib/api.js';
+import { join, notice, storeValue } from '../lib/folders.js';
+import { Submit, formError, useDraft } from '../lib/form.js';
+import { writesRefused } from '../lib/health.js';
+import { CopyButton, EmptyState, Icon, Result, Tag, Time, Trouble, counted, soft } from '../lib/parts.js';
+import { useValues } from '../lib/revealed.js';
+import { readText, writeValue } from '../lib/secrets.js';
+import { addsSecrets, stage } from '../lib/session.js';
+import { h, html, useLayoutEffect, useRef, useState } from '../lib/ui.js';
+import { CopySecrets, DeleteSecrets } from './folder-dialogs.js';
+import { NO_VALUE, ValueField } from './secret-fields.js';
+
+/** @param {FolderKey} key */
+const isReadable = (key) => key.can_read && Boolean(key.version) && !key.is_dynamic;
+
+/** @param {{path: string, folder: Folder, siblings: string[]}} props */
+export function FolderKeys({ path, folder, siblings }) {
+  const [filter, setFilter] = useState('');
+  const [checked, setChecked] = useState(new Set(/** @type {string[]} */ ([])));
+  const [dialog, setDialog] = useState('');
+  const values = useValues(JSON.stringify(folder.keys.map(({ name, version }) => [name, version])));
+  const keys = folder.keys.filter(({ name }) => name.toLowerCase().includes(filter.trim().toLowerCase()));
+  const isWritable = !writesRefused();
+  const canCopy = (/** @type {FolderKey} */ key) => isWritable && addsSecrets() && isReadable(key);
+  const canDelete = (/** @type {FolderKey} */ key) => isWritable && (key.policy ? folder.can_share : key.can_update);
+  const selectable = new Set(keys.filter((key) => canCopy(key) || canDelete(key)));
+  const selected = [...selectable].filter(({ name }) => checked.has(name));
+  const readable = keys.filter(isReadable).map(({ name }) => join(path, name));
+  const isAll = selected.length === selectable.size;
+  const select = (/** @type {FolderKey[]} */ wanted) => setChecked(new Set(wanted.map(({ name }) => name)));
+  const props = { path, done: () => select([]), close: () => setDialog('') };
+
+  /** @param {FolderKey} key */
+  const checkbox = (key) => html`<input type="checkbox" aria-label="Select ${key.name}" checked=${checked.has(key.name)}
+    onChange=${() => select(checked.has(key.name) ? selected.filter((other) => other !== key) : [...selected, key])} />`;
+  const selectAll = html`<input type="checkbox" aria-label="Select all" checked=${isAll} indeterminate=${selected.length > 0 && !isAll}
+    onChange=${() => select(isAll ? [] : [...selectable])} />`;
+  const blocker = selected.find((key) => !canDelete(key));
+  const selection = html`<strong>${selected.length} selected</strong>
+    ${selected.every(canCopy) && html`<button type="button" class="small" onClick=${() => setDialog('copy')}>${h(Icon, { name: 'copy' })}Copy to folder</button>`}
+    ${blocker
+      ? blocker.can_update && soft(`${blocker.name} can be deleted only in its policy.`)
+      : html`<button type="button" class="small danger" onClick=${() => setDialog('delete')}>${h(Icon, { name: 'trash' })}Delete</button>`}`;
+  return html`<div class="toolbar">
+      <input type="search" aria-label="Filter keys" placeholder="Filter keys" value=${filter} onInput=${(/** @type {FieldEvent} */ event) => setFilter(event.target.value)} />
+      <div class="actions">${selected.length ? selection : soft(`${keys.length < folder.count ? `${keys.length} of ` : ''}${counted(folder.count, 'secret')}`)}</div>
+      ${readable.length > 0 &&
+      html`<button type="button" onClick=${() => values.toggle(readable)}>
+        ${h(Icon, { name: values.isShown(readable) ? 'hide' : 'eye' })}${values.isShown(readable) ? 'Hide' : 'Show'} values
+      </button>`}
+    </div>
+    ${values.error && h(Trouble, { error: values.error })}
+    ${keys.length
+      ? html`<div class="wide keys" role="region" aria-label="Keys"><table>
+          <thead><tr>
+            <th scope="col"><div>${selectable.size > 0 && selectAll}Key</div></th><th scope="col">Value</th><th scope="col">Updated</th>
+            <th scope="col"><span class="unseen">Actions</span></th>
+          </tr></thead>
+          <tbody>
+            ${keys.map((key) => h(Row, { key: key.name, path, of: key, values, isWritable }, selectable.has(key) ? checkbox(key) : selectable.size > 0 && html`<i></i>`))}
+          </tbody>
+        </table></div>`
+      : h(EmptyState, { icon: 'search', title: 'No matching keys.' })}
+    ${readable.length > 0 && html`<p class="hint">Every view of a value is logged. Values are hidden again after 30 seconds.</p>`}
+    ${dialog === 'copy' && h(CopySecrets, { ...props, siblings, names: selected.map(({ name }) => name) })}
+    ${dialog === 'delete' && h(DeleteSecrets, { ...props, keys: selected })}`;
+}
+
+/** @param {{path: string, of: FolderKey, values: ReturnType<typeof useValues>, isWritable: boolean, children?: import('../lib/ui.js').Children}} props */
+function Row({ path, of: key, values, isWritable, children }) {
+  const name = join(path, key.name);
+  const [editing, setEditing] = useState(/** @type {{current?: string} | undefined} */ (undefined));
+  const action = useAction();
+  const editButton = useRef(/** @type {HTMLElement | null} */ (null));
+  // What the user has typed outlives the session, but the stored value must not.
+  useLayoutEffect(() => {
+    if (stage.value !== 'in') setEditing((open) => open && {});
+  }, [stage.value]);
+  async function text() {
+    const value = await readText(name, 0);
+    if (typeof value === 'number') throw formError('The value is binary.');
+    return value;
+  }
+  const edit = () =>
+    action.run(async () => {
+      const current = isReadable(key) ? await readText(name, 0) : undefined;
+      setEditing({ current: typeof current === 'string' ? current : undefined });
+    });
+  function close() {
+    setEditing(undefined);
+    editButton.current?.focus();
+  }
+  function value() {
+    if (key.is_dynamic) return h(Tag, { tone: 'plain' }, 'Dynamic');
+    if (!key.version) return h(Tag, { tone: 'warn' }, 'No value');
+    return key.can_read ? (values.view(name) ?? html`<span class="mask" role="img" aria-label="Hidden">••••••••••••</span>`) : soft('No read access');
+  }
+  return html`<tr>
+    <th scope="row"><div>${children}<a href=${link('secret', name)}>${key.name}</a></div></th>
+    <td>${editing ? h(Editor, { path, of: key, current: editing.current, close }) : value()}${action.error && h(Trouble, { error: action.error })}</td>
+    <td class="soft">${key.updated_at && html`v${key.version} · ${h(Time, { at: key.updated_at, isRelative: true })}`}</td>
+    <td><div>
+      ${isReadable(key) && [values.button([name], key.name), h(CopyButton, { text, label: key.name })]}
+      ${isWritable && key.can_update && !key.is_dynamic &&
+      html`<button ref=${editButton} type="button" class="quiet" aria-label="Edit ${key.name}" title="Edit ${key.name}" onClick=${editing ? close : edit}>
+        ${h(Icon, { name: 'edit' })}
+      </button>`}
+    </div></td>
+  </tr>`;
+}
+
+/** @param {{path: string, of: FolderKey, current?: string, close: () => void}} props */
+function Editor({ path, of: key, current, close }) {
+  const name = join(path, key.name);
+  const [value, update, discard] = useDraft(`value ${name}`, { ...NO_VALUE, text: current ?? '' });
+  const action = useAction();
+  const form = useRef(/** @type {HTMLFormElement | null} */ (null));
+  useLayoutEffect(() => {
+    const area = form.current?.querySelector('textarea');
+    area?.focus();
+    area?.select();
+  }, []);
+  function finish() {
+    discard();
+    close();
+  }
+  /** @param {SubmitEvent} event */
+  function submit(event) {
+    event.preventDefault();
+    void action.run(async () => {
+      if (!value.file && value.text === current) return finish();
+      // The route for single values works in every folder, but rejects blank ones.
+      await (value.file || value.text.trim() ? writeValue(name, value.file?.bytes ?? value.text) : storeValue(name, value.text, true));
+      changes.values.value += 1;
+      notice.value = { path, text: `Saved ${key.name}.` };
+      return finish();
+    });
+  }
+  /** @param {KeyboardEvent} event */
+  function onKeyDown(event) {
+    if (event.key === 'Escape') finish();
+    if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) form.current?.requestSubmit();
+  }
+  return html`<form ref=${form} onSubmit=${submit} onKeyDown=${onKeyDown}>
+    ${h(ValueField, { label: `Value of ${key.name}`, mayBeEmpty: current !== undefined, value, onChange: update })}
+    ${action.error && h(Result, { of: action })}
+    <div class="actions">${h(Submit, { action, text: 'Save' })}<button type="button" onClick=${finish}>Cancel</button></div>
+  </form>`;
+}

@@ -1,0 +1,250 @@
+// Daily work with folders. Each counted task starts on the page of its folder, or on the Overview if it has none.
+
+import assert from 'node:assert/strict';
+import { text } from 'node:stream/consumers';
+import { account, admin, api, credentials, load, secretPath, until } from '../cluster.mjs';
+import { button, heading, inBrowser, link, row, sees, test, visit } from '../support.mjs';
+import { task } from '../task.mjs';
+
+const read = (name, person) => api('GET', secretPath(name), undefined, person);
+const store = (path, values, person) => api('POST', `/folders/${account}/${encodeURIComponent(path)}`, JSON.stringify({ values, overwrite: true }), person);
+const file = (content, name = '.env') => ({ name, mimeType: 'text/plain', buffer: Buffer.from(content) });
+
+const people = await load(`
+- !user dana
+- !user viewer
+- !user by-mouse
+- !user by-keyboard
+- !group mouse
+- !group keyboard
+- !grant {role: !group mouse, member: !user by-mouse}
+- !grant {role: !group keyboard, member: !user by-keyboard}
+- !variable shop/prod/DECLARED
+- !permit {role: !user dana, privileges: [read, execute, update, create], resource: !folder lab/dev}
+- !permit {role: !user viewer, privileges: [read, execute], resource: !folder shop}
+`);
+await store('shop/dev', { PORT: '80', TOKEN: 'dev-token', ONLY_mouse: 'm', ONLY_keyboard: 'k' });
+await store('shop/prod', { PORT: '80', TOKEN: 'prod-token', DECLARED: 'd' });
+
+async function downloaded(page, click) {
+  const [download] = await Promise.all([page.waitForEvent('download'), click()]);
+  return text(await download.createReadStream());
+}
+
+async function testTasks(browser) {
+  const page = await browser.openAs(admin);
+  for (const value of ['dev-token', 'prod-token', 'imported-token']) browser.confidential.add(value);
+
+  await task('import a .env file into a folder', 4, async (user) => {
+    const path = `*"${user.mode}": &`;
+    await visit(page, `folder/${encodeURIComponent(path)}`);
+    await user.click(link(page, 'Import'));
+    await user.upload(button(page, 'Choose file'), file('# Comment\nTOKEN=imported-token\nKEY="a\nb"\nEMPTY=\nLogging:Level=1\n'));
+    await sees(page, '4 keys, of which 4 are new.');
+    await sees(page, /^Line 3: /);
+    assert.equal(await page.getByText('imported-token').count(), 0);
+    if (user.mode === 'mouse') await browser.check(page, 'import preview');
+    await user.click(button(page, 'Import'));
+    await sees(page, 'Imported 4 secrets.');
+    assert.deepEqual(await Promise.all(['TOKEN', 'KEY', 'EMPTY', 'Logging:Level'].map((key) => read(`${path}/${key}`))), ['imported-token', 'a\nb', '', '1']);
+  });
+  const shared = await task('give a group write access to dev only', 4, async (user) => {
+    await visit(page, 'folder/shop/dev');
+    await user.click(button(page, 'Share folder'));
+    await user.fill(page.getByLabel('User, host, group or layer'), user.mode);
+    await user.select(page.getByLabel('Access level'), 'Read and write');
+    await row(page, 'Access changes in root', /by-.*gains create.*shop\/dev\//).waitFor();
+    await row(page, 'Folder access', /viewerReadshop\/Inherited/).waitFor();
+    if (user.mode === 'mouse') await browser.check(page, 'share folder');
+    await user.click(button(page, 'Share'));
+    await sees(page, `Granted read and write access to group ${user.mode}.`);
+    const member = people[`by-${user.mode}`];
+    await store('shop/dev', { PORT: '80' }, member);
+    await assert.rejects(read('shop/prod/TOKEN', member), /: 404/);
+  });
+  await task('add an application that reads prod, now and later', 6, async (user) => {
+    await visit(page, 'overview');
+    await user.click(link(page, 'Add application'));
+    await user.fill(page.getByLabel('Name', { exact: true }), `app-${user.mode}`);
+    await user.fill(page.getByLabel('Folders and secrets to read'), 'shop/prod');
+    await user.check(page.getByRole('checkbox', { name: 'shop/prod/', exact: true }));
+    await user.fill(page.getByLabel('Your password'), admin.key);
+    await user.click(button(page, 'Add application'));
+    const host = { login: `host/app-${user.mode}`, key: await page.getByRole('group', { name: 'API key', exact: true }).textContent() };
+    credentials.add(host.key);
+    await sees(page, 'conclave run --from shop/prod --');
+    await store('shop/prod/later', { [user.mode]: 'later' });
+    assert.deepEqual([await read('shop/prod/TOKEN', host), await read(`shop/prod/later/${user.mode}`, host)], ['prod-token', 'later']);
+    await assert.rejects(read('shop/dev/TOKEN', host), /: 404/);
+  });
+  await task('see which keys prod lacks, and copy one from dev', 5, async (user) => {
+    const key = `ONLY_${user.mode}`;
+    await visit(page, 'folder/shop/dev');
+    await user.click(link(page, 'Compare'));
+    for (const cells of [`${key}\\s*SetMissing`, 'PORT\\s*Same\\s*Same', 'TOKENValue AValue B']) await row(page, 'Comparison', new RegExp(cells)).waitFor();
+    if (user.mode === 'mouse') await browser.check(page, 'comparison');
+    await user.click(button(page, `Copy from dev to prod: ${key}`));
+    await row(page, 'Comparison', new RegExp(`${key}\\s*Same\\s*Same`)).waitFor();
+    assert.equal(await read(`shop/prod/${key}`), user.mode[0]);
+  });
+  await task('export a folder', 2, async (user) => {
+    await visit(page, 'folder/shop/dev');
+    await user.click(button(page, 'Download'));
+    assert.match(await downloaded(page, () => user.click(button(page, '.env file'))), /^TOKEN=.?dev-token.?$/m);
+  });
+
+  await test('a folder permit is named as the reason and in the history, and is revoked on its folder', { needs: shared }, async () => {
+    await visit(page, 'secret/shop/dev/TOKEN');
+    await row(page, 'Access', /by-mouseMember of group\smousePermit on folder\sshop\/dev\//).waitFor();
+    await visit(page, 'identity/user/by-mouse');
+    await row(page, 'Secrets', /TOKEN.*Permit on folder\sshop\/dev\//).waitFor();
+    await visit(page, 'history');
+    await row(page, 'Policy changes', /Granted .* on shop\/dev\/ to group.mouse/).waitFor();
+    await visit(page, 'folder/shop/dev');
+    await button(page, 'Share folder').click();
+    await button(page, 'Revoke group mouse').click();
+    await button(page, 'Revoke').click();
+    await sees(page, 'Revoked the direct grant to group mouse.');
+    await assert.rejects(read('shop/dev/TOKEN', people['by-mouse']), /: 404/);
+    await visit(page, 'overview');
+    await sees(page, /Revoked .* on shop\/dev\/ from group.mouse/);
+  });
+  await test('selected keys are copied, and deleted although a policy declares one', async () => {
+    await visit(page, 'folder/shop/prod');
+    for (const key of ['DECLARED', 'TOKEN']) await page.getByLabel(`Select ${key}`).check();
+    await button(page, 'Copy to folder').click();
+    await button(page, 'shop/dev/').click();
+    await page.getByLabel('Overwrite 1 existing value').waitFor();
+    await button(page, 'Copy').click();
+    await sees(page, 'Copied 1 secret to shop/dev/; kept 1 existing value.');
+    assert.deepEqual([await read('shop/dev/DECLARED'), await read('shop/dev/TOKEN')], ['d', 'dev-token']);
+    for (const key of ['DECLARED', 'TOKEN']) await page.getByLabel(`Select ${key}`).check();
+    await button(page, 'Delete').click();
+    await button(page.getByRole('dialog'), 'Delete').click();
+    await sees(page, 'Deleted 2 secrets.');
+    for (const key of ['DECLARED', 'TOKEN']) await assert.rejects(read(`shop/prod/${key}`), /: 404/);
+  });
+  await test('the policy editor previews a folder permit, and the application form says when its list is incomplete', async () => {
+    await store('many', Object.fromEntries(Array.from({ length: 31 }, (_, at) => [`KEY_${at}`, 'x'])));
+    await visit(page, 'policy/root');
+    await page.locator('textarea:read-write').fill('- !permit {role: !user viewer, privileges: [read], resource: !folder many}');
+    await button(page, 'Dry run').click();
+    await row(page, 'Access changes', /viewergains readfolder\smany\//).waitFor();
+    await button(page, 'Discard changes').click();
+    await visit(page, 'new-application');
+    await page.getByLabel('Folders and secrets to read').fill('many');
+    await sees(page, 'Not all matches are listed.');
+  });
+  await page.context().close();
+}
+
+async function testImportErrors(browser) {
+  await test('a bad file writes nothing, and values are overwritten only as previewed', async () => {
+    await store('env', { A: 'old', SAME: 'same' });
+    const page = await browser.openAs(admin, '#/import-secrets?under=env', { meetsErrors: true, viewport: { width: 390, height: 800 } });
+    const paste = page.getByLabel('Or paste the contents');
+    await paste.fill('B=1\nbroken');
+    await sees(page, /Pasted text, line 2: /);
+    assert.ok(await button(page, 'Import').isDisabled());
+    await paste.fill('{"A": "new", "B": "2", "SAME": "same"}');
+    await button(page, 'Import').click();
+    await sees(page, 'Imported 1 secret; 1 unchanged; kept 1 existing value.');
+    assert.deepEqual([await read('env/A'), await read('env/B')], ['old', '2']);
+
+    await link(page, 'Import').click();
+    await page.locator('[type=file]').setInputFiles(file('A: new\nC: mine\n', 'values.yml'));
+    await page.getByLabel('Overwrite 1 existing value').check();
+    await store('env', { C: 'theirs' });
+    await button(page, 'Import').click();
+    await page.getByLabel('Overwrite 2 existing values').waitFor();
+    assert.deepEqual([await read('env/A'), await read('env/C')], ['old', 'theirs']);
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
+    await button(page, 'Import').click();
+    await sees(page, 'Imported 2 secrets.');
+    assert.deepEqual([await read('env/A'), await read('env/C')], ['new', 'mine']);
+    await page.context().close();
+  });
+}
+
+// These pages are opened without `meetsErrors`, so any refused request fails the run.
+async function testDevelopers(browser) {
+  const offered = async (page) => (await page.locator('.page-header .actions > *').allTextContents()).map((label) => label.trim());
+  await test('a developer with write access to one empty folder finds it, and does all daily work there', async () => {
+    const page = await browser.openAs(people.dana, '', { permissions: ['clipboard-read', 'clipboard-write'] });
+    const fetches = () => browser.urls.filter((url) => url.includes('/ui/api/secrets/')).length;
+    await link(page, 'lab/dev/').waitFor();
+    for (const name of ['Secrets', 'lab', 'dev']) await link(page, name).click();
+    await sees(page, 'No secrets in this folder.');
+    assert.deepEqual(await offered(page), ['Import', 'Add secret']);
+
+    const before = fetches();
+    await button(page, 'Add secret').click();
+    await page.getByLabel('Key', { exact: true }).fill('<b>KEY');
+    await page.getByRole('textbox', { name: 'Value' }).fill('first é');
+    await button(page, 'Add').click();
+    await row(page, 'Keys', /KEY•+v1/).waitFor();
+    assert.equal(fetches(), before);
+    await button(page, 'Copy <b>KEY').click();
+    await sees(page, 'Copied');
+    assert.equal(await page.evaluate(() => navigator.clipboard.readText()), 'first é');
+    await button(page, 'Show <b>KEY').click();
+    await row(page, 'Keys', 'first é').waitFor();
+    await browser.check(page, 'folder');
+    await page.evaluate(() => document.dispatchEvent(new Event('visibilitychange')));
+    await row(page, 'Keys', /KEY•+v1/).waitFor();
+
+    await button(page, 'Edit <b>KEY').click();
+    assert.equal(await page.getByLabel('Value of <b>KEY').inputValue(), 'first é');
+    await page.getByLabel('Value of <b>KEY').fill('second');
+    await button(page, 'Save').click();
+    await row(page, 'Keys', /KEY•+v2/).waitFor();
+    await button(page, 'Download').click();
+    assert.deepEqual(JSON.parse(await downloaded(page, () => button(page, 'JSON file').click())), { '<b>KEY': 'second' });
+
+    await page.getByLabel('Select all').check();
+    await button(page, 'Delete').click();
+    await button(page.getByRole('dialog'), 'Delete').click();
+    await sees(page, 'No secrets in this folder.');
+    await button(page, 'Undo').click();
+    await button(page, 'Undo change').click();
+    await link(page, '<b>KEY').waitFor();
+    assert.equal(await read('lab/dev/<b>KEY', people.dana), 'second');
+
+    await visit(page, 'new-secret');
+    await page.getByLabel('Name', { exact: true }).fill('lab/prod/OTHER');
+    await sees(page, 'You need write access to lab/prod/');
+    await page.getByLabel('Name', { exact: true }).fill('lab/dev/OTHER');
+    await button(page, 'Generate').click();
+    await button(page, 'Create secret').click();
+    await button(page, 'Delete secret').click();
+    await page.getByLabel('to confirm').fill('lab/dev/OTHER');
+    await button(page, 'Delete').click();
+    await heading(page, 'lab/dev/').waitFor();
+    await assert.rejects(read('lab/dev/OTHER'), /: 404/);
+    await page.context().close();
+  });
+  await test('an open editor forgets the stored value when the session expires', async () => {
+    const page = await browser.openAs(admin, '#/folder/shop/dev', { meetsErrors: true });
+    await page.clock.install();
+    await page.reload();
+    await button(page, 'Edit TOKEN').click();
+    assert.equal(await page.getByLabel('Value of TOKEN').inputValue(), 'dev-token');
+    await page.context().setOffline(true);
+    await until('the cover', () => page.clock.fastForward('16:00').then(() => page.getByRole('dialog', { name: 'Your session has expired' }).isVisible()));
+    assert.deepEqual(await page.locator('main textarea').evaluateAll((areas) => areas.map((area) => area.value)), ['']);
+    await page.context().close();
+  });
+  await test('a reader of a folder is offered no changes', async () => {
+    const page = await browser.openAs(people.viewer, '#/folder/shop/dev');
+    await button(page, 'Show values').click();
+    await row(page, 'Keys', 'dev-token').waitFor();
+    assert.deepEqual(await offered(page), ['Download']);
+    assert.equal(await page.locator('main').locator('[type=checkbox], [aria-label^=Edit]').count(), 0);
+    await link(page, 'Compare').click();
+    await row(page, 'Comparison', 'Missing').waitFor();
+    assert.equal(await page.getByRole('button', { name: /^Copy from/ }).count(), 0);
+    await page.context().close();
+  });
+}
+
+await inBrowser(testTasks, testImportErrors, testDevelopers);
