@@ -1,4 +1,4 @@
-//! Forbids import cycles between files, between directories at any level, and between crates.
+//! Forbids import cycles between files, between directories at any level, and between crates, and in the console.
 
 #![expect(clippy::expect_used, reason = "helpers of tests fail loudly")]
 
@@ -36,6 +36,47 @@ fn no_files_or_directories_import_each_other() {
         cycles.extend(found.iter().map(|cycle| format!("{name}: {}", cycle.join(", "))));
     }
     assert!(cycles.is_empty(), "move what both sides need into a module below them: {cycles:#?}");
+}
+
+#[test]
+fn no_files_or_directories_of_the_console_import_each_other() {
+    let console = root().join("api/console");
+    let mut graph = Graph::new();
+    for directory in ["", "forms", "lib", "pages"] {
+        for entry in fs::read_dir(console.join(directory)).unwrap() {
+            let name = entry.unwrap().file_name().into_string().unwrap();
+            let path = console.join(directory).join(&name);
+            if path.extension().is_some_and(|kind| kind == "js") {
+                let module = script_module(directory, &name);
+                graph.insert(module, script_imports(directory, &fs::read_to_string(path).unwrap()));
+            }
+        }
+    }
+    let app = &graph[&script_module("", "app.js")];
+    assert!(app.contains(&script_module("lib", "api.js")), "static imports are found");
+    assert!(app.contains(&script_module("pages", "audit.js")), "dynamic imports are found");
+    assert_eq!(find_cycles(&between_siblings(&graph)), Vec::<Vec<String>>::new());
+}
+
+/// Resolves the relative path of a JavaScript file.
+fn script_module(directory: &str, path: &str) -> Module {
+    let mut module = Module::new();
+    for part in directory.split('/').chain(path.split('/')) {
+        match part {
+            "" | "." => {}
+            ".." => module.truncate(module.len().saturating_sub(1)),
+            name => module.push(name.to_owned()),
+        }
+    }
+    module
+}
+
+/// The static and dynamic imports of a JavaScript file. Types in comments are imported without `await`.
+fn script_imports(directory: &str, source: &str) -> BTreeSet<Module> {
+    let starts = [" from '", "await import('"].into_iter();
+    let paths = starts.flat_map(|start| source.split(start).skip(1));
+    let paths = paths.filter_map(|rest| rest.split_once('\'')).map(|(path, _)| path);
+    paths.filter(|path| path.starts_with('.')).map(|path| script_module(directory, path)).collect()
 }
 
 /// Cargo forbids cycles between libraries, but allows them through the dependencies of tests.
