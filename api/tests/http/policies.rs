@@ -3,6 +3,8 @@
 
 use conclave_api_core::ports::Secret;
 use conclave_api_core::settings::{Settings, SettingsError, UserPasswords};
+use conclave_domain::command::{Actor, Command};
+use conclave_domain::feature_level::FOLDERS;
 use conclave_policy::PolicyRules;
 use http::{Method, StatusCode};
 
@@ -110,6 +112,25 @@ async fn append_warns_about_ignored_annotations_of_visible_records_only() {
         assert_eq!(reply.status, StatusCode::CREATED);
         assert_eq!(reply.text().contains("policy update"), is_warned, "{user}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn branch_that_the_api_deletes_leaves_no_folder_permit_to_its_successor() {
+    let server = TestServer::new();
+    server.propose(Actor::Node, Command::RaiseLevel { level: FOLDERS });
+    let permit = "!permit {role: !user /bob, privilege: read, resource: !folder prod}";
+    let shop = |more: &str| format!("- !policy {{id: shop, body: [!variable prod/key, {more}]}}");
+    server.load_policy("demo", &format!("- !user bob\n{}", shop(permit))).await;
+    let key = "/resources/demo/variable/shop/prod/key";
+    assert_eq!(server.send_as("demo/bob", &Method::GET, key, "").await.status, StatusCode::OK);
+    let token = server.auth_header("demo/admin").await;
+    let headers =
+        [("authorization", token.as_str()), ("accept", "application/x.secretsmgr.v2beta+json")];
+    let deleted = server.send(&Method::DELETE, "/branches/demo/shop", &headers, "").await;
+    assert_eq!(deleted.status, StatusCode::NO_CONTENT, "{}", deleted.text());
+    server.load_policy("demo", &shop("!group team")).await;
+    let hidden = server.send_as("demo/bob", &Method::GET, key, "").await;
+    assert_eq!(hidden.status, StatusCode::NOT_FOUND);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
