@@ -135,12 +135,7 @@ impl From<&Id> for FullId {
     }
 }
 
-/// Parses the ID of a resource, which is a variable unless it has a kind.
-pub(super) fn resource(account: &str, text: &str) -> Result<Id, Failure> {
-    validate(&FullId::parse(account, Some("variable"), text)?.to_string())
-}
-
-/// As [`resource`], but text that has no kind and ends with a slash is a folder.
+/// Parses the ID of a resource. Text without a kind is a folder if it ends with a slash, and otherwise a variable.
 pub(super) fn resource_or_folder(account: &str, text: &str) -> Result<Id, Failure> {
     validate(&FullId::parse_with_folders(account, Some("variable"), text)?.to_string())
 }

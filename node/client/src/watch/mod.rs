@@ -20,7 +20,7 @@ use crate::{ids, lookup};
 /// Arguments of `watch`.
 #[derive(Debug, Args)]
 pub struct WatchArgs {
-    /// Resources to watch, such as app/db/password or group:ops. Defaults to all visible resources.
+    /// Resources or folders to watch, such as app/db/password, app/db/ or group:ops. Defaults to all visible resources.
     #[arg(value_name = "ID")]
     ids: Vec<String>,
     /// Watch the resources under this path, such as app/db.
@@ -100,7 +100,7 @@ fn check_range(after: Option<&str>, until: u64) -> Result<(), Failure> {
 async fn resolve(session: &Session, texts: &[String]) -> Result<Vec<Id>, Failure> {
     let mut resources = Vec::new();
     for text in texts {
-        let id = ids::resource(session.api.account(), text)?;
+        let id = ids::resource_or_folder(session.api.account(), text)?;
         if !lookup::is_visible(session, &id).await? {
             let id = ids::short(&id);
             print_note(format_args!("Warning: {id} does not exist or is not visible to you."));
