@@ -87,10 +87,10 @@ export function Submit({ action, text, isReady = true, isDanger }) {
 
 /**
  * A dialog with a form. It runs `submit` in `action`, closes on success, and shows the error otherwise.
- * @param {Parameters<typeof Submit>[0] & {title: string, staysOpen?: boolean,
+ * @param {Parameters<typeof Submit>[0] & {title: string, staysOpen?: boolean, footer?: Children,
  *   submit: () => Promise<string | void>, close: () => void, children?: Children}} props
  */
-export function FormDialog({ title, staysOpen, submit, close, children, ...button }) {
+export function FormDialog({ title, staysOpen, footer, submit, close, children, ...button }) {
   /** @param {SubmitEvent} event */
   function onSubmit(event) {
     event.preventDefault();
@@ -109,7 +109,8 @@ export function FormDialog({ title, staysOpen, submit, close, children, ...butto
       <form class="form" onSubmit=${onSubmit}>
         ${children} ${button.action.error && h(Result, { of: button.action })}
         <p class="buttons">${h(Submit, button)}<button type="button" onClick=${cancel}>Cancel</button></p>
-      </form>`,
+      </form>
+      ${footer && html`<div class="dialog-footer">${footer}</div>`}`,
   );
 }
 
