@@ -28,7 +28,7 @@ use conclave_domain::records::{
     Annotation, Membership, MembershipKey, PermissionKey, Resource, Revision, Role,
     allows_no_address,
 };
-use conclave_domain::state::State;
+use conclave_domain::state::{KV_ANNOTATION, State};
 use conclave_domain::text::SourceLocation;
 use ipnet::IpNet;
 
@@ -454,7 +454,7 @@ impl<'a> Planner<'a> {
     /// Adds what the removed roles own and the removed policies declared. Returns the resources of
     /// removed roles that this load gives to another owner.
     fn expand_removal(&self, removal: &mut PlannedRemoval) -> Vec<Id> {
-        let mut handovers = Vec::new();
+        let (mut handovers, mut spared) = (Vec::new(), Vec::new());
         let mut next = 0;
         loop {
             while let Some(id) = removal.ids.get(next).cloned() {
@@ -468,7 +468,9 @@ impl<'a> Planner<'a> {
                     {
                         if self.new_owner(&owned).is_some() {
                             handovers.push(owned);
-                        } else if !removal.spares(self.state, &owned) {
+                        } else if removal.spares(self.state, &owned) {
+                            spared.push(owned);
+                        } else {
                             removal.add(owned);
                         }
                     }
@@ -485,6 +487,11 @@ impl<'a> Planner<'a> {
             }
             // A resource is removed, too, if its new owner is removed.
             let before = removal.ids.len();
+            for key in &spared {
+                if !removal.spares(self.state, key) {
+                    removal.add(key.clone());
+                }
+            }
             handovers.retain(|id| {
                 let lost = self.new_owner(id).is_none_or(|owner| removal.id_set.contains(owner));
                 if lost {
@@ -518,15 +525,20 @@ impl<'a> Planner<'a> {
                 self.progress.plan.changes.push(Event::PermissionRemoved { key });
             }
         }
+        // A mount is turned off last, so that it still takes over the keys of the removed policies.
+        let mut last = Vec::new();
         for (resource, name) in removal.annotations {
             let alone = !self.progress.removed.ids.contains(&resource);
             if alone && self.progress.removed.annotations.insert((resource.clone(), name.clone())) {
-                self.progress.plan.changes.push(Event::AnnotationRemoved { resource, name });
+                let changes =
+                    if name == KV_ANNOTATION { &mut last } else { &mut self.progress.plan.changes };
+                changes.push(Event::AnnotationRemoved { resource, name });
             }
         }
         for id in removal.ids.into_iter().rev() {
             self.remove_id(id);
         }
+        self.progress.plan.changes.extend(last);
         Ok(())
     }
 
@@ -699,7 +711,9 @@ impl<'a> Planner<'a> {
     fn plan_written_variable(&mut self, record: &DesiredRecord, resource: &Resource) {
         if resource.owner != record.owner {
             self.note_ignored(|| IgnoredChange::Owner(record.id.clone()));
-            let names_owner = record.owner_location != record.location;
+            // A declaration in a branch is expected to give the branch's owner access.
+            let names_owner = record.owner_location != record.location
+                || record.owner.kind() == ResourceKind::Policy;
             if names_owner && rbac::is_visible(self.state, self.actor, &record.id) {
                 self.progress.no_effect.ignored_owner(&record.id);
             }

@@ -106,6 +106,29 @@ async fn load_that_deletes_values_or_turns_off_a_mount_warns() {
 }
 
 #[tokio::test]
+async fn replace_that_also_turns_off_the_mount_keeps_the_keys_of_a_nested_policy() {
+    let kv = Kv::start().await;
+    kv.load_policy("demo", NESTED).await;
+    kv.put("shop/db", json!({"k": "v"})).await;
+    let plain = [POLICY, GRANTS].concat().replace(", annotations: {kv/version: '2'}", "");
+    let warnings = kv.load_warnings("PUT", &plain).await;
+    assert!(warnings.contains("turns off") && !warnings.contains("deletes"), "{warnings}");
+    assert_eq!(owner(&kv, "secret/shop/db/k").await, "demo:policy:secret");
+}
+
+#[tokio::test]
+async fn replace_cannot_permit_a_key_that_it_deletes_with_its_mount() {
+    let kv = Kv::start().await;
+    kv.load_policy("demo", "[!user gone, !policy app/kv/shop]").await;
+    let mount = "- !policy {id: kv, owner: !user /gone, annotations: {kv/version: '2'}}";
+    kv.conjur("POST /policies/demo/policy/app", mount).await.is(201);
+    kv.write_folder("admin", "app/kv/shop", &[("KEY", Some("v"))]);
+    let on_key =
+        "- !permit {role: !user stranger, privilege: read, resource: !variable app/kv/shop/KEY}";
+    kv.conjur("PUT /policies/demo/policy/root", [POLICY, GRANTS, on_key].concat()).await.is(422);
+}
+
+#[tokio::test]
 async fn declaring_an_added_secret_annotates_it_but_never_deletes_it() {
     let kv = Kv::start().await;
     kv.write_folder("admin", "app", &[("KEY", Some("v"))]);
@@ -118,6 +141,9 @@ async fn declaring_an_added_secret_annotates_it_but_never_deletes_it() {
     assert_eq!(annotations().await, 1);
     let warnings = kv.load_warnings("PUT", &declared("owner: !user stranger")).await;
     assert!(warnings.starts_with("The owner of demo:variable:app/KEY is ignored"), "{warnings}");
+    kv.write_folder("admin", "later", &[("KEY", Some("v"))]);
+    let warnings = kv.load_warnings("POST", "- !policy {id: later, body: [!variable KEY]}").await;
+    assert!(warnings.starts_with("The owner of demo:variable:later/KEY is ignored"), "{warnings}");
 
     assert_eq!(kv.load_warnings("PUT", &[POLICY, GRANTS].concat()).await, "");
     assert_eq!(annotations().await, 0);
