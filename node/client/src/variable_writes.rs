@@ -4,12 +4,14 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use conclave_api_types::folders::KeyAction;
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_domain::digest::hex;
 use conclave_domain::id::{Id, ResourceKind};
 use serde_json::json;
 use zeroize::Zeroizing;
 
+use crate::folders::key::Key;
 use crate::ids::RequiredId;
 use crate::output::{OutputFormat, print_note, shell_word, with_hint};
 use crate::session::Session;
@@ -96,7 +98,14 @@ pub(super) async fn restore(args: RestoreArgs, output: OutputFormat) -> Result<(
     let session = Session::open().await?;
     let id = lookup::resolve(&session, ResourceKind::Variable, args.id.text()).await?;
     let value = lookup::value(&session, &id, Some(args.version)).await?;
-    let (version, is_changed) = update(&session, &id, &value).await?;
+    // Only a write to a folder can store an empty value.
+    let (version, is_changed) = match Key::of(&id).filter(|_| value.trim_ascii().is_empty()) {
+        Some(key) => {
+            let change = key.set(&session, &value).await?;
+            (change.version, change.action != KeyAction::Unchanged)
+        }
+        None => update(&session, &id, &value).await?,
+    };
     let document = json!({
         "id": id.identifier(), "restored": args.version, "version": version, "changed": is_changed
     });

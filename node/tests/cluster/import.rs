@@ -14,7 +14,7 @@ async fn imported_version_numbers_only_increase_and_survive_a_restart() {
         admin.post(&format!("{PATH}?as_version={number}")).body(value).send().await
     };
     // Versions 3 and 43 use the same slot on disk.
-    for (number, value) in [(3, "a"), (4, "b"), (43, "c"), (44, "c"), (50, "d")] {
+    for (number, value) in [(3, "a"), (4, "b"), (43, "c"), (44, "c"), (49, ""), (50, "d")] {
         set(number, value).await.assert_status(StatusCode::CREATED);
     }
     for number in [0, 45, 50, u32::MAX] {
@@ -26,7 +26,7 @@ async fn imported_version_numbers_only_increase_and_survive_a_restart() {
     node.restart().await;
     admin.wait_for_secret("pinned", "e").await;
     let get = async |number: u32| admin.get(&format!("{PATH}?version={number}")).send().await;
-    for (number, value) in [(43, "c"), (44, "c"), (50, "d"), (51, "e")] {
+    for (number, value) in [(43, "c"), (44, "c"), (49, ""), (50, "d"), (51, "e")] {
         assert_eq!(get(number).await.text(), value);
     }
     for number in [1, 3, 4, 45] {

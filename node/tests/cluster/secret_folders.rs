@@ -11,6 +11,8 @@ use crate::manual::run_examples;
 
 const POLICY: &str = "
 - !host dev
+- !policy {id: conjur/issuers/db, annotations: {issuer/type: mysql, issuer/roles: ro}}
+- !variable {id: data/dynamic/db, annotations: {dynamic/issuer: db, dynamic/role: ro}}
 - !permit {role: !host dev, privileges: [read, execute, update, create], resource: !folder shop/dev}
 - !permit {role: !host dev, privileges: [read], resource: !folder shop/staging}";
 
@@ -79,6 +81,9 @@ async fn folders_are_imported_exported_compared_and_copied() {
     cluster.write("bad.env", "NEW=1\nhunter2\n");
     let bad = dev.error("secret import bad.env shop/dev", Exit::Refused).await;
     assert!(bad.contains("bad.env, line 2") && !bad.contains("hunter2"), "{bad}");
+    cluster.write("large.env", &"#".repeat(3 << 20));
+    let large = dev.error("secret import large.env shop/dev", Exit::Refused).await;
+    assert!(large.contains("large.env is too large"), "{large}");
 
     cluster.write("app.env", "A=two\nNEW=1\n");
     for line in [import, &format!("{import} --dry-run")] {
@@ -110,6 +115,7 @@ async fn folders_are_imported_exported_compared_and_copied() {
     admin.ok("secret copy shop/dev/NEW shop/prod/A").await;
     admin.error("secret copy shop/dev/A shop/prod/", Exit::Refused).await;
     admin.error("secret copy shop/dev/A shop/prod", Exit::Usage).await;
+    admin.error("secret copy data/dynamic/db shop/prod/", Exit::Refused).await;
     let diff = "secret diff shop/dev/ shop/prod/";
     let statuses = json!(["different", "missing", "missing", "equal"]);
     assert_eq!(admin.column(diff, "status").await, statuses);
@@ -138,6 +144,11 @@ async fn single_secrets_need_no_policy_and_cause_no_failure_records() {
     assert_eq!(same.assert_success(), "Value added\n");
     assert!(same.stderr.contains("newline") && same.stderr.contains("unchanged"));
     assert_eq!(dev.json("secret set shop/dev/A --generate").await["changed"], true);
+
+    dev.pipe("EMPTY=\n", "secret import - shop/dev").await.assert_success();
+    dev.ok("secret set shop/dev/EMPTY -v x").await;
+    assert_eq!(dev.json("secret restore shop/dev/EMPTY --version 1").await["version"], 3);
+    assert_eq!(dev.ok("secret get shop/dev/EMPTY").await, "");
 
     dev.ok("secret delete shop/dev/A --dry-run").await;
     let deleted = dev.pipe("", "secret delete shop/dev/A").await;

@@ -33,7 +33,10 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     let version = call.number("as_version", 1..=IMPORTED_VERSION_MAX)?.map(Version);
     let bytes_max = call.services.settings().body_bytes_max;
     let mut value = call.take_body(bytes_max).await?;
-    check_value(resource.kind(), &value)?;
+    // An import must be able to copy the empty values that a folder can have.
+    if version.is_none() || resource.kind() != ResourceKind::Variable {
+        check_value(resource.kind(), &value)?;
+    }
     if is_dynamic(&call.services.settings(), call.version().view().state, &resource) {
         return Err(ApiError::MethodNotAllowed(
             "Adding a static secret to a dynamic secret variable is not allowed".to_owned(),

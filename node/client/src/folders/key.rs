@@ -41,6 +41,10 @@ impl<'a> Key<'a> {
         self.send(session, &self.addition(value), false).await
     }
 
+    pub(crate) async fn set(&self, session: &Session, value: &[u8]) -> Result<KeyChange, Failure> {
+        self.send(session, &FolderChange { overwrite: true, ..self.addition(value) }, false).await
+    }
+
     pub(crate) async fn delete(&self, session: &Session) -> Result<(), Failure> {
         self.send(session, &self.deletion(), false).await.map(drop)
     }
