@@ -153,7 +153,7 @@ impl<'a> Recipient<'a> {
     /// The positions of the events that the watcher receives, in arbitrary order.
     fn received_events(&self, entry: &Entry) -> Vec<usize> {
         let (index, history) = (entry.by_resource(), &entry.history);
-        let groups = self.candidates(index).into_iter().chain(&index.folders);
+        let groups = self.candidates(index).into_iter().chain(self.folder_candidates(index));
         let groups = groups.filter(|group| self.receives_resource(&group.resource));
         let mut positions: Vec<usize> =
             groups.flat_map(|group| &group.positions).copied().collect();
@@ -187,6 +187,18 @@ impl<'a> Recipient<'a> {
         let named = named.filter(|group| !is_below(&group.resource));
         let distinct: BTreeMap<_, _> = named.map(|group| (&group.resource, group)).collect();
         below.iter().chain(distinct.into_values()).collect()
+    }
+
+    /// Narrows the folders of an entry down by what the watcher sees, if that is little.
+    fn folder_candidates<'e>(&self, index: &'e ByResource) -> Vec<&'e Group> {
+        let count_max = index.folders_starting_with(self.account, "").len() / CHECKS_PER_LOOKUP;
+        let prefixes = (count_max > 0 && !self.is_auditor)
+            .then(|| rbac::few_folder_prefixes(self.state, self.subject, count_max));
+        let mut prefixes = prefixes.flatten().unwrap_or_else(|| vec![""]);
+        prefixes.sort_unstable();
+        prefixes.dedup_by(|longer, shorter| longer.starts_with(*shorter));
+        let found = prefixes.into_iter();
+        found.flat_map(|prefix| index.folders_starting_with(self.account, prefix)).collect()
     }
 
     fn receives_resource(&self, id: &ResourceId) -> bool {

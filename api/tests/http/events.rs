@@ -296,14 +296,23 @@ async fn open_stream_follows_the_variables_and_members_of_a_folder_permit() {
 #[tokio::test]
 async fn folder_permit_is_one_event_for_those_who_see_the_folder() {
     let server = start().await;
+    let reader = "
+- !policy zoo/3
+- !permit {role: !host web, privilege: read, resources: [!policy zoo/3, !folder web/logs]}";
+    server.load_policy("demo", reader).await;
     let after = server.state.applied_index();
     let permits = "
 - !permit {role: !host web, privilege: read, resource: !folder web}
 - !permit {role: !group readers, privilege: read, resources: [!folder web/logs, !folder app]}";
-    server.load_policy("demo", &(variables("app", 40) + permits)).await;
+    // With so many folders, only those on the watcher's own paths are checked.
+    let many: Vec<_> = (0..80).map(|number| format!("!folder zoo/{number}")).collect();
+    let many = many.join(", ");
+    let many =
+        format!("- !permit {{role: !group readers, privilege: read, resources: [{many}]}}\n");
+    server.load_policy("demo", &(many + &variables("app", 40) + permits)).await;
     let until = server.state.applied_index();
     for (who, filter, expected) in [
-        (WEB, "", vec!["web", "web/logs"]),
+        (WEB, "", vec!["web", "web/logs", "zoo/3"]),
         (WEB, "prefix=app", vec![]),
         (AUDITOR, "prefix=web/cache", vec!["web"]),
         (AUDITOR, "resource=variable:app/a", vec!["app"]),

@@ -282,6 +282,26 @@ pub fn few_visible_resources<'a>(
     Some(found)
 }
 
+/// Texts with one of which the path of every folder starts that a subject sees; `None` if the subject owns or has
+/// permissions on more than `count_max` resources.
+pub fn few_folder_prefixes<'a>(
+    state: &'a State,
+    subject: Subject<'_>,
+    count_max: usize,
+) -> Option<Vec<&'a str>> {
+    let Some(roles) = HeldRoles::of(state, subject) else { return Some(Vec::new()) };
+    if roles.reach_more_than(state, count_max) {
+        return None;
+    }
+    let prefixes = roles.reachable(state).filter_map(|handle| {
+        let id = &state.slot(handle).id;
+        let is_policy = id.kind() == ResourceKind::Policy;
+        let prefix = if is_policy && id.identifier() == "root" { "" } else { id.identifier() };
+        (is_policy || id.kind() == ResourceKind::Folder).then_some(prefix)
+    });
+    Some(prefixes.collect())
+}
+
 /// Whether any resource or folder is visible to a subject.
 pub fn sees_anything(state: &State, subject: Subject<'_>) -> bool {
     HeldRoles::of(state, subject).is_some_and(|roles| roles.reach_more_than(state, 0))

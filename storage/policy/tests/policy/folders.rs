@@ -272,6 +272,10 @@ proptest! {
             prop_assert_eq!(rbac::visible_resources(state, group, None, Some(ResourceKind::Folder)).count(), 0);
             let few = rbac::few_visible_resources(state, group.into(), usize::MAX).unwrap();
             prop_assert!(few.into_iter().collect::<BTreeSet<_>>().into_iter().eq(expected));
+            let prefixes = rbac::few_folder_prefixes(state, group.into(), usize::MAX).unwrap();
+            for folder in folders.iter().filter(|folder| model.sees(number, folder)) {
+                prop_assert!(prefixes.iter().any(|prefix| folder.identifier().starts_with(*prefix)));
+            }
             prop_assert!(!rbac::is_visible(state, group, &id("variable:a/b/absent")));
         }
     }
