@@ -139,7 +139,7 @@ function Secrets({ address, id, held }) {
   const offset = Number(address.query.get('offset')) || 0;
   const path = `/resources/${part(account.value)}/variable`;
   /** @type {import('../lib/api.js').Loaded<Resource[]>} */
-  const found = useLoaded(String(offset), (signal) => get(path, { query: { role: id, offset, limit: PAGE }, signal }), ['policy']);
+  const found = useLoaded(String(offset), (signal) => get(path, { query: { role: id, inherited: 'true', offset, limit: PAGE }, signal }), ['policy']);
   const roles = new Set(held);
   /** @param {Resource} secret */
   const cells = (secret) => {

@@ -113,6 +113,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .query("under", Words, "Return only resources under the branch with this ID")
             .query("sort", Words, "Sort by `id` (default) or `updated`; prefix `-` to reverse")
             .query("details", Words, "If true, include version times and the caller's privileges")
+            .query("inherited", Words, "If true, include the permissions on enclosing folders")
             .query(
                 "branches",
                 Words,

@@ -58,6 +58,11 @@ async fn resources_and_roles_show_folder_permits_in_fields_of_their_own() {
         variable["permissions"],
         json!([{"privilege": "read", "role": "demo:user:ann", "policy": ROOT}])
     );
+    // A list would repeat them for every variable.
+    assert_eq!(variable.get("inherited_permissions"), None);
+    let listed = get(&server, WEB, "/resources/demo?search=key&inherited=true", 200).await;
+    assert_eq!(listed[0]["inherited_permissions"], json!([inherited]));
+    let variable = get(&server, WEB, "/resources/demo/variable/shop/prod/db/key", 200).await;
     assert_eq!(variable["inherited_permissions"], json!([inherited]));
     let sibling = get(&server, ADMIN, "/resources/demo/variable/shop/production/key", 200).await;
     assert_eq!(sibling.get("inherited_permissions"), None);

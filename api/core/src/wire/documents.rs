@@ -53,7 +53,8 @@ pub struct ResourceDocument {
     #[schemars(with = "Option<String>")]
     policy: Option<ResourceId>,
     permissions: Vec<PermissionDocument>,
-    /// The permissions on the folders above a variable, nearest first. Omitted if there are none.
+    /// The permissions on the folders above a variable, nearest first. Omitted if there are none. A list has them only
+    /// with `inherited=true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     inherited_permissions: Vec<FolderPermissionDocument>,
     annotations: Vec<AnnotationDocument>,
@@ -240,7 +241,7 @@ pub fn resource(state: &State, id: &ResourceId, at: Timestamp) -> Option<Resourc
         owner: record.owner.clone(),
         policy: record.policy.clone(),
         permissions: permissions(state, id),
-        inherited_permissions: inherited_permissions(state, id),
+        inherited_permissions: Vec::new(),
         annotations: annotations.collect(),
         secrets: (id.kind() == ResourceKind::Variable).then(|| secrets(state, id)),
         policy_versions: (id.kind() == ResourceKind::Policy).then(|| policy_versions(state, id)),
@@ -302,6 +303,11 @@ impl ResourceDocument {
             document.created_at = Some(time::with_offset(record.created_at));
         }
         self.privileges = Some(privileges);
+    }
+
+    /// Adds the permissions on the folders above. They are optional, because a list repeats them for every variable.
+    pub fn add_inherited_permissions(&mut self, state: &State) {
+        self.inherited_permissions = inherited_permissions(state, &self.id);
     }
 
     /// Adds the tokens themselves, for callers who may create or revoke them.

@@ -105,6 +105,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
 struct Page {
     count: bool,
     details: bool,
+    inherited: bool,
     limit: Option<usize>,
     offset: usize,
     /// The time of the request.
@@ -152,6 +153,7 @@ impl Page {
         Ok(Self {
             count,
             details: query.is_true("details"),
+            inherited: query.is_true("inherited"),
             limit,
             offset: offset.unwrap_or(0),
             at,
@@ -177,6 +179,9 @@ impl Page {
             let mut document = documents::resource(state, id, self.at)?;
             if self.details {
                 document.add_details(state, privileges(state, subject, id));
+            }
+            if self.inherited {
+                document.add_inherited_permissions(state);
             }
             Some(document)
         });

@@ -54,6 +54,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         }
         let mut document = documents::resource(state, &resource, now)
             .ok_or_else(|| ApiError::not_found(&resource))?;
+        document.add_inherited_permissions(state);
         // A valid token lets anybody enrol hosts, so seeing the factory is not enough to see
         // its tokens.
         let permit = ["update", "execute"].into_iter().find_map(|privilege| {

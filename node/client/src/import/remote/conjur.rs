@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 use super::contents::{Contents, LocalId, Record, Relation};
 use super::listing;
-use crate::api::{escape_segment, parse_response};
+use crate::api::{Caller, ClientRequest, escape_segment, parse_response};
 use crate::import::send::{CHUNK_SIZE, IN_FLIGHT};
 use crate::progress::Progress;
 use crate::session::Session;
@@ -123,8 +123,15 @@ async fn list(session: &mut Session) -> Result<BTreeMap<LocalId, ResourceDocumen
     let account = session.api.account().to_owned();
     listing::read_all(async |offset, limit| {
         session.renew().await?;
-        let path = format!("/resources/{}?limit={limit}&offset={offset}", escape_segment(&account));
-        let page: Vec<ResourceDocument> = parse_response(&get(session, &path).await?)?;
+        // A release without folders would warn that it ignores `inherited`.
+        let request =
+            ClientRequest::new(Method::GET, format!("/resources/{}", escape_segment(&account)))
+                .query("limit", &limit.to_string())
+                .query("offset", &offset.to_string())
+                .query("inherited", "true")
+                .without_printed_warnings();
+        let body = session.api.send(Caller::Token(&session.token), request).await?.success()?;
+        let page: Vec<ResourceDocument> = parse_response(&body)?;
         Ok(page.into_iter().map(|one| (LocalId::parse(&one.id, &account), one)).collect())
     })
     .await
