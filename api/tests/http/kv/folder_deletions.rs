@@ -75,6 +75,42 @@ async fn writers_of_a_mount_undo_their_deletion_with_its_permits() {
 }
 
 #[tokio::test]
+async fn earlier_version_reports_a_deleted_key_and_is_whole_after_an_undo() {
+    let kv = Kv::start().await;
+    kv.put("a", json!({"kept": "1", "k": "first"})).await;
+    kv.put("a", json!({"kept": "1", "k": "second"})).await;
+    let first_version = async || {
+        let reply = kv.call("writer", "GET secret/data/a?version=1", "").await.is(200).json();
+        (reply["data"]["data"].clone(), reply["warnings"].as_array().map_or(0, Vec::len))
+    };
+    let deletion = kv.write_folder("writer", "secret/a", &[("k", None)]);
+    assert_eq!(first_version().await, (json!({"kept": "1"}), 1));
+    undo(&kv, "writer", deletion).await.is(200);
+    assert_eq!(first_version().await, (json!({"kept": "1", "k": "first"}), 0));
+    assert_eq!(kv.get("a?version=2").await, json!({"kept": "1", "k": "second"}));
+    assert_eq!(kv.get("a?version=3").await, json!({"kept": "1"}));
+
+    kv.write_folder("writer", "secret/a", &[("k", None)]);
+    kv.put("a", json!({"kept": "1", "k": "of another variable"})).await;
+    assert_eq!(first_version().await, (json!({"kept": "1"}), 1));
+}
+
+#[tokio::test]
+async fn undo_restores_the_last_key_with_the_metadata_despite_a_later_folder_permit() {
+    let kv = Kv::start().await;
+    kv.put("a", json!({"k": "v"})).await;
+    kv.call("writer", "POST secret/metadata/a", r#"{"custom_metadata": {"team": "x"}}"#)
+        .await
+        .is(204);
+    let deletion = kv.write_folder("writer", "secret/a", &[("k", None)]);
+    kv.load_policy("demo", &permit("user stranger", WRITE, "secret")).await;
+    undo(&kv, "admin", deletion).await.is(200);
+    let restored = kv.data("reader", "GET secret/data/a").await;
+    assert_eq!(restored["data"], json!({"k": "v"}));
+    assert_eq!(restored["metadata"]["custom_metadata"], json!({"team": "x"}));
+}
+
+#[tokio::test]
 async fn undo_reaches_neither_a_managed_path_nor_the_next_owner_of_a_branch() {
     let kv = Kv::start().await;
     let branch = |user: &str| format!("- !policy {{id: teams/shop, owner: !user {user}}}\n");

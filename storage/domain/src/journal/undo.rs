@@ -105,8 +105,12 @@ pub fn plan<A: Archive>(
         planner.check_references();
         planner.remove_attachments();
         planner.restore(trash);
-        let later = added_since(archive, entry, &delta, &planner.revocable_folder_permits(actor))?;
-        planner.plan.conflicts.extend(later.into_iter().map(Conflict::WiderAccess));
+        // A secret that was deleted from a folder belongs to the folder's readers, including the new ones.
+        if summary.folders().next().is_none() {
+            let permits = planner.revocable_folder_permits(actor);
+            let later = added_since(archive, entry, &delta, &permits)?;
+            planner.plan.conflicts.extend(later.into_iter().map(Conflict::WiderAccess));
+        }
     }
     Ok(planner.finish(actor))
 }

@@ -12,6 +12,6 @@ pub use paths::{
 };
 pub use place::{KEY_BYTES_MAX, may_add_keys, may_write};
 pub(crate) use versions::effects_of_entry;
-pub use versions::{history, keys_at};
+pub use versions::{deleted_keys_at, history, keys_at};
 pub use write::METADATA_BYTES_MAX;
 pub(crate) use write::decide;

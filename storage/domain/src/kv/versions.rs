@@ -11,9 +11,12 @@ use crate::feature_level::FOLDERS;
 use crate::id::{ResourceId, ResourceKind};
 use crate::journal_types::JournalEvent;
 use crate::kv_types::{KvEvent, KvHistory, KvPath, KvVersion};
-use crate::records::{SECRET_VERSIONS_KEPT, Version};
+use crate::records::{SECRET_VERSIONS_KEPT, SecretVersion, Version};
 use crate::state::State;
 use crate::time::Timestamp;
+
+/// Stands for a version of a variable whose name has since been reused. No variable has it.
+const LOST: Version = Version(0);
 
 /// The history of a path. A path that had values before it became part of a mount is at version 1.
 pub fn history<'a>(state: &'a State, path: &KvPath) -> Option<Cow<'a, KvHistory>> {
@@ -36,15 +39,37 @@ pub fn keys_at<'a>(
     history: &'a KvHistory,
     number: u32,
 ) -> impl Iterator<Item = (&'a str, &'a ResourceId, Version)> {
-    let later =
-        &history.versions[history.versions.partition_point(|version| version.number <= number)..];
+    let later = versions_after(history, number);
     variables(state, path).filter_map(move |(key, id)| {
         if let Some(replaced) = later.iter().find_map(|version| version.replaced.get(key)) {
-            return Some((key, id, (*replaced)?));
+            let version = (*replaced)?;
+            // A variable can be deleted after its key was removed.
+            let record = state.secret(id).and_then(|secret| secret.versions.get(&version));
+            return (!record.is_some_and(SecretVersion::is_removed)).then_some((key, id, version));
         }
         let (version, record) = state.secret(id)?.versions.last_key_value()?;
         (!record.is_removed()).then_some((key, id, *version))
     })
+}
+
+/// The keys of a version that [`keys_at`] lacks, because their variables have been deleted.
+pub fn deleted_keys_at<'a>(
+    state: &State,
+    path: &KvPath,
+    history: &'a KvHistory,
+    number: u32,
+) -> Vec<&'a str> {
+    let mut first = BTreeMap::new();
+    for (key, version) in versions_after(history, number).iter().flat_map(|later| &later.replaced) {
+        first.entry(key.as_str()).or_insert(*version);
+    }
+    let is_deleted = |key: &str| path.variable(key).is_ok_and(|id| state.resource(&id).is_none());
+    first.retain(|key, version| version.is_some() && is_deleted(key));
+    first.into_keys().collect()
+}
+
+fn versions_after(history: &KvHistory, number: u32) -> &[KvVersion] {
+    &history.versions[history.versions.partition_point(|version| version.number <= number)..]
 }
 
 /// What one log entry did to one path.
@@ -53,8 +78,10 @@ struct Change<'a> {
     written: Option<u32>,
     is_purged: bool,
     replaced: BTreeMap<String, Option<Version>>,
-    /// The keys whose variables were deleted with their values.
-    deleted: BTreeSet<&'a str>,
+    /// The keys whose variables were deleted with their values, each with its newest version.
+    deleted: BTreeMap<&'a str, Version>,
+    /// The keys whose variables were restored from the trash.
+    restored: BTreeSet<&'a str>,
     custom_metadata: Option<&'a BTreeMap<String, String>>,
 }
 
@@ -95,7 +122,12 @@ fn changes<'a>(
             | Event::SecretRotated { resource, version, .. } => {
                 replace(resource, value_before(state, resource, *version));
             }
-            Event::Journal(JournalEvent::Restored(variable, _)) => replace(variable, None),
+            Event::Journal(JournalEvent::Restored(variable, _)) => {
+                replace(variable, None);
+                if let Some((path, key)) = KvPath::of(variable) {
+                    changes.entry(path).or_default().restored.insert(key);
+                }
+            }
             Event::Kv(KvEvent::Written(path, number)) => {
                 changes.entry(path.clone()).or_default().written = Some(*number);
             }
@@ -110,11 +142,13 @@ fn changes<'a>(
     }
     for effect in effects {
         match effect {
-            Effect::Delete(RowKey::SecretVersion(variable, _))
+            Effect::Delete(RowKey::SecretVersion(variable, version))
                 if state.secret(variable).is_none() =>
             {
                 if let Some((path, key)) = KvPath::of(variable) {
-                    changes.entry(path).or_default().deleted.insert(key);
+                    let newest =
+                        changes.entry(path).or_default().deleted.entry(key).or_insert(*version);
+                    *newest = (*newest).max(*version);
                 }
             }
             // A path that has only metadata has no variable to be deleted with.
@@ -147,8 +181,12 @@ fn has_versions(state: &State, path: &KvPath) -> bool {
 
 impl Change<'_> {
     /// The new history; `None` if the path no longer exists.
-    fn apply(self, state: &State, path: &KvPath, at: Timestamp) -> Option<KvHistory> {
-        if self.is_purged || !self.deleted.is_empty() && !has_versions(state, path) {
+    fn apply(mut self, state: &State, path: &KvPath, at: Timestamp) -> Option<KvHistory> {
+        // The trash does not keep custom metadata.
+        let has_metadata = state.kv_history(path).is_some_and(|one| one.custom_metadata.is_some());
+        let remains =
+            || if has_metadata { is_kept(state, path) } else { has_versions(state, path) };
+        if self.is_purged || !self.deleted.is_empty() && !remains() {
             return None;
         }
         let mut history = (state.kv_history(path).cloned())
@@ -157,9 +195,15 @@ impl Change<'_> {
         if let Some(metadata) = self.custom_metadata {
             history.custom_metadata = Some(metadata.clone());
         }
-        // A new variable of the same name would reuse the version numbers.
-        for version in &mut history.versions {
-            version.replaced.retain(|key, _| !self.deleted.contains(key.as_str()));
+        if state.feature_level() >= FOLDERS {
+            self.forget_predecessors(state, path, &mut history);
+            for (key, newest) in &self.deleted {
+                self.replaced.entry((*key).to_owned()).or_insert(Some(*newest));
+            }
+        } else {
+            for version in &mut history.versions {
+                version.replaced.retain(|key, _| !self.deleted.contains_key(key.as_str()));
+            }
         }
         if self.written.is_some() || !self.replaced.is_empty() || !self.deleted.is_empty() {
             let number = self.written.unwrap_or(history.current_version().saturating_add(1));
@@ -171,6 +215,28 @@ impl Change<'_> {
             oldest.replaced.clear();
         }
         Some(history)
+    }
+
+    /// Earlier versions keep referring to a deleted variable, so that an undo makes them whole again. Another variable
+    /// of that name reuses the version numbers, and must not be taken for it.
+    fn forget_predecessors(&self, state: &State, path: &KvPath, history: &mut KvHistory) {
+        for (key, _) in self.replaced.iter().filter(|(_, previous)| previous.is_none()) {
+            let references =
+                history.versions.iter_mut().filter_map(|one| one.replaced.get_mut(key));
+            let references: Vec<&mut Version> = references.filter_map(Option::as_mut).collect();
+            let secret = path.variable(key).ok().and_then(|id| state.secret(&id));
+            let Some(versions) = secret.map(|secret| &secret.versions) else { continue };
+            let is_same_variable = if self.restored.contains(key.as_str()) {
+                let newest = versions.last_key_value().map(|(version, _)| *version);
+                references.last().map(|last| **last) == newest
+                    && references.iter().all(|one| **one != LOST)
+            } else {
+                versions.keys().nth(1).is_some()
+            };
+            for reference in references.into_iter().filter(|_| !is_same_variable) {
+                *reference = LOST;
+            }
+        }
     }
 
     /// When a value of the path was last set before this entry; `None` if it had no values.

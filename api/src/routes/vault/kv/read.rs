@@ -77,6 +77,12 @@ fn respond(
     let keys = kv::keys_at(seen.state, seen.path, &history, version.number);
     let Some(values) = Values::open(call, &view, seen, keys, bytes_max)? else { return Ok(None) };
     let data = values.report(call, requested.is_some())?;
+    if requested.is_some() && seen.sees_all_keys() {
+        let deleted = kv::deleted_keys_at(seen.state, seen.path, &history, version.number);
+        for key in deleted.into_iter().take(NAMED_MAX) {
+            call.warn(format!("the key {} was omitted because it has been deleted", quoted(key)));
+        }
+    }
     let (status, state) = if data.is_some() {
         (StatusCode::OK, VersionState::readable(version.created_at))
     } else {

@@ -71,10 +71,14 @@ impl<'a> SeenPath<'a> {
         all.filter(move |id| self.state.secret(id).is_some() && self.sees(id))
     }
 
+    /// Whether the caller may know about keys that have no variable.
+    pub(super) fn sees_all_keys(self) -> bool {
+        is_allowed(self.state, self.caller, "read", &self.path.folder())
+            || kv::may_add_keys(self.state, self.caller, self.path)
+    }
+
     pub(super) fn history(self) -> Result<Cow<'a, KvHistory>, ApiError> {
-        let is_known = self.variables().next().is_some()
-            || is_allowed(self.state, self.caller, "read", &self.path.folder())
-            || kv::may_add_keys(self.state, self.caller, self.path);
+        let is_known = self.variables().next().is_some() || self.sees_all_keys();
         kv::history(self.state, self.path).filter(|_| is_known).ok_or(ApiError::NOT_FOUND)
     }
 
