@@ -11,7 +11,15 @@ pub(super) const QUOTES: [char; 3] = ['"', '\'', '`'];
 
 pub(super) fn parse(text: &str) -> Result<Entries, FileError> {
     let (mut entries, mut rest, mut line) = (Entries::new(), text, 1);
+    let mut previous = "";
     while !rest.is_empty() {
+        let (current, _) = split_line(rest);
+        if continues_base64(previous, current) {
+            let message = "this looks like the end of a Base64 value from the previous line; enclose multiline \
+                           values in quotes, or write KEY=\"\" for an empty value";
+            return Err(FileError::new(line, message));
+        }
+        previous = current;
         let after = if let Some((key, source)) = assignment(rest) {
             let (entry, after) = value(line, source).ok_or_else(|| {
                 FileError::new(line, "the closing quote is missing or is followed by other text")
@@ -29,6 +37,22 @@ pub(super) fn parse(text: &str) -> Result<Entries, FileError> {
         rest = after;
     }
     Ok(entries)
+}
+
+/// Padding makes the last line of wrapped Base64 look like an assignment, whose key would be a part of the secret.
+fn continues_base64(previous: &str, line: &str) -> bool {
+    let is_base64 = |c: char| c.is_ascii_alphanumeric() || "+/-_".contains(c);
+    let is_wrapped = assignment(previous).is_some_and(|(_, value)| {
+        value.starts_with("-----BEGIN")
+            || matches!(value.len(), 64 | 76) && value.chars().all(is_base64)
+    });
+    let line = line.trim_end();
+    let data = line.trim_end_matches('=');
+    let is_end = match line.len() - data.len() {
+        1 => line.len().is_multiple_of(4) && data.contains(|c: char| c.is_ascii_lowercase()),
+        padding => padding == 2,
+    };
+    is_wrapped && is_end && data.chars().all(is_base64)
 }
 
 /// Whitespace within a line. Files that were concatenated can have a byte order mark on any line.

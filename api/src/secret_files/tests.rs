@@ -63,6 +63,22 @@ fn dotenv_values_are_read_as_written_with_a_warning_where_parsers_differ() {
 }
 
 #[test]
+fn end_of_wrapped_base64_is_not_a_key() {
+    let first = format!("A={}\n", "c3Nz".repeat(19));
+    let texts = [
+        format!("{first}s3cret=="),
+        format!("{first}s3cretA="),
+        "A=-----BEGIN KEY-----\ns3cret==".to_owned(),
+    ];
+    for text in &texts {
+        check_errors(Dotenv, &[(text, 2, "multiline")]);
+    }
+    for empty in ["DSN=", "dsn=\"\""] {
+        assert_eq!(values(Dotenv, format!("{first}{empty}").as_bytes()).unwrap().len(), 2);
+    }
+}
+
+#[test]
 fn dotenv_keys_keep_their_spelling_and_line() {
     let text = "Logging:Level=1\nkey='a\nb'\n\nexport=3\nexport a.b-c=4\nSchlüssel=5";
     let entries = read("f", Dotenv, text.as_bytes()).unwrap();
