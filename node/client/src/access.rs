@@ -50,8 +50,9 @@ pub async fn access(args: AccessArgs, output: OutputFormat) -> Result<(), Failur
     let is_folder = resource.kind() == ResourceKind::Folder;
     if is_folder {
         print_note(format_args!(
-            "Showing the permits on {} and its parent folders. Owners, and permits on subfolders or \
-             single secrets, are not included.",
+            "Showing the {} permits on {} and its parent folders. Owners, and permits on subfolders or \
+             single secrets, are not included. To see another privilege, such as update, name it after the folder.",
+            args.privilege,
             ids::short(&resource)
         ));
     }

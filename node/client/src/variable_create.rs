@@ -64,7 +64,8 @@ pub(super) async fn create(mut args: CreateArgs, output: OutputFormat) -> Result
     }
     if args.edit.policy(&session)?.is_none()
         && let Some(key) = Key::of(&id)
-        && key.listing(&session).await?.is_some_and(|folder| folder.can_create)
+        // If neither way is open, the refusal and its audit record should name the folder, not a policy.
+        && key.listing(&session).await?.is_some_and(|folder| folder.can_create || !folder.can_share)
     {
         return add_to_folder(&session, args, &id, &key, output).await;
     }

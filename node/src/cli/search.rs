@@ -34,8 +34,14 @@ impl TimeRange {
     }
 }
 
-/// Refuses an ID that is empty or has an unknown kind, which would match nothing. `secret` means `variable`.
+/// Refuses an ID that is empty or has an unknown kind, which would match nothing. `secret` means `variable`, and a
+/// trailing slash marks a folder.
 pub(super) fn parse_id(text: &str) -> Result<String, String> {
+    if let Some(path) =
+        text.strip_suffix('/').filter(|path| !path.is_empty() && !path.contains(':'))
+    {
+        return Ok(format!("folder:{path}"));
+    }
     let mut parts: Vec<&str> = text.splitn(3, ':').collect();
     let has_kind = parts.iter().take(2).any(|part| part.parse::<ResourceKind>().is_ok());
     // An account can be named `secret` too.

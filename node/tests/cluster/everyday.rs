@@ -166,6 +166,7 @@ async fn folder_access_is_explained(cluster: &DevCluster) {
     says("revoke host:shop/api shop/dev/", 0, "shop/dev/ --privilege ").await;
     let revoked = run_json(cluster, "revoke host:shop/api shop/dev/ --write").await;
     assert_eq!(revoked["revoked"], json!(["update", "create"]));
+    assert!(ok("history shop/dev/").await.contains("shop/api"));
 
     // Each warning contains the command that removes the next source of access.
     ok("grant host:shop/api shop/prod/KEY").await;

@@ -131,11 +131,12 @@ async fn later_folders_override_earlier_ones_and_each_warning_is_printed_once() 
     write("prod", json!({"values": {"A": "prod"}})).await;
     write("team", json!({"values": {"B": "team", "C": "team"}})).await;
 
+    setup.admin.load_policy("- !variable shop/base/UNSET").await;
     let output = cli("run --from shop/base/ --from shop/prod -- env").await;
     for line in ["A=prod", "B=base", "EMPTY_VALUE=", "TF_VAR=1"] {
         assert!(output.assert_success().lines().any(|found| found == line), "{line}");
     }
-    for text in ["BINARY", "shop/base/db/", "tf_Var as TF_VAR"] {
+    for text in ["BINARY", "UNSET", "shop/base/db/", "tf_Var as TF_VAR"] {
         assert_eq!(output.stderr.matches(text).count(), 1, "{}", output.stderr);
     }
     let kept = cli("run --keep-case --from shop/base -- printenv tf_Var").await;
@@ -167,7 +168,7 @@ async fn later_folders_override_earlier_ones_and_each_warning_is_printed_once() 
     setup.wait_for(&["log"], "got local team").await;
     drop(daemon);
     let log = setup.read("log");
-    for text in ["BINARY", "shop/base/db/", "tf_Var", "shop/local/ has no secrets"] {
+    for text in ["BINARY", "UNSET", "shop/base/db/", "tf_Var", "shop/local/ has no secrets"] {
         assert_eq!(log.matches(text).count(), 1, "{log}");
     }
 }

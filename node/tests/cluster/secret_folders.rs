@@ -81,7 +81,7 @@ async fn folders_are_imported_exported_compared_and_copied() {
     cluster.write("bad.env", "NEW=1\nhunter2\n");
     let bad = dev.error("secret import bad.env shop/dev", Exit::Refused).await;
     assert!(bad.contains("bad.env, line 2") && !bad.contains("hunter2"), "{bad}");
-    cluster.write("large.env", &"#".repeat(3 << 20));
+    cluster.write("large.env", "#".repeat(3 << 20));
     let large = dev.error("secret import large.env shop/dev", Exit::Refused).await;
     assert!(large.contains("large.env is too large"), "{large}");
 
@@ -103,6 +103,7 @@ async fn folders_are_imported_exported_compared_and_copied() {
     assert_eq!(serde_json::from_slice::<Value>(&fs::read(&file).unwrap()).unwrap(), values);
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
     dev.error("secret export shop/dev --out .", Exit::Configuration).await;
+    dev.error("secret export shop/dev --out out.yml", Exit::Usage).await;
 
     admin.ok("secret copy shop/dev/ shop/staging").await;
     admin.ok("secret diff shop/dev shop/staging --exit-code").await;
@@ -174,7 +175,7 @@ async fn single_secrets_need_no_policy_and_cause_no_failure_records() {
 
     let declared = dev.error("secret delete shop/dev/DECLARED", Exit::Forbidden).await;
     assert!(declared.contains("declared in policy:root"), "{declared}");
-    let denied = dev.error("secret create shop/prod/A -v x", Exit::NotFound).await;
+    let denied = dev.error("secret create shop/prod/A -v x", Exit::Forbidden).await;
     assert!(denied.contains("conclave grant host:dev shop/prod/ --write"), "{denied}");
     admin.ok("grant host:dev policy:root -p create").await;
     for id in ["orphan", "shop/staging/orphan --branch root"] {

@@ -47,9 +47,14 @@ struct Exported<'a> {
 
 pub(crate) async fn export(args: ExportFolderArgs, output: OutputFormat) -> Result<(), Failure> {
     let path = args.out.as_deref().filter(|path| *path != Path::new("-"));
-    let has_json_name =
-        path.and_then(Path::extension).is_some_and(|name| name.eq_ignore_ascii_case("json"));
-    let format = match (args.format, has_json_name) {
+    let extension = path.and_then(Path::extension);
+    let ends_in = |wanted: &str| extension.is_some_and(|name| name.eq_ignore_ascii_case(wanted));
+    if args.format.is_none() && (ends_in("yml") || ends_in("yaml")) {
+        let message = "--out names a YAML file, but the formats are dotenv and JSON; use a name that ends in \
+                       .env or .json, or specify --format";
+        return Err(Failure::new(Exit::Usage, message));
+    }
+    let format = match (args.format, ends_in("json")) {
         (Some(Format::Json), _) | (None, true) => "json",
         (Some(Format::Dotenv), _) | (None, false) => "dotenv",
     };

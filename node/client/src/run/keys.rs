@@ -101,8 +101,13 @@ impl<'a> Keys<'a> {
             warnings.extend(omissions.iter().map(|text| format!("{path}: {text}")));
             // A default must not replace a value that exists but is unreadable or binary.
             let listed = listing.iter().flat_map(|folder| &folder.keys);
-            for key in listed.filter(|key| key.version.is_some()) {
-                keys.remove(&variable_name(&key.name, self.keeps_case));
+            for key in listed {
+                if key.version.is_some() {
+                    keys.remove(&variable_name(&key.name, self.keeps_case));
+                } else if key.policy.is_some() && !key.is_dynamic {
+                    warnings
+                        .insert(format!("skipping {path}/{}, because it has no value", key.name));
+                }
             }
             keys.extend(self.name_keys(position, found.data)?);
         }
