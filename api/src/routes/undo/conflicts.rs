@@ -50,8 +50,13 @@ fn document(viewer: &Viewer<'_>, conflict: &Conflict) -> UndoConflict {
     let about = |key, problem: &str| {
         // What no longer exists was a part of the change, which the caller may see.
         let is_visible = |id: &Id| {
-            (id.kind() != ResourceKind::Folder && viewer.state.resource(id).is_none())
-                || rbac::is_visible(viewer.state, viewer.subject, id)
+            let is_known = if id.kind() == ResourceKind::Folder {
+                // Only a permit that the caller can revoke is such a conflict.
+                matches!(conflict, Conflict::WiderAccess(_))
+            } else {
+                viewer.state.resource(id).is_none()
+            };
+            is_known || rbac::is_visible(viewer.state, viewer.subject, id)
         };
         match describe(viewer.state, key).filter(|(id, _)| is_visible(id)) {
             Some((id, row)) => (Some(id.to_string()), format!("{row} {problem}")),

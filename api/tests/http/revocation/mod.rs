@@ -93,6 +93,15 @@ fn deletion_in_a_folder_can_be_undone_until_the_permit_is_revoked() {
     });
 }
 
+#[test]
+fn role_that_cannot_see_a_folder_is_told_which_permit_blocks_its_undo() {
+    let statement = Statement::PermitFolder { role: Grantee::Eve, is_whole: true };
+    let permit =
+        Step::Load { who: Who::Admin, branch: "a", into_root: true, method: "POST", statement };
+    let violations = runtime().block_on(run(NEWEST, &[Step::DeleteBranch(Who::Ops, "a"), permit]));
+    assert!(violations.is_empty(), "{violations:#?}");
+}
+
 /// A step that is always refused would check nothing.
 #[test]
 fn every_kind_of_credential_can_be_obtained_and_ends_with_its_sources() {
