@@ -61,7 +61,7 @@ def folder_permits_cover_later_keys_and_nothing_beside_the_folder():
     assert conjur(developer, "store/dev/A", "store/prod/VAULT", "store/prod/VAULT=x") == [404, 404, 404]
     assert "No value found" in kv(developer, "bao", "get store/prod", code=2)
     assert "Code: 403" in kv(developer, "bao", "put store/prod NEW=x", code=2)
-    conclave(developer, "secret create store/prod/NEW -v x", code=6)
+    conclave(developer, "secret create store/prod/NEW -v x", code=5)
     conclave(developer, "secret copy store/prod/ store/dev/", code=6)
     conclave(developer, "grant host:developer store/prod/", code=6)
     assert json.loads(kv(admin, "bao", "get -format=json store/prod"))["data"]["data"] == prod
