@@ -1,5 +1,7 @@
 //! The routes that explain or change access, with folder permits.
 
+use std::time::Duration;
+
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level::{FOLDERS, NEWEST};
 use http::Method;
@@ -151,6 +153,63 @@ async fn previews_audit_records_and_undo_have_one_row_for_a_folder() {
     let undone = server.send_as(ADMIN, &Method::POST, &undo, "").await.json();
     assert_eq!(undone["rows"][0]["id"], FOLDER, "{undone}");
     get(&server, WEB, "/resources/demo/variable/shop/prod/db/key", 200).await;
+}
+
+async fn patch_org(server: &TestServer, text: &str) -> Reply {
+    // The time of creation tells the incarnations of a policy apart.
+    server.clock.advance(Duration::from_secs(1));
+    let path = "/policies/demo/policy/org";
+    let reply = server.send_as(ADMIN, &Method::PATCH, path, text.to_owned()).await;
+    assert_eq!(reply.status, 201, "{}", reply.text());
+    reply
+}
+
+const TEAM: &str = "- !policy {id: team, body: [!variable key]}";
+const DELETE_TEAM: &str = "- !delete {record: !policy team}";
+const TEAM_KEY: &str = "/resources/demo/variable/org/team/key";
+
+/// `root` permits the folder of a policy that the branch `org` has declared.
+async fn start_with_team() -> TestServer {
+    let server = start().await;
+    server.load_policy("demo", "- !policy org").await;
+    patch_org(&server, TEAM).await;
+    let permit = "- !permit {role: !host web, privilege: read, resource: !folder org/team}";
+    server.load_policy("demo", permit).await;
+    get(&server, WEB, TEAM_KEY, 200).await;
+    server
+}
+
+#[tokio::test]
+async fn outer_permit_ends_with_the_policy_and_returns_with_it() {
+    let server = start_with_team().await;
+    let deletion = patch_org(&server, DELETE_TEAM).await;
+    let undo = format!("/undo/demo/{}", deletion.header("x-conclave-undo"));
+    assert_eq!(server.send_as(ADMIN, &Method::POST, &undo, "").await.status, 200);
+    get(&server, WEB, TEAM_KEY, 200).await;
+
+    patch_org(&server, DELETE_TEAM).await;
+    patch_org(&server, TEAM).await;
+    get(&server, WEB, TEAM_KEY, 404).await;
+}
+
+#[tokio::test]
+async fn outer_permit_stays_while_its_folder_keeps_a_secret() {
+    let server = start_with_team().await;
+    patch_org(&server, "- !variable team/kept").await;
+    patch_org(&server, DELETE_TEAM).await;
+    get(&server, WEB, "/resources/demo/variable/org/team/kept", 200).await;
+}
+
+#[tokio::test]
+async fn undo_of_a_revocation_does_not_open_the_next_policy_of_that_name() {
+    let server = start_with_team().await;
+    let deny = "- !deny {role: !host web, privilege: read, resource: !folder org/team}";
+    let undo = format!("/undo/demo/{}", patch(&server, "", deny).await.header("x-conclave-undo"));
+    for text in [DELETE_TEAM, TEAM] {
+        patch_org(&server, text).await;
+        assert_eq!(server.send_as(ADMIN, &Method::POST, &undo, "").await.status, 409, "{text}");
+    }
+    get(&server, WEB, TEAM_KEY, 404).await;
 }
 
 #[tokio::test]

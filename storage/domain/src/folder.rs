@@ -3,6 +3,8 @@
 //! A folder is an ID without a record. It has no owner, needs no declaration and can be empty. Its permits are ordinary
 //! permission rows, which [`crate::rbac`] finds by looking up the ancestors of a variable. Nothing is copied.
 
+use std::cell::LazyCell;
+
 use crate::id::{AccountName, IdError, ResourceId, ResourceKind};
 use crate::rbac::root_policy;
 use crate::records::PermissionKey;
@@ -56,22 +58,41 @@ pub fn nearest_policy(state: &State, folder: &ResourceId) -> ResourceId {
     nearest.unwrap_or_else(|| root_policy(folder.account()))
 }
 
-/// The folder permits that are deleted with a policy although it has not declared them: those on its path that come
-/// from the same branch as the policy, as the statements of its body do. Otherwise they would apply to the secrets of
-/// the next policy of that name.
-///
-/// A policy inside a KV mount has none, because its secrets outlive it.
-pub fn permits_in_body(state: &State, policy: &ResourceId) -> Vec<PermissionKey> {
-    let record = (policy.kind() == ResourceKind::Policy).then(|| state.resource(policy)).flatten();
-    let Some(record) = record else { return Vec::new() };
-    let own = policy.at_prefix(ResourceKind::Folder, policy.identifier());
+/// Whether the secrets on the path of a policy end with it. Inside a KV mount, they outlive it.
+fn holds_its_secrets(state: &State, policy: &ResourceId) -> bool {
     let is_mount = |above: ResourceId| state.annotation(&above, KV_ANNOTATION).is_some();
-    if own.policies_from_here().skip(1).any(is_mount) {
+    let own = policy.at_prefix(ResourceKind::Folder, policy.identifier());
+    !own.policies_from_here().skip(1).any(is_mount)
+}
+
+/// The policies, existing or not, whose deletion can end the permits on a folder.
+pub(crate) fn enclosing_policies(state: &State, folder: &ResourceId) -> Vec<ResourceId> {
+    folder.policies_from_here().filter(|policy| holds_its_secrets(state, policy)).collect()
+}
+
+/// The permits on the path of a policy that are deleted with it, so that they do not apply to the secrets of the next
+/// policy of that name. `is_deleted` identifies the variables that the same change deletes.
+///
+/// Those from the same branch as the policy always end, as the statements of its body do. Those from another branch
+/// end unless their folder keeps a secret: otherwise a branch could drop them by deleting an empty policy.
+pub fn permits_ending_with(
+    state: &State,
+    policy: &ResourceId,
+    is_deleted: impl Fn(&ResourceId) -> bool,
+) -> Vec<PermissionKey> {
+    let record = (policy.kind() == ResourceKind::Policy).then(|| state.resource(policy)).flatten();
+    let Some(record) = record.filter(|_| holds_its_secrets(state, policy)) else {
         return Vec::new();
+    };
+    let own = policy.at_prefix(ResourceKind::Folder, policy.identifier());
+    let mut ending = Vec::new();
+    for folder in std::iter::once(&own).chain(state.folders_in(&own)) {
+        let is_emptied = LazyCell::new(|| state.variables_in(folder).all(|(id, _)| is_deleted(id)));
+        let rows = state.permissions(folder).into_iter();
+        let rows = rows.filter(|(_, row)| row.policy == record.policy || *is_emptied);
+        ending.extend(rows.map(|(key, _)| key));
     }
-    let folders = std::iter::once(&own).chain(state.folders_in(&own));
-    let rows = folders.flat_map(|folder| state.permissions(folder));
-    rows.filter(|(_, row)| row.policy == record.policy).map(|(key, _)| key).collect()
+    ending
 }
 
 #[cfg(test)]

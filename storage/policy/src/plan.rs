@@ -437,7 +437,8 @@ impl<'a> Planner<'a> {
         removal
             .permissions
             .extend(declared.permissions.into_iter().filter(|row| !permits.contains(row)));
-        removal.permissions.extend(self.permits_in_bodies(&removal.ids));
+        let ending = self.ending_folder_permits(&removal.ids, &removal.id_set);
+        removal.permissions.extend(ending);
         removal.annotations.extend(declared.annotations.into_iter().filter(|(id, name)| {
             let record = self.desired.record(id);
             !record.is_some_and(|record| record.annotations.iter().any(|(n, _)| n == name))
@@ -543,8 +544,10 @@ impl<'a> Planner<'a> {
     }
 
     /// The folder permits that are removed with the policies among these records, unless the text repeats them.
-    fn permits_in_bodies(&self, removed: &[Id]) -> Vec<PermissionKey> {
-        let permits = removed.iter().flat_map(|id| folder::permits_in_body(self.state, id));
+    fn ending_folder_permits(&self, ids: &[Id], removed: &HashSet<Id>) -> Vec<PermissionKey> {
+        let is_deleted = |id: &Id| removed.contains(id) || self.progress.removed.ids.contains(id);
+        let permits =
+            ids.iter().flat_map(|id| folder::permits_ending_with(self.state, id, is_deleted));
         permits.filter(|key| !self.desired.folder_permits.contains(key)).collect()
     }
 
@@ -891,6 +894,7 @@ impl<'a> Planner<'a> {
             ids.sort_unstable();
         }
         let mut deleted: HashSet<Id> = HashSet::new();
+        let mut policies = Vec::new();
         let mut dropped_memberships: HashSet<&MembershipKey> = HashSet::new();
         let mut dropped_permissions: HashSet<&PermissionKey> = HashSet::new();
         for deletion in &desired.deletions {
@@ -909,12 +913,9 @@ impl<'a> Planner<'a> {
                     if deleted.contains(self.target) {
                         return Err(self.self_deletion_error());
                     }
-                    let mut in_bodies = self.permits_in_bodies(&found.ids);
-                    in_bodies.retain(|key| {
-                        self.permission(key).is_some()
-                            && !dropped_permissions.contains(key)
-                            && self.progress.removed.permissions.insert(key.clone())
-                    });
+                    policies.extend(
+                        found.ids.iter().filter(|id| id.kind() == ResourceKind::Policy).cloned(),
+                    );
                     for id in found.ids.into_iter().rev() {
                         self.remove_id(id);
                     }
@@ -923,12 +924,9 @@ impl<'a> Planner<'a> {
                             self.progress.plan.changes.push(Event::MembershipRemoved { key });
                         }
                     }
-                    let declared = found
-                        .permissions
-                        .into_iter()
-                        .filter(|key| !self.progress.removed.permissions.contains(key));
-                    for key in declared.chain(in_bodies) {
+                    for key in found.permissions {
                         if !deleted.contains(&key.resource) && !deleted.contains(&key.role) {
+                            self.progress.removed.permissions.insert(key.clone());
                             self.progress.plan.changes.push(Event::PermissionRemoved { key });
                         }
                     }
@@ -965,6 +963,13 @@ impl<'a> Planner<'a> {
                             .push(Event::PermissionRemoved { key: key.clone() });
                     }
                 }
+            }
+        }
+        for key in self.ending_folder_permits(&policies, &deleted) {
+            let is_gone = deleted.contains(&key.role) || dropped_permissions.contains(&key);
+            if !is_gone && self.permission(&key).is_some() {
+                self.progress.removed.permissions.insert(key.clone());
+                self.progress.plan.changes.push(Event::PermissionRemoved { key });
             }
         }
         self.progress.plan.credentials.retain(|(role, _)| !deleted.contains(role));

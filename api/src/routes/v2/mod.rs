@@ -263,12 +263,14 @@ impl PlannedChange {
 
     /// Also removes the folder permits of the deleted policies, as a policy load does.
     fn with_folder_permits(mut self, state: &State) -> Self {
-        let mut permits = BTreeSet::<PermissionKey>::new();
+        let mut deleted = BTreeSet::new();
         for change in &self.changes {
             if let Event::ResourceRemoved { resource } = change {
-                permits.extend(folder::permits_in_body(state, resource));
+                deleted.insert(resource);
             }
         }
+        let ending = |id| folder::permits_ending_with(state, id, |one| deleted.contains(one));
+        let permits: BTreeSet<PermissionKey> = deleted.iter().copied().flat_map(ending).collect();
         self.changes.extend(permits.into_iter().map(|key| Event::PermissionRemoved { key }));
         self
     }

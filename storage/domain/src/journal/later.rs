@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::archive::Archive;
 use super::delta::{Delta, Origin, RowChange, Summary};
-use super::rows::{anchor, grantee};
+use super::rows::{anchor, enclosing_policies, grantee};
 use crate::effect::{Row, RowKey};
 use crate::id::Id;
 use crate::records::Resource;
@@ -30,6 +30,8 @@ impl Later {
     ) -> Result<Self, A::Error> {
         let mut keys: BTreeSet<_> = delta.changes.iter().map(|change| change.key.clone()).collect();
         let rows = delta.changes.iter().flat_map(RowChange::rows);
+        let removed = delta.changes.iter().filter_map(|change| change.before.as_deref());
+        keys.extend(removed.flat_map(|row| enclosing_policies(state, row)).map(RowKey::Resource));
         let mut seen = BTreeSet::new();
         for id in rows.flat_map(|row| [anchor(row), grantee(row)]).flatten() {
             let owners = std::iter::successors(Some(id), |id| Some(&state.resource(id)?.owner));

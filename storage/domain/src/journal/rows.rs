@@ -2,6 +2,7 @@
 #![expect(clippy::wildcard_enum_match_arm, reason = "the journal ignores most kinds of rows")]
 
 use crate::effect::{Row, RowKey};
+use crate::folder;
 use crate::id::{Id, ResourceId, ResourceKind};
 use crate::journal_types::Attachment;
 use crate::records::{Credential, Digest, Sealed};
@@ -127,6 +128,12 @@ pub fn subject(row: &Row) -> Option<&Id> {
 /// declared a permit on it.
 pub(super) fn anchor(row: &Row) -> Option<&Id> {
     subject(row).filter(|id| id.kind() != ResourceKind::Folder).or_else(|| declaring_policy(row))
+}
+
+/// For a folder permit, the policies whose secrets it covers. It does not pass to their next incarnations.
+pub(super) fn enclosing_policies(state: &State, row: &Row) -> Vec<ResourceId> {
+    let folder = subject(row).filter(|id| id.kind() == ResourceKind::Folder);
+    folder.map(|folder| folder::enclosing_policies(state, folder)).unwrap_or_default()
 }
 
 /// The role to which a row gives access: an owner, a member, or the holder of a privilege.

@@ -6,7 +6,8 @@ use super::authority::Authority;
 use super::delta::{Delta, RowChange};
 use super::later::Later;
 use super::rows::{
-    anchor, created_at, declaring_policy, grantee, is_equivalent, is_grant, policy_row, subject,
+    anchor, created_at, declaring_policy, enclosing_policies, grantee, is_equivalent, is_grant,
+    policy_row, subject,
 };
 use crate::effect::{Row, RowKey};
 use crate::id::{Id, ResourceKind};
@@ -162,7 +163,12 @@ impl<'a> Selection<'a> {
             self.find_missing([anchor(old), grantee(old), declaring_policy(old)])
         };
         let replaced = || self.find_replaced([anchor(row), grantee(row)]);
-        removal.or_else(missing).or_else(replaced).map_or(verdict, Verdict::Skip)
+        let ended = || {
+            let policies = enclosing_policies(self.state, change.before.as_deref()?);
+            let policy = policies.iter().find(|policy| self.is_gone(policy))?;
+            self.find_missing([Some(policy)]).or_else(|| self.find_replaced([Some(policy)]))
+        };
+        removal.or_else(missing).or_else(replaced).or_else(ended).map_or(verdict, Verdict::Skip)
     }
 
     /// The rules that are the same for all rows.
@@ -190,6 +196,15 @@ impl<'a> Selection<'a> {
     fn find_replaced<const N: usize>(&self, ids: [Option<&Id>; N]) -> Option<SkipReason> {
         let id = ids.into_iter().flatten().find(|id| self.replacement(id).is_some())?;
         Some(SkipReason::Replaced(id.clone()))
+    }
+
+    /// Whether a record existed at or after the entry, and will not exist in that incarnation after the undo.
+    fn is_gone(&self, id: &Id) -> bool {
+        let is_created_by_entry = self
+            .delta
+            .find(&RowKey::Resource(id.clone()))
+            .is_some_and(|change| change.before.is_none());
+        !is_created_by_entry && self.replacement(id).is_some()
     }
 
     /// Whether an owner is a policy that was declared again for somebody else, or belongs to one.
