@@ -86,6 +86,8 @@ pub enum ApiError {
     AlreadyApplied(String),
     /// A change would overwrite a value without having been asked to.
     ValueExists(String),
+    /// A value that a change depends on was modified before the commit. The same request can be sent again.
+    ConcurrentChange(String),
     /// A variable has as many leases as it allows.
     LeaseLimit(String),
     /// An authenticator cannot be used.
@@ -297,6 +299,7 @@ impl ApiError {
             | Self::IssuerInUse(_)
             | Self::AlreadyApplied(_)
             | Self::ValueExists(_)
+            | Self::ConcurrentChange(_)
             | Self::ConfirmationRequired(_) => StatusCode::CONFLICT,
             Self::Directory { is_slow: true, .. } => StatusCode::GATEWAY_TIMEOUT,
             Self::Directory { is_slow: false, .. } => StatusCode::BAD_GATEWAY,
@@ -325,6 +328,7 @@ impl ApiError {
             | Self::IssuerInUse(text)
             | Self::AlreadyApplied(text)
             | Self::ValueExists(text)
+            | Self::ConcurrentChange(text)
             | Self::MissingPrivilege(text)
             | Self::LeaseLimit(text)
             | Self::MethodNotAllowed(text) => text.into(),
@@ -415,9 +419,10 @@ impl ApiError {
                 "target": "accounts",
             }}),
             Self::Unprocessable(_) | Self::IssuerRefused(_) => plain("unprocessable_entity"),
-            Self::IssuerInUse(_) | Self::AlreadyApplied(_) | Self::ValueExists(_) => {
-                plain("conflict")
-            }
+            Self::IssuerInUse(_)
+            | Self::AlreadyApplied(_)
+            | Self::ValueExists(_)
+            | Self::ConcurrentChange(_) => plain("conflict"),
             Self::LeaseLimit(_) => plain("too_many_leases"),
             Self::InvalidField { field, message } => json!({"error": {
                 "code": "validation_failed",
@@ -477,8 +482,13 @@ impl ApiError {
         } else if let Self::TooManyFailures { retry_after } = self {
             Some(retry_after.as_secs().max(1))
         } else {
-            matches!(self, Self::Unavailable { needs_operator: false, .. } | Self::LeaseLimit(_))
-                .then_some(1)
+            matches!(
+                self,
+                Self::Unavailable { needs_operator: false, .. }
+                    | Self::LeaseLimit(_)
+                    | Self::ConcurrentChange(_)
+            )
+            .then_some(1)
         }
     }
 

@@ -24,7 +24,7 @@ pub(super) fn operations() -> Vec<Operation> {
                 json::<FolderChangeResult>(),
                 "The result for each key. After a deletion, X-Conclave-Undo has the index to undo",
             )
-            .responds(409, Json("Error"), "A key already has a value, and `overwrite` is not set")
+            .responds(409, Json("Error"), "A key already has a value, and `overwrite` is not set. With Retry-After, another request changed a key at the same time")
             .errors([403, 404, 422]),
         operation("folders.export", "Get the values of a folder and its subfolders as a file")
             .query("format", Text, "The format of the file: `dotenv` (the default) or `json`")

@@ -14,7 +14,7 @@ pub use crate::kv_types::FolderWrite;
 use crate::kv_types::KvPath;
 use crate::outcome::{Rejection, reason};
 use crate::rbac::{Denial, Subject, authorize};
-use crate::records::NewValue;
+use crate::records::{NewValue, Revision};
 use crate::state::State;
 
 /// Most segments in the ID of a variable. The log looks at every prefix of every name.
@@ -58,6 +58,14 @@ pub fn decide(
     let mut events = Vec::new();
     for (path, changes) in by_path(write)? {
         events.extend(decide_path(state, actor, &path, &changes, write.overwrite)?);
+    }
+    for (name, fingerprint) in &write.unchanged {
+        let (_, is_unchanged) =
+            state.next_secret_version(&variable(&write.folder, name)?, *fingerprint);
+        if !is_unchanged {
+            // Values have no revision. This rejection is not stored, so a retry can use the same request ID.
+            return Err(Rejection::Stale { planned: Revision(0), current: Revision(0) });
+        }
     }
     Ok(events)
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{AccountName, Id, IdError, ResourceId, ResourceKind};
-use crate::records::{NewValue, Version};
+use crate::records::{Fingerprint, NewValue, Version};
 use crate::time::Timestamp;
 
 /// A path, including its mount. The key `K` of the path `P` is the variable `P/K`.
@@ -108,6 +108,9 @@ pub struct FolderWrite {
     pub values: BTreeMap<String, Option<NewValue>>,
     /// Whether a variable that has a value may get another one.
     pub overwrite: bool,
+    /// The keys that are not written because they already have the requested value, with its fingerprint. The write is
+    /// stale if one of them has changed. A version number would miss a variable that was deleted and added again.
+    pub unchanged: BTreeMap<String, Fingerprint>,
 }
 
 /// What a [`KvCommand`] did to the path itself. Its variables have ordinary events.

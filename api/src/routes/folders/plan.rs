@@ -32,7 +32,8 @@ pub(super) struct Plan {
 impl Plan {
     fn empty(folder: &ResourceId, existing: Existing) -> Self {
         let (folder, overwrite) = (folder.clone(), existing == Existing::Overwrite);
-        let write = FolderWrite { folder, values: BTreeMap::new(), overwrite };
+        let write =
+            FolderWrite { folder, values: BTreeMap::new(), overwrite, unchanged: BTreeMap::new() };
         Self { keys: Vec::new(), write, warnings: Vec::new() }
     }
 
@@ -120,6 +121,11 @@ impl Plan {
             let id = folder_write::variable(&self.write.folder, &name)?;
             let (action, version) = action_for(reader, &id, &value, existing)?;
             self.keys.push((id.clone(), notes.describe(&name, action, version)));
+            if action == KeyAction::Unchanged
+                && let Some((_, record)) = reader.current(&id)
+            {
+                self.write.unchanged.insert(name.clone(), record.fingerprint);
+            }
             if !matches!(action, KeyAction::Added | KeyAction::Changed) {
                 continue;
             }
@@ -187,8 +193,15 @@ impl Plan {
     }
 }
 
-/// Explains a missing privilege, which other routes report without a body.
+/// Explains a concurrent change, and a missing privilege, which other routes report without a body.
 pub(super) fn refusal(folder: &ResourceId, rejection: Rejection) -> ApiError {
+    if matches!(rejection, Rejection::Stale { .. }) {
+        return ApiError::ConcurrentChange(format!(
+            "nothing was written, because another request changed the folder {} at the same time; \
+             try again",
+            display(folder)
+        ));
+    }
     let Rejection::Forbidden { privilege, resource, .. } = &rejection else {
         return rejection.into();
     };

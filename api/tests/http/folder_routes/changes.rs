@@ -6,6 +6,7 @@ use conclave_api_core::ports::{RaftRole, Secret};
 use conclave_api_core::request::secret_value::seal_value;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::feature_level;
+use conclave_domain::folder_write::FolderWrite;
 use http::Method;
 use serde_json::{Map, Value, json};
 
@@ -52,6 +53,30 @@ async fn import_is_previewed_and_then_writes_all_or_nothing() {
     let overwritten = shop.post("dev", DEV, with(second, "overwrite")).await;
     assert_eq!(overwritten.keys(), ["A changed 2", "B unchanged 1"]);
     assert_eq!(shop.value("shop/dev/B").await, b"1.10");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn import_writes_nothing_if_an_unchanged_key_changes_before_the_commit() {
+    let shop = Shop::start().await;
+    shop.set(DEV, json!({"A": "same", "B": "old"})).await;
+    let rival = Command::WriteFolder(FolderWrite {
+        folder: "demo:folder:shop/dev".parse().unwrap(),
+        values: [("A".to_owned(), None)].into(),
+        overwrite: true,
+        unchanged: [].into(),
+    });
+    let rival = shop.server.envelope(Actor::Role("demo:user:admin".parse().unwrap()), rival);
+    shop.server.consensus.commit_first.lock().unwrap().push(rival);
+
+    let body = json!({"values": {"A": "same", "B": "new"}, "overwrite": true});
+    let headers = [("idempotency-key", "0123456789abcdef0123456789abcdef")];
+    let refused = shop.send("dev", DEV, &headers, Some(&body)).await.reply;
+    assert_eq!(refused.status, 409, "{}", refused.text());
+    assert!(refused.headers.contains_key("retry-after"));
+    assert_eq!(shop.value("shop/dev/B").await, b"old");
+    shop.send("dev", DEV, &headers, Some(&body)).await.ok();
+    assert_eq!(shop.value("shop/dev/A").await, b"same");
+    assert_eq!(shop.value("shop/dev/B").await, b"new");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -172,7 +172,8 @@ impl Kv {
             .map(|&(name, text)| (name.to_owned(), text.map(|text| seal(name, text))))
             .collect();
         let actor = Actor::Role(format!("demo:user:{user}").parse().unwrap());
-        self.propose(actor, Command::WriteFolder(FolderWrite { folder, values, overwrite: true }));
+        let write = FolderWrite { folder, values, overwrite: true, unchanged: [].into() };
+        self.propose(actor, Command::WriteFolder(write));
         self.state.applied_index()
     }
 

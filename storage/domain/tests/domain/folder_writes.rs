@@ -103,7 +103,12 @@ fn value(byte: u8) -> NewValue {
 
 fn write(folder: &str, values: &[(&str, Option<u8>)]) -> FolderWrite {
     let values = values.iter().map(|&(name, byte)| (name.to_owned(), byte.map(value))).collect();
-    FolderWrite { folder: id(&format!("folder:{folder}")), values, overwrite: true }
+    FolderWrite {
+        folder: id(&format!("folder:{folder}")),
+        values,
+        overwrite: true,
+        unchanged: [].into(),
+    }
 }
 
 fn kv_write(path: &str, key: &str) -> Command {
@@ -184,6 +189,25 @@ fn each_privilege_allows_only_its_part_and_a_rejected_write_changes_nothing() {
     assert!(matches!(fixture.run("dev", keeping("KEY")), Err(Rejection::Exists { .. })));
     fixture.run("dev", keeping("DECLARED")).unwrap();
     fixture.write("dev", "shop/b", &[("KEY", None)]).unwrap();
+}
+
+#[test]
+fn write_is_stale_if_a_key_that_it_found_unchanged_has_another_value() {
+    let mut fixture = Fixture::at_level(FOLDERS);
+    let import = Command::WriteFolder(FolderWrite {
+        unchanged: [("A".to_owned(), value(1).fingerprint)].into(),
+        ..write("shop", &[("B", Some(1))])
+    });
+    fixture.write("admin", "shop", &[("A", Some(1))]).unwrap();
+    // The key is changed, deleted, and added again.
+    for byte in [Some(2), None, Some(3)] {
+        fixture.write("admin", "shop", &[("A", byte)]).unwrap();
+        let result = fixture.run("admin", import.clone());
+        assert!(matches!(result, Err(Rejection::Stale { .. })), "{byte:?}: {result:?}");
+        assert_eq!(fixture.owner("shop/B"), None);
+    }
+    fixture.write("admin", "shop", &[("A", Some(1))]).unwrap();
+    fixture.run("admin", import).unwrap();
 }
 
 #[test]

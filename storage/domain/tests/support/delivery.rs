@@ -65,7 +65,8 @@ pub(super) fn commands() -> impl Iterator<Item = Command> {
 pub(super) fn folder_write() -> Command {
     let value = NewValue { sealed: Sealed(vec![4]), fingerprint: Fingerprint([5; 16]) };
     let values = [("a/b".into(), Some(value)), ("c".into(), None)].into();
-    Command::WriteFolder(FolderWrite { folder: id("folder:shop/dev"), values, overwrite: true })
+    let (folder, unchanged) = (id("folder:shop/dev"), [("d".into(), Fingerprint([6; 16]))].into());
+    Command::WriteFolder(FolderWrite { folder, values, overwrite: true, unchanged })
 }
 
 pub(super) fn events() -> [Event; 7] {
