@@ -185,7 +185,7 @@ fn update_saved_key(
     login: &str,
     key: &str,
 ) -> Result<(), Failure> {
-    let before = netrc::read(&settings.netrc)?;
+    let before = netrc::read(settings.netrc_path()?)?;
     let mut machines = settings.own_machines();
     if !netrc::has_entry(&before, &machines) {
         machines = settings.machines();
@@ -197,7 +197,7 @@ fn update_saved_key(
     }
     let entry =
         netrc::NetrcEntry { login: login.to_owned(), api_key: Zeroizing::new(key.to_owned()) };
-    netrc::write(&settings.netrc, &netrc::set_entry(&before, &machines, &entry)).map_err(
+    netrc::write(settings.netrc_path()?, &netrc::set_entry(&before, &machines, &entry)).map_err(
         |failure| {
             Failure::new(
                 failure.exit,

@@ -93,6 +93,8 @@ pub async fn login(args: LoginArgs, output: OutputFormat) -> Result<(), Failure>
              CONJUR_AUTHN_API_KEY instead",
         ));
     }
+    // Fail before asking for a password if the login cannot be saved.
+    settings.netrc_path()?;
     let (name, password) = (args.name.or(args.login), args.password.map(Zeroizing::new));
     let at_provider = args.oidc.login().or_else(|| {
         let is_usual = settings.authn.kind == AuthnType::Oidc
@@ -122,8 +124,9 @@ pub async fn login(args: LoginArgs, output: OutputFormat) -> Result<(), Failure>
 }
 
 fn save_login(settings: &Settings, entry: &netrc::NetrcEntry) -> Result<(), Failure> {
-    let text = netrc::set_entry(&netrc::read(&settings.netrc)?, &settings.own_machines(), entry);
-    netrc::write(&settings.netrc, &text)?;
+    let text =
+        netrc::set_entry(&netrc::read(settings.netrc_path()?)?, &settings.own_machines(), entry);
+    netrc::write(settings.netrc_path()?, &text)?;
     warn_about_overrides(settings, "commands will not use this login");
     Ok(())
 }
@@ -166,13 +169,13 @@ async fn login_at_provider(
 /// When the file cannot be written.
 pub fn logout(output: OutputFormat) -> Result<(), Failure> {
     let settings = Settings::load(&ClientEnvironment::read())?;
-    let before = netrc::read(&settings.netrc)?;
+    let before = netrc::read(settings.netrc_path()?)?;
     let known = netrc::has_entry(&before, &settings.machines());
     if known {
         let own = settings.own_machines();
         // If several saved logins apply, remove only the one that is used.
         let machines = if netrc::has_entry(&before, &own) { own } else { settings.machines() };
-        netrc::write(&settings.netrc, &netrc::remove_entries(&before, &machines))?;
+        netrc::write(settings.netrc_path()?, &netrc::remove_entries(&before, &machines))?;
     }
     warn_about_overrides(&settings, "logging out has no effect in this shell");
     output.show(&json!({ "logged_out": known }), || {

@@ -97,7 +97,7 @@ fn active_credentials(
         let (file, host) = (settings.jwt_file.clone(), settings.jwt_host.clone());
         return Ok(Credentials::Jwt { token: environment.jwt, file, host });
     }
-    let text = netrc::read(&settings.netrc)?;
+    let text = netrc::read(settings.netrc_path()?)?;
     let entry = netrc::find(&text, &settings.machines());
     entry.map(Credentials::Login).ok_or_else(|| {
         let mut message =

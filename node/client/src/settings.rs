@@ -28,8 +28,8 @@ pub struct Settings {
     pub account: String,
     /// The trusted root certificates.
     pub roots: TrustedRoots,
-    /// The file with saved logins.
-    pub netrc: PathBuf,
+    /// The file with saved logins. A service or container often has no home directory, and needs none.
+    pub netrc: Option<PathBuf>,
     /// Where clients save logins: `file`, `keyring` or `none`.
     pub credential_storage: Option<String>,
     /// The authenticator to log in with.
@@ -55,6 +55,17 @@ pub fn conjurrc_path(environment: &ClientEnvironment) -> Result<PathBuf, Failure
 }
 
 impl Settings {
+    /// The path of `.netrc`, for a command that cannot work without it.
+    pub(crate) fn netrc_path(&self) -> Result<&Path, Failure> {
+        self.netrc.as_deref().ok_or_else(|| {
+            Failure::new(
+                Exit::Configuration,
+                "cannot find .netrc: set HOME or CONJUR_NETRC_PATH, or use CONJUR_AUTHN_LOGIN and \
+                 CONJUR_AUTHN_API_KEY instead of a saved login",
+            )
+        })
+    }
+
     /// The machine names in `.netrc` for this server and authenticator. The first is used for writing.
     pub fn own_machines(&self) -> Vec<String> {
         let mut machines = vec![self.authn.netrc_machine(&self.appliance_url)];
@@ -121,13 +132,7 @@ impl Settings {
             .netrc
             .clone()
             .or_else(|| file.netrc_path.map(PathBuf::from))
-            .or_else(|| environment.home.as_ref().map(|home| home.join(NETRC)))
-            .ok_or_else(|| {
-                Failure::new(
-                    Exit::Configuration,
-                    "cannot find .netrc: set HOME or CONJUR_NETRC_PATH",
-                )
-            })?;
+            .or_else(|| environment.home.as_ref().map(|home| home.join(NETRC)));
         let roots = match (&environment.cert_file, &environment.certificate, file.cert_file) {
             (Some(path), _, _) => TrustedRoots::File(path.clone()),
             (None, Some(text), _) => TrustedRoots::Text(text.clone()),
@@ -277,7 +282,7 @@ mod tests {
         let settings = Settings::merge(&environment, file.clone()).unwrap();
         assert_eq!(settings.appliance_url, "https://near.example");
         assert_eq!(settings.account, "everybody");
-        assert_eq!(settings.netrc, Path::new("/etc/conjur.identity"));
+        assert_eq!(settings.netrc_path().unwrap(), Path::new("/etc/conjur.identity"));
         assert_eq!(settings.authn.netrc_machine("https://h"), "https://h/authn-ldap/corp");
         assert_eq!(settings.roots, TrustedRoots::System);
         environment.certificate = Some("PEM".to_owned());

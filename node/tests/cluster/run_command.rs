@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::fixture::{ACCOUNT, Client, Daemon, DevCluster, Output, wait_until};
+use crate::fixture::{ACCOUNT, Client, Daemon, DevCluster, Output, run, wait_until};
 
 const POLICY: &str = "
 - !host reader
@@ -111,6 +111,16 @@ async fn from_passes_keys_but_neither_credentials_nor_reserved_names() {
     let environment = output.assert_success();
     assert!(environment.contains("SHOP_PORT=5432\n"));
     assert!(!environment.contains("=skipped") && !environment.contains(setup.cluster.admin_key()));
+
+    let without_home = || {
+        let mut command = setup.cluster.admin_command(&setup.admin, &arguments);
+        command.env_remove("HOME");
+        command
+    };
+    assert!(run(without_home()).await.assert_success().contains("SHOP_PORT=5432\n"));
+    let mut command = without_home();
+    command.env_remove("CONJUR_AUTHN_LOGIN").env_remove("CONJUR_AUTHN_API_KEY");
+    run(command).await.assert_exit_code(Exit::Configuration as i32);
 
     setup.put(json!({"a-b": "1", "a.b": "2"})).await;
     setup.cluster.admin_cli(&arguments).await.assert_exit_code(Exit::Configuration as i32);
