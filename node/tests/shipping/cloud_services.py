@@ -8,7 +8,7 @@ import json
 import re
 import threading
 import time
-from urllib.parse import parse_qsl, unquote, urlsplit
+from urllib.parse import parse_qsl, quote, unquote, urlsplit
 from xml.sax.saxutils import escape
 
 ACCOUNT = "account"
@@ -165,8 +165,14 @@ class Handler(http.server.BaseHTTPRequestHandler):
         objects, uploads, operation = self.server.objects, self.server.uploads, self.query.get("comp")
         if operation == "list":
             properties = xml("Properties", **{"Last-Modified": DATE, "Content-Length": "1", "Content-Type": "a/b"})
-            found = [xml("Blob", properties, Name=key) for key in self.listed()]
-            return 200, xml("EnumerationResults", xml("Blobs", *found)), {}
+            # The first page has only foreign names that are not valid paths.
+            prefix, is_first = self.query["prefix"], self.query.get("marker") != "next+page="
+            keys = [prefix + name for name in (".", "a\tb")] if is_first else self.listed()
+            found = [xml("Blob", properties, Name=key) for key in keys]
+            found.append(xml("Blob", f'<Name Encoded="true">{quote(prefix)}%EF%BF%BF</Name>', properties))
+            found.append(xml("BlobPrefix", Name=prefix + "/"))
+            marker = "next+page=" if is_first else ""
+            return 200, xml("EnumerationResults", xml("Blobs", *found), NextMarker=marker), {}
         if operation == "batch":
             [path] = re.findall(r"DELETE /container/([^ ?]+)", self.body.decode())
             status = "404 Not Found" if objects.pop(unquote(path), None) is None else "202 Accepted"

@@ -9,15 +9,15 @@ use object_store::azure::MicrosoftAzureBuilder;
 use object_store::client::HttpClient;
 use object_store::gcp::GoogleCloudStorageBuilder;
 
-use super::listings::Listings;
+use super::azure_signer::AzureSigner;
+use super::listings::{Listings, Protocol};
 use super::s3_signer::S3Signer;
 use crate::cloud::credentials;
 use crate::cloud::error::describe;
 use crate::cloud::transport::{Connector, RETRY, Transport};
 use crate::config::{BucketConfig, Encryption, Service};
 
-/// Azure has other listings, and discards unfinished uploads by itself.
-pub(super) fn build(config: &BucketConfig) -> io::Result<(Arc<dyn ObjectStore>, Option<Listings>)> {
+pub(super) fn build(config: &BucketConfig) -> io::Result<(Arc<dyn ObjectStore>, Listings)> {
     let ca_pem = config.ca_file.as_ref().map(|path| {
         std::fs::read_to_string(path).map_err(|error| {
             io::Error::other(format!("backup.ca_file {}: {error}", path.display()))
@@ -25,6 +25,7 @@ pub(super) fn build(config: &BucketConfig) -> io::Result<(Arc<dyn ObjectStore>, 
     });
     let transport = Transport::new(&config.endpoint, ca_pem.transpose()?);
     let (bucket, failed) = (config.bucket.clone(), |error: object_store::Error| describe(&error));
+    let url = format!("{}/{bucket}", config.endpoint);
     match &config.service {
         Service::S3 { region, credentials: source, encryption } => {
             let credentials = credentials::aws(source, &transport)?;
@@ -40,8 +41,8 @@ pub(super) fn build(config: &BucketConfig) -> io::Result<(Arc<dyn ObjectStore>, 
                 .with_retry(RETRY)
                 .with_http_connector(Connector(client.clone()));
             let store = Arc::new(build_s3(builder, encryption.as_ref()).map_err(failed)?);
-            let listings = Listings { uploads: store.clone(), bucket, client, token: None };
-            Ok((store, Some(listings)))
+            let protocol = Protocol::S3 { uploads: store.clone() };
+            Ok((store, Listings { protocol, url, client, token: None }))
         }
         Service::Google { credentials: source } => {
             let token = credentials::google(source, &transport)?;
@@ -54,18 +55,22 @@ pub(super) fn build(config: &BucketConfig) -> io::Result<(Arc<dyn ObjectStore>, 
                 .with_http_connector(transport.connector());
             let store = Arc::new(builder.build().map_err(failed)?);
             let (client, token) = (transport.connector().0, Some(token));
-            let listings = Listings { uploads: store.clone(), bucket, client, token };
-            Ok((store, Some(listings)))
+            let protocol = Protocol::S3 { uploads: store.clone() };
+            Ok((store, Listings { protocol, url, client, token }))
         }
         Service::Azure { account, credentials: source } => {
+            let credentials = credentials::azure(source, &transport)?;
             let builder = MicrosoftAzureBuilder::new()
                 .with_endpoint(config.endpoint.clone())
                 .with_account(account)
                 .with_container_name(bucket)
-                .with_credentials(credentials::azure(source, &transport)?)
+                .with_credentials(Arc::clone(&credentials))
                 .with_retry(RETRY)
                 .with_http_connector(transport.connector());
-            Ok((Arc::new(builder.build().map_err(failed)?), None))
+            let store = Arc::new(builder.build().map_err(failed)?);
+            let client =
+                HttpClient::new(AzureSigner { transport, credentials, account: account.clone() });
+            Ok((store, Listings { protocol: Protocol::Azure, url, client, token: None }))
         }
     }
 }

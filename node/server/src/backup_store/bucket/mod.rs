@@ -1,5 +1,6 @@
 //! A backup store in a bucket of S3 or Google Cloud Storage, or in a container of Azure Blob Storage.
 
+mod azure_signer;
 mod client;
 mod download;
 mod listings;
@@ -19,12 +20,12 @@ use crate::cloud::error::describe;
 use crate::cloud::transport::PART_BYTES;
 use crate::config::BucketConfig;
 use download::{Download, get_range};
-use listings::Listings;
+use listings::{Listings, Protocol};
 
 /// The objects directly below a prefix.
 pub(super) struct BucketStore {
     objects: Arc<dyn ObjectStore>,
-    listings: Option<Listings>,
+    listings: Listings,
     prefix: String,
     runtime: Handle,
 }
@@ -66,12 +67,7 @@ impl BucketStore {
 
 impl Store for BucketStore {
     fn list(&self) -> io::Result<Vec<String>> {
-        let keys = if let Some(listings) = &self.listings {
-            self.runtime.block_on(listings.keys(&self.prefix))?
-        } else {
-            let listed = self.wait(self.objects.list_with_delimiter(Some(&self.path("")?)))?;
-            listed.objects.iter().map(|object| object.location.to_string()).collect()
-        };
+        let keys = self.runtime.block_on(self.listings.keys(&self.prefix))?;
         Ok(keys
             .iter()
             .filter_map(|key| key.strip_prefix(&self.prefix).map(str::to_owned))
@@ -103,14 +99,14 @@ impl Store for BucketStore {
     }
 
     fn discard_unfinished(&self, prefix: &str, before: Timestamp) -> io::Result<()> {
-        let Some(listings) = &self.listings else { return Ok(()) };
+        let Protocol::S3 { uploads } = &self.listings.protocol else { return Ok(()) };
         let prefix = [&self.prefix, prefix].concat();
-        for (key, id) in self.runtime.block_on(listings.unfinished(&prefix))? {
+        for (key, id) in self.runtime.block_on(self.listings.unfinished(&prefix))? {
             // The time comes from the name, because not all services list when an upload began.
             let name = key.strip_prefix(&self.prefix).and_then(|it| BackupName::parse(it, DATA));
             if let Some(name) = name.filter(|name| name.at < before && key.starts_with(&prefix)) {
                 let path = self.path(&name.object(DATA))?;
-                ignore_missing(self.wait(listings.uploads.abort_multipart(&path, &id)))?;
+                ignore_missing(self.wait(uploads.abort_multipart(&path, &id)))?;
             }
         }
         Ok(())
