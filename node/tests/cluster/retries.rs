@@ -76,6 +76,24 @@ async fn folder_commands_ask_to_upgrade_a_server_without_their_routes() {
     }
 }
 
+#[tokio::test]
+async fn run_does_not_continue_without_the_listing_of_an_overriding_folder() {
+    const BUSY: &str = "429 Too Many Requests\r\nretry-after: 60";
+    const PERMITTED: &str = "204 No Content";
+    // Each folder is listed, read, and checked for a folder permit. If both are empty, the exit code is 6.
+    let cases: [(&'static [&str], i32); 3] = [
+        (&[NOT_FOUND, NOT_FOUND, PERMITTED, BUSY], 8),
+        (&[BUSY, NOT_FOUND, PERMITTED, UNAVAILABLE, NOT_FOUND, NOT_FOUND, PERMITTED], 6),
+        (&[NOT_FOUND, NOT_FOUND, BUSY], 8),
+    ];
+    for (responses, code) in cases {
+        let (output, keys) = against_mock("run --from a --from b -- true", responses).await;
+        output.assert_exit_code(code);
+        assert_eq!(keys.len(), responses.len());
+        assert_eq!(output.stderr.contains("429"), code == 8, "{}", output.stderr);
+    }
+}
+
 /// Runs a command against a server with fixed responses, and returns the idempotency key of each request.
 async fn against_mock(line: &str, responses: &'static [&str]) -> (Output, Vec<Option<String>>) {
     let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();

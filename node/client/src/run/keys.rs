@@ -88,7 +88,7 @@ impl<'a> Keys<'a> {
         let (paths, mut empty) = (self.paths, Vec::new());
         let mut keys = BTreeMap::<String, Key>::new();
         for (position, path) in paths.iter().enumerate() {
-            let listing = layer::list(server, path).await;
+            let listing = layer::list(server, path, position > 0).await?;
             if let Some(listing) = &listing {
                 self.mention_subfolders(path, listing);
             }

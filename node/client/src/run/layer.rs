@@ -6,10 +6,11 @@ use conclave_api_types::folders::Folder;
 use conclave_common::exit::{Exit, Failure};
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::server::Server;
-use crate::api::{ClientRequest, escape_segment, parse_response};
+use crate::api::{ClientRequest, ClientResponse, escape_segment, parse_response};
 use crate::retry::Retry;
 
 /// The keys directly in a folder.
@@ -19,12 +20,50 @@ pub(super) struct Layer {
     pub(super) warnings: Option<Vec<String>>,
 }
 
-/// `None` if the server is older or busy. The command can start without a listing.
-pub(super) async fn list(server: &Server, path: &str) -> Option<Folder> {
-    let [account, path] = [server.account(), path].map(escape_segment);
-    let request = ClientRequest::new(Method::GET, format!("/folders/{account}/{path}"));
-    let response = server.send(request.retry(Retry::Never)).await.ok()?;
-    parse_response(&response.success().ok()?).ok()
+/// `None` if the server has no folder routes, or if it fails to list a folder that overrides no other.
+///
+/// Only the listing shows that an overriding key exists although it cannot be read. For the first folder, it merely
+/// adds warnings, so a busy server does not delay the command.
+pub(super) async fn list(
+    server: &Server,
+    path: &str,
+    is_overriding: bool,
+) -> Result<Option<Folder>, Failure> {
+    if !is_overriding {
+        return Ok(list_page(server, path, 0, Retry::Never).await.ok().flatten());
+    }
+    let page = |offset| list_page(server, path, offset, Retry::Always);
+    let Some(mut folder) = page(0).await? else { return Ok(None) };
+    while folder.keys.len() < folder.count {
+        match page(folder.keys.len()).await? {
+            Some(next) if !next.keys.is_empty() => folder.keys.extend(next.keys),
+            Some(_) | None => break,
+        }
+    }
+    Ok(Some(folder))
+}
+
+async fn list_page(
+    server: &Server,
+    path: &str,
+    offset: usize,
+    retry: Retry,
+) -> Result<Option<Folder>, Failure> {
+    let [account, escaped] = [server.account(), path].map(escape_segment);
+    let request = ClientRequest::new(Method::GET, format!("/folders/{account}/{escaped}"));
+    let request = request.query_opt("offset", (offset > 0).then_some(offset));
+    let response = server.send(request.retry(retry)).await?;
+    if response.status == StatusCode::NOT_FOUND {
+        return Ok(None);
+    }
+    parse_in(path, response).map(Some)
+}
+
+fn parse_in<T: DeserializeOwned>(path: &str, response: ClientResponse) -> Result<T, Failure> {
+    let body = response.success();
+    parse_response(
+        &body.map_err(|failure| Failure::new(failure.exit, format!("{path}: {failure}")))?,
+    )
 }
 
 /// Reads a folder. It may be empty only if it has company, and if the caller cannot be missing a privilege.
@@ -45,10 +84,7 @@ pub(super) async fn read(
     let request = ClientRequest::new(Method::GET, format!("/v1/conjur/{escaped}"));
     let response = server.send_vault(request.without_printed_warnings()).await?;
     if response.status != StatusCode::NOT_FOUND {
-        let body = response.success();
-        return parse_response(
-            &body.map_err(|failure| Failure::new(failure.exit, format!("{path}: {failure}")))?,
-        );
+        return parse_in(path, response);
     }
     if is_one_of_several && !is_listed_empty && is_fully_readable(server, path).await? {
         return Ok(Layer::default());
@@ -62,7 +98,9 @@ pub(super) async fn is_fully_readable(server: &Server, path: &str) -> Result<boo
     let request = ClientRequest::new(Method::GET, format!("/resources/{account}/folder/{path}"));
     let response =
         server.send(request.query("check", "true").query("privilege", "execute")).await?;
-    if response.status.is_client_error() { Ok(false) } else { response.success().map(|_| true) }
+    let is_denied =
+        response.status.is_client_error() && response.status != StatusCode::TOO_MANY_REQUESTS;
+    if is_denied { Ok(false) } else { response.success().map(|_| true) }
 }
 
 pub(super) fn no_secrets(path: &str) -> Failure {
