@@ -87,7 +87,9 @@ async fn access_is_removed_wherever_it_was_declared() {
     error("app add shop/web --secret shop/typo", 6).await;
     error("grant user:admin shop/typo", 6).await;
     assert!(error("grant alice shop/pin", 2).await.contains("invalid role"));
-    assert!(error("app add shop/job", 0).await.contains("CONJUR_CERT_FILE="));
+    let notes = error("app add shop/job", 0).await;
+    assert!(notes.contains("CONJUR_CERT_FILE=") && notes.contains("policy replace -b shop`"));
+    assert!(ok("app add shop/job --print").await.contains("!host"));
     let key = ok("app add shop/web --secret shop/pin").await;
     let web = cluster.leader().await.client().login("host/shop/web", key.trim_end()).await;
     assert_eq!(web.secret("shop/pin").await, "one");
