@@ -146,11 +146,19 @@ def three_voters_and_a_follower(ca):
     return site
 
 
-def activate_new_root(site):
+def activate_new_root(site, awaited=None):
+    """`awaited` is a member that is down, and must trust the new root before the cluster can use it."""
     assert not any(node.is_ready() for node in site.running())
     assert site.roots() == site.root.read_text(), "the clocks alone have replaced the root"
     assert "ca-invalid" in [problem["code"] for problem in site.nodes[0].status()["health"]["problems"]]
-    site.nodes[0].run("cluster", "cert", "rotate-ca", "--activate")
+    node, activate = site.nodes[0], ["cluster", "cert", "rotate-ca", "--activate"]
+    if awaited:
+        until("a timeout with the new root", lambda: (
+            node.attempt(*activate).returncode == machines.UNAVAILABLE and site.roots() != site.root.read_text()))
+        node.run(*activate, code=machines.UNAVAILABLE)
+        awaited.start()
+    else:
+        node.run(*activate)
     site.root.write_text(site.roots())
     site.assert_serves()
 
@@ -178,8 +186,9 @@ def cluster_with_a_company_ca_returns():
     for node in late:
         node.start()
     site.assert_serves()
-    site.switch_off(20)
-    activate_new_root(site)
+    follower = site.nodes[3]
+    site.switch_off(20, [follower])
+    activate_new_root(site, awaited=follower)
 
     survivor = site.nodes[0]
     cluster_id = survivor.status()["cluster_id"]

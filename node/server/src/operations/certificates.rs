@@ -266,7 +266,7 @@ impl Perform for RemoveCertificateName {
 }
 
 /// Lets the prepared root sign. If the cluster cannot issue certificates, no client depends on the old root any more,
-/// so a new one need not have been prepared.
+/// so a new one need not have been prepared. A repeated call waits for the activation that is in progress.
 impl Perform for ActivateRoot {
     async fn perform(self, call: &mut Call<'_>) -> Outcome<Self> {
         let node = call.node;
@@ -281,22 +281,41 @@ impl Perform for ActivateRoot {
                 state.read(|view| view.state.newest_certificate(name).map(|(key, _)| key.clone()));
             key.ok_or_else(|| Failure::new(Exit::NotFound, format!("certificate {name} not found")))
         };
+        let root = newest(ROOT_CA)?;
         let is_prepared = || state.read(|view| plan::prepared_root(view.state).is_some());
         let (is_down, has_unused_root) = state.read(|view| {
             (plan::needs_new_root(view.state, now), plan::unused_root(view.state, now).is_some())
         });
-        if !is_down && !is_prepared() {
+        if !is_down && !has_unused_root && !is_prepared() {
             let text = "no root is prepared; run `conclave cluster cert rotate-ca` first";
             return Err(Failure::new(Exit::Refused, text));
         }
         if is_down && !has_unused_root {
-            reissue(call, &newest(ROOT_CA)?).await?;
+            reissue(call, &root).await?;
         }
         if is_prepared() {
             reissue(call, &newest(CLUSTER_CA)?).await?;
         }
-        Ok(Renewal { revision: newest(ROOT_CA)?.generation, prepared: false })
+        let root = newest(ROOT_CA)?;
+        wait_until_active(node, &root).await?;
+        Ok(Renewal { revision: root.generation, prepared: false })
     }
+}
+
+/// Waits until the cluster's CA is one that this root has signed.
+async fn wait_until_active(node: &RunningNode, root: &CertificateKey) -> Result<(), Failure> {
+    let deadline = Instant::now() + CHANGE_DEADLINE;
+    while !node.core.state.read(|view| plan::active_root(view.state) == Some(root)) {
+        if Instant::now() >= deadline {
+            let text = format!(
+                "the cluster does not use {root} yet, and may be waiting for members that are down; \
+                start them, and check the progress with `conclave cluster cert list`"
+            );
+            return Err(Failure::new(Exit::Unavailable, text));
+        }
+        sleep(CHANGE_POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 /// Returns the generation of the root. This works over HTTPS, because the root was prepared on a voter.
@@ -325,8 +344,10 @@ async fn activate_import(
     let certificates = certificates.context(Exit::Refused, what)?;
     call.commit(installation(&cipher, &certificates)?).await?;
     let new_root = certificates.iter().map(NewCertificate::key).find(|key| key.name == ROOT_CA);
-    let root = new_root
-        .cloned()
-        .or_else(|| node.core.state.read(|view| plan::active_root(view.state).cloned()));
+    if let Some(root) = new_root {
+        wait_until_active(node, root).await?;
+        return Ok(root.generation);
+    }
+    let root = node.core.state.read(|view| plan::active_root(view.state).cloned());
     Ok(root.map_or(0, |key| key.generation))
 }
