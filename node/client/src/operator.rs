@@ -21,6 +21,8 @@ use crate::{ids, lookup};
 pub const AUDIT: &str = "conjur/audit";
 /// The webservice that guards information about the cluster.
 const CLUSTER: &str = "conjur/cluster";
+/// The webservice that guards the seeds of followers.
+const SEEDS: &str = "conjur/seed-generation";
 /// Shorter than the time limit of a request.
 const WAIT_SECONDS: u32 = 20;
 
@@ -58,12 +60,16 @@ impl Operator {
 
     /// Whether the login has the privilege to view the cluster. Unlike an attempt, this is never audited as a failure.
     pub async fn may_view_cluster(&self) -> bool {
-        let Ok(id) = ids::literal(self.session.api.account(), ResourceKind::Webservice, CLUSTER)
+        self.holds("read", CLUSTER).await
+    }
+
+    async fn holds(&self, privilege: &str, webservice: &str) -> bool {
+        let Ok(id) = ids::literal(self.session.api.account(), ResourceKind::Webservice, webservice)
         else {
             return false;
         };
         let found = lookup::resource(&self.session, &id).await.ok().flatten();
-        found.is_some_and(|webservice| webservice.privileges.iter().any(|name| name == "read"))
+        found.is_some_and(|webservice| webservice.privileges.iter().any(|name| name == privilege))
     }
 
     /// Reads a document that needs `read` on `webservice`. The fields of `filter` become query parameters.
@@ -143,12 +149,21 @@ impl Operator {
         })
     }
 
-    /// Fails unless the seed service would serve this login.
+    /// Fails unless the seed service would serve this login. `seed_accounts` is the setting of that name, as TOML.
     ///
     /// # Errors
     /// As [`Self::follower_seed`].
-    pub async fn check_seed_service(&mut self) -> Result<(), Failure> {
-        // The service checks the caller before it refuses a request without a host name.
+    pub async fn check_seed_service(&mut self, seed_accounts: &str) -> Result<(), Failure> {
+        let is_listed = seed_accounts
+            .split(['"', '\''])
+            .skip(1)
+            .step_by(2)
+            .any(|name| name == self.session.api.account());
+        if is_listed && self.holds("execute", SEEDS).await {
+            return Ok(());
+        }
+        // This obtains the service's own refusal: it checks the caller before it refuses a request without a host
+        // name. Either is audited as a failure.
         match self.follower_seed(&[]).await {
             Err(failure) if failure.exit != Exit::Refused => Err(failure),
             Ok(_) | Err(_) => Ok(()),

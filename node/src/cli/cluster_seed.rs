@@ -9,7 +9,7 @@ use conclave_client::output::{OutputFormat, print_note, print_verbatim_line, ref
 use conclave_common::exit::{Context, Exit, Failure};
 use conclave_common::text::Text;
 use conclave_operations::results::MemberStatus;
-use conclave_operations::{IssueSeed, RemoveMember};
+use conclave_operations::{IssueSeed, ListSettings, RemoveMember};
 use conclave_policy::parse_range;
 use conclave_server::admin::client;
 use conclave_server::cluster_ca::plan::is_valid_pattern;
@@ -89,9 +89,7 @@ pub(super) async fn create(args: SeedArgs, output: OutputFormat) -> Result<(), F
     if let Some(member) = &args.replace {
         // It cannot be added again, so first check what could make the seed fail.
         check_seed_args(&args)?;
-        if let Connection::Https(operator, _) = &mut connection {
-            operator.check_seed_service().await?;
-        }
+        check_seed_service(&mut connection).await?;
         let is_other = |one: &MemberStatus| one.name != *member && one.id.to_string() != *member;
         if connection
             .status()
@@ -145,6 +143,18 @@ pub(super) async fn create(args: SeedArgs, output: OutputFormat) -> Result<(), F
             "Copy it securely to that node, and then run: conclave cluster join --seed {seed}"
         ))
     })
+}
+
+async fn check_seed_service(connection: &mut Connection) -> Result<(), Failure> {
+    if matches!(connection, Connection::Socket(_)) {
+        return Ok(());
+    }
+    let settings = connection.send(&ListSettings {}).await?.settings;
+    let accounts = settings.iter().find(|setting| setting.key == "api.seed_accounts");
+    if let Connection::Https(operator, _) = connection {
+        operator.check_seed_service(accounts.map_or("", |setting| setting.value.as_str())).await?;
+    }
+    Ok(())
 }
 
 async fn from_seed_service(operator: &mut Operator, request: &IssueSeed) -> Result<Seed, Failure> {

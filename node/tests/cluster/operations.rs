@@ -136,6 +136,17 @@ async fn replace_the_follower(cluster: &DevCluster) {
         seed.display()
     );
     remote(cluster, via, &line).await.assert_success();
+    // Records reach the trail in order, so a refused check would precede the seed.
+    let seeds = wait_for("the seed is in the audit trail", async || {
+        let output = via.operator_cli(&["audit", "query", "--operation", "issue"]).await;
+        if output.assert_success().contains("created a seed for the follower") {
+            Ok(output.stdout)
+        } else {
+            Err(output.stdout)
+        }
+    })
+    .await;
+    assert!(!seeds.contains("tried to create a seed"), "{seeds}");
     new.cli(&["cluster", "join", "--seed", "seed"]).await.assert_success();
     let _server = new.start();
     new.wait_until_ready().await;
