@@ -38,6 +38,14 @@ CHANGED_IN_THE_COPY = """
 - !host {id: web, restricted_to: 10.0.0.0/8, annotations: {count: "8"}}
 - !permit {role: !user /carol, privilege: execute, resources: [!variable binary, !folder inner, !folder unrelated]}
 """
+MOUNT = '- !host app\n- !policy {id: kv, annotations: {kv/version: "2"}}\n- !policy team\n'
+GROUPS = """
+- !group kv/readers
+- !grant {role: !group kv/readers, member: !host app}
+- !policy kv/nested
+- !variable {id: team/dev/KEY, owner: !policy team, annotations: {note: kept}}
+- !permit {role: !host app, privilege: execute, resource: !variable team/dev/KEY}
+"""
 # More than one page of the list.
 MANY = "".join(f"- !variable many/{number}\n" for number in range(510))
 SCHEDULED = ["variable:shop/rotated", "webservice:conjur/ldap-sync/corp"]
@@ -169,6 +177,44 @@ def enrolled_host_is_copied_and_policy_files_keep_working(target: dict[str, str]
     assert "copy:layer:shop" in conclave(target, "role", "memberships", "host:enrolled")
 
 
+def added_secrets_stay_undeclared_and_keep_their_access() -> None:
+    source, target = new_account("written"), new_account("rewritten")
+    command = [str(CONCLAVE), "import", "--output=json", "--strict", "--source-account=written",
+               "--from-conjur", os.environ["CONJUR_APPLIANCE_URL"], "--source-cert-file", os.environ["CONJUR_CERT_FILE"]]
+    ids: list[str] = []
+
+    def add(*new: str) -> None:
+        for one in new:
+            run(CONCLAVE, "secret", "create", one, "-v", "first", env=source)
+        ids.extend(new)
+
+    def state(login: dict[str, str]) -> Any:
+        found = {}
+        for one in ids:
+            shown = conclave(login, "resource", "show", f"variable:{one}")
+            found[one] = [shown.get("policy"), shown["owner"], shown["annotations"], shown["permissions"],
+                          [version["version"] for version in shown["secrets"]],
+                          sorted(conclave(login, "resource", "permitted-roles", f"variable:{one}", "execute")),
+                          run(CONCLAVE, "variable", "get", "-i", one, env=login)]
+        return json.loads(json.dumps(found).replace(f'"{login["CONJUR_ACCOUNT"]}:', '"'))
+
+    def values_set() -> int:
+        return int(json.loads(run(*command, env=target, input=source["CONJUR_AUTHN_API_KEY"]))["values_set"])
+
+    conclave(source, "policy", "load", "-b", "root", "-f", "-", text=MOUNT)
+    add("plain/KEY", "team/dev/KEY", "kv/db/before-readers", "kv/nested/before-policy")
+    conclave(source, "policy", "load", "-b", "root", "-f", "-", text=GROUPS)
+    add("kv/db/after-readers", "kv/nested/after-policy")
+    set_value(source, "plain/KEY", "second")
+    assert [values_set(), values_set()] == [len(ids), 0]
+    add("kv/db/after-import")
+    assert values_set() == 1
+    conclave(target, "policy", "replace", "-b", "root", "-f", "-", text=MOUNT + GROUPS)
+    expected, copied = state(source), state(target)
+    assert copied == expected, (copied, expected)
+    assert [one for one in ids if '"host:app"' in json.dumps(copied[one])] == ["team/dev/KEY", "kv/db/after-readers", "kv/db/after-import"]
+
+
 def limited_login_copies_what_it_may_read(api_key: str) -> None:
     report = json.loads(run(*IMPORT, "--source-login=host/reader", env=new_account("part"), input=api_key))
     assert report["values_set"] == 1, report
@@ -202,6 +248,7 @@ def main() -> None:
         Case(schedules_resume_and_rotated_values_are_left_alone, target, needs=[interrupted_import_continues]),
         Case(enrolled_host_is_copied_and_policy_files_keep_working, target, needs=[interrupted_import_continues]),
         Case(next_import_sets_changed_values_and_reports_differences, target, needs=[interrupted_import_continues]),
+        Case(added_secrets_stay_undeclared_and_keep_their_access),
         Case(limited_login_copies_what_it_may_read, roles["dev:host:reader"]["api_key"]),
         Case(restriction_that_would_lock_out_the_operator_is_reported, roles["dev:host:reader"]["api_key"]),
     ])

@@ -131,12 +131,33 @@ def check_reserved_mount_becomes_plain_variables(url: str) -> None:
     assert run(CONCLAVE, "variable", "get", "-i", "connect/a/key") == "value"
 
 
+def check_imports_have_recorded_no_failure(url: str) -> None:
+    command = [str(CONCLAVE), "import", f"--from-vault={url}", f"--source-cert-file={ROOT_CERTIFICATE}"]
+    for path in ("secret/data/types", "team/old/a/b"):
+        run("curl", "-sS", "--fail-with-body", "--noproxy", "*", "--cacert", os.environ["CONJUR_CERT_FILE"], "-X", "DELETE",
+            "-H", f"X-Vault-Token: {run(CONCLAVE, 'cert', 'token')}", f"{os.environ['CONJUR_APPLIANCE_URL']}/v1/{path}")
+    # Vault's numbers must pass that of the deletion, so that the versions still match.
+    for _ in range(2):
+        bao(url, "POST", "secret/data/types", data=TYPES)
+    bao(url, "POST", "secret/destroy/types", versions=[3])
+    run(*command, input="root")
+    run(*command, "--mount=team/old", input="root")
+
+    # Records reach the trail in order, so this failure marks the end.
+    refusal(6, CONCLAVE, "variable", "get", "-i", "marker")
+    query = [str(CONCLAVE), "audit", "query", "--result=failure", f"--config={os.environ['CONCLAVE_DEV_DIR']}/n1/conclave.toml"]
+    until("the marker is in the audit trail", lambda: "marker" in run(*query))
+    failures = run(*query)
+    assert all("marker" in line for line in failures.splitlines()), failures
+
+
 require("curl")
 inside_dev_cluster(voters=1, followers=0)
 os.chdir(SCRATCH)
 with openbao() as address:
     fill(address)
     check(address)
+    check_imports_have_recorded_no_failure(address)
     check_clients_read_the_same_at_both_servers(address)
     check_repeated_import_deletes_nothing_and_its_advice_works(address)
     check_reserved_mount_becomes_plain_variables(address)

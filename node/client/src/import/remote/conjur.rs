@@ -60,6 +60,7 @@ struct Permission {
 struct Annotation {
     name: String,
     value: String,
+    policy: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -234,14 +235,18 @@ fn add_resource(contents: &mut Contents, document: ResourceDocument, account: &s
     for permission in document.permissions.into_iter().chain(document.inherited_permissions) {
         add_permission(contents, permission, Some(&id), account);
     }
-    if document.policy.is_none() && id != LocalId::root() && id != LocalId::admin() {
+    let mut policy = document.policy;
+    if policy.is_none() && id.kind == "variable" {
+        contents.undeclared.insert(id.clone());
+        policy = document.annotations.iter().find_map(|one| one.policy.clone());
+    } else if policy.is_none() && id != LocalId::root() && id != LocalId::admin() {
         let reason = "not set in the source; the record is imported into root, and replacing \
                       the root policy will delete it";
         contents.not_copied.push(format!("policy of {id}: {reason}"));
     }
     let record = Record {
         owner: LocalId::parse(&document.owner, account),
-        policy: policy_or_root(document.policy.as_deref(), account),
+        policy: policy_or_root(policy.as_deref(), account),
         annotations: document.annotations.into_iter().map(|one| (one.name, one.value)).collect(),
         restricted_to: document.restricted_to,
         layers: document.layers.iter().map(|layer| LocalId::parse(layer, account)).collect(),
@@ -262,6 +267,9 @@ fn add_permission(
     let folder = folder.map(|folder| LocalId::parse(&folder, account));
     let Some(resource) = folder.or_else(|| listed_by.cloned()) else { return };
     let relation = Relation::Permit { resource, role: LocalId::parse(&role, account), privilege };
+    if policy.is_none() {
+        contents.undeclared_permits.insert(relation.clone());
+    }
     contents.relations.insert(relation, policy_or_root(policy.as_deref(), account));
 }
 

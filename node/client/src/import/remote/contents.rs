@@ -22,6 +22,10 @@ pub(super) struct Contents {
     pub(super) records: BTreeMap<LocalId, Record>,
     /// Each with the policy that declared it.
     pub(super) relations: BTreeMap<Relation, LocalId>,
+    /// The variables that a write to a folder or KV path has added. Their `policy` is that of their annotations.
+    pub(super) undeclared: BTreeSet<LocalId>,
+    /// The permits among `relations` that such a write has added.
+    pub(super) undeclared_permits: BTreeSet<Relation>,
     pub(super) values: BTreeMap<LocalId, Zeroizing<Vec<u8>>>,
     /// Includes the current values. Empty if the source does not number them.
     pub(super) versions: BTreeMap<LocalId, Versions>,
@@ -61,10 +65,15 @@ pub(super) struct Record {
     pub(super) version_numbers: BTreeSet<u32>,
 }
 
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Relation {
     Grant { role: LocalId, member: LocalId, is_admin: bool },
     Permit { resource: LocalId, role: LocalId, privilege: String },
+}
+
+/// The directories above an identifier, nearest first.
+pub(super) fn directories(identifier: &str) -> impl Iterator<Item = &str> {
+    identifier.rmatch_indices('/').map(|(end, _)| &identifier[..end])
 }
 
 impl LocalId {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_api_types::folders::Folder;
 use conclave_common::exit::{Exit, Failure};
 use conclave_domain::kv::{RESERVED_MOUNTS, convention};
 use conclave_domain::state::KV_ANNOTATION;
@@ -12,10 +13,11 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::contents::{Contents, Fields, KvMount, KvSecret, LocalId};
+use super::contents::{Contents, Fields, KvMount, KvSecret, LocalId, directories};
 use crate::api::{Caller, ClientRequest, ClientResponse, escape_segment, parse_response};
 use crate::import::send::{CHUNK_SIZE, IN_FLIGHT, ImportSummary};
 use crate::import::values::ValueEntry;
+use crate::lookup;
 use crate::progress::Progress;
 use crate::retry::Retry;
 use crate::session::Session;
@@ -86,11 +88,6 @@ pub(super) fn only_in_target(mount: &KvMount, source: &Contents, target: &Conten
     extra.map(|(id, _)| id.to_string()).collect()
 }
 
-/// The directories above an identifier, nearest first.
-fn directories(identifier: &str) -> impl Iterator<Item = &str> {
-    identifier.rmatch_indices('/').map(|(end, _)| &identifier[..end])
-}
-
 /// Writes those of `values` that are keys of the mount's secrets, and returns the others.
 pub(super) async fn write_secrets<'a>(
     session: &mut Session,
@@ -107,7 +104,7 @@ pub(super) async fn write_secrets<'a>(
     let mut progress = Progress::new("secrets", mount.secrets.len());
     for chunk in mount.secrets.chunks(CHUNK_SIZE) {
         session.renew().await?;
-        let writer = Writer { session, mount: &mount };
+        let writer = Writer { session, mount: &mount, target };
         let mut outcomes = stream::iter(chunk)
             .map(async |secret| (secret, writer.copy(secret).await))
             .buffer_unordered(IN_FLIGHT);
@@ -149,6 +146,7 @@ fn select(
 struct Writer<'a> {
     session: &'a Session,
     mount: &'a KvMount,
+    target: &'a Contents,
 }
 
 impl Writer<'_> {
@@ -171,7 +169,7 @@ impl Writer<'_> {
                 json!(data)
             };
             let request = self
-                .request(Method::POST, &secret.path)
+                .request(Method::POST, "data", &secret.path)
                 .query_opt("as_version", number)
                 .body("application/json", Zeroizing::new(body.to_string().into_bytes()))
                 .retry(Retry::WithIdempotencyKey);
@@ -187,7 +185,11 @@ impl Writer<'_> {
 
     /// The current version of a path in Conclave, and its keys.
     async fn read(&self, path: &str) -> Result<(u32, Fields), Failure> {
-        let response = self.send(self.request(Method::GET, path)).await?;
+        // Reading a path without values would be recorded as a failure in the audit trail.
+        if !self.may_have_values(path).await? {
+            return Ok((self.version_without_values(path).await?, Fields::new()));
+        }
+        let response = self.send(self.request(Method::GET, "data", path)).await?;
         // The response for a deleted secret has its version too.
         let body = if response.status == StatusCode::NOT_FOUND {
             response.body
@@ -211,8 +213,36 @@ impl Writer<'_> {
         ))
     }
 
-    fn request(&self, method: Method, path: &str) -> ClientRequest {
-        let infix = self.mount.is_versioned.then_some("data");
+    async fn may_have_values(&self, path: &str) -> Result<bool, Failure> {
+        let folder = escape_segment(&format!("{}/{path}", self.mount.name));
+        let account = escape_segment(self.session.api.account());
+        let request = ClientRequest::new(Method::GET, format!("/folders/{account}/{folder}"));
+        let listing: Option<Folder> = lookup::find(self.session, request).await?;
+        Ok(listing.is_none_or(|folder| {
+            folder.count > folder.keys.len() || folder.keys.iter().any(|key| key.version.is_some())
+        }))
+    }
+
+    /// The version of a deleted secret, or 0 for a new one.
+    async fn version_without_values(&self, path: &str) -> Result<u32, Failure> {
+        let prefix = format!("{}/{path}/", self.mount.name);
+        let following = self.target.records.range(LocalId::new("variable", &prefix)..);
+        let had_values = following
+            .map_while(|(id, record)| Some((id.identifier.strip_prefix(&prefix)?, record)))
+            .any(|(key, record)| !key.contains('/') && !record.version_numbers.is_empty());
+        if !self.mount.is_versioned || !had_values {
+            return Ok(0);
+        }
+        let response = self.send(self.request(Method::GET, "metadata", path)).await?;
+        if response.status == StatusCode::NOT_FOUND {
+            return Ok(0);
+        }
+        let document: Value = parse_response(&response.success()?)?;
+        Ok(u32::deserialize(&document["data"]["current_version"]).unwrap_or(0))
+    }
+
+    fn request(&self, method: Method, endpoint: &str, path: &str) -> ClientRequest {
+        let infix = self.mount.is_versioned.then_some(endpoint);
         let segments = self.mount.name.split('/').chain(infix).chain(path.split('/'));
         let segments: Vec<_> = segments.map(escape_segment).collect();
         ClientRequest::new(method, format!("/v1/{}", segments.join("/")))

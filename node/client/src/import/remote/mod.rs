@@ -1,12 +1,14 @@
 //! Imports from a running Conjur or Vault: reads it, sends what it has, and compares the result. Every step can be
 //! repeated, so an interrupted import needs no journal. No value is written to this machine's disk.
 
+mod additions;
 mod admin;
 mod compare;
 mod conjur;
 mod contents;
 mod kv;
 mod listing;
+mod placement;
 mod plan;
 mod policy_text;
 mod report;
@@ -21,7 +23,7 @@ use conclave_common::exit::{Exit, Failure};
 use conclave_common::text::Text;
 use serde_json::json;
 
-use super::send::{ImportSummary, ensure_appendable, load_texts, set_values};
+use super::send::{ImportSummary, ensure_appendable, set_values};
 use crate::api::HttpsClient;
 use crate::input;
 use crate::netrc::NetrcEntry;
@@ -95,8 +97,8 @@ pub(super) async fn import(
     let mut paused = schedules::pause(&mut contents, &target);
     let admin = admin::take_restriction(&session, &mut contents).await?;
     let mount = kv::declare_mount(&mut contents, &target);
-    let mut policies = plan::plan(&mut contents);
-    policies.extend(plan::amend("restricted_to of admin", admin.as_slice()));
+    let mut planned = plan::plan(&mut contents, &target);
+    planned.loads.extend(plan::amend("restricted_to of admin", admin.as_slice()));
     paused.retain(|id| contents.records.contains_key(id));
     let values = contents.take_values(&account);
     let records = contents.records.len();
@@ -136,12 +138,22 @@ pub(super) async fn import(
     ensure_appendable(keys_file)?;
     let mut summary = ImportSummary::default();
     let sent = async {
-        load_texts(&mut session, &policies, None, keys_file, &mut summary).await?;
+        let complete = additions::send_with_loads(
+            &mut session,
+            &planned,
+            &contents,
+            &values,
+            keys_file,
+            &mut summary,
+        )
+        .await?;
         let plain = match mount {
             Some(mount) => {
                 kv::write_secrets(&mut session, mount, &values, &target, &mut summary).await?
             }
-            None => values.iter().collect(),
+            None => {
+                values.iter().filter(|one| !complete.contains(one.id.identifier.as_str())).collect()
+            }
         };
         set_values(&mut session, Path::new(url), plain, None, &mut summary).await
     };

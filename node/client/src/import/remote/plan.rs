@@ -1,45 +1,42 @@
 //! Decides what of a source can be copied, and the order of the policy loads that create it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
+use conclave_domain::kv::convention;
+use conclave_domain::records::Version;
 use conclave_policy::dynamic::DYNAMIC_PREFIX;
 use zeroize::Zeroizing;
 
 use super::contents::{Contents, LocalId, Record};
+use super::placement::Timeline;
 use super::policy_text::{declaration, has_parent_segment, statement};
 use crate::import::policy_files::{ImportMode, PolicyFile};
 use crate::import::send::PolicySource;
+use crate::import::values::Versions;
 
 const STATEMENTS_PER_LOAD: usize = 2000;
 
 /// Statements by the policy that they are loaded into.
 type Statements = BTreeMap<LocalId, Vec<String>>;
 
-/// Returns the loads. What they do not create is removed from `contents` and noted there.
-pub(super) fn plan(contents: &mut Contents) -> Vec<PolicySource> {
-    let mut existing = BTreeSet::from([LocalId::root(), LocalId::admin()]);
-    adapt_records(contents, &existing);
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) loads: Vec<PolicySource>,
+    /// The variables that no policy declares, by the number of loads that precede their addition.
+    pub(super) additions: BTreeMap<usize, Vec<LocalId>>,
+}
+
+/// What the plan does not create is removed from `contents` and noted there.
+pub(super) fn plan(contents: &mut Contents, target: &Contents) -> Plan {
+    let built_in = BTreeSet::from([LocalId::root(), LocalId::admin()]);
+    adapt_records(contents, &built_in);
+    let mut loaded: BTreeMap<LocalId, usize> = built_in.into_iter().map(|id| (id, 0)).collect();
+    let mut plan = Plan::default();
+    declare_records(contents, &mut loaded, &mut plan.loads);
+    add_undeclared(contents, target, &mut loaded, &mut plan);
+    let existing: BTreeSet<LocalId> = loaded.into_keys().collect();
     let Contents { records, relations, not_copied, .. } = contents;
-    let mut loads = Vec::new();
-    // In rounds, because the owner of a record can be in any other policy.
-    loop {
-        let mut statements = Statements::new();
-        let mut declared = Vec::new();
-        for (id, record) in records.iter().filter(|(id, _)| !existing.contains(id)) {
-            let mut needed = [&record.owner, &record.policy].into_iter().chain(&record.layers);
-            if needed.all(|other| existing.contains(other))
-                && let Some(line) = declaration(id, record)
-            {
-                statements.entry(record.policy.clone()).or_default().push(line);
-                declared.push(id.clone());
-            }
-        }
-        if declared.is_empty() {
-            break;
-        }
-        existing.extend(declared);
-        add_loads(&mut loads, "records", &statements);
-    }
     for (id, _) in records.extract_if(.., |id, _| !existing.contains(id)) {
         not_copied.push(format!(
             "{id}: the record, its owner or its layers cannot be expressed in policy"
@@ -59,8 +56,127 @@ pub(super) fn plan(contents: &mut Contents) -> Vec<PolicySource> {
         statements.entry(policy.clone()).or_default().push(line);
         true
     });
-    add_loads(&mut loads, "grants and permits", &statements);
-    loads
+    add_loads(&mut plan.loads, "grants and permits", &statements);
+    plan
+}
+
+/// Orders the records that are ready: each policy precedes its `readers` and `writers`, which precede the policies below
+/// it. A variable can then be added between any two of them.
+fn level(id: &LocalId) -> usize {
+    let depth = id.identifier.split('/').count();
+    match id.kind.as_str() {
+        "policy" => 2 * depth,
+        "group" if convention::parse(&id.identifier).is_some() => 2 * depth - 1,
+        _ => 0,
+    }
+}
+
+/// In rounds, because the owner of a record can be in any other policy.
+fn declare_records(
+    contents: &Contents,
+    loaded: &mut BTreeMap<LocalId, usize>,
+    loads: &mut Vec<PolicySource>,
+) {
+    loop {
+        let mut ready = Vec::new();
+        for (id, record) in &contents.records {
+            if !loaded.contains_key(id)
+                && !contents.undeclared.contains(id)
+                && let Some(line) = declaration_if_ready(id, record, loaded)
+            {
+                ready.push((id, record, line));
+            }
+        }
+        let Some(lowest) = ready.iter().map(|&(id, ..)| level(id)).min() else { return };
+        let (mut statements, mut declared) = (Statements::new(), Vec::new());
+        for (id, record, line) in ready.into_iter().filter(|&(id, ..)| level(id) == lowest) {
+            statements.entry(record.policy.clone()).or_default().push(line);
+            declared.push(id.clone());
+        }
+        add_loads(loads, "records", &statements);
+        loaded.extend(declared.into_iter().map(|id| (id, loads.len())));
+    }
+}
+
+fn declaration_if_ready(
+    id: &LocalId,
+    record: &Record,
+    loaded: &BTreeMap<LocalId, usize>,
+) -> Option<String> {
+    let mut needed = [&record.owner, &record.policy].into_iter().chain(&record.layers);
+    if needed.all(|other| loaded.contains_key(other)) { declaration(id, record) } else { None }
+}
+
+/// Plans the variables that no policy of the source declares.
+fn add_undeclared(
+    contents: &mut Contents,
+    target: &Contents,
+    loaded: &mut BTreeMap<LocalId, usize>,
+    plan: &mut Plan,
+) {
+    let stages: BTreeSet<usize> = loaded.values().copied().collect();
+    let timeline = Timeline { source: &*contents, target, loaded: &*loaded, stages: &stages };
+    let (mut statements, mut received) = (Statements::new(), BTreeSet::new());
+    let (mut notes, mut copied, mut empty) = (Vec::new(), Vec::new(), Vec::new());
+    for (id, record) in contents.records.iter().filter(|(id, _)| contents.undeclared.contains(id)) {
+        let Some(line) = declaration_if_ready(id, record, timeline.loaded) else { continue };
+        // A declaration of an existing variable only adds its annotations.
+        let mut needs_line = !record.annotations.is_empty();
+        if let Some(found) = target.records.get(id) {
+            if !target.undeclared.contains(id) {
+                notes.push(declared_instead(id, &found.policy, "it already exists"));
+            }
+        } else if !contents.values.contains_key(id) {
+            notes.push(format!("{id}: no policy declares it, and it has no readable value"));
+            empty.push(id.clone());
+            continue;
+        } else if let Some((stage, permits)) = timeline.place(id, &record.owner) {
+            plan.additions.entry(stage).or_default().push(id.clone());
+            received.extend(permits);
+            notes.extend(contents.versions.get(id).and_then(|all| extra_first_version(id, all)));
+        } else {
+            let cause = "a write would give it a different owner or additional permits";
+            notes.push(declared_instead(id, &record.policy, cause));
+            needs_line = true;
+        }
+        if needs_line {
+            statements.entry(record.policy.clone()).or_default().push(line);
+        }
+        copied.push(id.clone());
+    }
+    add_loads(&mut plan.loads, "variables", &statements);
+    loaded.extend(copied.into_iter().map(|id| (id, plan.loads.len())));
+    for permit in &contents.undeclared_permits {
+        if permit.ids().into_iter().all(|id| loaded.contains_key(id))
+            && !received.contains(permit)
+            && !target.undeclared_permits.contains(permit)
+        {
+            notes.push(format!(
+                "policy of {permit}: not set in the source; the permit is imported into root, and \
+                 replacing the root policy will delete it"
+            ));
+        }
+    }
+    for id in &empty {
+        contents.records.remove(id);
+    }
+    contents.not_copied.extend(notes);
+}
+
+/// The note for a variable that a policy declares in the copy, but not in the source.
+pub(super) fn declared_instead(id: &LocalId, policy: &LocalId, cause: impl Display) -> String {
+    format!(
+        "policy of {id}: not set in the source, but {policy} declares it here, and replacing that \
+         policy will delete it ({cause})"
+    )
+}
+
+/// A write always creates version 1, which remains until newer versions displace it.
+fn extra_first_version(id: &LocalId, versions: &Versions) -> Option<String> {
+    let (oldest, newest) = (*versions.keys().next()?, *versions.keys().next_back()?);
+    (oldest > 1 && Version(newest).evicted().is_none()).then(|| {
+        format!("absence of version 1 of {id}: in Conclave, it has the value of version {oldest}")
+    })
 }
 
 fn adapt_records(contents: &mut Contents, built_in: &BTreeSet<LocalId>) {
