@@ -18,7 +18,7 @@ use crate::pki::acme::command::AcmeCommand;
 use crate::pki::command::CaCommand;
 
 /// The newest level that this version supports.
-pub const NEWEST: u32 = 18;
+pub const NEWEST: u32 = 19;
 
 /// A role can issue join tokens for followers through its account's seed service.
 pub const SEED_SERVICE_JOIN_TOKENS: u32 = 1;
@@ -94,6 +94,9 @@ pub const REVOCATION: u32 = 17;
 /// A permit can apply to a folder, and secrets can be added to a folder without a policy load. Older members cannot
 /// decode the ID of a folder.
 pub const FOLDERS: u32 = 18;
+
+/// KV versions can be deleted and restored as in Vault, and hosts can have secret IDs.
+pub const VAULT_MIGRATION: u32 = 19;
 
 /// The feature level that the cluster must have before a command may be proposed. Raising the level
 /// itself requires none: it is proposed once all members support the new level.
