@@ -35,7 +35,7 @@ use conclave_domain::id::ResourceId;
 use conclave_domain::journal::{Archive, reads_archive};
 use conclave_domain::pki::records::CertificateId;
 use conclave_domain::pki::rows::CaRow;
-use conclave_domain::records::{Sealed, SecretVersion, Version};
+use conclave_domain::records::{Availability, Sealed, SecretVersion, Version};
 use conclave_domain::retention_time::Cutoff;
 use conclave_domain::state::State;
 use conclave_domain::time::LogIndex;
@@ -71,12 +71,29 @@ pub struct View<'a> {
 }
 
 impl View<'_> {
-    /// The encrypted value of a version of a secret; `None` if that version is no longer kept.
+    /// The encrypted value of a version of a secret; `None` if that version is deleted or no longer kept. Whatever
+    /// returns or uses a value gets it here.
+    ///
+    /// # Errors
+    /// As [`Self::stored_value`].
+    pub fn secret_value(
+        &self,
+        resource: &ResourceId,
+        version: Version,
+    ) -> Result<Option<Sealed>, StorageError> {
+        let record = self.state.secret(resource).and_then(|secret| secret.versions.get(&version));
+        if record.is_some_and(|record| record.availability() == Availability::Deleted) {
+            return Ok(None);
+        }
+        self.stored_value(resource, version)
+    }
+
+    /// As [`Self::secret_value`], but includes deleted versions. It is only for the maintenance of keys.
     ///
     /// # Errors
     /// [`StorageError::Corrupt`], also if memory knows the version but its row is missing.
     /// [`StorageError::Database`].
-    pub fn secret_value(
+    pub fn stored_value(
         &self,
         resource: &ResourceId,
         version: Version,
@@ -86,7 +103,7 @@ impl View<'_> {
             let secret = self.state.secret(resource);
             secret
                 .and_then(|secret| secret.versions.get(&version))
-                .is_some_and(SecretVersion::has_value)
+                .is_some_and(SecretVersion::is_stored)
         };
         if value.is_none() && is_known() {
             return Err(StorageError::corrupt("a secret's version", "its value is missing"));

@@ -10,7 +10,7 @@ use conclave_domain::pki::acme::command::AcmeEvent;
 use conclave_domain::pki::certificate_command::CertificateEvent;
 use conclave_domain::pki::command::CaEvent;
 use conclave_domain::pki::records::GenerationId;
-use conclave_domain::records::{Fingerprint, MembershipKey};
+use conclave_domain::records::{Availability, Fingerprint, MembershipKey};
 use conclave_domain::site_types::{SiteCommand, SiteEvent};
 use conclave_operations::results::HistoryEvent;
 
@@ -232,6 +232,14 @@ fn type_and_fields(event: &Event) -> (&'static str, Vec<(&'static str, serde_jso
         Event::Journal(JournalEvent::Destroyed(id, version)) => {
             event_fields!("secret-destroyed", resource = id.to_string(), version = version.0)
         }
+        Event::Journal(JournalEvent::AvailabilityChanged(id, version, availability)) => {
+            event_fields!(
+                "secret-availability-changed",
+                resource = id.to_string(),
+                version = version.0,
+                availability = availability_name(*availability),
+            )
+        }
         Event::Journal(JournalEvent::DeletedDestroyed(id, entry)) => {
             event_fields!("deleted-secret-destroyed", resource = id.to_string(), entry = entry.0)
         }
@@ -245,6 +253,14 @@ fn type_and_fields(event: &Event) -> (&'static str, Vec<(&'static str, serde_jso
         Event::Sites(event) => site_event(event),
         Event::Cluster(event) => cluster_event(event),
         Event::Lease(_) => event_fields!("lease-changed"),
+    }
+}
+
+fn availability_name(availability: Availability) -> &'static str {
+    match availability {
+        Availability::Available => "available",
+        Availability::ByVersion => "by-version",
+        Availability::Deleted => "deleted",
     }
 }
 

@@ -89,6 +89,7 @@ pub(super) fn resource_of(event: &Event) -> Option<&ResourceId> {
         Event::Journal(
             JournalEvent::Restored(id, _)
             | JournalEvent::Destroyed(id, _)
+            | JournalEvent::AvailabilityChanged(id, ..)
             | JournalEvent::DeletedDestroyed(id, _),
         ) => Some(id),
         Event::ServiceCa(event) => match event.as_ref() {

@@ -1,4 +1,4 @@
-//! Warns about a load that deletes values, turns off a KV mount, or gives the keys of one path different readers.
+//! Warns about a load that deletes values, turns off a KV mount or its way of deleting, or gives the keys of one path different readers.
 
 use std::collections::BTreeSet;
 
@@ -10,9 +10,9 @@ use conclave_domain::id::{ResourceId, ResourceKind, RoleId};
 use conclave_domain::kv::{self, convention};
 use conclave_domain::kv_types::KvPath;
 use conclave_domain::records::SecretVersion;
-use conclave_domain::state::{KV_ANNOTATION, State};
+use conclave_domain::state::{KV_ANNOTATION, KV_DELETION_ANNOTATION, State};
 
-/// Most groups that get a warning of each kind.
+/// Most groups or mounts that get a warning of each kind.
 const GROUPS_MAX: usize = 20;
 
 /// Only a load that changes the structure of a mount with secrets is applied to a copy of the state.
@@ -41,6 +41,8 @@ pub(super) fn secret_warnings(
         warnings.extend(folders.iter().filter_map(|folder| lost_mount(before, &after, folder)));
         warnings.extend(split_paths(before, &after, &folders, budget)?);
     }
+    let deletions = changes.iter().filter_map(|change| lost_deletion(before, change));
+    warnings.extend(deletions.take(GROUPS_MAX));
     let groups: BTreeSet<_> =
         changes.iter().filter_map(|change| group_with_copies(before, change)).collect();
     warnings.extend(groups.into_iter().take(GROUPS_MAX).map(|group| {
@@ -92,7 +94,7 @@ fn deleted_values<'a>(
         id.kind() == ResourceKind::Variable
             && before
                 .secret(id)
-                .is_some_and(|secret| secret.versions.values().any(SecretVersion::has_value))
+                .is_some_and(|secret| secret.versions.values().any(SecretVersion::is_stored))
     };
     let count = removed.filter(has_values).collect::<BTreeSet<_>>().len();
     (count > 0).then(|| format!("This load deletes {} with all stored values.", secrets(count)))
@@ -109,6 +111,18 @@ fn lost_mount(before: &State, after: &State, folder: &ResourceId) -> Option<Stri
             "This load turns off the key-value mount '{path}', so Vault clients can no longer read \
              its {}. To keep the mount, declare its policy with the annotation {KV_ANNOTATION}.",
             secrets(count)
+        )
+    })
+}
+
+fn lost_deletion(before: &State, change: &Event) -> Option<String> {
+    let Event::AnnotationRemoved { resource, name } = change else { return None };
+    (name == KV_DELETION_ANNOTATION && before.annotation(resource, KV_ANNOTATION).is_some()).then(|| {
+        format!(
+            "This load removes the annotation {KV_DELETION_ANNOTATION} from the key-value mount \
+             '{}', so secrets that are deleted from now on remain readable by version, and deleted \
+             versions cannot be undeleted. To prevent this, declare the annotation.",
+            resource.identifier()
         )
     })
 }

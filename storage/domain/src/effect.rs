@@ -9,7 +9,7 @@ use crate::cluster_types::ClusterSettings;
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::journal_types::Retention;
 use crate::keys::RootKeys;
-use crate::kv_types::{KvHistory, KvPath};
+use crate::kv_types::{KvHistory, KvLifecycle, KvPath, KvSettings};
 use crate::lease_types::{Lease, LeaseId, TokenId};
 use crate::pki::rows::{CaRow, CaRowKey};
 use crate::records::{
@@ -63,6 +63,9 @@ pub enum Row {
     Sites(Box<Sites>),
     RetentionTime(Box<RetentionTime>),
     ClusterSettings(Box<ClusterSettings>),
+    KvLifecycle(KvPath, KvLifecycle),
+    /// The settings of a KV mount, by its policy.
+    KvConfig(ResourceId, KvSettings),
 }
 
 /// Key of a row.
@@ -101,6 +104,8 @@ pub enum RowKey {
     Sites,
     RetentionTime,
     ClusterSettings,
+    KvLifecycle(KvPath),
+    KvConfig(ResourceId),
 }
 
 impl Row {
@@ -142,6 +147,8 @@ impl Row {
             Self::ClusterSettings(_) => RowKey::ClusterSettings,
             Self::Retention(_) => RowKey::Retention,
             Self::KvHistory(path, _) => RowKey::KvHistory(path.clone()),
+            Self::KvLifecycle(path, _) => RowKey::KvLifecycle(path.clone()),
+            Self::KvConfig(mount, _) => RowKey::KvConfig(mount.clone()),
             Self::Lease(id, _) => RowKey::Lease(*id),
             Self::TokenExtension(token, _) => RowKey::TokenExtension(*token),
             Self::Level(_) => RowKey::Level,

@@ -14,6 +14,7 @@
 use crate::command::{Actor, Command, Envelope};
 use crate::event::Event;
 use crate::id::ResourceKind;
+use crate::kv_types::KvCommand;
 use crate::pki::acme::command::AcmeCommand;
 use crate::pki::command::CaCommand;
 
@@ -138,6 +139,15 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         (Command::ImportSecret { .. }, _) => IMPORTED_VERSIONS,
         (Command::Journal(_), _) => JOURNAL,
         (Command::WriteFolder(_), _) => FOLDERS,
+        (
+            Command::Kv(
+                KvCommand::Delete(_)
+                | KvCommand::ChangeVersions(..)
+                | KvCommand::ChangeMetadata { .. }
+                | KvCommand::Configure(..),
+            ),
+            _,
+        ) => VAULT_MIGRATION,
         (Command::Kv(_) | Command::Lease { .. } | Command::RotateSecrets(_), _) => SECRET_DELIVERY,
         (Command::Sites(_) | Command::IssueSiteJoinToken { .. }, _) => SITES,
         (Command::RetentionTime(_), _) => RETENTION_TIME,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{AccountName, ResourceId, RoleId};
-use crate::records::{IssuerKey, Version};
+use crate::records::{Availability, IssuerKey, Version};
 use crate::sealed::{self, Sealed};
 use crate::time::{LogIndex, Timestamp};
 
@@ -110,6 +110,8 @@ pub enum JournalEvent {
     Destroyed(ResourceId, Version),
     /// The values that an entry had moved to the trash were destroyed.
     DeletedDestroyed(ResourceId, LogIndex),
+    /// The versions of a KV path that contain this version of a secret were deleted or undeleted.
+    AvailabilityChanged(ResourceId, Version, Availability),
 }
 
 impl JournalEvent {
@@ -117,9 +119,10 @@ impl JournalEvent {
     pub fn account(&self) -> &AccountName {
         match self {
             Self::Undone(account, _) => account,
-            Self::Restored(id, _) | Self::Destroyed(id, _) | Self::DeletedDestroyed(id, _) => {
-                id.account()
-            }
+            Self::Restored(id, _)
+            | Self::Destroyed(id, _)
+            | Self::DeletedDestroyed(id, _)
+            | Self::AvailabilityChanged(id, ..) => id.account(),
         }
     }
 }

@@ -1,7 +1,7 @@
-//! The row, commands and events of key-value (KV) paths, and the writes to folders. These types are stored as they
+//! The rows, commands and events of key-value (KV) paths, and the writes to folders. These types are stored as they
 //! are declared, so fields never change and variants are only appended.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -76,6 +76,72 @@ pub struct KvVersion {
     pub replaced: BTreeMap<String, Option<Version>>,
 }
 
+/// The settings of a mount or a path.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KvSettings {
+    /// How many versions are kept; 0 if it is not set.
+    pub max_versions: u32,
+    /// Whether a write must name the current version.
+    pub cas_required: bool,
+}
+
+/// The settings that a request names. The others keep their values.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettingsChange {
+    /// See [`KvSettings::max_versions`].
+    pub max_versions: Option<u32>,
+    /// See [`KvSettings::cas_required`].
+    pub cas_required: Option<bool>,
+}
+
+impl SettingsChange {
+    /// The settings after this change.
+    pub fn applied_to(self, before: KvSettings) -> KvSettings {
+        KvSettings {
+            max_versions: self.max_versions.unwrap_or(before.max_versions),
+            cas_required: self.cas_required.unwrap_or(before.cas_required),
+        }
+    }
+}
+
+/// The settings of a path and the states of its versions. The row exists only beside a [`KvHistory`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KvLifecycle {
+    /// Its own settings, without those of the mount.
+    pub settings: KvSettings,
+    /// The deleted versions, each with the time of its deletion.
+    pub deleted: BTreeMap<u32, Timestamp>,
+    /// The destroyed versions.
+    pub destroyed: BTreeSet<u32>,
+    /// The versions that were written without keys. Any other version without keys records a deletion.
+    pub empty: BTreeSet<u32>,
+    /// Whether the path has ever had as many versions as `max_versions` allowed.
+    pub has_reached_limit: bool,
+}
+
+impl KvLifecycle {
+    /// Whether a version is neither deleted nor destroyed.
+    pub fn is_live(&self, number: u32) -> bool {
+        !self.deleted.contains_key(&number) && !self.destroyed.contains(&number)
+    }
+
+    /// Whether a version is a secret without keys that can be read.
+    pub fn is_empty_secret(&self, number: u32) -> bool {
+        self.empty.contains(&number) && self.is_live(number)
+    }
+}
+
+/// What a client can do to versions of a path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VersionAction {
+    /// Makes them unreadable.
+    Delete,
+    /// Makes deleted ones readable again.
+    Undelete,
+    /// Removes their values permanently.
+    Destroy,
+}
+
 /// A change to one path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KvCommand {
@@ -87,7 +153,7 @@ pub enum KvCommand {
         values: BTreeMap<String, Option<NewValue>>,
         /// Whether all other keys that the actor can see are removed.
         replace: bool,
-        /// The version that the path must have; 0 also matches a path without keys.
+        /// The version that the path must have; 0 also matches a path without keys, unless the mount deletes like Vault.
         check_and_set: Option<u32>,
         /// For imports: the number of the new version of the path and of its keys. It must exceed the current one.
         as_version: Option<u32>,
@@ -96,6 +162,23 @@ pub enum KvCommand {
     SetMetadata(KvPath, BTreeMap<String, String>),
     /// Destroys all values of the keys that the actor can see, and deletes the variables that no policy declares.
     Purge(KvPath),
+    /// Deletes the current secret in the way that the mount selects.
+    Delete(KvPath),
+    /// Changes those of the versions that exist.
+    ChangeVersions(KvPath, VersionAction, BTreeSet<u32>),
+    /// Changes the settings and the custom metadata.
+    ChangeMetadata {
+        /// The path.
+        path: KvPath,
+        /// The settings.
+        settings: SettingsChange,
+        /// By name; `None` removes an entry.
+        custom: Option<BTreeMap<String, Option<String>>>,
+        /// Whether the path must exist, and keeps the entries that `custom` does not name.
+        is_patch: bool,
+    },
+    /// Changes the settings of the mount that has this path.
+    Configure(KvPath, SettingsChange),
 }
 
 /// A change to the secrets of a folder: all of it happens, or none. See [`crate::folder_write`].
@@ -122,4 +205,12 @@ pub enum KvEvent {
     MetadataSet(KvPath, BTreeMap<String, String>),
     /// The versions and the metadata were deleted.
     Purged(KvPath),
+    /// The version that this entry writes is a secret without keys.
+    WrittenEmpty(KvPath),
+    /// Versions were deleted, undeleted or destroyed.
+    VersionsChanged(KvPath, VersionAction, BTreeSet<u32>),
+    /// The settings of the path were replaced.
+    SettingsSet(KvPath, KvSettings),
+    /// The settings of the mount with this policy were replaced.
+    Configured(ResourceId, KvSettings),
 }

@@ -34,6 +34,52 @@ impl Fingerprint {
         self.0[..Self::JSON_MARK.len()].copy_from_slice(Self::JSON_MARK);
         self
     }
+
+    /// The fingerprint of the same value with another availability, which thus follows the version into the trash.
+    #[must_use]
+    pub(crate) fn with_availability(mut self, availability: Availability) -> Self {
+        let mark = Self::mark_of(availability, self.mark().is_some_and(|(_, is_json)| is_json));
+        self.0[..mark.len()].copy_from_slice(mark);
+        self
+    }
+
+    /// Whether both belong to the same value, whatever its availability is or was.
+    pub fn is_same_value(self, other: Self) -> bool {
+        let plain = |one: Self| one.with_availability(Availability::Available);
+        self == other || self.mark().or(other.mark()).is_some() && plain(self) == plain(other)
+    }
+
+    /// The availability and whether the value is JSON; `None` for a string that has never been deleted.
+    fn mark(self) -> Option<(Availability, bool)> {
+        [Availability::Available, Availability::ByVersion, Availability::Deleted]
+            .into_iter()
+            .flat_map(|availability| [(availability, false), (availability, true)])
+            .find(|(availability, is_json)| {
+                self.0.starts_with(Self::mark_of(*availability, *is_json))
+            })
+    }
+
+    fn mark_of(availability: Availability, is_json: bool) -> &'static [u8] {
+        match (availability, is_json) {
+            (Availability::Available, false) => b"undelete",
+            (Availability::Available, true) => Self::JSON_MARK,
+            (Availability::ByVersion, false) => b"earlier:",
+            (Availability::ByVersion, true) => b"old JSON",
+            (Availability::Deleted, false) => b"deleted:",
+            (Availability::Deleted, true) => b"del JSON",
+        }
+    }
+}
+
+/// How a stored value can be read. It follows from the versions of the KV path that contain the value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Availability {
+    /// By its version number, and as the current value if it is the newest.
+    Available,
+    /// Only by its version number: the current version of the path is deleted, but an earlier one is not.
+    ByVersion,
+    /// Not at all.
+    Deleted,
 }
 
 /// A value that a command sets.
@@ -323,14 +369,29 @@ impl SecretVersion {
         self.fingerprint == Fingerprint::REMOVED
     }
 
-    /// Whether a value is stored for this version.
-    pub fn has_value(&self) -> bool {
+    /// Whether a value is stored for this version, even if it cannot be read.
+    pub fn is_stored(&self) -> bool {
         !self.is_destroyed() && !self.is_removed()
+    }
+
+    /// How the value can be read, if one is stored.
+    pub fn availability(&self) -> Availability {
+        self.fingerprint.mark().map_or(Availability::Available, |(availability, _)| availability)
+    }
+
+    /// Whether a request that names this version gets a value.
+    pub fn is_readable(&self) -> bool {
+        self.is_stored() && self.availability() != Availability::Deleted
+    }
+
+    /// Whether this version gives its variable a current value while it is the newest.
+    pub fn has_value(&self) -> bool {
+        self.is_stored() && self.availability() == Availability::Available
     }
 
     /// See [`Fingerprint::for_json`].
     pub fn is_json(&self) -> bool {
-        self.fingerprint.0.starts_with(Fingerprint::JSON_MARK)
+        self.fingerprint.mark().is_some_and(|(_, is_json)| is_json)
     }
 }
 

@@ -11,12 +11,12 @@ use conclave_domain::budget::Budget;
 use conclave_domain::event::Event;
 use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::issuer::{DYNAMIC_PREFIX, ISSUERS_POLICY, issuer_key, issuer_policy};
-use conclave_domain::kv::{MountVersion, RESERVED_MOUNTS};
+use conclave_domain::kv::{MountVersion, RESERVED_MOUNTS, VAULT_DELETION};
 use conclave_domain::lease::{DatabaseIssuer, InvalidAnnotation, check_deletions};
 use conclave_domain::outcome::reason::Reason;
 use conclave_domain::rbac::{Subject, may_restrict};
 use conclave_domain::records::IssuerKey;
-use conclave_domain::state::{KV_ANNOTATION, State};
+use conclave_domain::state::{KV_ANNOTATION, KV_DELETION_ANNOTATION, State};
 
 use super::dynamic::{self, aws_issuer, issuer_exists, may_use, named_issuer, no_such_issuer};
 use super::error::{InvalidRecord, PolicyError, ResolveRejection};
@@ -55,7 +55,9 @@ impl<'a> Review<'a> {
                     variables.insert(resource);
                 } else if name.starts_with(ISSUER_ANNOTATION_PREFIX) {
                     issuers.extend(issuer_key(resource));
-                } else if name == KV_ANNOTATION && resource.kind() == ResourceKind::Policy {
+                } else if (name == KV_ANNOTATION || name == KV_DELETION_ANNOTATION)
+                    && resource.kind() == ResourceKind::Policy
+                {
                     mounts.insert(resource);
                 }
             } else if let Event::OwnerChanged { resource, .. } = change {
@@ -199,6 +201,13 @@ fn check_issuer(state: &State, key: &IssuerKey, policy: &ResourceId) -> Result<(
 }
 
 fn check_mount(state: &State, policy: &ResourceId) -> Result<(), InvalidAnnotation> {
+    let deletion = state.annotation(policy, KV_DELETION_ANNOTATION);
+    if let Some(deletion) = deletion.filter(|deletion| deletion.value != VAULT_DELETION) {
+        let problem =
+            format!("is '{:.100}'; specify {VAULT_DELETION}, or remove it", deletion.value);
+        let name = KV_DELETION_ANNOTATION.to_owned();
+        return Err(InvalidAnnotation { name, problem: Reason::from_text(problem) });
+    }
     let Some(version) = state.annotation(policy, KV_ANNOTATION) else { return Ok(()) };
     let first = policy.identifier().split('/').next().unwrap_or_default();
     let problem = if MountVersion::parse(&version.value).is_none() {

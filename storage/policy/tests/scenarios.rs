@@ -492,6 +492,8 @@ fn row_text(row: &Row) -> Option<String> {
         | Row::RetentionTime(_)
         | Row::ClusterSettings(_)
         | Row::KvHistory(..)
+        | Row::KvLifecycle(..)
+        | Row::KvConfig(..)
         | Row::Lease(..)
         | Row::TokenExtension(..)
         | Row::Level(_) => return None,

@@ -71,6 +71,8 @@ use conclave_domain::time::LogIndex;
 /// | 46 | sites | | `Sites` |
 /// | 47 | retention time | | `RetentionTime` |
 /// | 48 | cluster settings | | `ClusterSettings` |
+/// | 4c | life cycle of a KV path | path, as the id of a variable | `KvLifecycle` |
+/// | 4d | settings of a KV mount | id of its policy | `KvSettings` |
 ///
 /// Integers are big-endian, so that rows sort by them.
 ///
@@ -135,11 +137,13 @@ pub enum Table {
     Sites = 0x46,
     RetentionTime = 0x47,
     ClusterSettings = 0x48,
+    KvLifecycle = 0x4c,
+    KvConfig = 0x4d,
 }
 
 impl Table {
     /// Tables that hold rows of the domain, in order.
-    pub const ROWS: [Self; 45] = [
+    pub const ROWS: [Self; 47] = [
         Self::Account,
         Self::Role,
         Self::Resource,
@@ -185,6 +189,8 @@ impl Table {
         Self::Sites,
         Self::RetentionTime,
         Self::ClusterSettings,
+        Self::KvLifecycle,
+        Self::KvConfig,
     ];
 
     /// Tables that store the audit records. Members with the same records can have different rows in them.
@@ -237,6 +243,8 @@ pub fn put_key(out: &mut Vec<u8>, key: &RowKey) {
         RowKey::Sites => out.push(Table::Sites as u8),
         RowKey::Retention => out.push(Table::Retention as u8),
         RowKey::KvHistory(path) => id_key(out, Table::KvHistory, &path.0),
+        RowKey::KvLifecycle(path) => id_key(out, Table::KvLifecycle, &path.0),
+        RowKey::KvConfig(mount) => id_key(out, Table::KvConfig, mount),
         RowKey::Lease(id) => out.extend([Table::Lease as u8].iter().chain(&id.0)),
         RowKey::TokenExtension(id) => out.extend([Table::TokenExtension as u8].iter().chain(&id.0)),
         RowKey::Level => out.push(Table::Level as u8),

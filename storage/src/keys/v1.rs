@@ -337,6 +337,8 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
         Row::ServiceCa(row) => service_ca::put_body(out, row),
         Row::Retention(retention) => put(out, retention),
         Row::KvHistory(_, history) => put(out, history),
+        Row::KvLifecycle(_, lifecycle) => put(out, lifecycle),
+        Row::KvConfig(_, settings) => put(out, settings),
         Row::Lease(_, lease) => put(out, lease),
         Row::TokenExtension(_, until) => put(out, until),
         Row::RootKeys(keys) => put(out, keys),
@@ -633,6 +635,8 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
         | Table::Spent => Row::ServiceCa(service_ca::decode_row(parser, key, body)?),
         Table::Retention => Row::Retention(parser.body(body)?),
         Table::KvHistory => Row::KvHistory(KvPath(parser.id(key)?), parser.body(body)?),
+        Table::KvLifecycle => Row::KvLifecycle(KvPath(parser.id(key)?), parser.body(body)?),
+        Table::KvConfig => Row::KvConfig(parser.id(key)?, parser.body(body)?),
         Table::Lease => Row::Lease(LeaseId(parser.array(key)?), parser.body(body)?),
         Table::TokenExtension => {
             Row::TokenExtension(TokenId(parser.array(key)?), parser.body(body)?)

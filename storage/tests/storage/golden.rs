@@ -14,7 +14,7 @@ use conclave_domain::effect::{Row, RowKey};
 use conclave_domain::id::ResourceKind;
 use conclave_domain::journal_types::Retention;
 use conclave_domain::keys::{Compromise, Mark, RetiredRootKey, RootKeyEnvelope, RootKeys};
-use conclave_domain::kv_types::{KvHistory, KvPath, KvVersion};
+use conclave_domain::kv_types::{KvHistory, KvLifecycle, KvPath, KvSettings, KvVersion};
 use conclave_domain::lease_types::{Lease, LeaseId, LeaseState, RevocationReason, TokenId};
 use conclave_domain::records::{
     Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
@@ -357,7 +357,25 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     let values = || [("audit.archive".to_owned(), "true".to_owned())].into();
     let settings = ClusterSettings { stored: values(), files: [(300, values())].into() };
     rows.push((Row::ClusterSettings(Box::new(settings)), RowKey::ClusterSettings));
+    rows.extend(kv_lifecycle_rows());
     rows
+}
+
+fn kv_lifecycle_rows() -> [(Row, RowKey); 2] {
+    let settings = KvSettings { max_versions: 5, cas_required: true };
+    let lifecycle = KvLifecycle {
+        settings,
+        deleted: [(1, Timestamp(2))].into(),
+        destroyed: [3].into(),
+        empty: [4].into(),
+        has_reached_limit: true,
+    };
+    let path = KvPath("acme:variable:secret/app".parse().unwrap());
+    let mount = || "acme:policy:secret".parse().unwrap();
+    [
+        (Row::KvLifecycle(path.clone(), lifecycle), RowKey::KvLifecycle(path)),
+        (Row::KvConfig(mount(), settings), RowKey::KvConfig(mount())),
+    ]
 }
 
 fn sites() -> Sites {

@@ -55,6 +55,7 @@ pub const EVENT_TYPES: &[&str] = &[
     "role-added",
     "role-removed",
     "root-key-rotated",
+    "secret-availability-changed",
     "secret-destroyed",
     "secret-expired",
     "secret-restored",

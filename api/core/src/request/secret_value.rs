@@ -132,7 +132,8 @@ fn open(
     let Some(versions) = view.state.secret(resource).map(|secret| &secret.versions) else {
         return Ok(None);
     };
-    let version = version.or_else(|| versions.keys().next_back().copied());
+    let current = versions.last_key_value().filter(|(_, record)| record.has_value());
+    let version = version.or(current.map(|(version, _)| *version));
     let Some(version) = version.filter(|version| versions.contains_key(version)) else {
         return Ok(None);
     };

@@ -137,7 +137,7 @@ fn entries_with_values(
     budget: Budget<'_>,
 ) -> Result<Vec<LogIndex>, ApiError> {
     let (journal, mut entries) = (view.journal(), Vec::new());
-    let has_value = |row: &Row| matches!(row, Row::SecretVersion(.., record) if record.has_value());
+    let has_value = |row: &Row| matches!(row, Row::SecretVersion(.., record) if record.is_stored());
     let scan =
         journal.summaries(require_journal(view.state)?.trash_after, view.applied, |summary| {
             if summary.trashed_secrets > 0

@@ -93,7 +93,7 @@ impl Report {
         delta.attached.retain(|attachment| {
             let Attachment::Value(id, version) = attachment else { return true };
             let record = state.secret(id).and_then(|secret| secret.versions.get(version));
-            record.is_none_or(SecretVersion::has_value)
+            record.is_none_or(SecretVersion::is_stored)
         });
         let passwords = delta.attached.iter().filter_map(|attachment| {
             let Attachment::Credential(role) = attachment else { return None };

@@ -76,7 +76,7 @@ fn deleted_secret(
     let rows = viewer.journal.trashed_versions(summary.index, id).map_err(unreadable)?;
     let versions = rows
         .iter()
-        .filter(|row| matches!(row, Row::SecretVersion(.., record) if record.has_value()))
+        .filter(|row| matches!(row, Row::SecretVersion(.., record) if record.is_stored()))
         .count();
     let is_deleted = change.after.is_none()
         && viewer.state.resource(id).is_none()

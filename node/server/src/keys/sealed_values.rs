@@ -103,7 +103,7 @@ pub(crate) fn read_page(
             let versions =
                 view.state.secret(id).into_iter().flat_map(|found| found.versions.iter());
             for (version, record) in versions {
-                if let Some(sealed) = view.secret_value(id, *version)? {
+                if let Some(sealed) = view.stored_value(id, *version)? {
                     let at = SealedLocation::Secret(id.clone(), *version, record.fingerprint);
                     old.push((at, sealed));
                 }

@@ -15,6 +15,7 @@ use conclave_domain::kv_types::KvCommand;
 use conclave_domain::lease_types::LeaseCommand;
 use conclave_domain::pki::certificate_command::CertificateEvent;
 use conclave_domain::pki::command::CaEvent;
+use conclave_domain::records::Availability;
 use conclave_storage::HistoryEntry;
 
 use crate::admin::lost::LostChange;
@@ -70,7 +71,11 @@ fn outside_history(command: &Command) -> Vec<HistoryEvent> {
         Command::Lease {
             command: LeaseCommand::Revoke(ids) | LeaseCommand::Forget(ids), ..
         } => ids.iter().map(|id| event(LEASE_REVOKED, "lease", hex(&id.0))).collect(),
-        Command::Kv(KvCommand::SetMetadata(path, _)) => {
+        Command::Kv(
+            KvCommand::SetMetadata(path, _)
+            | KvCommand::ChangeMetadata { path, .. }
+            | KvCommand::Configure(path, _),
+        ) => {
             vec![event("kv-metadata-set", "path", path.0.to_string())]
         }
         _ => Vec::new(),
@@ -93,7 +98,15 @@ fn is_revocation(event: &Event) -> bool {
         | Event::IssuerRemoved { .. }
         | Event::MemberRemoved { .. }
         | Event::CertificateRetired { .. }
-        | Event::Journal(JournalEvent::Destroyed(..) | JournalEvent::DeletedDestroyed(..)) => true,
+        | Event::Journal(
+            JournalEvent::Destroyed(..)
+            | JournalEvent::DeletedDestroyed(..)
+            | JournalEvent::AvailabilityChanged(
+                _,
+                _,
+                Availability::ByVersion | Availability::Deleted,
+            ),
+        ) => true,
         Event::Keys(event) => {
             !matches!(event, KeyEvent::RecoveryCompleted | KeyEvent::Dismissed(_))
         }

@@ -267,7 +267,7 @@ impl DecisionContext<'_> {
             SealedLocation::Secret(resource, version, fingerprint) => {
                 let versions = state.secret(resource).map(|found| &found.versions);
                 let found = versions.and_then(|versions| versions.get(version));
-                found.is_some_and(|found| found.fingerprint == *fingerprint)
+                found.is_some_and(|found| found.fingerprint.is_same_value(*fingerprint))
             }
             SealedLocation::HostFactoryToken(digest) => state.host_factory_token(digest).is_some(),
             SealedLocation::Issuer(key, before) => {

@@ -32,14 +32,15 @@ use crate::evolve::removal::CascadingRemoval;
 use crate::feature_level;
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::journal_types::JournalEvent;
+use crate::kv_types::KvEvent;
 use crate::outcome::reason;
 use crate::outcome::{self, Outcome, Rejection, Reply};
 use crate::rbac::{accounts_resource, admin_role, default_owner, root_policy};
 use crate::records::{
-    Account, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint, HostFactoryToken,
-    Issuer, Membership, MembershipKey, NewApiKey, POLICY_VERSIONS_KEPT, Permission, PolicyVersion,
-    RequestId, ResealedValue, Resource, Revision, Role, Sealed, SealedLocation, SecretVersion,
-    SigningKey, StoredReply, Version,
+    Account, AuthenticatorConfig, Availability, ClusterMember, Credential, Digest, Fingerprint,
+    HostFactoryToken, Issuer, Membership, MembershipKey, NewApiKey, POLICY_VERSIONS_KEPT,
+    Permission, PolicyVersion, RequestId, ResealedValue, Resource, Revision, Role, Sealed,
+    SealedLocation, SecretVersion, SigningKey, StoredReply, Version,
 };
 use crate::retention_time::RetentionTime;
 use crate::state::State;
@@ -74,7 +75,7 @@ pub fn execute(state: &mut State, index: LogIndex, envelope: &Envelope) -> Execu
             .unwrap_or_else(|error| Err(Rejection::Invalid(reason::unreadable_reply(error))));
         return Execution { reply, events: Vec::new(), effects: Vec::new(), replayed: true };
     }
-    let (events, reply) = match decide(state, index, envelope) {
+    let (mut events, reply) = match decide(state, index, envelope) {
         Ok((events, outcome)) => (events, Ok(outcome)),
         Err(rejection) => (Vec::new(), Err(rejection)),
     };
@@ -82,7 +83,7 @@ pub fn execute(state: &mut State, index: LogIndex, envelope: &Envelope) -> Execu
     for event in &events {
         apply(state, evolve(state, index, envelope.at, event), &mut effects);
     }
-    apply_consequences(state, envelope.at, &events, &mut effects);
+    apply_consequences(state, index, envelope.at, &mut events, &mut effects);
     if let (Ok(_), (_, Command::RetentionTime(command))) = (&reply, envelope.unwrapped()) {
         let row = RetentionTime::after(state.retention_time().map(AsRef::as_ref), command);
         apply(state, vec![Effect::put(Row::RetentionTime(Box::new(row)))], &mut effects);
@@ -104,7 +105,7 @@ pub(crate) fn execute_planned(
     decision: Result<(Vec<Event>, Vec<Effect>), Rejection>,
 ) -> Execution {
     let reply = decision.as_ref().map(|_| Outcome::Done).map_err(Clone::clone);
-    let (events, effects) = decision.unwrap_or_default();
+    let (mut events, effects) = decision.unwrap_or_default();
     let mut writer = EffectWriter { state, index, at: envelope.at, effects };
     writer.update_revisions();
     let mut effects = writer.effects;
@@ -113,7 +114,7 @@ pub(crate) fn execute_planned(
     for effect in &effects {
         state.apply(effect);
     }
-    apply_consequences(state, envelope.at, &events, &mut effects);
+    apply_consequences(state, index, envelope.at, &mut events, &mut effects);
     Execution { reply, events, effects, replayed: false }
 }
 
@@ -128,12 +129,18 @@ pub(crate) fn removal_effects(state: &State, ids: impl Iterator<Item = ResourceI
 /// The versions of KV paths and the leases follow from an entry as a whole.
 fn apply_consequences(
     state: &mut State,
+    index: LogIndex,
     at: Timestamp,
-    events: &[Event],
+    events: &mut Vec<Event>,
     effects: &mut Vec<Effect>,
 ) {
     if state.feature_level() >= feature_level::SECRET_DELIVERY {
-        apply(state, kv::effects_of_entry(state, at, events, effects), effects);
+        let (of_paths, of_variables) = kv::consequences(state, at, events, effects);
+        apply(state, of_paths, effects);
+        for event in of_variables {
+            apply(state, evolve(state, index, at, &event), effects);
+            events.push(event);
+        }
         apply(state, lease::effects_of_entry(state, at, events, effects), effects);
     }
 }
@@ -398,6 +405,12 @@ impl EffectWriter<'_> {
                     self.effects.extend(destruction_effects(id, *version, record));
                 }
             }
+            Event::Journal(JournalEvent::AvailabilityChanged(id, version, availability)) => {
+                self.availability_changed(id, *version, *availability);
+            }
+            Event::Kv(KvEvent::Configured(mount, settings)) => {
+                self.put(Row::KvConfig(mount.clone(), *settings));
+            }
             Event::Journal(_) | Event::Kv(_) => {}
             Event::Sites(event) => self.put(Row::Sites(Box::new(event.sites.clone()))),
             Event::Cluster(event) => {
@@ -632,6 +645,14 @@ impl EffectWriter<'_> {
         }
     }
 
+    fn availability_changed(&mut self, id: &ResourceId, version: Version, new: Availability) {
+        if let Some(record) = self.state.secret(id).and_then(|one| one.versions.get(&version)) {
+            let fingerprint = record.fingerprint.with_availability(new);
+            let record = SecretVersion { fingerprint, ..record.clone() };
+            self.put(Row::SecretVersion(id.clone(), version, record));
+        }
+    }
+
     fn remove(&mut self, id: &ResourceId) {
         self.apply_removal(CascadingRemoval::collect(self.state, [id.clone()], None));
     }
@@ -739,6 +760,8 @@ fn accounts_of_row(row: &Row) -> [Option<&AccountName>; 2] {
         | Row::RetentionTime(_)
         | Row::ClusterSettings(_)
         | Row::KvHistory(..)
+        | Row::KvLifecycle(..)
+        | Row::KvConfig(..)
         | Row::Lease(..)
         | Row::TokenExtension(..)
         | Row::Level(_)
@@ -776,6 +799,8 @@ fn accounts_of_key(key: &RowKey) -> [Option<&AccountName>; 2] {
         | RowKey::RetentionTime
         | RowKey::ClusterSettings
         | RowKey::KvHistory(_)
+        | RowKey::KvLifecycle(_)
+        | RowKey::KvConfig(_)
         | RowKey::Lease(_)
         | RowKey::TokenExtension(_)
         | RowKey::Level

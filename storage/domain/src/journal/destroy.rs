@@ -35,7 +35,7 @@ pub(super) fn live_values(
     }
     let mut changes = Changes::default();
     for (number, record) in versions.iter() {
-        if version.is_none_or(|version| version == *number) && record.has_value() {
+        if version.is_none_or(|version| version == *number) && record.is_stored() {
             changes.events.push(Event::Journal(JournalEvent::Destroyed(id.clone(), *number)));
             changes.effects.extend(destruction_effects(id, *number, record));
         }

@@ -15,6 +15,7 @@ use crate::journal_types::{
     JournalCommand, JournalEvent, Retention, TrashedValue, UNDO_DAYS_DEFAULT,
 };
 use crate::keys::KeyCommand;
+use crate::kv_types::{KvEvent, VersionAction};
 use crate::lease;
 use crate::outcome::Rejection;
 use crate::outcome::reason;
@@ -222,7 +223,9 @@ fn next_retention(
         Event::Journal(JournalEvent::Undone(..)) => {
             Retention { last_undo: index, ..current.clone() }
         }
-        Event::Journal(_) => Retention { last_destroy: index, ..current.clone() },
+        Event::Journal(_) | Event::Kv(KvEvent::VersionsChanged(_, VersionAction::Destroy, _)) => {
+            Retention { last_destroy: index, ..current.clone() }
+        }
         Event::AccountDeleted { account } => {
             let mut next = current.clone();
             next.deleted_accounts.insert(account.clone(), index);

@@ -1,17 +1,20 @@
 //! Key-value (KV) paths: a view of variables, grouped by the prefix of their IDs, for clients of Vault.
 
+mod consequences;
 pub mod convention;
+mod lifecycle;
 mod paths;
 pub(crate) mod place;
 mod versions;
 mod write;
 
+pub(crate) use consequences::consequences;
 pub use paths::{
-    BUILT_IN_MOUNT, KEYS_MAX, Mount, MountVersion, RESERVED_MOUNTS, has_value, heir, keys, mount,
-    variables,
+    BUILT_IN_MOUNT, KEYS_MAX, Mount, MountVersion, RESERVED_MOUNTS, VAULT_DELETION,
+    deletes_like_vault, has_value, heir, keys, mount, mount_policy, mount_settings, own_settings,
+    requires_check_and_set, variables,
 };
-pub use place::{KEY_BYTES_MAX, may_add_keys, may_write};
-pub(crate) use versions::effects_of_entry;
+pub use place::{KEY_BYTES_MAX, may_add_keys, may_configure, may_write};
 pub use versions::{deleted_keys_at, history, keys_at};
 pub use write::METADATA_BYTES_MAX;
 pub(crate) use write::decide;

@@ -2,14 +2,16 @@
 
 use crate::feature_level::FOLDERS;
 use crate::id::{AccountName, Id, ResourceId, ResourceKind};
-use crate::kv_types::KvPath;
+use crate::kv_types::{KvPath, KvSettings};
 use crate::records::{SecretVersion, Version};
-use crate::state::{KV_ANNOTATION, State};
+use crate::state::{KV_ANNOTATION, KV_DELETION_ANNOTATION, State};
 
 /// The read-only mount that covers the whole account.
 pub const BUILT_IN_MOUNT: &str = "conjur";
 /// No mount can begin with one of these segments.
 pub const RESERVED_MOUNTS: [&str; 5] = ["sys", "auth", "connect", "agent", BUILT_IN_MOUNT];
+/// The only value of [`KV_DELETION_ANNOTATION`].
+pub const VAULT_DELETION: &str = "vault";
 /// Maximum number of keys in a path.
 pub const KEYS_MAX: usize = 1000;
 
@@ -57,6 +59,34 @@ pub fn mount<'a>(state: &State, account: &AccountName, path: &'a str) -> Option<
 pub(super) fn is_versioned(state: &State, path: &KvPath) -> bool {
     mount(state, path.account(), path.as_str())
         .is_some_and(|mount| mount.version == MountVersion::V2)
+}
+
+/// The policy of the mount that is a path or contains it.
+pub fn mount_policy(state: &State, path: &KvPath) -> Option<ResourceId> {
+    let name = mount(state, path.account(), path.as_str())?.name;
+    Id::new(path.account().clone(), ResourceKind::Policy, name).ok()
+}
+
+/// Whether the mount of a path has selected Vault's way of deleting.
+pub fn deletes_like_vault(state: &State, path: &KvPath) -> bool {
+    mount_policy(state, path)
+        .and_then(|policy| state.annotation(&policy, KV_DELETION_ANNOTATION))
+        .is_some_and(|annotation| annotation.value == VAULT_DELETION)
+}
+
+/// The settings of the mount of a path.
+pub fn mount_settings(state: &State, path: &KvPath) -> KvSettings {
+    mount_policy(state, path).and_then(|policy| state.kv_config(&policy)).unwrap_or_default()
+}
+
+/// The settings of a path, without those of its mount.
+pub fn own_settings(state: &State, path: &KvPath) -> KvSettings {
+    state.kv_lifecycle(path).map(|lifecycle| lifecycle.settings).unwrap_or_default()
+}
+
+/// Whether a path or its mount requires check-and-set.
+pub fn requires_check_and_set(state: &State, path: &KvPath) -> bool {
+    own_settings(state, path).cas_required || mount_settings(state, path).cas_required
 }
 
 /// Shortest first, and including the whole path.

@@ -1,7 +1,7 @@
 //! Who may add variables to a path, and what adding one does. Writes to KV paths and to folders share these rules.
 
 use super::convention;
-use super::paths::{mount, variables};
+use super::paths::{mount, mount_policy, variables};
 use crate::ca_policy::annotations::Annotations;
 use crate::event::Event;
 use crate::feature_level::FOLDERS;
@@ -32,6 +32,13 @@ pub fn may_write(state: &State, subject: Subject<'_>, path: &KvPath) -> bool {
     may_add_keys(state, subject, path)
         || is_allowed(state, subject, "update", &path.folder())
         || variables(state, path).any(|(_, id)| is_allowed(state, subject, "update", id))
+}
+
+/// Whether a subject may change the settings of the mount that has this path.
+pub fn may_configure(state: &State, subject: Subject<'_>, mount: &KvPath) -> bool {
+    let on_folder = |privilege: &str| is_allowed(state, subject, privilege, &mount.folder());
+    mount_policy(state, mount).is_some_and(|policy| is_allowed(state, subject, "update", &policy))
+        || on_folder("create") && on_folder("update")
 }
 
 /// Whether an undo may bring back, or delete again, a variable for a subject that cannot load policy. The variable

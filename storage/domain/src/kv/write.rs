@@ -1,18 +1,24 @@
 //! Decides the commands that change a path.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::paths::{KEYS_MAX, is_versioned, keys, variables};
-use super::place::{KEY_BYTES_MAX, Place, is_valid_key, may_write, set_value, shown};
-use super::versions::history;
+use super::paths::{
+    KEYS_MAX, deletes_like_vault, is_versioned, keys, mount_policy, mount_settings, own_settings,
+    requires_check_and_set, variables,
+};
+use super::place::{
+    KEY_BYTES_MAX, Place, is_valid_key, may_configure, may_write, set_value, shown,
+};
+use super::versions::{history, keys_at};
 use crate::event::Event;
+use crate::feature_level::VAULT_MIGRATION;
 use crate::id::ResourceId;
 use crate::journal_types::JournalEvent;
-use crate::kv_types::{KvCommand, KvEvent, KvPath};
+use crate::kv_types::{KvCommand, KvEvent, KvPath, KvSettings, SettingsChange, VersionAction};
 use crate::outcome::reason;
 use crate::outcome::{Outcome, Rejection};
 use crate::rbac::{Subject, is_allowed, is_visible};
-use crate::records::{NewValue, Version};
+use crate::records::{NewValue, SECRET_VERSIONS_KEPT, Version};
 use crate::state::State;
 
 /// Maximum size of the names and values of a path's custom metadata.
@@ -21,22 +27,45 @@ pub const METADATA_BYTES_MAX: usize = 40 << 10;
 type Decision = Result<(Vec<Event>, Outcome), Rejection>;
 
 pub(crate) fn decide(state: &State, actor: Subject<'_>, command: &KvCommand) -> Decision {
-    let (KvCommand::Write { path, .. } | KvCommand::SetMetadata(path, _) | KvCommand::Purge(path)) =
-        command;
+    let (KvCommand::Write { path, .. }
+    | KvCommand::SetMetadata(path, _)
+    | KvCommand::Purge(path)
+    | KvCommand::Delete(path)
+    | KvCommand::ChangeVersions(path, ..)
+    | KvCommand::ChangeMetadata { path, .. }
+    | KvCommand::Configure(path, _)) = command;
     let place = Place::of(state, path);
     if !place.is_mounted {
         return Err(Rejection::NotFound { resource: path.0.clone() });
     }
     let writer = Writer { state, actor, path, may_add: place.allows_adding(actor), place };
     // Even a command that names no key changes the path, and reveals its version.
-    writer.require(may_write(state, actor, path))?;
+    writer.require(if matches!(command, KvCommand::Configure(..)) {
+        may_configure(state, actor, path)
+    } else {
+        may_write(state, actor, path)
+    })?;
     match command {
         KvCommand::Write { values, replace, check_and_set, as_version, .. } => {
-            writer.write(values, *replace, *check_and_set, *as_version)
+            writer.write_secret(values, *replace, *check_and_set, *as_version)
         }
         KvCommand::SetMetadata(_, metadata) => writer.set_metadata(metadata),
         KvCommand::Purge(_) => writer.purge(),
+        KvCommand::Delete(_) => writer.delete(),
+        KvCommand::ChangeVersions(_, action, numbers) => writer.change_versions(*action, numbers),
+        KvCommand::ChangeMetadata { settings, custom, is_patch, .. } => {
+            writer.change_metadata(*settings, custom.as_ref(), *is_patch)
+        }
+        KvCommand::Configure(_, change) => writer.configure(*change),
     }
+}
+
+fn changed(before: KvSettings, change: SettingsChange) -> Result<KvSettings, Rejection> {
+    let settings = change.applied_to(before);
+    if usize::try_from(settings.max_versions).is_ok_and(|count| count <= SECRET_VERSIONS_KEPT) {
+        return Ok(settings);
+    }
+    Err(Rejection::Invalid(reason::too_many_versions(settings.max_versions, SECRET_VERSIONS_KEPT)))
 }
 
 struct Writer<'a> {
@@ -48,6 +77,41 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
+    /// A write by a client, as opposed to the one that stands for a deletion.
+    fn write_secret(
+        &self,
+        values: &BTreeMap<String, Option<NewValue>>,
+        replace: bool,
+        check_and_set: Option<u32>,
+        as_version: Option<u32>,
+    ) -> Decision {
+        let (state, path) = (self.state, self.path);
+        let (mut events, outcome) = self.write(values, replace, check_and_set, as_version)?;
+        if state.feature_level() < VAULT_MIGRATION || !is_versioned(state, path) {
+            return Ok((events, outcome));
+        }
+        if check_and_set.is_none() && requires_check_and_set(state, path) {
+            return Err(Rejection::Invalid(reason::check_and_set_required()));
+        }
+        let current = self.current_version();
+        if check_and_set.is_some_and(|expected| expected != current)
+            && deletes_like_vault(state, path)
+        {
+            return Err(Rejection::VersionMismatch);
+        }
+        if !replace && state.kv_lifecycle(path).is_some_and(|one| !one.is_live(current)) {
+            return Err(self.not_found());
+        }
+        if values.values().all(Option::is_none)
+            && keys(state, path).all(|(key, id, ..)| {
+                (replace || values.contains_key(key)) && is_visible(state, self.actor, id)
+            })
+        {
+            events.push(Event::Kv(KvEvent::WrittenEmpty(path.clone())));
+        }
+        Ok((events, outcome))
+    }
+
     fn write(
         &self,
         values: &BTreeMap<String, Option<NewValue>>,
@@ -91,7 +155,7 @@ impl Writer<'_> {
             events.extend(set_value(state, &id, value.as_ref(), as_version));
         }
         self.place.check_change(changes_keys, added > 0)?;
-        let current = history(state, path).map_or(0, |history| history.current_version());
+        let current = self.current_version();
         if check_and_set
             .is_some_and(|expected| expected != current && (expected > 0 || !present.is_empty()))
         {
@@ -107,9 +171,7 @@ impl Writer<'_> {
 
     fn set_metadata(&self, metadata: &BTreeMap<String, String>) -> Decision {
         self.require(self.may_add)?;
-        if !is_versioned(self.state, self.path) {
-            return Err(Rejection::NotFound { resource: self.path.0.clone() });
-        }
+        self.require_versioned()?;
         let bytes: usize = metadata.iter().map(|(name, value)| name.len() + value.len()).sum();
         if bytes > METADATA_BYTES_MAX {
             return Err(Rejection::Invalid(reason::metadata_too_large(bytes, METADATA_BYTES_MAX)));
@@ -118,6 +180,81 @@ impl Writer<'_> {
             vec![Event::Kv(KvEvent::MetadataSet(self.path.clone(), metadata.clone()))],
             Outcome::Done,
         ))
+    }
+
+    fn change_metadata(
+        &self,
+        change: SettingsChange,
+        custom: Option<&BTreeMap<String, Option<String>>>,
+        is_patch: bool,
+    ) -> Decision {
+        let (state, path) = (self.state, self.path);
+        self.require(self.may_add)?;
+        self.require_versioned()?;
+        if is_patch && history(state, path).is_none() {
+            return Err(self.not_found());
+        }
+        let before = own_settings(state, path);
+        let settings = changed(before, change)?;
+        if settings.max_versions != before.max_versions {
+            // The limit destroys values.
+            self.require(variables(state, path).all(|(_, id)| self.may_update(id)))?;
+            self.place.require_unmanaged()?;
+        }
+        let mut events = vec![Event::Kv(KvEvent::SettingsSet(path.clone(), settings))];
+        if let Some(custom) = custom {
+            let kept = state.kv_history(path).filter(|_| is_patch);
+            let mut metadata = kept.and_then(|one| one.custom_metadata.clone()).unwrap_or_default();
+            for (name, value) in custom {
+                match value {
+                    Some(value) => metadata.insert(name.clone(), value.clone()),
+                    None => metadata.remove(name),
+                };
+            }
+            events.extend(self.set_metadata(&metadata)?.0);
+        }
+        Ok((events, Outcome::Done))
+    }
+
+    fn configure(&self, change: SettingsChange) -> Decision {
+        self.require_versioned()?;
+        let policy = mount_policy(self.state, self.path)
+            .filter(|policy| policy.identifier() == self.path.as_str())
+            .ok_or_else(|| self.not_found())?;
+        let settings = changed(mount_settings(self.state, self.path), change)?;
+        Ok((vec![Event::Kv(KvEvent::Configured(policy, settings))], Outcome::Done))
+    }
+
+    fn delete(&self) -> Decision {
+        if !deletes_like_vault(self.state, self.path) {
+            self.write(&BTreeMap::new(), true, None, None)
+        } else if is_versioned(self.state, self.path) {
+            self.change_versions(VersionAction::Delete, &BTreeSet::from([self.current_version()]))
+        } else {
+            self.purge()
+        }
+    }
+
+    /// A version changes as a whole, so this needs `update` even on the keys that the actor cannot see.
+    fn change_versions(&self, action: VersionAction, numbers: &BTreeSet<u32>) -> Decision {
+        let (state, path) = (self.state, self.path);
+        self.require_versioned()?;
+        if !deletes_like_vault(state, path) {
+            return Err(Rejection::Invalid(reason::versions_not_deletable()));
+        }
+        let history = history(state, path).unwrap_or_default();
+        let existing = history.versions.iter().map(|version| version.number);
+        let numbers: BTreeSet<u32> = existing.filter(|number| numbers.contains(number)).collect();
+        if numbers.is_empty() {
+            return Ok((Vec::new(), Outcome::Done));
+        }
+        for number in &numbers {
+            let mut contained = keys_at(state, path, &history, *number);
+            self.require(contained.all(|(_, id, _)| self.may_update(id)))?;
+        }
+        self.place.require_unmanaged()?;
+        let event = KvEvent::VersionsChanged(path.clone(), action, numbers);
+        Ok((vec![Event::Kv(event)], Outcome::Done))
     }
 
     fn purge(&self) -> Decision {
@@ -130,7 +267,7 @@ impl Writer<'_> {
                 continue;
             }
             self.require(self.may_update(id))?;
-            let values = secret.versions.iter().filter(|(_, record)| record.has_value());
+            let values = secret.versions.iter().filter(|(_, record)| record.is_stored());
             events.extend(
                 values.map(|(version, _)| {
                     Event::Journal(JournalEvent::Destroyed(id.clone(), *version))
@@ -151,6 +288,18 @@ impl Writer<'_> {
     fn variable(&self, key: &str) -> Result<ResourceId, Rejection> {
         let id = self.path.variable(key).ok().filter(|_| is_valid_key(key));
         id.ok_or_else(|| Rejection::Invalid(reason::invalid_key(shown(key), KEY_BYTES_MAX)))
+    }
+
+    fn current_version(&self) -> u32 {
+        history(self.state, self.path).map_or(0, |history| history.current_version())
+    }
+
+    fn require_versioned(&self) -> Result<(), Rejection> {
+        is_versioned(self.state, self.path).then_some(()).ok_or_else(|| self.not_found())
+    }
+
+    fn not_found(&self) -> Rejection {
+        Rejection::NotFound { resource: self.path.0.clone() }
     }
 
     fn may_update(&self, id: &ResourceId) -> bool {

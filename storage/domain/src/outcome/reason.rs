@@ -173,6 +173,11 @@ reasons! {
     too_many_keys(max) => "a path can have at most {max} keys; use several paths";
     kv_version_not_greater(current, number) =>
         "as_version must be greater than the current version, {current}; got {number}";
+    check_and_set_required() => "check-and-set parameter required for this call";
+    too_many_versions(count, max) => "max_versions must be a number from 0 to {max}, got {count}";
+    versions_not_deletable() =>
+        "this mount does not delete single versions; add the annotation kv/deletion: vault to its \
+         policy";
     metadata_too_large(bytes, max) => "custom_metadata has {bytes} bytes; the maximum is {max}";
     invalid_key(shown, max) =>
         "the key \"{shown}\" is not valid; use a name of 1 to {max} bytes without \"/\"";

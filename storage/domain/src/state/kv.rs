@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::State;
 use crate::id::{AccountName, ResourceId, ResourceKind};
-use crate::kv_types::{KvHistory, KvPath};
+use crate::kv_types::{KvHistory, KvLifecycle, KvPath, KvSettings};
 
 impl State {
     /// The variables of an account whose identifier is `first` or greater, sorted.
@@ -46,6 +46,16 @@ impl State {
     /// The stored history of a path; see also [`crate::kv::history`].
     pub fn kv_history(&self, path: &KvPath) -> Option<&KvHistory> {
         self.kv_histories.get(path)
+    }
+
+    /// The settings of a path and the states of its versions; `None` if all of them are the defaults.
+    pub fn kv_lifecycle(&self, path: &KvPath) -> Option<&KvLifecycle> {
+        self.kv_lifecycles.get(path)
+    }
+
+    /// The settings of a mount, by its policy.
+    pub fn kv_config(&self, mount: &ResourceId) -> Option<KvSettings> {
+        self.kv_configs.get(mount).copied()
     }
 
     /// The paths at or below the identifier of `branch` that have a stored history.

@@ -29,14 +29,14 @@ use crate::effect::Row;
 use crate::id::{AccountName, ResourceId, ResourceKind, RoleId};
 use crate::journal_types::Retention;
 use crate::keys::{Compromise, RetiredRootKey, RootKeys};
-use crate::kv_types::{KvHistory, KvPath};
+use crate::kv_types::{KvHistory, KvLifecycle, KvPath, KvSettings};
 use crate::persistent::{InlineMap, Map, Set};
 use crate::pki::state::CaState;
 use crate::records::{
-    Account, Annotation, AuthenticatorConfig, ClusterMember, Credential, Digest, Fingerprint,
-    HostFactoryToken, Issuer, IssuerKey, JoinToken, Membership, MembershipKey, Permission,
-    PermissionKey, PolicyVersion, RequestId, Resource, Role, Secret, StoredReply, Version,
-    WrappedKeyring,
+    Account, Annotation, AuthenticatorConfig, Availability, ClusterMember, Credential, Digest,
+    Fingerprint, HostFactoryToken, Issuer, IssuerKey, JoinToken, Membership, MembershipKey,
+    Permission, PermissionKey, PolicyVersion, RequestId, Resource, Role, Secret, StoredReply,
+    Version, WrappedKeyring,
 };
 use crate::retention_time::RetentionTime;
 use crate::site_types::Sites;
@@ -55,6 +55,8 @@ pub const ROTATOR_ANNOTATION: &str = "rotation/rotator";
 pub const CERTIFICATE_ANNOTATION: &str = "certificate/profile";
 /// The annotation that makes a policy a KV mount.
 pub const KV_ANNOTATION: &str = "kv/version";
+/// The annotation that selects how a KV mount deletes secrets.
+pub const KV_DELETION_ANNOTATION: &str = "kv/deletion";
 
 /// The folders of one account that have permits; never empty.
 #[derive(Debug, Default, Clone)]
@@ -106,6 +108,8 @@ pub struct State {
     /// Policies with a [`KV_ANNOTATION`].
     kv_mounts: Set<ResourceId>,
     kv_histories: Map<KvPath, KvHistory>,
+    kv_lifecycles: Map<KvPath, KvLifecycle>,
+    kv_configs: Map<ResourceId, KvSettings>,
     leases: Leases,
     sites: Option<Arc<Sites>>,
     retention_time: Option<Arc<RetentionTime>>,
@@ -194,7 +198,12 @@ impl State {
         fingerprint: Fingerprint,
     ) -> (Version, bool) {
         match self.secret(resource).and_then(|secret| secret.versions.last_key_value()) {
-            Some((current, record)) if record.fingerprint == fingerprint => (*current, true),
+            Some((current, record))
+                if record.availability() == Availability::Available
+                    && record.fingerprint.is_same_value(fingerprint) =>
+            {
+                (*current, true)
+            }
             Some((current, _)) => (Version(current.0 + 1), false),
             None => (Version(1), false),
         }
@@ -629,6 +638,9 @@ impl State {
         rows.extend(self.service_cas.rows().map(Row::ServiceCa));
         let histories = self.kv_histories.iter();
         rows.extend(histories.map(|(path, one)| Row::KvHistory(path.clone(), one.clone())));
+        let lifecycles = self.kv_lifecycles.iter();
+        rows.extend(lifecycles.map(|(path, one)| Row::KvLifecycle(path.clone(), one.clone())));
+        rows.extend(self.kv_configs.iter().map(|(mount, one)| Row::KvConfig(mount.clone(), *one)));
         rows.extend(self.leases.rows());
         rows.extend(self.sites.as_deref().cloned().map(Box::new).map(Row::Sites));
         rows.extend(self.retention_time.as_deref().cloned().map(Box::new).map(Row::RetentionTime));

@@ -84,6 +84,12 @@ impl State {
             Row::KvHistory(path, history) => {
                 self.kv_histories.insert(path.clone(), history.clone());
             }
+            Row::KvLifecycle(path, lifecycle) => {
+                self.kv_lifecycles.insert(path.clone(), lifecycle.clone());
+            }
+            Row::KvConfig(mount, settings) => {
+                self.kv_configs.insert(mount.clone(), *settings);
+            }
             Row::Lease(id, lease) => self.leases.put(*id, (**lease).clone()),
             Row::TokenExtension(token, until) => self.leases.put_extension(*token, *until),
         }
@@ -132,6 +138,12 @@ impl State {
             RowKey::ServiceCa(key) => self.service_cas.delete(key),
             RowKey::KvHistory(path) => {
                 self.kv_histories.remove(path);
+            }
+            RowKey::KvLifecycle(path) => {
+                self.kv_lifecycles.remove(path);
+            }
+            RowKey::KvConfig(mount) => {
+                self.kv_configs.remove(mount);
             }
             RowKey::Lease(id) => self.leases.delete(*id),
             RowKey::TokenExtension(token) => self.leases.delete_extension(*token),

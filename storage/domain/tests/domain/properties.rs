@@ -283,6 +283,8 @@ fn assert_no_dangling_references(state: &State) {
             | Row::RetentionTime(_)
             | Row::ClusterSettings(_)
             | Row::KvHistory(..)
+            | Row::KvLifecycle(..)
+            | Row::KvConfig(..)
             | Row::Lease(..)
             | Row::TokenExtension(..)
             | Row::Level(_) => {}

@@ -2,7 +2,9 @@
 
 use conclave_domain::command::Command;
 use conclave_domain::event::Event;
-use conclave_domain::kv_types::{FolderWrite, KvCommand, KvEvent, KvPath};
+use conclave_domain::kv_types::{
+    FolderWrite, KvCommand, KvEvent, KvPath, KvSettings, SettingsChange, VersionAction,
+};
 use conclave_domain::lease_types::{
     Failure, Lease, LeaseCommand, LeaseEvent, LeaseId, LeaseState, RevocationReason, Step, TokenId,
 };
@@ -13,6 +15,8 @@ use super::id;
 
 const LEASE: LeaseId = LeaseId([1; 16]);
 const TOKEN: TokenId = TokenId([2; 16]);
+const SETTINGS: KvSettings = KvSettings { max_versions: 5, cas_required: true };
+const CHANGE: SettingsChange = SettingsChange { max_versions: Some(5), cas_required: None };
 
 fn path() -> KvPath {
     KvPath(id("variable:secret/app"))
@@ -31,6 +35,15 @@ pub(super) fn commands() -> impl Iterator<Item = Command> {
         },
         KvCommand::SetMetadata(path(), [("team".into(), "shop".into())].into()),
         KvCommand::Purge(path()),
+        KvCommand::Delete(path()),
+        KvCommand::ChangeVersions(path(), VersionAction::Undelete, [1, 3].into()),
+        KvCommand::ChangeMetadata {
+            path: path(),
+            settings: CHANGE,
+            custom: Some([("a".into(), Some("b".into())), ("c".into(), None)].into()),
+            is_patch: true,
+        },
+        KvCommand::Configure(path(), CHANGE),
     ];
     let refused = Failure::Refused { code: "42501".into(), message: "denied".into() };
     let failures = [refused, Failure::Unreachable, Failure::TimedOut, Failure::KeyRotated];
@@ -69,7 +82,7 @@ pub(super) fn folder_write() -> Command {
     Command::WriteFolder(FolderWrite { folder, values, overwrite: true, unchanged })
 }
 
-pub(super) fn events() -> [Event; 7] {
+pub(super) fn events() -> [Event; 11] {
     let lease = Lease {
         variable: id("variable:data/dynamic/db/rw"),
         issuer: "shop".into(),
@@ -89,6 +102,10 @@ pub(super) fn events() -> [Event; 7] {
         Event::Kv(KvEvent::Written(path(), 3)),
         Event::Kv(KvEvent::MetadataSet(path(), [("team".into(), "shop".into())].into())),
         Event::Kv(KvEvent::Purged(path())),
+        Event::Kv(KvEvent::WrittenEmpty(path())),
+        Event::Kv(KvEvent::VersionsChanged(path(), VersionAction::Destroy, [1, 3].into())),
+        Event::Kv(KvEvent::SettingsSet(path(), SETTINGS)),
+        Event::Kv(KvEvent::Configured(id("policy:secret"), SETTINGS)),
         Event::Lease(LeaseEvent::Changed(LEASE, Box::new(lease))),
         Event::Lease(LeaseEvent::Removed(LEASE)),
         Event::Lease(LeaseEvent::TokenExtended(TOKEN, Timestamp(9))),

@@ -1,7 +1,7 @@
 //! One of every command and event of the journal.
 
 use conclave_domain::journal_types::{Attachment, JournalCommand, JournalEvent, TrashedValue};
-use conclave_domain::records::{IssuerKey, Sealed, Version};
+use conclave_domain::records::{Availability, IssuerKey, Sealed, Version};
 use conclave_domain::time::LogIndex;
 
 use super::{account, id};
@@ -26,11 +26,12 @@ pub(super) fn commands() -> [JournalCommand; 5] {
     ]
 }
 
-pub(super) fn events() -> [JournalEvent; 4] {
+pub(super) fn events() -> [JournalEvent; 5] {
     [
         JournalEvent::Undone(account("demo"), ENTRY),
         JournalEvent::Restored(id("variable:x"), Version(2)),
         JournalEvent::Destroyed(id("variable:x"), Version(2)),
         JournalEvent::DeletedDestroyed(id("variable:x"), ENTRY),
+        JournalEvent::AvailabilityChanged(id("variable:x"), Version(2), Availability::Deleted),
     ]
 }

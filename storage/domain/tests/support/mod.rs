@@ -93,10 +93,14 @@ variants!(JOURNAL_COMMANDS, journal_command_name, JournalCommand, "Journal":
     Undo, Destroy, DestroyDeleted, Expire, Reseal,
 );
 variants!(JOURNAL_EVENTS, journal_event_name, JournalEvent, "Journal":
-    Undone, Restored, Destroyed, DeletedDestroyed,
+    Undone, Restored, Destroyed, DeletedDestroyed, AvailabilityChanged,
 );
-variants!(KV_COMMANDS, kv_command_name, KvCommand, "Kv": Write, SetMetadata, Purge,);
-variants!(KV_EVENTS, kv_event_name, KvEvent, "Kv": Written, MetadataSet, Purged,);
+variants!(KV_COMMANDS, kv_command_name, KvCommand, "Kv":
+    Write, SetMetadata, Purge, Delete, ChangeVersions, ChangeMetadata, Configure,
+);
+variants!(KV_EVENTS, kv_event_name, KvEvent, "Kv":
+    Written, MetadataSet, Purged, WrittenEmpty, VersionsChanged, SettingsSet, Configured,
+);
 variants!(LEASE_COMMANDS, lease_command_name, LeaseCommand, "Lease":
     Create, Renew, Revoke, Forget, Advance, ExtendToken,
 );

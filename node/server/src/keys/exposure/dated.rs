@@ -65,12 +65,13 @@ pub(super) fn variables(
         let mut is_exposed = is_known(version, current);
         if !is_exposed
             && known().next().is_some()
-            && let Some(sealed) = view.secret_value(id, *version)?
+            && let Some(sealed) = view.stored_value(id, *version)?
         {
             // Old versions have the fingerprints of old root keys. Computing those saves reading each version.
             let value = cipher.open(id, &sealed)?;
             let mut fingerprints = retired.iter().map(|cipher| cipher.fingerprint(id, &value));
-            is_exposed = fingerprints.any(|same| known().any(|(_, old)| old.fingerprint == same));
+            is_exposed = fingerprints
+                .any(|same| known().any(|(_, old)| old.fingerprint.is_same_value(same)));
         }
         if is_exposed && let Some(item) = item_of(view.state, id) {
             visit(item);
