@@ -12,23 +12,34 @@ pub(super) fn operations() -> Vec<Operation> {
         route(
             "vault.kv_read",
             "Read or list key-value secrets. The identifier is MOUNT/PATH in version 1, and \
-             MOUNT/data/PATH or MOUNT/metadata/PATH in version 2",
+             MOUNT/data/PATH, MOUNT/metadata/PATH, MOUNT/subkeys/PATH or MOUNT/config in version 2",
         )
         .query("version", ParameterType::Number, "The version to read. Defaults to the latest")
+        .query("depth", ParameterType::Number, "For subkeys, the number of levels. Defaults to all")
         .query("list", ParameterType::Text, "If true, list the paths below the specified path")
         .responds(200, Json("VaultAnswer"), "Success; the `data` field contains the result")
         .responds(404, Json("VaultAnswer"), "The version has been deleted or destroyed"),
-        change("vault.kv_write", "Replace a key-value secret or its metadata")
-            .query("as_version", ParameterType::Number, "For imports, the version number to assign")
+        change(
+            "vault.kv_write",
+            "Replace a key-value secret or its metadata, configure a mount, or delete, undelete or \
+             destroy versions",
+        )
+        .query("as_version", ParameterType::Number, "For imports, the version number to assign")
+        .accepts(
+            Json("Parameters"),
+            "The keys (version 1), `data` and `options.cas` (version 2), `versions`, or \
+                 `custom_metadata`, `max_versions` and `cas_required`",
+        )
+        .responds(200, Json("VaultAnswer"), WRITTEN)
+        .responds(204, Empty, "The change was made, and has added no path version"),
+        change("vault.kv_patch", "Update individual keys of a key-value secret, or its metadata")
             .accepts(
-                Json("Parameters"),
-                "The keys (version 1), `data` and `options.cas` (version 2), or `custom_metadata`",
+                Any,
+                "`data` and `options.cas`, or metadata, as `application/merge-patch+json`",
             )
             .responds(200, Json("VaultAnswer"), WRITTEN)
-            .responds(204, Empty, "The version 1 secret or the metadata was written"),
-        change("vault.kv_patch", "Update individual keys of a key-value secret")
-            .accepts(Any, "`data` and `options.cas`, as `application/merge-patch+json`")
-            .responds(200, Json("VaultAnswer"), WRITTEN)
+            .responds(204, Empty, "The metadata was updated")
+            .responds(404, Json("VaultAnswer"), "The current version has been deleted or destroyed")
             .responds(415, json::<VaultErrors>(), "The media type is not supported"),
         change("vault.kv_delete", "Delete a key-value secret, or destroy all of its versions")
             .responds(204, Empty, "Deleted"),

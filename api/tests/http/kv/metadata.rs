@@ -5,7 +5,7 @@ use serde_json::json;
 use super::fixture::{Kv, Status as _};
 
 #[tokio::test]
-async fn custom_metadata_is_kept_before_there_is_data_and_other_settings_are_fixed() {
+async fn custom_metadata_is_kept_before_there_is_data_and_invalid_settings_are_refused() {
     let kv = Kv::start().await;
     let (put, custom) = ("PUT secret/metadata/a", json!({"managed-by": "external-secrets"}));
     kv.refuses("writer", "GET secret/metadata/a", "", 404).await;
@@ -23,8 +23,8 @@ async fn custom_metadata_is_kept_before_there_is_data_and_other_settings_are_fix
     let defaults = r#"{"max_versions":0,"cas_required":false,"delete_version_after":"0"}"#;
     kv.call("writer", put, defaults).await.is(204);
     for body in [
-        json!({"max_versions": 5}),
-        json!({"cas_required": true}),
+        json!({"max_versions": 21}),
+        json!({"cas_required": "maybe"}),
         json!({"delete_version_after": "1h"}),
         json!({"custom_metadata": {"a": []}}),
         json!({"custom_metadata": {"a": "x".repeat(50_000)}}),

@@ -3,6 +3,7 @@
 mod fixture;
 mod folder_deletions;
 mod folder_permits;
+mod lifecycle;
 mod metadata;
 mod policy_changes;
 mod reads;

@@ -83,9 +83,9 @@ async fn malformed_paths_and_unsupported_operations_change_nothing() {
         "PUT secret/delete/a",
         "PUT secret/undelete/a",
         "PUT secret/destroy/a",
-        "GET secret/config",
+        "DELETE secret/config",
         "LIST secret/data",
-        "PATCH secret/metadata/a",
+        "PUT secret/subkeys/a",
         "PATCH team/kv/a",
         "DELETE secret/metadata/a?version=1",
     ] {

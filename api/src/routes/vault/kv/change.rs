@@ -3,16 +3,21 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_domain::command::{Actor, Command};
+use conclave_domain::feature_level::VAULT_MIGRATION;
 use conclave_domain::id::ResourceId;
 use conclave_domain::kv_types::{KvCommand, KvPath};
 use conclave_domain::outcome::Reply;
 use conclave_domain::records::RequestId;
 use conclave_domain::{kv, text};
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
 use zeroize::Zeroizing;
 
 use super::json::Object;
 use super::versions::SeenPath;
 use crate::routes::vault::body::refused;
+
+const MERGE_PATCH: &str = "application/merge-patch+json";
 
 /// Keeps callers who can change nothing in a path out of the log, and lets the others look at it.
 pub(super) async fn authorize<R>(
@@ -27,6 +32,20 @@ pub(super) async fn authorize<R>(
             .ok_or(ApiError::FORBIDDEN)
     })
     .await
+}
+
+/// Whether the cluster accepts the commands for deletions and settings.
+pub(super) fn has_lifecycle(call: &mut RequestContext) -> bool {
+    call.version().view().state.feature_level() >= VAULT_MIGRATION
+}
+
+pub(super) fn require_merge_patch(call: &RequestContext) -> Result<(), ApiError> {
+    let media_type = call.header(CONTENT_TYPE.as_str()).and_then(|text| text.split(';').next());
+    if media_type.is_some_and(|text| text.trim().eq_ignore_ascii_case(MERGE_PATCH)) {
+        return Ok(());
+    }
+    let text = format!("PATCH requires the header Content-Type: {MERGE_PATCH}");
+    Err(ApiError::Plain(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
 }
 
 /// The body, whatever its media type. An empty one is an empty object.
@@ -59,6 +78,19 @@ pub(super) fn add_event(
     let user = call.user();
     let (did, tried) = (format!("{user} {did} {id}"), format!("{user} tried to {verb} {id}"));
     call.add_audit_event("update", operation, vec![("resource".into(), id.to_text())], did, tried);
+}
+
+/// Adds the audit event for a part of a path or mount, which `what` names.
+pub(super) fn add_path_event(
+    call: &mut RequestContext,
+    (message_id, operation): (&'static str, &'static str),
+    (did, verb): (&str, &str),
+    (what, path): (&str, &KvPath),
+) {
+    let (user, what) = (call.user(), format!("{what} of {}", path.as_str()));
+    let (did, tried) = (format!("{user} {did} {what}"), format!("{user} tried to {verb} {what}"));
+    let subject = vec![("path".into(), call.path.clone())];
+    call.add_audit_event(message_id, operation, subject, did, tried);
 }
 
 pub(super) fn request_id(call: &RequestContext) -> Result<RequestId, ApiError> {

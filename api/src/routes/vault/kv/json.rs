@@ -8,6 +8,7 @@ use conclave_api_core::ports::Secret;
 use conclave_api_core::wire::json::unescape;
 use conclave_domain::kv::KEYS_MAX;
 use serde::de::{Deserializer as _, Error as _, MapAccess, Visitor};
+use serde_json::Value;
 use serde_json::value::RawValue;
 use zeroize::Zeroizing;
 
@@ -15,6 +16,8 @@ use crate::routes::vault::body::refused;
 
 /// Most levels of objects in a patched value. Each level parses its content again.
 const PATCH_DEPTH_MAX: usize = 16;
+/// Most levels of a value whose names `subkeys` returns, for the same reason.
+const SUBKEYS_DEPTH_MAX: u32 = 16;
 
 /// The fields of an object, whose values stay in the text that they came from.
 pub(super) type Object<'a> = BTreeMap<String, &'a RawValue>;
@@ -41,6 +44,20 @@ pub(super) fn is_object(text: &str) -> bool {
 
 pub(super) fn is_null(value: &RawValue) -> bool {
     value.get() == "null"
+}
+
+/// The names in an object, down to a number of levels, with null in place of every other value.
+pub(super) fn subkeys(text: &str, levels: u32) -> Value {
+    let levels = levels.min(SUBKEYS_DEPTH_MAX);
+    if levels == 0 || !is_object(text) {
+        return Value::Null;
+    }
+    let fields: Object<'_> = serde_json::from_str(text).unwrap_or_default();
+    if fields.is_empty() {
+        return Value::Null;
+    }
+    let names = fields.into_iter().map(|(name, value)| (name, subkeys(value.get(), levels - 1)));
+    Value::Object(names.collect())
 }
 
 struct Limited;

@@ -1,4 +1,4 @@
-//! Lists the paths in which the caller can see a key.
+//! Lists the paths in which the caller can see a key, and those that exist without one.
 
 use std::collections::BTreeSet;
 
@@ -6,17 +6,23 @@ use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::kv::has_value;
+use conclave_domain::kv_types::KvPath;
 use conclave_domain::rbac::is_visible;
 use serde_json::json;
 
-use super::target::{descendants, response};
+use super::target::{Endpoint, Target, descendants, response};
+use super::versions::SeenPath;
 
-pub(super) async fn show(call: &mut RequestContext, prefix: &str) -> Result<ApiResponse, ApiError> {
+pub(super) async fn show(
+    call: &mut RequestContext,
+    target: &Target,
+) -> Result<ApiResponse, ApiError> {
+    let prefix = target.prefix.as_str();
     let (user, account, path) = (call.user(), call.account()?.clone(), call.path.clone());
     let (did, tried) = (format!("{user} listed {path}"), format!("{user} tried to list {path}"));
     call.add_audit_event("list", "list", vec![("path".into(), path)], did, tried);
     let data = call.scan(|view, caller, budget| {
-        let mut names = BTreeSet::new();
+        let mut names = BTreeSet::<String>::new();
         for (rest, id) in descendants(view.state, &account, prefix) {
             budget.check()?;
             let Some((child, below)) = rest.split_once('/') else { continue };
@@ -27,7 +33,24 @@ pub(super) async fn show(call: &mut RequestContext, prefix: &str) -> Result<ApiR
                 && is_visible(view.state, caller.as_subject(), id)
                 && has_value(view.state, id)
             {
-                names.insert(name);
+                names.insert(name.to_owned());
+            }
+        }
+        if target.endpoint == Endpoint::Metadata {
+            let branch = KvPath::new(&account, prefix.trim_end_matches('/'))?;
+            for path in view.state.kv_paths_in(&branch.0) {
+                budget.check()?;
+                let Some(rest) = path.as_str().strip_prefix(prefix) else { continue };
+                let name = rest.split_inclusive('/').next().unwrap_or("/");
+                let seen = SeenPath { state: view.state, caller: caller.as_subject(), path };
+                if name != "/"
+                    && !names.contains(name)
+                    && seen.history().is_ok_and(|history| {
+                        target.deletes_like_vault || seen.is_empty_secret(history.current_version())
+                    })
+                {
+                    names.insert(name.to_owned());
+                }
             }
         }
         if names.is_empty() { Err(ApiError::NOT_FOUND) } else { Ok(json!({ "keys": names })) }

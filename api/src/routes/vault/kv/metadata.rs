@@ -4,37 +4,41 @@ use std::collections::BTreeMap;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_api_core::request::ignored::quoted;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::wire::time::milliseconds;
 use conclave_domain::kv;
-use conclave_domain::kv_types::{KvCommand, KvPath};
+use conclave_domain::kv_types::{KvCommand, KvPath, KvSettings};
 use http::StatusCode;
 use serde_json::json;
 
-use super::change::{add_event, authorize, ignore, propose, request_id, take_json};
+use super::change::{
+    add_event, add_path_event, authorize, has_lifecycle, ignore, propose, request_id,
+    require_merge_patch, take_json,
+};
 use super::json::object;
-use super::target::response;
+use super::settings;
+use super::target::{Target, response};
 use super::trash::destroy_deleted_keys;
-use super::versions::{CustomMetadata, SeenPath};
+use super::versions::SeenPath;
 use crate::routes::vault::body::refused;
 
-/// Vault's settings for a path, each with the only value that is supported.
-const SETTINGS: [(&str, &str); 3] =
-    [("max_versions", "0"), ("cas_required", "false"), ("delete_version_after", "0s")];
+const METADATA: &str = "the metadata";
 
 pub(super) async fn show(
     call: &mut RequestContext,
     path: &KvPath,
 ) -> Result<ApiResponse, ApiError> {
-    add_path_event(call, ("list", "show"), ("read", "read"), path);
+    add_path_event(call, ("list", "show"), ("read", "read"), (METADATA, path));
     let data = call.scan(|view, caller, _| {
         let seen = SeenPath { state: view.state, caller: caller.as_subject(), path };
         let history = seen.history()?;
         let versions =
             history.versions.iter().map(|one| (one.number, seen.state_of(&history, one)));
-        // As in Vault, this is 0 until a version has been dropped.
-        let oldest = history.versions.first().map(|one| one.number).filter(|number| *number > 1);
+        // As in Vault, this is 0 until the limit has been reached.
+        let is_full = view.state.kv_lifecycle(path).is_some_and(|one| one.has_reached_limit);
+        let oldest =
+            history.versions.first().map(|one| one.number).filter(|number| is_full || *number > 1);
+        let own = kv::own_settings(view.state, path);
         let updated_at = history.versions.last().map_or(history.created_at, |one| one.created_at);
         Ok(json!({
             "current_version": history.current_version(),
@@ -43,8 +47,8 @@ pub(super) async fn show(
             "created_time": milliseconds(history.created_at),
             "updated_time": milliseconds(updated_at),
             "custom_metadata": seen.custom_metadata(),
-            "max_versions": 0,
-            "cas_required": false,
+            "max_versions": own.max_versions,
+            "cas_required": own.cas_required,
             "delete_version_after": "0s",
         }))
     });
@@ -54,62 +58,75 @@ pub(super) async fn show(
 
 pub(super) async fn update(
     call: &mut RequestContext,
-    path: &KvPath,
+    target: &Target,
+    is_patch: bool,
 ) -> Result<ApiResponse, ApiError> {
-    add_path_event(call, ("update", "update"), ("updated", "update"), path);
-    let exists = authorize(call, path, |seen| {
-        kv::may_add_keys(seen.state, seen.caller, path).then(|| seen.history().is_ok())
+    let path = target.path()?;
+    add_path_event(call, ("update", "update"), ("updated", "update"), (METADATA, path));
+    if is_patch {
+        require_merge_patch(call)?;
+    }
+    let found = authorize(call, path, |seen| {
+        let stored = seen.state.kv_history(path).is_some_and(|one| one.custom_metadata.is_some());
+        let imported = if stored { None } else { seen.custom_metadata() };
+        kv::may_add_keys(seen.state, seen.caller, path)
+            .then(|| (seen.history().is_ok(), imported, kv::mount_settings(seen.state, path)))
     });
-    let exists = exists.await?.ok_or(ApiError::FORBIDDEN)?;
+    let (exists, imported, of_mount) = found.await?.ok_or(ApiError::FORBIDDEN)?;
     let body = take_json(call).await?;
     let mut fields = object(&body, "the request body")?;
-    for (name, supported) in SETTINGS {
-        let value = fields.remove(name).map_or("", |value| value.get().trim_matches('"'));
-        if !["", "null", "0", supported].contains(&value) {
-            return Err(refused(format!(
-                "{name} cannot be changed, got {}; omit it or set it to {supported}",
-                quoted(value)
-            )));
-        }
-    }
+    let named = settings::take(&mut fields)?;
     let custom = fields.remove("custom_metadata").map_or("null", |value| value.get());
-    let custom: Option<CustomMetadata> = serde_json::from_str(custom)
-        .map_err(|_other_type| refused("custom_metadata must be an object with string values"))?;
+    let mut custom = parse_custom(custom, is_patch)?;
     ignore(call, &fields);
     call.refuse_ignored_protections()?;
-    if custom.is_some() || !exists {
-        let command = KvCommand::SetMetadata(path.clone(), custom.unwrap_or_default());
+    let change = named.unwrap_or_default();
+    if is_patch && let Some(custom) = &mut custom {
+        for (name, value) in imported.unwrap_or_default() {
+            custom.entry(name).or_insert(Some(value));
+        }
+    }
+    // During an upgrade, the default settings must not need the new command.
+    let changes_settings = named.is_some() && has_lifecycle(call)
+        || change.applied_to(KvSettings::default()) != KvSettings::default();
+    if is_patch || changes_settings {
+        let command =
+            KvCommand::ChangeMetadata { path: path.clone(), settings: change, custom, is_patch };
+        propose(call, request_id(call)?, command).await??;
+    } else if custom.is_some() || !exists && !target.deletes_like_vault {
+        let entries = custom.into_iter().flatten().filter_map(|(name, value)| Some((name, value?)));
+        let command = KvCommand::SetMetadata(path.clone(), entries.collect());
         propose(call, request_id(call)?, command).await??;
     }
+    if of_mount.cas_required && change.cas_required == Some(false) {
+        call.warn(
+            "cas_required is false for this path, but the mount still requires check-and-set",
+        );
+        return Ok(response(call, &()));
+    }
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
+}
+
+/// In a patch, null removes an entry.
+fn parse_custom(
+    json: &str,
+    is_patch: bool,
+) -> Result<Option<BTreeMap<String, Option<String>>>, ApiError> {
+    let parsed = serde_json::from_str::<Option<BTreeMap<String, Option<String>>>>(json).ok();
+    parsed
+        .filter(|custom| is_patch || custom.iter().flatten().all(|(_, value)| value.is_some()))
+        .ok_or_else(|| refused("custom_metadata must be an object with string values"))
 }
 
 pub(super) async fn purge(
     call: &mut RequestContext,
     path: &KvPath,
 ) -> Result<ApiResponse, ApiError> {
-    add_path_event(call, ("update", "delete"), ("deleted", "delete"), path);
+    add_path_event(call, ("update", "delete"), ("deleted", "delete"), (METADATA, path));
     for id in authorize(call, path, |seen| seen.variables().cloned().collect::<Vec<_>>()).await? {
         add_event(call, "destroy", ("destroyed all versions of", "destroy all versions of"), &id);
     }
     propose(call, request_id(call)?, KvCommand::Purge(path.clone())).await??;
     destroy_deleted_keys(call, path).await?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
-}
-
-fn add_path_event(
-    call: &mut RequestContext,
-    (message_id, operation): (&'static str, &'static str),
-    (did, verb): (&str, &str),
-    path: &KvPath,
-) {
-    let (user, what) = (call.user(), format!("the metadata of {}", path.as_str()));
-    let (did, tried) = (format!("{user} {did} {what}"), format!("{user} tried to {verb} {what}"));
-    call.add_audit_event(
-        message_id,
-        operation,
-        vec![("path".into(), call.path.clone())],
-        did,
-        tried,
-    );
 }

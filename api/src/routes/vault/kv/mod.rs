@@ -4,11 +4,13 @@
 //! route for each method, and the operation is chosen here.
 
 mod change;
+mod deletion;
 mod json;
 mod list;
 mod metadata;
 mod read;
 mod refusal;
+mod settings;
 mod target;
 mod trash;
 mod versions;
@@ -37,14 +39,18 @@ async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let is_list =
         call.query.value("list") == Some("1") || call.boolean("list")? || call.method == "LIST";
     let outcome = match (target.endpoint, is_list) {
-        (Endpoint::Unversioned | Endpoint::Data, false) => read::show(call, &target).await,
+        (Endpoint::Unversioned | Endpoint::Data | Endpoint::Subkeys, false) => {
+            read::show(call, &target).await
+        }
         (Endpoint::Metadata, false) => metadata::show(call, target.path()?).await,
         (Endpoint::Unversioned | Endpoint::Metadata, true) => {
-            return list::show(call, &target.prefix).await;
+            return list::show(call, &target).await;
         }
-        (Endpoint::Data, true) => {
-            Err(unsupported("listing MOUNT/data/PATH", "list MOUNT/metadata/PATH"))
+        (Endpoint::Config, false) => settings::show(call, &target.mount),
+        (Endpoint::Data | Endpoint::Subkeys | Endpoint::Config, true) => {
+            Err(unsupported("listing this endpoint", "list MOUNT/metadata/PATH"))
         }
+        (Endpoint::Versions(_), _) => Err(other_method("PUT")),
     };
     refusal::record(call, &target, "fetch", outcome)
 }
@@ -54,7 +60,10 @@ pub(crate) async fn put(call: &mut RequestContext) -> Result<ApiResponse, ApiErr
     let outcome = match target.endpoint {
         Endpoint::Unversioned => write::replace_unversioned(call, target.path()?).await,
         Endpoint::Data => write::replace(call, target.path()?).await,
-        Endpoint::Metadata => metadata::update(call, target.path()?).await,
+        Endpoint::Metadata => metadata::update(call, &target, false).await,
+        Endpoint::Versions(action) => deletion::change_versions(call, target.path()?, action).await,
+        Endpoint::Config => settings::update(call, &target.mount).await,
+        Endpoint::Subkeys => Err(other_method("GET")),
     };
     refusal::record(call, &target, "update", outcome)
 }
@@ -64,7 +73,9 @@ pub(crate) async fn patch(call: &mut RequestContext) -> Result<ApiResponse, ApiE
     let outcome = match target.endpoint {
         Endpoint::Unversioned => Err(unsupported("patching in a version 1 mount", "use PUT")),
         Endpoint::Data => write::patch(call, target.path()?).await,
-        Endpoint::Metadata => Err(unsupported("patching metadata", "use PUT")),
+        Endpoint::Metadata => metadata::update(call, &target, true).await,
+        Endpoint::Versions(_) | Endpoint::Config => Err(other_method("PUT")),
+        Endpoint::Subkeys => Err(other_method("GET")),
     };
     refusal::record(call, &target, "update", outcome)
 }
@@ -76,8 +87,20 @@ pub(crate) async fn delete(call: &mut RequestContext) -> Result<ApiResponse, Api
         return Err(unsupported("deleting a specific version", "omit the version"));
     }
     let outcome = match target.endpoint {
+        Endpoint::Unversioned if target.deletes_like_vault => {
+            metadata::purge(call, target.path()?).await
+        }
+        Endpoint::Data if target.deletes_like_vault => {
+            deletion::delete_current(call, target.path()?).await
+        }
         Endpoint::Unversioned | Endpoint::Data => write::delete(call, target.path()?).await,
         Endpoint::Metadata => metadata::purge(call, target.path()?).await,
+        Endpoint::Versions(_) | Endpoint::Config => Err(other_method("PUT")),
+        Endpoint::Subkeys => Err(other_method("GET")),
     };
     refusal::record(call, &target, "delete", outcome)
+}
+
+fn other_method(supported: &str) -> ApiError {
+    unsupported("on this endpoint, this method", &format!("use {supported}"))
 }

@@ -14,7 +14,10 @@ use conclave_domain::records::Version;
 use http::StatusCode;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
+use serde_json::{Map, Value, json};
 
+use super::change::add_path_event;
+use super::json::subkeys;
 use super::target::{Endpoint, Target, descendants, response};
 use super::versions::{SeenPath, VersionMetadata, VersionState};
 use crate::routes::secrets::get::add_audit_event;
@@ -74,9 +77,22 @@ fn respond(
     let version =
         history.versions.iter().rfind(|one| requested.is_none_or(|number| one.number == number));
     let version = version.ok_or(ApiError::NOT_FOUND)?;
-    let keys = kv::keys_at(seen.state, seen.path, &history, version.number);
-    let Some(values) = Values::open(call, &view, seen, keys, bytes_max)? else { return Ok(None) };
-    let data = values.report(call, requested.is_some())?;
+    let depth = (target.endpoint == Endpoint::Subkeys).then(|| call.number("depth", 0..=u32::MAX));
+    let depth =
+        depth.transpose()?.map(|depth| depth.filter(|depth| *depth > 0).unwrap_or(u32::MAX));
+    let data = if seen.is_empty_secret(version.number) {
+        let what = format!("the empty version {}", version.number);
+        add_path_event(call, ("fetch", "fetch"), ("fetched", "fetch"), (&what, seen.path));
+        Some(Values::default())
+    } else if seen.is_live(version.number) {
+        let keys = kv::keys_at(seen.state, seen.path, &history, version.number);
+        let Some(values) = Values::open(call, &view, seen, keys, bytes_max)? else {
+            return Ok(None);
+        };
+        values.report(call, requested.is_some())?
+    } else {
+        None
+    };
     if requested.is_some() && seen.sees_all_keys() {
         let deleted = kv::deleted_keys_at(seen.state, seen.path, &history, version.number);
         for key in deleted.into_iter().take(NAMED_MAX) {
@@ -86,13 +102,22 @@ fn respond(
     let (status, state) = if data.is_some() {
         (StatusCode::OK, VersionState::readable(version.created_at))
     } else {
-        seen.variables().next().ok_or(ApiError::NOT_FOUND)?;
+        if seen.is_live(version.number) {
+            seen.variables().next().ok_or(ApiError::NOT_FOUND)?;
+        }
         call.progress.tolerated_refusal = Some(ApiError::NOT_FOUND);
         (StatusCode::NOT_FOUND, seen.state_of(&history, version))
     };
     let metadata =
         VersionMetadata { version: version.number, state, custom_metadata: seen.custom_metadata() };
-    Ok(Some(response(call, &Versioned { data, metadata }).status(status)))
+    let found = match depth {
+        Some(depth) => {
+            let subkeys = data.map(|values| values.subkeys(depth));
+            response(call, &json!({ "subkeys": subkeys, "metadata": metadata }))
+        }
+        None => response(call, &Versioned { data, metadata }),
+    };
+    Ok(Some(found.status(status)))
 }
 
 #[derive(Serialize)]
@@ -159,6 +184,14 @@ impl<'a> Values<'a> {
             }
         }
         Ok(Some(values))
+    }
+
+    fn subkeys(&self, depth: u32) -> Map<String, Value> {
+        let below = |opened: &Opened<'_>| {
+            let text = str::from_utf8(opened.value.expose_secret()).ok();
+            text.filter(|_| opened.is_json).map_or(Value::Null, |text| subkeys(text, depth - 1))
+        };
+        self.opened.iter().map(|opened| (opened.key.to_owned(), below(opened))).collect()
     }
 
     /// Adds the audit events and warnings; `None` if the caller sees no value.

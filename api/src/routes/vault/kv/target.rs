@@ -5,8 +5,8 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::route_info::Access;
 use conclave_domain::id::{AccountName, ResourceId};
-use conclave_domain::kv::{BUILT_IN_MOUNT, MountVersion};
-use conclave_domain::kv_types::KvPath;
+use conclave_domain::kv::{self, BUILT_IN_MOUNT, MountVersion};
+use conclave_domain::kv_types::{KvPath, VersionAction};
 use conclave_domain::state::State;
 use http::StatusCode;
 use serde::Serialize;
@@ -22,10 +22,18 @@ pub(super) enum Endpoint {
     Data,
     /// `MOUNT/metadata/PATH` in version 2.
     Metadata,
+    /// `MOUNT/subkeys/PATH` in version 2.
+    Subkeys,
+    /// `MOUNT/delete/PATH`, `MOUNT/undelete/PATH` and `MOUNT/destroy/PATH` in version 2.
+    Versions(VersionAction),
+    /// `MOUNT/config` in version 2.
+    Config,
 }
 
 pub(super) struct Target {
     pub(super) endpoint: Endpoint,
+    pub(super) mount: KvPath,
+    pub(super) deletes_like_vault: bool,
     /// What the IDs of the variables begin with; it is empty or ends with a slash.
     pub(super) prefix: String,
     /// `None` at the top of a mount, which can only be listed.
@@ -43,9 +51,11 @@ impl Target {
             return Err(ApiError::NOT_FOUND);
         };
         let rest = url[name.len()..].trim_start_matches('/');
+        let mount = KvPath::new(account, name)?;
+        let deletes_like_vault = kv::deletes_like_vault(view.view().state, &mount);
         let (endpoint, rest) = match version {
             MountVersion::V1 => (Endpoint::Unversioned, rest),
-            MountVersion::V2 => split_endpoint(rest)?,
+            MountVersion::V2 => split_endpoint(rest, deletes_like_vault)?,
         };
         let is_write = call.route.access == Access::Write;
         if is_write && name == BUILT_IN_MOUNT {
@@ -53,14 +63,14 @@ impl Target {
                 "the mount {name} is read-only; use `conclave variable set`, or add the annotation kv/version to a policy"
             )));
         }
-        if is_write && rest.is_empty() {
+        if is_write && rest.is_empty() && endpoint != Endpoint::Config {
             return Err(refused("missing path; specify a path within the mount"));
         }
-        let mount = if name == BUILT_IN_MOUNT { "" } else { name };
-        let parts = [mount, rest].into_iter().filter(|part| !part.is_empty());
+        let top = if name == BUILT_IN_MOUNT { "" } else { name };
+        let parts = [top, rest].into_iter().filter(|part| !part.is_empty());
         let prefix: String = parts.flat_map(|part| [part, "/"]).collect();
         let path = (!rest.is_empty()).then(|| KvPath::new(account, prefix.trim_end_matches('/')));
-        Ok(Self { endpoint, prefix, path: path.transpose()? })
+        Ok(Self { endpoint, mount, deletes_like_vault, prefix, path: path.transpose()? })
     }
 
     pub(super) fn path(&self) -> Result<&KvPath, ApiError> {
@@ -81,23 +91,31 @@ fn checked_path(call: &RequestContext) -> Result<&str, ApiError> {
     Ok(path)
 }
 
-fn split_endpoint(path: &str) -> Result<(Endpoint, &str), ApiError> {
+fn split_endpoint(path: &str, deletes_like_vault: bool) -> Result<(Endpoint, &str), ApiError> {
     let (endpoint, rest) = path.split_once('/').unwrap_or((path, ""));
-    let remedy = match endpoint {
+    let (action, alternative) = match endpoint {
         "data" => return Ok((Endpoint::Data, rest)),
         "metadata" => return Ok((Endpoint::Metadata, rest)),
-        "delete" => "use `vault kv delete` without -versions",
-        "undelete" => "use `vault kv rollback`",
-        "destroy" => "use `vault kv metadata delete` or `conclave variable destroy`",
-        "config" => "configure the mount with the policy annotation kv/version",
-        "subkeys" => "use `vault kv get`",
+        "subkeys" => return Ok((Endpoint::Subkeys, rest)),
+        "config" if rest.is_empty() => return Ok((Endpoint::Config, rest)),
+        "delete" => (VersionAction::Delete, "`vault kv delete` without -versions"),
+        "undelete" => (VersionAction::Undelete, "`vault kv rollback`"),
+        "destroy" => {
+            (VersionAction::Destroy, "`vault kv metadata delete` or `conclave variable destroy`")
+        }
         _ => {
             let text =
                 "invalid path for a version 2 mount; use MOUNT/data/PATH or MOUNT/metadata/PATH";
             return Err(ApiError::Plain(StatusCode::NOT_FOUND, text.to_owned()));
         }
     };
-    Err(unsupported(&format!("the {endpoint} endpoint"), remedy))
+    if deletes_like_vault {
+        return Ok((Endpoint::Versions(action), rest));
+    }
+    Err(unsupported(
+        &format!("in this mount, the {endpoint} endpoint"),
+        &format!("add the annotation kv/deletion: vault to its policy, or use {alternative}"),
+    ))
 }
 
 pub(super) fn unsupported(what: &str, remedy: &str) -> ApiError {

@@ -63,7 +63,7 @@ fn deleted_keys(
             if summary.trashed_secrets > 0 {
                 for row in journal.trashed_versions_below(summary.index, &path.0)? {
                     if let Row::SecretVersion(id, _, version) = row
-                        && version.has_value()
+                        && version.is_stored()
                         && KvPath::of(&id).is_some_and(|(parent, _)| parent == *path)
                     {
                         keys.entry(id).or_default().push(summary.index);

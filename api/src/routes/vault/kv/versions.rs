@@ -22,7 +22,7 @@ pub(super) type CustomMetadata = BTreeMap<String, String>;
 #[derive(Serialize)]
 pub(super) struct VersionState {
     created_time: String,
-    /// Empty unless the version has no keys.
+    /// Empty unless the version is deleted.
     deletion_time: String,
     destroyed: bool,
 }
@@ -82,21 +82,43 @@ impl<'a> SeenPath<'a> {
         kv::history(self.state, self.path).filter(|_| is_known).ok_or(ApiError::NOT_FOUND)
     }
 
-    /// `None` if the value has been destroyed.
+    /// `None` if the value has been deleted or destroyed.
     pub(super) fn record(self, id: &ResourceId, version: Version) -> Option<&'a SecretVersion> {
-        self.state.secret(id)?.versions.get(&version).filter(|record| record.has_value())
+        self.state.secret(id)?.versions.get(&version).filter(|record| record.is_readable())
+    }
+
+    /// Whether a version has been neither deleted nor destroyed as a whole.
+    pub(super) fn is_live(self, number: u32) -> bool {
+        self.state.kv_lifecycle(self.path).is_none_or(|lifecycle| lifecycle.is_live(number))
+    }
+
+    pub(super) fn is_empty_secret(self, number: u32) -> bool {
+        self.state.kv_lifecycle(self.path).is_some_and(|one| one.is_empty_secret(number))
     }
 
     pub(super) fn state_of(self, history: &KvHistory, version: &KvVersion) -> VersionState {
-        let keys = kv::keys_at(self.state, self.path, history, version.number);
+        let (number, lifecycle) = (version.number, self.state.kv_lifecycle(self.path));
+        let keys = kv::keys_at(self.state, self.path, history, number);
         let mut keys = keys.filter(|(_, id, _)| self.sees(id)).peekable();
         let mut state = VersionState::readable(version.created_at);
-        if keys.peek().is_none() {
+        if keys.peek().is_some() {
+            state.destroyed = keys.all(|(_, id, version)| {
+                let record = self.state.secret(id).and_then(|one| one.versions.get(&version));
+                !record.is_some_and(SecretVersion::is_stored)
+            });
+        } else if !lifecycle.is_some_and(|one| one.empty.contains(&number)) {
             state.deletion_time.clone_from(&state.created_time);
-        } else {
-            state.destroyed = keys.all(|(_, id, version)| self.record(id, version).is_none());
         }
+        if let Some(deleted_at) = lifecycle.and_then(|one| one.deleted.get(&number)) {
+            state.deletion_time = milliseconds(*deleted_at);
+        }
+        state.destroyed |= lifecycle.is_some_and(|one| one.destroyed.contains(&number));
         state
+    }
+
+    pub(super) fn metadata_of(self, history: &KvHistory, version: &KvVersion) -> VersionMetadata {
+        let (state, custom_metadata) = (self.state_of(history, version), self.custom_metadata());
+        VersionMetadata { version: version.number, state, custom_metadata }
     }
 
     /// `None` if it is empty.

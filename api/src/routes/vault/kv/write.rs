@@ -9,24 +9,24 @@ use conclave_api_core::request::ignored::quoted;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::request::secret_value::{open_value, seal_value};
 use conclave_domain::digest::sha256;
-use conclave_domain::kv::convention;
+use conclave_domain::kv::{self, convention};
 use conclave_domain::kv_types::{KvCommand, KvPath};
-use conclave_domain::outcome::{Outcome, Rejection};
+use conclave_domain::outcome::{Outcome, Rejection, reason};
 use conclave_domain::rbac;
 use conclave_domain::records::{NewValue, RequestId};
 use http::StatusCode;
-use http::header::CONTENT_TYPE;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use super::change::{add_event, authorize, ignore, propose, request_id, take_json};
+use super::change::{
+    add_event, authorize, has_lifecycle, ignore, propose, request_id, require_merge_patch,
+    take_json,
+};
 use super::json::{Object, Stored, is_null, is_object, object};
 use super::target::response;
 use super::versions::{SeenPath, VersionMetadata, VersionState};
 use crate::routes::secrets::set::IMPORTED_VERSION_MAX;
 use crate::routes::vault::body::refused;
-
-const MERGE_PATCH: &str = "application/merge-patch+json";
 
 pub(super) async fn replace(
     call: &mut RequestContext,
@@ -59,7 +59,8 @@ pub(super) async fn delete(
 ) -> Result<ApiResponse, ApiError> {
     // Deleting a path that does not exist must not create its first version.
     if authorize(call, path, |seen| seen.history().is_ok()).await? {
-        Write::replacing(call, path, &Object::new())?.commit(call, request_id(call)?).await?;
+        let write = Write { is_deletion: has_lifecycle(call), ..Write::new(path, true) };
+        write.commit(call, request_id(call)?).await?;
     }
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
@@ -68,11 +69,7 @@ pub(super) async fn patch(
     call: &mut RequestContext,
     path: &KvPath,
 ) -> Result<ApiResponse, ApiError> {
-    let media_type = call.header(CONTENT_TYPE.as_str()).and_then(|text| text.split(';').next());
-    if !media_type.is_some_and(|text| text.trim().eq_ignore_ascii_case(MERGE_PATCH)) {
-        let text = format!("PATCH requires the header Content-Type: {MERGE_PATCH}");
-        return Err(ApiError::Plain(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
-    }
+    require_merge_patch(call)?;
     let body = take_json(call).await?;
     let (data, requested) = parse_versioned(call, &body)?;
     let (cipher, bytes_max) = (call.services.cipher()?, call.services.settings().body_bytes_max);
@@ -80,9 +77,18 @@ pub(super) async fn patch(
     while Instant::now() < call.deadline {
         let write = call.scan(|view, caller, _| {
             let seen = SeenPath { state: view.state, caller: caller.as_subject(), path };
-            Write::patching(view, &cipher, seen, &data, bytes_max)
+            if let Some(deleted) = check_patch(seen, requested)? {
+                return Ok(Err(deleted));
+            }
+            Write::patching(view, &cipher, seen, &data, bytes_max).map(Ok)
         });
-        let mut write = write.await?;
+        let mut write = match write.await? {
+            Ok(write) => write,
+            Err(deleted) => {
+                call.progress.tolerated_refusal = Some(ApiError::NOT_FOUND);
+                return Ok(response(call, &deleted).status(StatusCode::NOT_FOUND));
+            }
+        };
         // A version that was yet to come when the values were merged must not match.
         if requested.zip(write.check_and_set).is_some_and(|(requested, merged)| requested > merged)
         {
@@ -100,6 +106,29 @@ pub(super) async fn patch(
         call.write_barrier().await?;
     }
     Err(ApiError::unavailable("the path is being modified concurrently; retry the request"))
+}
+
+/// Refuses a patch in Vault's order. Returns the metadata of the current version if that is deleted or destroyed.
+fn check_patch(
+    seen: SeenPath<'_>,
+    requested: Option<u32>,
+) -> Result<Option<VersionMetadata>, ApiError> {
+    let history = seen.history()?;
+    let current = history.current_version();
+    // The log cannot tell the client's check from the one that protects a merge.
+    if requested.is_none() && kv::requires_check_and_set(seen.state, seen.path) {
+        return Err(Rejection::Invalid(reason::check_and_set_required()).into());
+    }
+    if seen.keys().next().is_some() || seen.is_empty_secret(current) {
+        return Ok(None);
+    }
+    if requested.is_some_and(|number| number != current)
+        && kv::deletes_like_vault(seen.state, seen.path)
+    {
+        return Err(Rejection::VersionMismatch.into());
+    }
+    let deleted = history.versions.last().filter(|_| !seen.is_live(current));
+    Ok(Some(seen.metadata_of(&history, deleted.ok_or(ApiError::NOT_FOUND)?)))
 }
 
 /// The fields `data` and `options.cas`.
@@ -132,12 +161,14 @@ struct Write {
     replace: bool,
     check_and_set: Option<u32>,
     as_version: Option<u32>,
+    /// Whether it is sent as [`KvCommand::Delete`], so that it does not leave an empty secret.
+    is_deletion: bool,
 }
 
 impl Write {
     fn new(path: &KvPath, replace: bool) -> Self {
         let (path, values) = (path.clone(), BTreeMap::new());
-        Self { path, values, replace, check_and_set: None, as_version: None }
+        Self { path, values, replace, check_and_set: None, as_version: None, is_deletion: false }
     }
 
     fn replacing(
@@ -160,7 +191,6 @@ impl Write {
         data: &Object<'_>,
         bytes_max: usize,
     ) -> Result<Self, ApiError> {
-        seen.keys().next().ok_or(ApiError::NOT_FOUND)?;
         let current = seen.history()?.current_version();
         let (mut write, mut bytes) = (Self::new(seen.path, false), 0);
         for (key, value) in data {
@@ -195,13 +225,13 @@ impl Write {
         Ok(())
     }
 
-    /// `None` if the path does not have the expected version.
+    /// `None` if no version was added, which for a write means that the path does not have the expected one.
     async fn commit(
         self,
         call: &mut RequestContext,
         id: RequestId,
     ) -> Result<Option<VersionMetadata>, ApiError> {
-        let Self { path, values, replace, check_and_set, as_version } = self;
+        let Self { path, values, replace, check_and_set, as_version, is_deletion } = self;
         let (removed, custom_metadata, warnings) = authorize(call, &path, |seen| {
             let removed =
                 seen.keys().filter(|(key, _)| values.get(*key).map_or(replace, Option::is_none));
@@ -224,7 +254,11 @@ impl Write {
         for variable in &removed {
             add_event(call, "update", ("removed the value of", "remove the value of"), variable);
         }
-        let command = KvCommand::Write { path, values, replace, check_and_set, as_version };
+        let command = if is_deletion {
+            KvCommand::Delete(path)
+        } else {
+            KvCommand::Write { path, values, replace, check_and_set, as_version }
+        };
         match propose(call, id, command).await? {
             Ok(Outcome::SecretSet { version, .. }) => {
                 for warning in warnings {
@@ -233,6 +267,8 @@ impl Write {
                 let state = VersionState::readable(call.now);
                 Ok(Some(VersionMetadata { version: version.0, state, custom_metadata }))
             }
+            // The mount has just begun to delete like Vault.
+            Ok(_) if is_deletion => Ok(None),
             Ok(_) => Err(ApiError::Internal("a key-value write returned no version".to_owned())),
             Err(Rejection::VersionMismatch) => Ok(None),
             Err(rejection) => Err(rejection.into()),

@@ -1,0 +1,219 @@
+//! Empty secrets, settings, and Vault's way of deleting, undeleting and destroying versions.
+
+use conclave_domain::feature_level;
+use conclave_domain::id::Id;
+use conclave_domain::records::Version;
+use serde_json::{Value, json};
+
+use super::fixture::{Kv, Status as _, permit};
+
+const ROOT: &str = "PATCH /policies/demo/policy/root";
+const ANNOTATIONS: &str = "
+- !policy {id: secret, annotations: {kv/deletion: vault}}
+- !policy {id: team/kv, annotations: {kv/deletion: vault}}
+";
+
+async fn start() -> Kv {
+    let kv = Kv::start().await;
+    kv.conjur(ROOT, ANNOTATIONS).await.is(201);
+    kv
+}
+
+async fn change(kv: &Kv, action: &str, versions: &[u32]) {
+    let body = json!({ "versions": versions }).to_string();
+    kv.call("admin", &format!("PUT secret/{action}/a"), &body).await.is(204);
+}
+
+async fn metadata(kv: &Kv) -> Value {
+    kv.data("admin", "GET secret/metadata/a").await
+}
+
+/// Whether the disk has a value, which key rotation must then find.
+#[expect(clippy::disallowed_methods, reason = "no route returns a deleted value")]
+fn is_stored(kv: &Kv, variable: &str, version: u32) -> bool {
+    let id: Id = format!("demo:variable:{variable}").parse().unwrap();
+    kv.state.read(|view| view.stored_value(&id, Version(version)).unwrap().is_some())
+}
+
+/// The routes that return the current value of `secret/a/k`, followed by those that return its first version.
+const READS: [&str; 9] = [
+    "GET /v1/secret/data/a",
+    "GET /v1/conjur/secret/a",
+    "GET /secrets/demo/variable/secret/a/k",
+    "GET /secrets?variable_ids=demo:variable:secret/a/k",
+    "GET /folder-exports/demo/secret/a?format=json",
+    "GET /v1/secret/subkeys/a",
+    "GET /v1/secret/subkeys/a?version=1",
+    "GET /v1/secret/data/a?version=1",
+    "GET /secrets/demo/variable/secret/a/k?version=1",
+];
+
+async fn revealing(kv: &Kv) -> Vec<&'static str> {
+    let mut found = Vec::new();
+    for request in READS {
+        let reply = match request.strip_prefix("GET /v1/") {
+            Some(path) => kv.call("admin", &format!("GET {path}"), "").await,
+            None => kv.conjur(request, "").await,
+        };
+        assert!(!reply.status.is_server_error(), "{request}: {}", reply.text());
+        found.extend(reply.text().contains("canary").then_some(request));
+    }
+    found
+}
+
+#[tokio::test]
+async fn no_route_returns_a_deleted_version_until_it_is_undeleted() {
+    let kv = start().await;
+    let data = json!({"k": {"canary": 1}});
+    kv.put("a", data.clone()).await;
+    kv.put("b", json!({"k": "other"})).await;
+    assert_eq!(revealing(&kv).await, READS);
+    kv.call("writer", "DELETE secret/data/a", "").await.is(204);
+    assert_eq!(revealing(&kv).await, [""; 0]);
+    assert!(is_stored(&kv, "secret/a/k", 1));
+    let deleted = kv.call("reader", "GET secret/data/a", "").await.is(404).json();
+    assert_eq!(deleted["data"]["metadata"]["version"], 1);
+    assert_ne!(deleted["data"]["metadata"]["deletion_time"], "");
+    assert_eq!(kv.data("reader", "LIST secret/metadata").await["keys"], json!(["a", "b"]));
+    kv.refuses("writer", "PATCH secret/data/a", r#"{"data":{"x":1}}"#, 404).await;
+    kv.refuses("writer", "PUT secret/data/a", r#"{"data":{},"options":{"cas":0}}"#, 400).await;
+    kv.refuses("reader", "PUT secret/undelete/a", r#"{"versions":[1]}"#, 403).await;
+
+    change(&kv, "undelete", &[1]).await;
+    assert_eq!(revealing(&kv).await, READS);
+    assert_eq!(kv.get("a").await, data);
+    change(&kv, "destroy", &[1]).await;
+    change(&kv, "undelete", &[1]).await;
+    assert_eq!(revealing(&kv).await, [""; 0]);
+    assert!(!is_stored(&kv, "secret/a/k", 1));
+    assert_eq!(metadata(&kv).await["versions"]["1"]["destroyed"], true);
+    kv.put("a", json!({})).await;
+    assert_eq!(kv.get("a").await, json!({}));
+}
+
+#[tokio::test]
+async fn shared_value_is_readable_while_a_live_version_contains_it() {
+    let kv = start().await;
+    kv.put("a", json!({"shared": "s", "own": "1"})).await;
+    kv.set_variable("secret/a/own", "2").await;
+    change(&kv, "delete", &[2]).await;
+    for id in ["shared", "own", "own?version=2"] {
+        kv.variable(&format!("secret/a/{id}")).await.is(404);
+    }
+    kv.variable("secret/a/shared?version=1").await.is(200);
+    assert_eq!(kv.get("a?version=1").await, json!({"shared": "s", "own": "1"}));
+
+    kv.set_variable("secret/a/own", "3").await;
+    change(&kv, "undelete", &[2]).await;
+    assert_eq!(kv.get("a?version=2").await, json!({"shared": "s", "own": "2"}));
+    assert_eq!(kv.get("a").await, json!({"own": "3"}));
+    kv.variable("secret/a/shared").await.is(404);
+
+    change(&kv, "delete", &[2]).await;
+    change(&kv, "destroy", &[1]).await;
+    kv.variable("secret/a/shared?version=1").await.is(404);
+    assert!(is_stored(&kv, "secret/a/shared", 1) && !is_stored(&kv, "secret/a/own", 1));
+    kv.call("admin", "DELETE secret/metadata/a", "").await.is(204);
+    assert!(!is_stored(&kv, "secret/a/shared", 1));
+}
+
+#[tokio::test]
+async fn deleted_version_stays_unreadable_through_the_trash_and_without_the_annotation() {
+    let kv = start().await;
+    kv.put("a", json!({"k": {"canary": 1}})).await;
+    change(&kv, "delete", &[1]).await;
+    let removal = "- !delete {record: !variable a/k}";
+    let deletion = kv.conjur("PATCH /policies/demo/policy/secret", removal).await;
+    kv.conjur(&format!("POST /undo/demo/{}", deletion.header("x-conclave-undo")), "").await.is(200);
+    assert_eq!(revealing(&kv).await, [""; 0]);
+    change(&kv, "undelete", &[1]).await;
+    assert_eq!(kv.get("a").await, json!({"k": {"canary": 1}}));
+
+    change(&kv, "delete", &[1]).await;
+    let warnings = kv.load_warnings("PUT", super::fixture::POLICY).await;
+    assert!(warnings.contains("kv/deletion"), "{warnings}");
+    assert_eq!(revealing(&kv).await, [""; 0]);
+    kv.refuses("admin", "PUT secret/undelete/a", r#"{"versions":[1]}"#, 405).await;
+    kv.conjur(ROOT, ANNOTATIONS.replace("vault", "other")).await.is(422);
+}
+
+#[tokio::test]
+async fn version_changes_only_for_a_caller_who_may_update_all_of_its_keys() {
+    let kv = start().await;
+    kv.put("mixed", json!({"allowed": 1, "hidden": 1})).await;
+    kv.refuses("partial", "DELETE secret/data/mixed", "", 403).await;
+    for action in ["delete", "undelete", "destroy"] {
+        let request = format!("PUT secret/{action}/mixed");
+        kv.refuses("partial", &request, r#"{"versions":["1"]}"#, 403).await;
+        kv.refuses("admin", &request, r#"{"versions":[]}"#, 400).await;
+    }
+    kv.refuses("writer", "PUT secret/metadata/mixed", r#"{"max_versions":1}"#, 403).await;
+}
+
+#[tokio::test]
+async fn deletion_in_a_version_1_mount_destroys_all_values() {
+    let kv = start().await;
+    for body in [r#"{"k":"1"}"#, r#"{"k":"2"}"#] {
+        kv.call("admin", "PUT team/kv/a", body).await.is(204);
+    }
+    kv.call("admin", "DELETE team/kv/a", "").await.is(204);
+    assert!(!is_stored(&kv, "team/kv/a/k", 1) && !is_stored(&kv, "team/kv/a/k", 2));
+}
+
+#[tokio::test]
+async fn empty_secret_is_read_listed_and_patched_without_the_annotation() {
+    let kv = Kv::start().await;
+    kv.load_policy("demo", &permit("user viewer", "read, execute", "secret")).await;
+    assert_eq!(kv.put("a", json!({})).await, 1);
+    assert_eq!(kv.data("viewer", "GET secret/data/a").await["data"], json!({}));
+    assert_eq!(kv.data("viewer", "LIST secret/metadata").await["keys"], json!(["a"]));
+    kv.refuses("stranger", "GET secret/data/a", "", 404).await;
+    kv.refuses("stranger", "LIST secret/metadata", "", 404).await;
+    let patch = json!({"data": {"k": {"a": {"b": 1}, "c": {}}, "text": "{\"a\":1}"}});
+    kv.call("admin", "PATCH secret/data/a", &patch.to_string()).await.is(200);
+    for (query, inner) in [("", json!({"b": null})), ("?depth=2", Value::Null)] {
+        let found = kv.data("viewer", &format!("GET secret/subkeys/a{query}")).await;
+        assert_eq!(found["subkeys"], json!({"k": {"a": inner, "c": null}, "text": null}));
+    }
+    kv.call("admin", "DELETE secret/data/a", "").await.is(204);
+    kv.refuses("viewer", "GET secret/data/a", "", 404).await;
+    kv.refuses("viewer", "LIST secret/metadata", "", 404).await;
+}
+
+#[tokio::test]
+async fn settings_limit_versions_and_require_check_and_set() {
+    let kv = start().await;
+    kv.refuses("writer", "PUT secret/config", r#"{"max_versions":2}"#, 403).await;
+    kv.refuses("admin", "PUT secret/config", r#"{"max_versions":21}"#, 400).await;
+    kv.call("admin", "PUT secret/config", r#"{"max_versions":"2"}"#).await.is(204);
+    assert_eq!(kv.data("admin", "GET secret/config").await["max_versions"], 2);
+    for (number, oldest) in [(1, 0), (2, 1), (3, 2)] {
+        kv.put("a", json!({"fixed": "v", "number": number})).await;
+        assert_eq!(metadata(&kv).await["oldest_version"], oldest);
+    }
+    assert!(is_stored(&kv, "secret/a/fixed", 1) && !is_stored(&kv, "secret/a/number", 1));
+
+    kv.refuses("admin", "PATCH secret/metadata/b", "{}", 404).await;
+    let custom = r#"{"custom_metadata":{"a":"1","b":"2"},"max_versions":3}"#;
+    kv.call("admin", "PUT secret/metadata/a", custom).await.is(204);
+    let patch = r#"{"custom_metadata":{"a":null},"cas_required":true}"#;
+    kv.call("admin", "PATCH secret/metadata/a", patch).await.is(204);
+    for method in ["PUT", "PATCH"] {
+        kv.refuses("admin", &format!("{method} secret/data/a"), r#"{"data":{"k":{}}}"#, 400).await;
+    }
+    kv.call("admin", "PUT secret/data/a", r#"{"data":{},"options":{"cas":3}}"#).await.is(200);
+    let found = metadata(&kv).await;
+    assert_eq!(found["custom_metadata"], json!({"b": "2"}));
+    assert_eq!(found["oldest_version"], 2);
+}
+
+#[tokio::test]
+async fn deletions_and_settings_wait_for_the_feature_level() {
+    let kv = Kv::at_level(feature_level::VAULT_MIGRATION - 1).await;
+    kv.put("a", json!({"k": "v"})).await;
+    kv.call("admin", "DELETE secret/data/a", "").await.is(204);
+    kv.call("admin", "PUT secret/metadata/a", r#"{"max_versions":0}"#).await.is(204);
+    kv.conjur(ROOT, ANNOTATIONS).await.is(201);
+    kv.refuses("admin", "DELETE secret/data/a", "", 503).await;
+    kv.refuses("admin", "PUT secret/metadata/a", r#"{"max_versions":2}"#, 503).await;
+}
