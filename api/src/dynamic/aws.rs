@@ -52,11 +52,18 @@ pub(crate) enum Failure {
 pub(crate) async fn issue(
     call: &mut RequestContext,
     variable: &ResourceId,
+    requested_ttl: Option<u32>,
 ) -> Result<Session, Failure> {
     let services = call.services.clone();
     let prepared = call.with_view(|view, caller| {
         let permit = rbac::authorize(view.state, caller.as_subject(), "execute", variable);
-        prepare(view, &*services.cipher()?, &permit.map_err(|_| ApiError::FORBIDDEN)?, &caller.role)
+        prepare(
+            view,
+            &*services.cipher()?,
+            &permit.map_err(|_| ApiError::FORBIDDEN)?,
+            &caller.role,
+            requested_ttl,
+        )
     });
     let (request, credentials) = prepared.map_err(Failure::Api)?;
     call.add_audit_detail(variable, "session_name", &request.session_name);
@@ -88,6 +95,7 @@ fn prepare(
     cipher: &Cipher,
     permit: &Permit,
     caller: &RoleId,
+    requested_ttl: Option<u32>,
 ) -> Result<(StsRequest, Credentials), ApiError> {
     let variable = permit.resource();
     let unusable = |reason: &str| {
@@ -98,7 +106,7 @@ fn prepare(
     };
     let (key, issuer) =
         aws_issuer_of(view.state, variable).ok_or_else(|| unusable("its issuer does not exist"))?;
-    let request = StsRequest::new(view.state, variable, issuer, caller)
+    let request = StsRequest::new(view.state, variable, issuer, caller, requested_ttl)
         .map_err(|reason| unusable(&reason))?;
     let field = |name| {
         let value = open_issuer_field(view, cipher, permit, &key, name)?;

@@ -29,6 +29,7 @@ impl StsRequest {
         variable: &ResourceId,
         issuer: &Issuer,
         caller: &RoleId,
+        requested_ttl: Option<u32>,
     ) -> Result<Self, String> {
         let annotation = |name| state.annotation(variable, name).map(|row| row.value.as_str());
         let invalid = |name, expected: &str| {
@@ -51,7 +52,7 @@ impl StsRequest {
             AwsMethod::AssumeRole => ("AssumeRole", "RoleSessionName", 64, 43_200),
             AwsMethod::FederationToken => ("GetFederationToken", "Name", 32, 129_600),
         };
-        let ttl = ttl.min(issuer.max_ttl).min(ttl_max);
+        let ttl = ttl.min(issuer.max_ttl).min(ttl_max).min(requested_ttl.unwrap_or(u32::MAX));
         let (session_name, seconds) = (session_name(caller, name_max), ttl.to_string());
         let mut form = vec![
             ("Action", action),

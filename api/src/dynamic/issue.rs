@@ -1,6 +1,7 @@
 //! Issues the credentials of dynamic variables: all of them, or none.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::Secret;
@@ -8,6 +9,7 @@ use conclave_api_core::request::authorize::require_privilege;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::wire::json;
 use conclave_domain::id::ResourceId;
+use conclave_policy::dynamic::AWS_TTL_MIN;
 use http::Method;
 use serde::Serialize;
 
@@ -77,7 +79,7 @@ pub(crate) async fn issue_all(
     for id in variables {
         issued.push(match leased.iter().find(|permit| permit.resource() == id) {
             Some(permit) => Issued::Database(create::collect_user(call, permit)?),
-            None => Issued::Aws(Box::pin(aws::issue(call, id)).await.map_err(sts_error)?),
+            None => Issued::Aws(Box::pin(aws::issue(call, id, None)).await.map_err(sts_error)?),
         });
     }
     Ok(Some(issued))
@@ -89,6 +91,26 @@ pub(crate) async fn issue_one(
     variable: &ResourceId,
 ) -> Result<Option<Issued>, ApiError> {
     Ok(issue_all(call, std::slice::from_ref(variable)).await?.and_then(|mut all| all.pop()))
+}
+
+/// Issues AWS credentials whose TTL is at most `ttl`.
+pub(crate) async fn issue_aws(
+    call: &mut RequestContext,
+    variable: &ResourceId,
+    ttl: Duration,
+) -> Result<Issued, ApiError> {
+    check_intent(call)?;
+    let seconds = u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX);
+    if seconds < AWS_TTL_MIN {
+        return Err(ApiError::Unprocessable(format!(
+            "ttl is {seconds} seconds, which is less than AWS allows; specify at least {AWS_TTL_MIN}"
+        )));
+    }
+    let session = Box::pin(aws::issue(call, variable, Some(seconds))).await.map_err(sts_error)?;
+    if session.ttl < seconds {
+        call.warn(format!("the requested TTL was capped at {} seconds", session.ttl));
+    }
+    Ok(Issued::Aws(session))
 }
 
 /// Refuses requests that only look at a variable.

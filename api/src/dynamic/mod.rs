@@ -12,4 +12,4 @@ mod log;
 pub(crate) mod revoke;
 pub(crate) mod variable;
 
-pub(crate) use self::issue::{Issued, issue_all, issue_one};
+pub(crate) use self::issue::{Issued, issue_all, issue_aws, issue_one};

@@ -90,8 +90,13 @@ fn vault() -> Vec<Operation> {
             json::<VaultErrors>(),
             LIMIT,
         ),
-        in_mount(issue("vault.sts", "Generate AWS credentials")),
-        in_mount(issue("vault.sts_post", "Generate AWS credentials")),
+        in_mount(issue("vault.sts", "Generate AWS credentials")).query(
+            "ttl",
+            Text,
+            "A TTL that is shorter than `dynamic/ttl`",
+        ),
+        in_mount(issue("vault.sts_post", "Generate AWS credentials"))
+            .accepts(Json("Parameters"), "Fields: `ttl`"),
         in_mount(read("vault.static_credentials", "Get a username and its rotated password")),
         read("vault.lease", "Look up a lease").accepts(Json("Parameters"), "Fields: `lease_id`"),
         read("vault.lease_mounts", "List the mounts that have leases"),
@@ -101,6 +106,23 @@ fn vault() -> Vec<Operation> {
         revoke("vault.revoke_lease", "Revoke a lease", "Fields: `lease_id`, `sync`"),
         revoke("vault.revoke_lease_by_path", "Revoke the specified lease", "Fields: `sync`"),
         revoke("vault.revoke_leases", "Revoke the leases under a prefix", "Fields: `sync`"),
+        read("vault.renew_lease_by_path", "Renew the specified lease")
+            .accepts(Json("Parameters"), "Fields: `increment`"),
+        read("vault.legacy_renew", "Renew a lease (legacy path)")
+            .accepts(Json("Parameters"), "Fields: `lease_id`, `increment`"),
+        read("vault.legacy_renew_by_path", "Renew the specified lease (legacy path)")
+            .accepts(Json("Parameters"), "Fields: `increment`"),
+        revoke("vault.legacy_revoke", "Revoke a lease (legacy path)", "Fields: `lease_id`, `sync`"),
+        revoke(
+            "vault.legacy_revoke_by_path",
+            "Revoke the specified lease (legacy path)",
+            "Fields: `sync`",
+        ),
+        revoke(
+            "vault.legacy_revoke_prefix",
+            "Revoke the leases under a prefix (legacy path)",
+            "Fields: `sync`",
+        ),
     ]
 }
 

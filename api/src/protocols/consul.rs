@@ -61,7 +61,10 @@ impl Protocol for Consul {
     }
 
     fn fallback(&self, path: &str, headers: &HeaderMap) -> Option<(&'static Route, Auth)> {
-        let is_own = path::split(path).first() == Some(&"v1");
+        let segments = path::split(path);
+        // Only Vault has these two.
+        let is_own =
+            segments.first() == Some(&"v1") && !matches!(segments.get(1), Some(&("sys" | "auth")));
         (is_own && !headers.contains_key("x-vault-request")).then_some((&UNKNOWN, Auth::Open))
     }
 }

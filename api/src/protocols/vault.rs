@@ -144,6 +144,18 @@ pub(super) static ROUTES: &[Route] = &[
         => routes::vault::leases::revoke),
     route!(POST "/v1/sys/leases/revoke-prefix/*id", Token Write, "lease" "revoke", "vault.revoke_leases"
         => routes::vault::leases::revoke_prefix),
+    route!(POST "/v1/sys/leases/renew/*id", Token Write, "lease" "renew", "vault.renew_lease_by_path"
+        => routes::vault::leases::renew),
+    route!(POST "/v1/sys/renew", Token Write, "lease" "renew", "vault.legacy_renew"
+        => routes::vault::leases::renew),
+    route!(POST "/v1/sys/renew/*id", Token Write, "lease" "renew", "vault.legacy_renew_by_path"
+        => routes::vault::leases::renew),
+    route!(POST "/v1/sys/revoke", Token Write, "lease" "revoke", "vault.legacy_revoke"
+        => routes::vault::leases::revoke),
+    route!(POST "/v1/sys/revoke/*id", Token Write, "lease" "revoke", "vault.legacy_revoke_by_path"
+        => routes::vault::leases::revoke),
+    route!(POST "/v1/sys/revoke-prefix/*id", Token Write, "lease" "revoke", "vault.legacy_revoke_prefix"
+        => routes::vault::leases::revoke_prefix),
     route!(GET "/v1/auth/token/lookup-self", Token Read BestEffort, "authn" "show", "vault.token"
         => routes::vault::token::show),
     route!(POST "/v1/auth/token/renew-self", Token ExternalEffect BestEffort, "authn" "renew",

@@ -124,3 +124,28 @@ async fn vault_clients_can_revoke_the_lease_id_that_they_receive() {
     let path = format!("/v1/sys/leases/revoke/{}", issued["lease_id"].as_str().unwrap());
     assert_eq!(server.send(&Method::PUT, &path, &headers, "").await.status, 204);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn vault_clients_can_shorten_the_ttl_but_not_extend_it() {
+    let (server, sts) = start().await;
+    let long = "- !variable {id: data/dynamic/aws/long, annotations: \
+        {dynamic/issuer: aws, dynamic/method: federation-token, dynamic/ttl: 1800}}";
+    server.load_policy("demo", long).await;
+    let key = format!("admin:{}", server.api_key("demo/admin"));
+    let token = format!("key.{}", base64::encode_url(key.as_bytes()));
+    let headers = [("x-vault-token", token.as_str())];
+    for (method, path, body, ttl, is_capped) in [
+        (Method::PUT, "sts/long", "null", 1800, false),
+        (Method::PUT, "sts/long", r#"{"ttl":"15m"}"#, 900, false),
+        (Method::GET, "creds/long?ttl=1000", "", 1000, false),
+        (Method::PUT, "sts/long", r#"{"ttl":"1h"}"#, 1800, true),
+    ] {
+        let issued = server.send(&method, &format!("/v1/aws/{path}"), &headers, body).await.json();
+        assert_eq!(issued["lease_duration"], ttl, "{issued}");
+        assert_eq!(issued["warnings"].is_array(), is_capped, "{issued}");
+    }
+    for body in [r#"{"ttl":899}"#, r#"{"ttl":"soon"}"#] {
+        assert_eq!(server.send(&Method::PUT, "/v1/aws/sts/long", &headers, body).await.status, 400);
+    }
+    assert_eq!(sts.request_count(), 4);
+}

@@ -245,3 +245,13 @@ async fn read_only_follower_warns_that_it_cannot_extend_a_token() {
     let reply = fixture.post(&token, "token/renew-self", json!({})).await;
     assert!(reply.json()["warnings"][0].is_string());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn body_of_null_has_no_fields() {
+    let fixture = Fixture::new().await;
+    let token = fixture.log_in().await;
+    for (path, status) in [("renew-self", 200), ("create", 200), ("revoke-self", 204)] {
+        let reply = fixture.post(&token, &format!("token/{path}"), Value::Null).await;
+        assert_eq!(reply.status, status, "{path}: {}", reply.text());
+    }
+}

@@ -32,10 +32,10 @@ impl Drop for Fields {
 }
 
 impl Fields {
-    /// Reads the body; an empty one has no fields.
+    /// Reads the body; an empty one has no fields, and neither has `null`.
     pub(super) async fn take(call: &mut RequestContext) -> Result<Self, ApiError> {
         let body = call.take_body(BODY_BYTES_MAX).await?;
-        let values: Map<String, Value> = if body.iter().all(u8::is_ascii_whitespace) {
+        let values: Map<String, Value> = if has_no_fields(&body) {
             Map::new()
         } else {
             let text = conclave_domain::text::decode(&body).ok();
@@ -95,20 +95,28 @@ impl Fields {
 
     /// A duration: seconds, or as Go writes them, or days. Zero stands for the default.
     pub(super) fn duration(&self, name: &str) -> Result<Option<Duration>, ApiError> {
-        let Some(text) = self.text(name) else { return Ok(None) };
-        let seconds = text.parse().map(Duration::from_secs).ok();
-        let days = || {
-            let days: u64 = text.strip_suffix('d')?.parse().ok()?;
-            days.checked_mul(86_400).map(Duration::from_secs)
-        };
-        let parsed = seconds.or_else(|| duration::parse_go(&text)).or_else(days);
-        parsed.map(|parsed| (!parsed.is_zero()).then_some(parsed)).ok_or_else(|| {
-            refused(format!(
-                "{name} must be a number of seconds or a duration such as 72h, got {:?}",
-                &**text
-            ))
-        })
+        self.text(name).map_or(Ok(None), |text| parse_duration(name, &text))
     }
+}
+
+/// Go clients send `null` for a request without fields.
+pub(super) fn has_no_fields(body: &[u8]) -> bool {
+    matches!(body.trim_ascii(), b"" | b"null")
+}
+
+/// As [`Fields::duration`], for any text.
+pub(super) fn parse_duration(name: &str, text: &str) -> Result<Option<Duration>, ApiError> {
+    let seconds = text.parse().map(Duration::from_secs).ok();
+    let days = || {
+        let days: u64 = text.strip_suffix('d')?.parse().ok()?;
+        days.checked_mul(86_400).map(Duration::from_secs)
+    };
+    let parsed = seconds.or_else(|| duration::parse_go(text)).or_else(days);
+    parsed.map(|parsed| (!parsed.is_zero()).then_some(parsed)).ok_or_else(|| {
+        refused(format!(
+            "{name} must be a number of seconds or a duration such as 72h, got {text:?}"
+        ))
+    })
 }
 
 /// The fields of a form. Repeated ones become a list, as in Vault.

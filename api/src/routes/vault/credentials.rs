@@ -1,6 +1,7 @@
 //! `/v1/{mount}/creds/{name}` and `sts`: new credentials. `static-creds`: those of a user whose password is rotated.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::Secret;
@@ -16,7 +17,7 @@ use conclave_domain::time::Timestamp;
 use http::StatusCode;
 use serde::Serialize;
 
-use super::body::{Fields, Frame, note_wrapping, refused};
+use super::body::{Fields, Frame, note_wrapping, parse_duration, refused};
 use crate::dynamic::{self, Issued, variable};
 use crate::routes::secrets::get::add_audit_event;
 
@@ -24,26 +25,39 @@ pub(crate) async fn issue(call: &mut RequestContext) -> Result<ApiResponse, ApiE
     let unknown = unknown_role(call);
     let id = variable::in_vault_path(call).ok_or_else(|| unknown.clone())?;
     add_audit_event(call, &id, None);
-    // No field is read, so each is reported or refused.
-    Fields::take(call).await?;
+    let fields = Fields::take(call).await?;
     if call.boolean("list")? {
         return Err(ApiError::MethodNotAllowed(
             "credentials cannot be listed; read this path instead".to_owned(),
         ));
     }
     let (services, is_sts) = (call.services.clone(), call.route.name.starts_with("vault.sts"));
-    call.with_view(|view, caller| {
+    let is_database = call.with_view(|view, caller| {
+        let is_database = variable::has_database_issuer(view.state, &id);
         let exists = rbac::is_visible(view.state, caller.as_subject(), &id)
             && variable::is_dynamic(&services.settings(), view.state, &id)
-            && !(is_sts && variable::has_database_issuer(view.state, &id));
-        exists.then_some(()).ok_or(unknown)
+            && !(is_sts && is_database);
+        exists.then_some(is_database).ok_or(unknown)
     })?;
-    match dynamic::issue_one(call, &id).await {
+    // A database user has no such field, so there it stays unread and is refused.
+    let ttl = if is_database { None } else { requested_ttl(call, &fields)? };
+    let issued = match ttl {
+        Some(ttl) => dynamic::issue_aws(call, &id, ttl).await.map(Some),
+        None => dynamic::issue_one(call, &id).await,
+    };
+    match issued {
         Ok(Some(issued)) => Ok(respond(call, &issued)),
         Ok(None) => Ok(ApiResponse::empty(StatusCode::NO_CONTENT)),
         Err(ApiError::IssuerRefused(text)) => Err(ApiError::Plain(StatusCode::BAD_GATEWAY, text)),
         Err(error) => Err(error),
     }
+}
+
+/// The shorter of the TTLs in the body and in the query.
+fn requested_ttl(call: &RequestContext, fields: &Fields) -> Result<Option<Duration>, ApiError> {
+    let in_query =
+        call.query.non_blank("ttl").map_or(Ok(None), |text| parse_duration("ttl", text))?;
+    Ok(in_query.into_iter().chain(fields.duration("ttl")?).min())
 }
 
 fn respond(call: &RequestContext, issued: &Issued) -> ApiResponse {

@@ -134,3 +134,11 @@ async fn reads_work_during_an_upgrade_and_writes_wait_for_it() {
     assert_eq!(json!([read["data"], read["metadata"]["version"]]), json!([{"allowed": "2"}, 1]));
     kv.refuses("admin", "PUT secret/data/mixed", r#"{"data":{"allowed":"3"}}"#, 503).await;
 }
+
+#[tokio::test]
+async fn unknown_system_path_has_a_json_error_without_any_header() {
+    let kv = Kv::start().await;
+    for request in ["GET sys/policies/acl", "GET auth/token/accessors"] {
+        assert!(kv.call_with(&[], request, "").await.is(404).json()["errors"][0].is_string());
+    }
+}

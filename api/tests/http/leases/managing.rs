@@ -164,3 +164,26 @@ async fn forgetting_sweeping_and_status_need_privileges_on_the_issuer() {
     assert_eq!(shop.server.audit_records().last().unwrap()["operation"], "forget");
     assert!(!shop.has_leases());
 }
+
+#[tokio::test]
+async fn legacy_paths_renew_and_revoke_leases() {
+    let shop = Shop::new().await;
+    let id = shop.take("app").await;
+    for (path, body, ttl) in [
+        (format!("leases/renew/{id}"), json!({"increment": 10}), 10),
+        (format!("renew/{id}"), Value::Null, 60),
+        ("renew".to_owned(), json!({"lease_id": id, "increment": 20}), 20),
+    ] {
+        let renewed = shop.send("app", &format!("PUT /v1/sys/{path}"), body).await.json();
+        assert_eq!(renewed["lease_duration"], ttl, "{renewed}");
+    }
+    let (second, _third) = (shop.take("app").await, shop.take("app").await);
+    for (path, body, left) in [
+        (format!("revoke/{id}"), json!({"sync": false}), 2),
+        ("revoke".to_owned(), json!({"lease_id": second, "sync": false}), 1),
+        ("revoke-prefix/database/creds".to_owned(), json!({"sync": false}), 0),
+    ] {
+        assert_eq!(shop.send("admin", &format!("PUT /v1/sys/{path}"), body).await.status, 202);
+        assert_eq!(shop.leases(Phase::Active).len(), left, "{path}");
+    }
+}

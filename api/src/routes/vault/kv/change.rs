@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::json::Object;
 use super::versions::SeenPath;
-use crate::routes::vault::body::refused;
+use crate::routes::vault::body::{has_no_fields, refused};
 
 const MERGE_PATCH: &str = "application/merge-patch+json";
 
@@ -52,7 +52,7 @@ pub(super) fn require_merge_patch(call: &RequestContext) -> Result<(), ApiError>
 pub(super) async fn take_json(call: &mut RequestContext) -> Result<Zeroizing<String>, ApiError> {
     let bytes_max = call.services.settings().body_bytes_max;
     let body = call.take_body(bytes_max).await?;
-    text::setting(if body.trim_ascii().is_empty() { b"{}" } else { &body })
+    text::setting(if has_no_fields(&body) { b"{}" } else { &body })
         .ok_or_else(|| refused("failed to parse JSON input: the request body is not valid UTF-8"))
 }
 
