@@ -90,6 +90,14 @@ fn vault() -> Vec<Operation> {
         status("vault.init", "Get the initialization status"),
         status("vault.seal_status", "Get the seal status"),
         answers(with_token("vault.mount", "Get the secrets engine mounted at a path")),
+        answers(with_token("vault.mounts", "List the mounts that the caller can use")),
+        answers(with_token(
+            "vault.mounts_by_class",
+            "List the caller's mounts in the field `secret`",
+        )),
+        answers(with_token("vault.listed_mount", "Get a mount that the caller can use")),
+        answers(with_token("vault.capabilities", "Get the caller's capabilities on paths"))
+            .accepts(Json("Parameters"), "Fields: `paths` or `path`"),
         answers(with_token("vault.token", "Look up the caller's token")),
         answers(with_token("vault.renew_token", "Renew the caller's token while it has a lease")),
         answers(with_token("vault.create_token", "Create a child of the caller's token"))

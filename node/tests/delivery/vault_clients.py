@@ -37,6 +37,10 @@ def reads_ordinary_variables_but_cannot_write_them(name):
     found = json.loads(machine.run(*kv, "get", "-format=json", "conjur/app/db"))
     assert found["data"] == {"password": "correct horse battery staple", "url": "db.example.com"}, found
     assert "db" in json.loads(machine.run(*kv, "list", "-format=json", "conjur/app"))
+    assert machine.run(program(name), "token", "capabilities", "conjur/app/db").strip() == "list, read"
+    mounts = json.loads(machine.run(program(name), "secrets", "list", "-format=json"))
+    assert mounts["conjur/"]["type"] == "kv", mounts
+    machine.run(program(name), "write", "-f", "auth/token/renew-self")
 
 
 def puts_patches_deletes_and_rolls_back(name):

@@ -302,6 +302,25 @@ pub fn few_folder_prefixes<'a>(
     Some(prefixes.collect())
 }
 
+/// Resources and folders that a subject's roles own or have a permission on, with duplicates. Each role contributes at
+/// most `count_max` of either sort.
+pub fn sample_of_reach<'a>(
+    state: &'a State,
+    subject: Subject<'_>,
+    count_max: usize,
+) -> impl Iterator<Item = &'a ResourceId> + use<'a> {
+    let roles: Vec<Handle> =
+        HeldRoles::of(state, subject).map(|roles| roles.iter().collect()).unwrap_or_default();
+    let sides = roles.into_iter().filter_map(move |role| state.slot(role).role_data.as_deref());
+    let handles = sides.flat_map(move |side| {
+        side.owned_resources
+            .iter()
+            .take(count_max)
+            .chain(side.permitted_resources.iter().take(count_max))
+    });
+    handles.map(move |handle| &state.slot(handle).id)
+}
+
 /// Whether any resource or folder is visible to a subject.
 pub fn sees_anything(state: &State, subject: Subject<'_>) -> bool {
     HeldRoles::of(state, subject).is_some_and(|roles| roles.reach_more_than(state, 0))

@@ -175,6 +175,20 @@ struct Framed<'a, T> {
 }
 
 impl Frame<'_> {
+    /// A response without secrets whose data is repeated at the top level, where older clients of `sys` look for it.
+    pub(super) fn around_and_beside(&self, call: &RequestContext, data: &Value) -> ApiResponse {
+        let warnings = Some(call.warnings()).filter(|warnings| !warnings.is_empty());
+        let framed =
+            Framed { request_id: &call.request_id, frame: self, data, wrap_info: (), warnings };
+        let mut document = serde_json::json!(framed);
+        if let (Some(top), Some(fields)) = (document.as_object_mut(), data.as_object()) {
+            for (name, value) in fields {
+                top.entry(name.as_str()).or_insert_with(|| value.clone());
+            }
+        }
+        ApiResponse::json(&document)
+    }
+
     /// The response. The data is copied only into memory that is wiped.
     pub(super) fn around(&self, call: &RequestContext, data: &impl Serialize) -> ApiResponse {
         let warnings = Some(call.warnings()).filter(|warnings| !warnings.is_empty());

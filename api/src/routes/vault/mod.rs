@@ -3,6 +3,7 @@
 
 mod body;
 pub(crate) mod caller;
+pub(crate) mod capabilities;
 pub(crate) mod certificates;
 pub(crate) mod credentials;
 mod issued;
@@ -16,3 +17,4 @@ pub(crate) mod resolve;
 pub(crate) mod revoke;
 pub(crate) mod system;
 pub(crate) mod token;
+mod usable_mounts;

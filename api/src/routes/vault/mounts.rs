@@ -1,20 +1,23 @@
-//! `/v1/sys/internal/ui/mounts/PATH`: which engine is behind a path, as clients ask before they use it.
+//! `/v1/sys/mounts` and `/v1/sys/internal/ui/mounts`: describes the secrets engines.
 
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
+use conclave_domain::digest::{hex, sha256};
 use conclave_domain::id::AccountName;
 use conclave_domain::kv::{self, MountVersion};
 use conclave_domain::kv_types::KvPath;
 use conclave_domain::records::IssuerKey;
 use conclave_domain::state::State;
 use conclave_policy::dynamic::{DYNAMIC_PREFIX, ISSUER_ANNOTATION};
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
-use super::body::Frame;
+use super::body::{Frame, refused};
 use super::caller::denied;
 use super::resolve::{Engine, Mounted, is_ca, resolve};
+use super::usable_mounts;
 
+/// Tells any caller which engine is behind a path, as clients ask before they use it.
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let (account, path) =
         (call.account()?.clone(), call.params.identifier.take().unwrap_or_default());
@@ -22,16 +25,67 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let (name, kind, version) = found.ok_or_else(|| {
         denied("no secrets engine is mounted at this path; check the path, or add the annotation kv/version to its policy")
     })?;
-    let data = json!({
-        "path": format!("{name}/"),
+    let mut data = document(&account, name, kind, version);
+    data["path"] = json!(format!("{name}/"));
+    Ok(Frame::default().around(call, &data))
+}
+
+pub(crate) async fn list(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let mounts = usable(call).await?;
+    Ok(Frame::default().around_and_beside(call, &Value::Object(mounts)))
+}
+
+/// The list in the form of `sys/internal/ui/mounts`.
+pub(crate) async fn list_by_class(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let mounts = usable(call).await?;
+    Ok(Frame::default().around(call, &json!({ "secret": mounts, "auth": {} })))
+}
+
+/// One entry of the list.
+pub(crate) async fn show_listed(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
+    let path = call.params.identifier.take().unwrap_or_default();
+    let path = format!("{}/", path.trim_end_matches('/'));
+    // The Terraform provider recognizes a missing mount by the beginning of this text.
+    let mount = usable(call).await?.remove(&path).ok_or_else(|| {
+        refused(format!(
+            "No secret engine mount at {}; list the mounts with `vault secrets list`",
+            path.escape_debug()
+        ))
+    })?;
+    Ok(Frame::default().around_and_beside(call, &mount))
+}
+
+/// The mounts that the caller can use, by their paths.
+async fn usable(call: &mut RequestContext) -> Result<Map<String, Value>, ApiError> {
+    let (account, services) = (call.account()?.clone(), call.services.clone());
+    call.scan(|view, caller, budget| {
+        let mut mounts = Map::new();
+        for name in
+            usable_mounts::names(view.state, &services.settings(), caller.as_subject(), budget)?
+        {
+            budget.check()?;
+            let found = describe(view.state, &account, name).filter(|(found, ..)| *found == name);
+            if let Some((_, kind, version)) = found {
+                mounts.insert(format!("{name}/"), document(&account, name, kind, version));
+            }
+        }
+        Ok(mounts)
+    })
+    .await
+}
+
+fn document(account: &AccountName, name: &str, kind: &str, version: Option<&str>) -> Value {
+    let digest = sha256(format!("{account}:{name}").as_bytes());
+    json!({
         "type": kind,
+        "accessor": format!("{kind}_{}", hex(&digest[..4])),
         "options": version.map(|version| json!({ "version": version })),
         "local": false,
         "seal_wrap": false,
+        "external_entropy_access": false,
         "description": "",
-        "config": { "default_lease_ttl": 0, "max_lease_ttl": 0 },
-    });
-    Ok(Frame::default().around(call, &data))
+        "config": { "default_lease_ttl": 0, "max_lease_ttl": 0, "force_no_cache": false },
+    })
 }
 
 /// The name, type and version of the mount.

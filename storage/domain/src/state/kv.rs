@@ -39,6 +39,11 @@ impl State {
             .any(|key| !key.contains('/'))
     }
 
+    /// The policies of all accounts that have the annotation of a mount, sorted. It may be invalid or have no effect.
+    pub fn kv_mount_policies(&self) -> impl Iterator<Item = &ResourceId> {
+        self.kv_mounts.iter()
+    }
+
     pub(crate) fn uses_kv(&self) -> bool {
         !self.kv_mounts.is_empty() || !self.kv_histories.is_empty()
     }

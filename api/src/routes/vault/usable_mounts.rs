@@ -1,0 +1,84 @@
+//! Finds the mounts in which a caller has a privilege, without reading their secrets.
+
+use std::collections::BTreeSet;
+
+use conclave_api_core::settings::Settings;
+use conclave_domain::budget::{Budget, Exhausted};
+use conclave_domain::id::ResourceKind;
+use conclave_domain::issuer::DYNAMIC_PREFIX;
+use conclave_domain::kv::{self, BUILT_IN_MOUNT};
+use conclave_domain::kv_types::KvPath;
+use conclave_domain::rbac::{Subject, is_allowed, is_visible, root_policy, sample_of_reach};
+use conclave_domain::state::State;
+
+use super::resolve::is_system_path;
+use crate::dynamic::variable::is_dynamic;
+
+/// Most permits of one role that are examined. A role with more has usually received them for the keys of one mount.
+const PERMITS_MAX: usize = 1000;
+
+/// The names. A mount with a shorter name can hide one of them.
+pub(super) fn names<'a>(
+    state: &'a State,
+    settings: &Settings,
+    caller: Subject<'_>,
+    budget: Budget<'_>,
+) -> Result<BTreeSet<&'a str>, Exhausted> {
+    let account = caller.role.account();
+    let mut names = key_value_mounts(state, caller, budget)?;
+    for (id, _) in state.resources(Some(account), Some(ResourceKind::Webservice)) {
+        budget.check()?;
+        let ca = id.identifier().strip_prefix("conjur/").and_then(|rest| {
+            rest.strip_suffix("/ca").or_else(|| rest.rsplit_once("/ca/").map(|(ca, _)| ca))
+        });
+        names.extend(ca.filter(|_| is_visible(state, caller, id)));
+    }
+    for id in state.variables_from(account, DYNAMIC_PREFIX) {
+        budget.check()?;
+        let Some(path) = id.identifier().strip_prefix(DYNAMIC_PREFIX) else { break };
+        if is_dynamic(settings, state, id) && is_allowed(state, caller, "execute", id) {
+            names.extend(path.rsplit_once('/').map(|(mount, _)| mount));
+        }
+    }
+    for id in state.resources_with_rotator().filter(|id| id.account() == account) {
+        budget.check()?;
+        let role = id.identifier().strip_suffix("/password");
+        let mount = role.and_then(|role| role.rsplit_once('/')).map(|(mount, _)| mount);
+        names.extend(mount.filter(|_| is_allowed(state, caller, "execute", id)));
+    }
+    names.retain(|name| !is_system_path(name));
+    Ok(names)
+}
+
+fn key_value_mounts<'a>(
+    state: &'a State,
+    caller: Subject<'_>,
+    budget: Budget<'_>,
+) -> Result<BTreeSet<&'a str>, Exhausted> {
+    let account = caller.role.account();
+    let kinds = [ResourceKind::Variable, ResourceKind::Folder, ResourceKind::Policy];
+    let mut reached: BTreeSet<&str> = BTreeSet::new();
+    for id in sample_of_reach(state, caller, PERMITS_MAX) {
+        budget.check()?;
+        if id.account() == account && kinds.contains(&id.kind()) {
+            reached.insert(id.identifier());
+        }
+    }
+    let mut names = BTreeSet::new();
+    if !reached.is_empty() || is_visible(state, caller, &root_policy(account)) {
+        names.insert(BUILT_IN_MOUNT);
+    }
+    for policy in state.kv_mount_policies().filter(|id| id.account() == account) {
+        budget.check()?;
+        let name = policy.identifier();
+        let Ok(path) = KvPath::new(account, name) else { continue };
+        let prefix = format!("{name}/");
+        if reached.range(prefix.as_str()..).next().is_some_and(|id| id.starts_with(&prefix))
+            || is_visible(state, caller, &path.folder())
+            || kv::may_add_keys(state, caller, &path)
+        {
+            names.insert(name);
+        }
+    }
+    Ok(names)
+}
