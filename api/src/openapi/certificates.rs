@@ -99,7 +99,10 @@ fn vault() -> Vec<Operation> {
         answers(with_token("vault.capabilities", "Get the caller's capabilities on paths"))
             .accepts(Json("Parameters"), "Fields: `paths` or `path`"),
         answers(with_token("vault.token", "Look up the caller's token")),
-        answers(with_token("vault.renew_token", "Renew the caller's token while it has a lease")),
+        answers(with_token(
+            "vault.renew_token",
+            "Renew the caller's token if it is periodic or has a lease",
+        )),
         answers(with_token("vault.create_token", "Create a child of the caller's token"))
             .accepts(Json("Parameters"), "Fields: `ttl`, `explicit_max_ttl`"),
         answers(plain("vault.login_password", "Log in to the Vault API with a password"))

@@ -1,11 +1,12 @@
-//! Tokens of Vault's API: password logins, child tokens, and extension by leases.
+//! Tokens of Vault's API: password logins, child tokens, periodic tokens, and extension by leases.
 
 use std::time::Duration;
 
 use conclave_domain::command::{Actor, Command};
+use conclave_domain::effect::Row;
 use conclave_domain::feature_level;
 use conclave_domain::id::AccountName;
-use conclave_domain::lease_types::{LeaseCommand, LeaseId, LeaseState, Step};
+use conclave_domain::lease_types::{LeaseCommand, LeaseId, LeaseState, Step, TokenId};
 use conclave_domain::pki::acme::command::AcmeCommand;
 use conclave_domain::pki::command::CaCommand;
 use conclave_domain::time::Clock;
@@ -31,11 +32,15 @@ struct Fixture(TestServer);
 
 impl Fixture {
     async fn new() -> Self {
+        Self::at_level(feature_level::NEWEST).await
+    }
+
+    async fn at_level(level: u32) -> Self {
         let server = TestServer::with_settings(|settings| {
             settings.vault_token_seconds = 600;
             settings.request_time_max = Duration::from_mins(1);
         });
-        server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::NEWEST });
+        server.propose(Actor::Node, Command::RaiseLevel { level });
         server.load_policy("demo", ISSUER).await;
         server.load_policy("demo", POLICY).await;
         Self(server)
@@ -77,6 +82,29 @@ impl Fixture {
     async fn revoke(&self, token: &str) {
         let reply = self.post(token, "token/revoke-self", json!({})).await;
         assert_eq!(reply.status, StatusCode::NO_CONTENT);
+    }
+
+    async fn update_policy(&self, text: String) -> StatusCode {
+        self.0
+            .send_as("demo/admin", &Method::PATCH, "/policies/demo/policy/root", text)
+            .await
+            .status
+    }
+
+    async fn set_period(&self, value: &str) -> StatusCode {
+        self.update_policy(format!(
+            "- !host {{id: web, annotations: {{vault/token-period: '{value}'}}}}"
+        ))
+        .await
+    }
+
+    fn extended_tokens(&self) -> Vec<TokenId> {
+        let rows = self.0.state.read(|view| view.state.rows()).into_iter();
+        rows.filter_map(|row| {
+            let Row::TokenExtension(token, _) = row else { return None };
+            Some(token)
+        })
+        .collect()
     }
 
     fn lease_command(&self, command: LeaseCommand) -> Command {
@@ -254,4 +282,95 @@ async fn body_of_null_has_no_fields() {
         let reply = fixture.post(&token, &format!("token/{path}"), Value::Null).await;
         assert_eq!(reply.status, status, "{path}: {}", reply.text());
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn periodic_token_lives_while_it_is_renewed_and_reports_its_true_ttl() {
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.set_period("1000").await, 201);
+    let (token, abandoned) = (fixture.log_in().await, fixture.log_in().await);
+    let child = fixture.child(&token, json!({})).await;
+    for (token, ttl, period) in [(&token, 1000, json!(1000)), (&child, 600, Value::Null)] {
+        let found =
+            fixture.send(&Method::GET, token, "auth/token/lookup-self", String::new()).await.json();
+        assert_eq!(json!([found["data"]["ttl"], found["data"]["period"]]), json!([ttl, period]));
+    }
+    let index = fixture.0.state.applied_index();
+    assert_eq!(fixture.renew_after(59, &token).await, Some(941));
+    assert_eq!(fixture.renew_after(1, &child).await, Some(540));
+    assert_eq!(fixture.0.state.applied_index(), index);
+    assert_eq!(fixture.renew_after(0, &abandoned).await, Some(1000));
+    for seconds in [0, 999, 999, 60] {
+        assert_eq!(fixture.renew_after(seconds, &token).await, Some(1000));
+    }
+    assert_eq!(fixture.renew_after(0, &abandoned).await, None);
+    assert_eq!(fixture.extended_tokens().len(), 1);
+
+    let without_period =
+        fixture.0.send_as("demo/admin", &Method::PUT, "/policies/demo/policy/root", "- !host web");
+    assert_eq!(without_period.await.status, 201);
+    assert_eq!(fixture.renew_after(900, &token).await, Some(100));
+    assert_eq!(fixture.renew_after(100, &token).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn periodic_token_ends_with_the_credentials_of_its_role() {
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.set_period("100").await, 201);
+    let token = fixture.log_in().await;
+    assert_eq!(fixture.renew_after(50, &token).await, Some(100));
+    let rotate = "/authn/demo/api_key?role=host:web";
+    assert!(fixture.0.send_as("demo/admin", &Method::PUT, rotate, "").await.status.is_success());
+    assert_eq!(fixture.renew_after(50, &token).await, None);
+
+    assert_eq!(
+        fixture
+            .update_policy("- !user {id: alice, annotations: {vault/token-period: 100}}".into())
+            .await,
+        201
+    );
+    let key = json!({"password": fixture.0.api_key("demo/alice")});
+    let token = client_token(&fixture.post("", "userpass/login/alice", key).await);
+    assert_eq!(fixture.renew_after(50, &token).await, Some(100));
+    assert_eq!(fixture.update_policy("- !delete {record: !user alice}".into()).await, 201);
+    assert_eq!(fixture.renew_after(50, &token).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revocation_of_a_periodic_token_outlasts_extensions_before_and_after_it() {
+    const DAY: Duration = Duration::from_hours(24);
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.set_period("100").await, 201);
+    let (server, text) = (&fixture.0, fixture.log_in().await);
+    assert_eq!(fixture.renew_after(50, &text).await, Some(100));
+    let (token, now) = (fixture.extended_tokens()[0], server.clock.now());
+    let extension = |until| {
+        let command = fixture.lease_command(LeaseCommand::ExtendToken { token, until });
+        server.envelope(Actor::Role("demo:host:web".parse().unwrap()), command)
+    };
+    server.consensus.commit_first.lock().unwrap().push(extension(now.after(DAY)));
+    fixture.revoke(&text).await;
+    let _refused = server.consensus.commit(extension(now.after(DAY * 2)));
+    let until = server.state.read(|view| view.state.leases().token_extension(token));
+    assert_eq!(until, Some(now.after(DAY)));
+
+    server.clock.advance(Duration::from_hours(23));
+    let sweep = AcmeCommand::Sweep { account: AccountName::new("demo").unwrap() };
+    server.propose(Actor::Node, Command::ServiceCa(CaCommand::Acme(Box::new(sweep))));
+    assert_eq!(fixture.ttl(&text).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn period_must_be_valid_and_applies_after_the_upgrade() {
+    let fixture = Fixture::at_level(feature_level::VAULT_MIGRATION - 1).await;
+    for value in ["", "0", "1h", "2764801"] {
+        assert_eq!(fixture.set_period(value).await, 422, "{value}");
+    }
+    let group = "- !group {id: all, annotations: {vault/token-period: 60}}";
+    assert_eq!(fixture.update_policy(group.into()).await, 422);
+    assert_eq!(fixture.set_period("2764800").await, 201);
+    let token = fixture.log_in().await;
+    assert_eq!(fixture.renew_after(400, &token).await, Some(200));
+    fixture.0.propose(Actor::Node, Command::RaiseLevel { level: feature_level::VAULT_MIGRATION });
+    assert_eq!(fixture.renew_after(0, &token).await, Some(2_764_800));
 }

@@ -194,7 +194,7 @@ pub enum LeaseCommand {
     /// Records the leader's progress, one step for each lease. If a step no longer applies, the whole command is
     /// rejected with [`crate::outcome::Rejection::LeaseNotFound`], so that its audit records are always true.
     Advance(Vec<(LeaseId, Step)>),
-    /// Extends a token with which the actor obtained a lease that is still valid.
+    /// Extends a periodic token, or one with which the actor obtained a lease that is still valid.
     ExtendToken {
         /// The token.
         token: TokenId,

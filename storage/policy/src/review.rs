@@ -1,4 +1,4 @@
-//! Checks what a change does to dynamic variables, issuers and KV mounts, whichever route makes it.
+//! Checks what a change does to dynamic variables, issuers, KV mounts and token periods, whichever route makes it.
 //!
 //! Invariant: if a variable names an existing issuer, a role with `use` on that issuer has set its annotations. This
 //! is enforced even while dynamic secrets are disabled, since they may be enabled later or on another node. Only
@@ -12,7 +12,10 @@ use conclave_domain::event::Event;
 use conclave_domain::id::{ResourceId, ResourceKind};
 use conclave_domain::issuer::{DYNAMIC_PREFIX, ISSUERS_POLICY, issuer_key, issuer_policy};
 use conclave_domain::kv::{MountVersion, RESERVED_MOUNTS, VAULT_DELETION};
-use conclave_domain::lease::{DatabaseIssuer, InvalidAnnotation, check_deletions};
+use conclave_domain::lease::{
+    DatabaseIssuer, InvalidAnnotation, PERIOD_ANNOTATION, PERIOD_SECONDS_MAX, check_deletions,
+    parse_token_period,
+};
 use conclave_domain::outcome::reason::Reason;
 use conclave_domain::rbac::{Subject, may_restrict};
 use conclave_domain::records::IssuerKey;
@@ -38,6 +41,7 @@ pub struct Review<'a> {
     variables: BTreeSet<&'a ResourceId>,
     issuers: BTreeSet<IssuerKey>,
     mounts: BTreeSet<&'a ResourceId>,
+    periodic_roles: BTreeSet<&'a ResourceId>,
 }
 
 impl<'a> Review<'a> {
@@ -45,6 +49,7 @@ impl<'a> Review<'a> {
     pub fn new(before: &'a State, actor: Subject<'a>, changes: &'a [Event]) -> Self {
         let (mut variables, mut issuers, mut mounts) =
             (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut periodic_roles = BTreeSet::new();
         for change in changes {
             if let Event::AnnotationSet { resource, name, .. }
             | Event::AnnotationRemoved { resource, name } = change
@@ -59,6 +64,8 @@ impl<'a> Review<'a> {
                     && resource.kind() == ResourceKind::Policy
                 {
                     mounts.insert(resource);
+                } else if name == PERIOD_ANNOTATION {
+                    periodic_roles.insert(resource);
                 }
             } else if let Event::OwnerChanged { resource, .. } = change {
                 let issuer =
@@ -72,7 +79,17 @@ impl<'a> Review<'a> {
                 issuers.insert(key.clone());
             }
         }
-        Self { before, actor, changes, desired: None, is_strict: false, variables, issuers, mounts }
+        Self {
+            before,
+            actor,
+            changes,
+            desired: None,
+            is_strict: false,
+            variables,
+            issuers,
+            mounts,
+            periodic_roles,
+        }
     }
 
     pub(super) fn of_load(self, desired: &'a DesiredState, is_strict: bool) -> Self {
@@ -81,7 +98,10 @@ impl<'a> Review<'a> {
 
     /// Whether there is nothing to check, as for most changes.
     fn is_empty(&self) -> bool {
-        self.variables.is_empty() && self.issuers.is_empty() && self.mounts.is_empty()
+        self.variables.is_empty()
+            && self.issuers.is_empty()
+            && self.mounts.is_empty()
+            && self.periodic_roles.is_empty()
     }
 
     /// Checks the state that the events produce.
@@ -127,6 +147,10 @@ impl<'a> Review<'a> {
         }
         for id in &self.mounts {
             check_mount(after, id)
+                .map_err(|error| self.locate(id, InvalidRecord::annotation(id, &error)))?;
+        }
+        for id in &self.periodic_roles {
+            check_period(after, id)
                 .map_err(|error| self.locate(id, InvalidRecord::annotation(id, &error)))?;
         }
         for (key, id) in self.issuers.iter().filter_map(|key| Some((key, issuer_policy(key)?))) {
@@ -220,4 +244,25 @@ fn check_mount(state: &State, policy: &ResourceId) -> Result<(), InvalidAnnotati
         return Ok(());
     };
     Err(InvalidAnnotation { name: KV_ANNOTATION.to_owned(), problem: Reason::from_text(problem) })
+}
+
+/// On variables and policies, the annotation is custom metadata that an import has stored.
+fn check_period(state: &State, role: &ResourceId) -> Result<(), InvalidAnnotation> {
+    let Some(period) = state.annotation(role, PERIOD_ANNOTATION) else { return Ok(()) };
+    let problem = if matches!(role.kind(), ResourceKind::Group | ResourceKind::Layer) {
+        "is not inherited by members; add it to each host or user".to_owned()
+    } else if matches!(role.kind(), ResourceKind::Host | ResourceKind::User)
+        && parse_token_period(&period.value).is_none()
+    {
+        format!(
+            "is '{:.100}'; specify a number of seconds from 1 to {PERIOD_SECONDS_MAX}",
+            period.value
+        )
+    } else {
+        return Ok(());
+    };
+    Err(InvalidAnnotation {
+        name: PERIOD_ANNOTATION.to_owned(),
+        problem: Reason::from_text(problem),
+    })
 }

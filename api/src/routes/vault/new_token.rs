@@ -7,6 +7,8 @@ use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
 use conclave_domain::digest::hex;
 use conclave_domain::id::RoleId;
+use conclave_domain::lease::{PERIOD_ANNOTATION, token_period};
+use conclave_domain::state::State;
 use serde_json::{Value, json};
 
 use super::body::login_answer;
@@ -19,7 +21,28 @@ pub(super) fn ttl_seconds(call: &RequestContext) -> i64 {
     call.services.settings().vault_token_seconds.into()
 }
 
-/// Responds with a token that is valid for `seconds`, and while the role keeps its API key.
+/// The period of a token from a login, in seconds. One with groups from an identity provider has none, because only
+/// a new login can confirm them.
+pub(super) fn period(state: &State, role: &RoleId, groups: &[RoleId]) -> Option<i64> {
+    token_period(state, role).filter(|_| groups.is_empty()).map(i64::from)
+}
+
+/// As [`period`], with a warning if the role's annotation is not applied.
+fn period_at_login(call: &mut RequestContext, role: &RoleId, groups: &[RoleId]) -> Option<i64> {
+    let version = call.version();
+    let state = version.view().state;
+    let found = period(state, role, groups);
+    if found.is_none() && state.annotation(role, PERIOD_ANNOTATION).is_some() {
+        call.warn(format!(
+            "the token is not periodic, because {PERIOD_ANNOTATION} requires a valid number of seconds, a login \
+             without groups from an identity provider, and a fully upgraded cluster"
+        ));
+    }
+    found
+}
+
+/// Responds with a token that is valid for `seconds`, and while the role keeps its API key. Unless it is a child, the
+/// role's period overrides `seconds`.
 pub(super) async fn issue(
     call: &mut RequestContext,
     role: &RoleId,
@@ -27,6 +50,10 @@ pub(super) async fn issue(
     restrictions: TokenRestrictions<'_>,
 ) -> Result<ApiResponse, ApiError> {
     call.refuse_ignored_protections()?;
+    let seconds = match restrictions.parents {
+        Some(_) => seconds,
+        None => period_at_login(call, role, restrictions.groups).unwrap_or(seconds),
+    };
     let version = call.version();
     let state = version.view().state;
     let found = state.account(role.account()).zip(state.credential(role));

@@ -7,7 +7,8 @@ use conclave_api_core::request::response::ApiResponse;
 use conclave_api_core::settings::TOKEN_SECONDS_MAX;
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
-use conclave_domain::lease_types::LeaseCommand;
+use conclave_domain::lease::{EXTENSIONS_MAX, has_room_for_extension};
+use conclave_domain::lease_types::{LeaseCommand, TokenId};
 use conclave_domain::pki::acme::command::AcmeCommand;
 use conclave_domain::pki::command::CaCommand;
 use conclave_domain::time::Timestamp;
@@ -20,19 +21,31 @@ use super::new_token::{self, describe, ttl_seconds};
 
 /// Most tokens that a child descends from. It contains the id of each.
 const PARENTS_MAX: usize = 8;
+/// A periodic token is extended if that gains this long, or a tenth of its period.
+const PERIOD_SLACK_SECONDS: i64 = 60;
 
 /// When the token expires, in seconds; `None` for one with an API key, which does not.
 fn expires_at(caller: &VerifiedToken) -> Option<i64> {
     caller.revocation_id.is_some().then_some(caller.expires_at)
 }
 
+/// The period of the caller's token, in seconds.
+fn period(call: &mut RequestContext) -> Result<Option<i64>, ApiError> {
+    call.with_view(|view, caller| {
+        Ok(caller
+            .extension_id()
+            .and_then(|_| new_token::period(view.state, &caller.role, &caller.groups)))
+    })
+}
+
 pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     let caller = call.caller()?.clone();
+    let period = period(call)?;
     let token = token(call).unwrap_or_default();
     let ends = expires_at(&caller);
     let left = ends.map_or(0, |ends| (ends - call.now.seconds()).max(0));
     let login = caller.role.to_login();
-    let data = json!({
+    let mut data = json!({
         "accessor": "",
         "creation_time": caller.issued_at,
         "creation_ttl": ends.map_or(0, |_| caller.signed_expires_at - caller.issued_at),
@@ -50,6 +63,9 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
         "ttl": left,
         "type": "batch",
     });
+    if let Some(period) = period {
+        data["period"] = json!(period);
+    }
     Ok(answer(call, &data))
 }
 
@@ -86,7 +102,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
     new_token::issue(call, &parent.role, seconds.max(1).min(seconds_max), restrictions).await
 }
 
-/// Extends the token if its leases need it, and returns the time that is left.
+/// Extends the token if it is periodic or its leases need it, and returns the time that is left.
 pub(crate) async fn renew(call: &mut RequestContext) -> Result<ApiResponse, ApiError> {
     // No field is read, so `increment` is reported as ignored.
     Fields::take(call).await?;
@@ -102,14 +118,9 @@ pub(crate) async fn renew(call: &mut RequestContext) -> Result<ApiResponse, ApiE
 
 /// Writes to the log only if an extension is due, so that other renewals need no leader.
 async fn extend(call: &mut RequestContext, caller: &VerifiedToken) -> Result<(), ApiError> {
-    let (now, ttl) = (call.now, ttl_seconds(call));
     let Some(token) = caller.extension_id() else { return Ok(()) };
-    let is_due = (caller.expires_at * 1000 - now.0) * 2 < ttl * 1000;
-    if !is_due
-        || !call.with_view(|view, _| Ok(view.state.leases().sustains(token, &caller.role, now)))?
-    {
-        return Ok(());
-    }
+    let Some(ttl) = due_ttl(call, caller, token)? else { return Ok(()) };
+    let now = call.now;
     if call.services.check_takes_writes().is_err() {
         call.warn("the token was not extended because this node is read-only; use a voter");
         return Ok(());
@@ -121,9 +132,34 @@ async fn extend(call: &mut RequestContext, caller: &VerifiedToken) -> Result<(),
     let command = LeaseCommand::ExtendToken { token, until };
     let command = Command::Lease { now: call.services.lease_port()?.now(), command };
     let request_id = call.command_id(&sha256(&token.0))?;
-    // If the last lease has ended meanwhile, the token keeps its expiry.
+    // If the period or the last lease has ended meanwhile, the token keeps its expiry.
     let _reply = call.propose(request_id, Actor::Role(caller.role.clone()), command).await?;
     call.wait_for_index(call.log_index).await
+}
+
+/// The TTL to which the token must be reset now, if any.
+fn due_ttl(
+    call: &mut RequestContext,
+    caller: &VerifiedToken,
+    token: TokenId,
+) -> Result<Option<i64>, ApiError> {
+    let (now, ttl) = (call.now, ttl_seconds(call));
+    if let Some(period) = period(call)? {
+        let gain = now.seconds() + period - caller.expires_at;
+        if gain < (period / 10).clamp(1, PERIOD_SLACK_SECONDS) {
+            return Ok(None);
+        }
+        if call.with_view(|view, _| Ok(has_room_for_extension(view.state, token, now)))? {
+            return Ok(Some(period));
+        }
+        call.warn(format!(
+            "the token's period was not applied because the cluster has {EXTENSIONS_MAX} extended \
+             tokens; log in again before the token expires"
+        ));
+    }
+    let is_due = (caller.expires_at * 1000 - now.0) * 2 < ttl * 1000
+        && call.with_view(|view, _| Ok(view.state.leases().sustains(token, &caller.role, now)))?;
+    Ok(is_due.then_some(ttl))
 }
 
 /// Invalidates the token and its children. That is impossible for a token that contains an API key.
@@ -136,7 +172,8 @@ pub(crate) async fn revoke(call: &mut RequestContext) -> Result<ApiResponse, Api
         )
     })?;
     let request_id = call.command_id(&sha256(&id.value))?;
-    // The revocation must outlast an extension that is committed after this request's view was taken.
+    // The revocation must outlast an extension that is committed after this request's view was taken. The log ensures
+    // that only from the feature level that has periodic tokens.
     let margin = caller.extension_id().map_or(0, |_| i64::from(TOKEN_SECONDS_MAX));
     let expires_at = Timestamp((caller.expires_at + margin) * 1000);
     let command = AcmeCommand::SpendToken { id, expires_at };

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::policy::{DatabaseIssuer, Terms, is_dynamic};
+use super::token_period::{has_room_for_extension, token_period};
 use super::user_name::UserName;
 use crate::feature_level;
 use crate::id::ResourceId;
@@ -14,6 +15,7 @@ use crate::lease_types::{
 };
 use crate::outcome::Rejection;
 use crate::outcome::reason;
+use crate::pki::acme::records::SpentId;
 use crate::rbac::{Subject, is_allowed, is_visible};
 use crate::records::{Credential, IssuerKey};
 use crate::state::State;
@@ -180,8 +182,18 @@ fn extend_token(
     until: Timestamp,
 ) -> Result<Vec<LeaseEvent>, Rejection> {
     let leases = state.leases();
-    if !leases.sustains(token, holder.role, now) {
+    let is_periodic = holder.groups.is_empty()
+        && token_period(state, holder.role).is_some()
+        && has_room_for_extension(state, token, now);
+    if !is_periodic && !leases.sustains(token, holder.role, now) {
         return Err(Rejection::LeaseNotFound);
+    }
+    // The token would be valid again once its revocation has expired.
+    let id = SpentId { account: holder.role.account().clone(), value: token.0 };
+    if state.feature_level() >= feature_level::VAULT_MIGRATION
+        && state.service_cas().acme().is_spent(&id)
+    {
+        return Err(Rejection::Unauthenticated);
     }
     let until = leases.token_extension(token).map_or(until, |promised| promised.max(until));
     let expired =

@@ -4,6 +4,7 @@
 mod consequences;
 mod decide;
 mod policy;
+mod token_period;
 mod user_name;
 
 pub use consequences::check_deletions;
@@ -15,5 +16,9 @@ pub use decide::{
 pub use policy::{
     DatabaseIssuer, Engine, ISSUER_VARIABLES, InvalidAnnotation, ROLES_ANNOTATION, TYPE_ANNOTATION,
     Terms, is_dynamic,
+};
+pub use token_period::{
+    EXTENSIONS_MAX, PERIOD_ANNOTATION, PERIOD_SECONDS_MAX, has_room_for_extension,
+    parse_token_period, token_period,
 };
 pub use user_name::UserName;

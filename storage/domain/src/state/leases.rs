@@ -109,6 +109,10 @@ impl Leases {
         self.extensions.get(&token).copied()
     }
 
+    pub(crate) fn extension_count(&self) -> usize {
+        self.extensions_by_expiry.len()
+    }
+
     pub(crate) fn expired_extensions(&self, now: Timestamp) -> impl Iterator<Item = TokenId> {
         self.extensions_by_expiry
             .iter()

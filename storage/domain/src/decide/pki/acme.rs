@@ -6,6 +6,7 @@ use crate::command::Actor;
 use crate::event::Event;
 use crate::feature_level;
 use crate::id::{AccountName, RoleId};
+use crate::lease_types::TokenId;
 use crate::outcome::Rejection;
 use crate::outcome::reason;
 use crate::pki::acme::command::{ACCOUNT_KEY, AcmeCommand, AcmeEvent, NONCE, Nonce, REPLACEMENT};
@@ -100,7 +101,14 @@ impl CaDecision<'_> {
                 Ok(vec![spent, event(AcmeEvent::OrderSet { id: id.clone(), order })])
             }
             AcmeCommand::SpendToken { id, expires_at } => {
-                let (id, expires_at) = (id.clone(), *expires_at);
+                // A revocation outlasts an extension that its proposer has not seen.
+                let extended = self
+                    .state
+                    .leases()
+                    .token_extension(TokenId(id.value))
+                    .filter(|_| self.state.feature_level() >= feature_level::VAULT_MIGRATION);
+                let expires_at = extended.map_or(*expires_at, |until| until.max(*expires_at));
+                let id = id.clone();
                 Ok(vec![event(AcmeEvent::Spent { id, expires_at })])
             }
             AcmeCommand::Sweep { account } => {

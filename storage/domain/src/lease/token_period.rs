@@ -1,0 +1,33 @@
+//! Periodic tokens, which can be extended without a lease.
+
+use crate::feature_level::VAULT_MIGRATION;
+use crate::id::RoleId;
+use crate::lease_types::TokenId;
+use crate::state::State;
+use crate::time::Timestamp;
+
+/// The annotation of a host or user that makes its Vault tokens periodic.
+pub const PERIOD_ANNOTATION: &str = "vault/token-period";
+/// The longest period in seconds: 32 days, which is Vault's default limit.
+pub const PERIOD_SECONDS_MAX: u32 = 32 * 86_400;
+/// With this many unexpired extensions in the cluster, no further token is extended because of its period.
+pub const EXTENSIONS_MAX: usize = 250_000;
+
+/// Parses the value of [`PERIOD_ANNOTATION`].
+pub fn parse_token_period(text: &str) -> Option<u32> {
+    text.parse().ok().filter(|seconds| (1..=PERIOD_SECONDS_MAX).contains(seconds))
+}
+
+/// The period of a role's tokens in seconds, if it has a valid one and all members can apply it.
+pub fn token_period(state: &State, role: &RoleId) -> Option<u32> {
+    let seconds = parse_token_period(&state.annotation(role, PERIOD_ANNOTATION)?.value)?;
+    (state.feature_level() >= VAULT_MIGRATION).then_some(seconds)
+}
+
+/// Whether extending a periodic token stays within [`EXTENSIONS_MAX`]. An extension removes expired ones.
+pub fn has_room_for_extension(state: &State, token: TokenId, now: Timestamp) -> bool {
+    let leases = state.leases();
+    leases.extension_count() < EXTENSIONS_MAX
+        || leases.token_extension(token).is_some()
+        || leases.expired_extensions(now).next().is_some()
+}
