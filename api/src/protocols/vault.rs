@@ -130,13 +130,13 @@ pub(super) static ROUTES: &[Route] = &[
         => routes::vault::system::seal_status),
     route!(GET "/v1/sys/internal/ui/mounts/*id", Token Read BestEffort, "certificate" "show", "vault.mount"
         => routes::vault::mounts::show),
-    route!(GET "/v1/sys/internal/ui/mounts", Token Scan BestEffort, "list" "list", "vault.mounts_by_class"
+    route!(GET "/v1/sys/internal/ui/mounts", Token Read BestEffort, "list" "list", "vault.mounts_by_class"
         => routes::vault::mounts::list_by_class),
-    route!(GET "/v1/sys/mounts", Token Scan BestEffort, "list" "list", "vault.mounts"
+    route!(GET "/v1/sys/mounts", Token Read BestEffort, "list" "list", "vault.mounts"
         => routes::vault::mounts::list),
-    route!(GET "/v1/sys/mounts/*id", Token Scan BestEffort, "list" "list", "vault.listed_mount"
+    route!(GET "/v1/sys/mounts/*id", Token Read BestEffort, "list" "list", "vault.listed_mount"
         => routes::vault::mounts::show_listed),
-    route!(POST "/v1/sys/capabilities-self", Token Scan, "check" "check", "vault.capabilities"
+    route!(POST "/v1/sys/capabilities-self", Token Read, "check" "check", "vault.capabilities"
         => routes::vault::capabilities::show),
     route!(POST "/v1/sys/leases/lookup", Token Read, "lease" "show", "vault.lease"
         => routes::vault::leases::show),

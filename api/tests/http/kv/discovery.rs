@@ -7,7 +7,7 @@ use super::fixture::{Kv, Status as _, permit};
 const ENGINES: &str = "
 - !host web
 - !webservice conjur/pki/ca
-- !webservice {id: conjur/pki/ca/web, annotations: {ca/allowed-names: web.example.com}}
+- !webservice {id: conjur/pki/ca/web, annotations: {ca/dns: web.example.com}}
 - !policy {id: conjur/issuers/shop, annotations: {issuer/type: postgresql, issuer/roles: rw}}
 - !variable static/app/username
 - !variable {id: static/app/password, annotations: {rotation/rotator: postgresql/password, rotation/ttl: P1D}}
