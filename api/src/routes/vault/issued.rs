@@ -3,6 +3,7 @@
 use conclave_api_core::error::ApiError;
 use conclave_api_core::pki::port::IssueResult;
 use conclave_domain::ca_policy::profile::KeyType;
+use conclave_x509::{Certificate, file};
 use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
@@ -15,11 +16,12 @@ enum Encoding {
     Der,
 }
 
-/// The fields `format` and `private_key_format` of a request.
+/// The fields `format`, `private_key_format` and `remove_roots_from_chain` of a request.
 #[derive(Clone, Copy)]
 pub(super) struct Format {
     encoding: Encoding,
     is_pkcs8: bool,
+    omits_roots: bool,
 }
 
 impl Format {
@@ -44,7 +46,7 @@ impl Format {
                 )));
             }
         };
-        Ok(Self { encoding, is_pkcs8 })
+        Ok(Self { encoding, is_pkcs8, omits_roots: fields.flag("remove_roots_from_chain") })
     }
 
     fn encode(self, pem: &str) -> String {
@@ -54,6 +56,10 @@ impl Format {
             pem.trim_end().to_owned()
         }
     }
+}
+
+fn is_root(pem: &str) -> bool {
+    file::certificates(pem.as_bytes()).is_ok_and(|all| all.iter().all(Certificate::is_self_signed))
 }
 
 /// The `data` of the response. No other field may contain PEM, because some clients collect all of it.
@@ -80,7 +86,11 @@ pub(super) fn document(issued: &IssueResult, format: Format) -> Result<Value, Ap
     bundle.extend(above.iter().filter(|_| is_bundle).cloned());
     data.insert("certificate".to_owned(), bundle.join("\n").into());
     data.insert("issuing_ca".to_owned(), above.first().cloned().into());
-    data.insert("ca_chain".to_owned(), above.into());
+    let listed = issued.chain.iter().filter(|pem| !(format.omits_roots && is_root(pem)));
+    let ca_chain: Vec<String> = listed.map(|pem| format.encode(pem)).collect();
+    if !ca_chain.is_empty() {
+        data.insert("ca_chain".to_owned(), ca_chain.into());
+    }
     data.insert("serial_number".to_owned(), issued.serial.to_string().into());
     data.insert("expiration".to_owned(), issued.certificate.not_after.seconds().into());
     data.insert("not_before".to_owned(), issued.certificate.not_before.seconds().into());
