@@ -5,7 +5,7 @@ use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::digest::hex;
+use conclave_domain::digest::{hex, sha256};
 use conclave_domain::id::RoleId;
 use conclave_domain::lease::{PERIOD_ANNOTATION, token_period};
 use conclave_domain::state::State;
@@ -67,9 +67,13 @@ pub(super) async fn issue(
     let life = (call.now.seconds(), call.now.seconds() + seconds);
     let token =
         call.services.tokens.mint_restricted(&cipher, role, key, life, &restrictions).await?;
-    let mut auth = describe(&token.compact, role, seconds, restrictions.parents.is_some());
-    auth["accessor"] = json!(call.request_id);
+    let auth = describe(&token.compact, role, seconds, restrictions.parents.is_some());
     Ok(login_answer(call, &auth))
+}
+
+/// Names a token without disclosing it. Clients take a different accessor to mean a different token.
+pub(super) fn accessor(token: &str) -> String {
+    hex(&sha256(token.as_bytes())[..16])
 }
 
 /// The field `auth` of a response.
@@ -77,7 +81,7 @@ pub(super) fn describe(token: &str, role: &RoleId, seconds: i64, is_child: bool)
     let login = role.to_login();
     json!({
         "client_token": token,
-        "accessor": "",
+        "accessor": accessor(token),
         "policies": [login],
         "token_policies": [login],
         "identity_policies": null,

@@ -46,7 +46,7 @@ pub(crate) async fn show(call: &mut RequestContext) -> Result<ApiResponse, ApiEr
     let left = ends.map_or(0, |ends| (ends - call.now.seconds()).max(0));
     let login = caller.role.to_login();
     let mut data = json!({
-        "accessor": "",
+        "accessor": new_token::accessor(token),
         "creation_time": caller.issued_at,
         "creation_ttl": ends.map_or(0, |_| caller.signed_expires_at - caller.issued_at),
         "display_name": login,
