@@ -29,9 +29,18 @@ def encode(data):
 
 
 def jwt():
-    claims = {"iss": ISSUER, "aud": "conclave", "sub": "shop", "ref": "main", "exp": int(time.time()) + 600}
+    return sign({"iss": ISSUER, "aud": "conclave", "sub": "shop", "ref": "main", "exp": int(time.time()) + 600})
+
+
+def sign(claims):
     signed = ".".join(encode(json.dumps(part).encode()) for part in ({"alg": "RS256", "kid": "ci"}, claims))
     return f"{signed}.{encode(SIGNING_KEY.sign(signed.encode(), padding.PKCS1v15(), hashes.SHA256()))}"
+
+
+def public_keys():
+    modulus = SIGNING_KEY.public_key().public_numbers().n.to_bytes(256)
+    key = {"kty": "RSA", "kid": "ci", "e": "AQAB", "n": encode(modulus)}
+    return {"type": "jwks", "value": {"keys": [key]}}
 
 
 @functools.cache
@@ -62,11 +71,9 @@ def configure_authenticators():
   - !variable audience
   - !permit {{role: !host /shop, privileges: [read, authenticate], resource: !webservice }}
 """
-    modulus = SIGNING_KEY.public_key().public_numbers().n.to_bytes(256)
-    key = {"kty": "RSA", "kid": "ci", "e": "AQAB", "n": encode(modulus)}
     _, api_keys = set_up(URL, policy, {
         "conjur/authn-ldap/ldap/tls-ca-cert": (work / "ca.pem").read_text(),
-        "conjur/authn-jwt/jwt/public-keys": json.dumps({"type": "jwks", "value": {"keys": [key]}}),
+        "conjur/authn-jwt/jwt/public-keys": json.dumps(public_keys()),
         "conjur/authn-jwt/jwt/issuer": ISSUER,
         "conjur/authn-jwt/jwt/audience": "conclave",
     }, ["authn-ldap/ldap", "authn-jwt/jwt"])

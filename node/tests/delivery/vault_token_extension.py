@@ -1,10 +1,11 @@
 """Spring Cloud Vault and Vault Agent keep their database users for longer than the TTL of a token. Runs in a cluster of
-one voter."""
+one voter, which it shares, like its database, with the cases of `vault_operator.py`."""
 
 import os
 import subprocess
 import time
 
+import vault_operator
 from vault_page import DEADLINE_S, admin, deploy, example, log_in, spring, vault_agent
 
 # isort: split
@@ -50,7 +51,6 @@ def declare_secrets(database):
 
 
 def clients_keep_one_user_for_three_token_ttls_and_spring_revokes_it(database):
-    declare_secrets(database)
     shorten_tokens()
     properties = "".join(example("Spring Cloud Vault", "properties", index) for index in (0, 1)) + SPRING_TIMING
     with (
@@ -72,4 +72,8 @@ def clients_keep_one_user_for_three_token_ttls_and_spring_revokes_it(database):
 
 
 with databases.server("postgresql-15") as postgresql:
-    run_all([Case(clients_keep_one_user_for_three_token_ttls_and_spring_revokes_it, postgresql)])
+    declare_secrets(postgresql)
+    run_all([
+        *vault_operator.cases(postgresql),
+        Case(clients_keep_one_user_for_three_token_ttls_and_spring_revokes_it, postgresql),
+    ])

@@ -53,7 +53,7 @@ fn application_moves_from_openbao_with_the_migration_page() {
 }
 
 #[test]
-fn spring_and_vault_agent_keep_their_database_users_beyond_the_token_ttl() {
+fn spring_vault_agent_and_the_replayed_operator_keep_working_credentials() {
     run_in_cluster(1, 0, "vault_token_extension.py", &[]);
 }
 
