@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::ApiResponse;
-use conclave_domain::kv::has_value;
+use conclave_domain::kv::{self, has_value};
 use conclave_domain::kv_types::KvPath;
 use conclave_domain::rbac::is_visible;
+use http::StatusCode;
 use serde_json::json;
 
 use super::target::{Endpoint, Target, descendants, response};
@@ -55,6 +56,23 @@ pub(super) async fn show(
         }
         if names.is_empty() { Err(ApiError::NOT_FOUND) } else { Ok(json!({ "keys": names })) }
     });
-    let data = data.await?;
-    Ok(response(call, &data))
+    let data = data.await;
+    let is_empty = data.as_ref().is_err_and(|error| error.status() == StatusCode::NOT_FOUND);
+    // A writer has no other way to learn that a mount is empty, so this is not audited as a failure.
+    if is_empty && may_fill(call, prefix)? {
+        return Ok(ApiResponse::json(&json!({ "errors": [] })).status(StatusCode::NOT_FOUND));
+    }
+    Ok(response(call, &data?))
+}
+
+/// Whether the prefix is that of a whole mount to which the caller may add secrets.
+fn may_fill(call: &mut RequestContext, prefix: &str) -> Result<bool, ApiError> {
+    let Ok(path) = KvPath::new(call.account()?, prefix.trim_end_matches('/')) else {
+        return Ok(false);
+    };
+    call.with_view(|view, caller| {
+        let mount = kv::mount(view.state, path.account(), path.as_str());
+        Ok(mount.is_some_and(|mount| mount.name == path.as_str())
+            && kv::may_add_keys(view.state, caller.as_subject(), &path))
+    })
 }
