@@ -34,6 +34,7 @@ mod import;
 mod init;
 pub mod input;
 pub mod issue;
+mod kv_value;
 pub mod labels;
 mod ldap_sync;
 mod leases;

@@ -6,7 +6,6 @@ use std::convert::Infallible;
 use conclave_api_types::folders::Folder;
 use conclave_common::environment::is_set;
 use conclave_common::exit::{Exit, Failure};
-use serde_json::Value;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -16,6 +15,7 @@ use super::outage::Outage;
 use super::server::Server;
 use crate::batch::Secret;
 use crate::events::{EventStream, Subscription};
+use crate::kv_value::KvValue;
 use crate::output::print_note;
 use crate::session::Session;
 
@@ -120,7 +120,7 @@ impl<'a> Keys<'a> {
     fn name_keys(
         &self,
         layer: usize,
-        data: BTreeMap<String, Value>,
+        data: BTreeMap<String, KvValue>,
     ) -> Result<BTreeMap<String, Key>, Failure> {
         let (path, mut keys) = (&self.paths[layer], BTreeMap::<String, Key>::new());
         for (name, value) in data {
@@ -133,7 +133,7 @@ impl<'a> Keys<'a> {
                 );
                 return Err(Failure::new(Exit::Configuration, message));
             }
-            keys.insert(variable, Key { layer, name, value: into_secret(value) });
+            keys.insert(variable, Key { layer, name, value: value.to_bytes() });
         }
         Ok(keys)
     }
@@ -184,10 +184,6 @@ fn variable_name(key: &str, keeps_case: bool) -> String {
     } else {
         key.to_ascii_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_")
     }
-}
-
-fn into_secret(value: Value) -> Secret {
-    if let Value::String(text) = value { text } else { value.to_string() }.into_bytes().into()
 }
 
 /// Follows the event stream, because a conditional read cannot report a key that did not exist before.

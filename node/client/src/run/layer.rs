@@ -7,16 +7,16 @@ use conclave_common::exit::{Exit, Failure};
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 use super::server::Server;
 use crate::api::{ClientRequest, ClientResponse, escape_segment, parse_response};
+use crate::kv_value::KvValue;
 use crate::retry::Retry;
 
 /// The keys directly in a folder.
 #[derive(Default, Deserialize)]
 pub(super) struct Layer {
-    pub(super) data: BTreeMap<String, Value>,
+    pub(super) data: BTreeMap<String, KvValue>,
     pub(super) warnings: Option<Vec<String>>,
 }
 
