@@ -50,7 +50,8 @@ pub(crate) fn may_restore(state: &State, subject: Subject<'_>, id: &ResourceId) 
         && !controls_foreign_ca(state, subject, id)
 }
 
-pub(crate) fn is_valid_key(key: &str) -> bool {
+/// Whether a write can add a key with this name.
+pub fn is_valid_key(key: &str) -> bool {
     !matches!(key, "" | "." | "..") && !key.contains(['/', '\0']) && key.len() <= KEY_BYTES_MAX
 }
 

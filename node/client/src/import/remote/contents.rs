@@ -6,6 +6,7 @@ use std::fmt;
 use conclave_domain::records::{SECRET_VERSIONS_KEPT, Version};
 use zeroize::Zeroizing;
 
+use super::kv_model::KvMount;
 use crate::ids::FullId;
 use crate::import::values::{ValueEntry, Versions};
 
@@ -31,26 +32,8 @@ pub(super) struct Contents {
     pub(super) versions: BTreeMap<LocalId, Versions>,
     /// What has no counterpart in the copy, and why.
     pub(super) not_copied: Vec<String>,
-    /// The same values with their types, if the source is Vault.
+    /// The secrets, if the source is Vault.
     pub(super) mount: Option<KvMount>,
-}
-
-/// A key-value mount.
-pub(super) struct KvMount {
-    pub(super) name: String,
-    pub(super) is_versioned: bool,
-    pub(super) secrets: Vec<KvSecret>,
-}
-
-pub(super) type Fields = BTreeMap<String, serde_json::Value>;
-
-#[derive(Default)]
-pub(super) struct KvSecret {
-    /// Without the mount.
-    pub(super) path: String,
-    pub(super) fields: Fields,
-    /// Includes the current one. Empty if the mount has no versions.
-    pub(super) versions: BTreeMap<u32, Fields>,
 }
 
 /// A resource, which may also be a role.

@@ -1,49 +1,59 @@
-//! Makes the imported policy a key-value (KV) mount, and writes its secrets through the KV API. Unlike the route for
-//! single variables, that keeps types, empty values and the version numbers of whole secrets.
+//! Makes the imported policy a key-value (KV) mount, and determines who has access to its keys.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use conclave_api_types::folders::Folder;
-use conclave_common::exit::{Exit, Failure};
 use conclave_domain::kv::{RESERVED_MOUNTS, convention};
 use conclave_domain::state::KV_ANNOTATION;
-use futures::stream::{self, StreamExt};
-use reqwest::{Method, StatusCode};
-use serde::Deserialize as _;
-use serde_json::{Value, json};
-use zeroize::Zeroizing;
+use serde_json::json;
 
-use super::contents::{Contents, Fields, KvMount, KvSecret, LocalId, directories};
-use crate::api::{Caller, ClientRequest, ClientResponse, escape_segment, parse_response};
-use crate::import::send::{CHUNK_SIZE, IN_FLIGHT, ImportSummary};
-use crate::import::values::ValueEntry;
-use crate::lookup;
-use crate::progress::Progress;
-use crate::retry::Retry;
-use crate::session::Session;
+use super::contents::{Contents, LocalId, Record, directories};
+use super::kv_copies::is_copied;
+use super::kv_model::KvMount;
+use super::{kv_limits, kv_plain};
 
-/// Adds the mount's annotation. `None` if the source has no mount, or if the target cannot have it; then all values
-/// are copied as plain variables.
+const DELETION_ANNOTATION: &str = "kv/deletion";
+const VAULT_DELETION: &str = "vault";
+
+/// Adds the mount's annotations, and removes what it cannot store. `None` if the source has no mount, or if the
+/// target cannot have it; then all values are copied as plain variables.
 pub(super) fn declare_mount(source: &mut Contents, target: &Contents) -> Option<KvMount> {
-    let mount = source.mount.take()?;
+    let mut mount = source.mount.take()?;
     let version = version_of(&mount);
     let is_taken = |name: &&str| {
-        let policy = target.records.get(&LocalId::new("policy", name));
-        let found = policy.and_then(|policy| policy.annotations.get(KV_ANNOTATION));
+        let found = annotation(target, name, KV_ANNOTATION);
         RESERVED_MOUNTS.contains(name)
             || found.is_some_and(|found| *name != mount.name || found != version)
     };
-    if let Some(name) = directories(&mount.name).chain([mount.name.as_str()]).find(is_taken) {
+    let taken = directories(&mount.name).chain([mount.name.as_str()]).find(is_taken);
+    if let Some(name) = taken {
         source.not_copied.push(format!(
             "mount {}: the path {name} is reserved or belongs to a different mount, so the \
              secrets are imported as plain variables",
             mount.name
         ));
+        kv_limits::apply(&mut mount, &mut source.not_copied);
+        kv_plain::add_variables(source, &mount);
         return None;
     }
-    let policy = LocalId::new("policy", &mount.name);
-    source.records.get_mut(&policy)?.annotations.insert(KV_ANNOTATION.into(), version.into());
+    // The clients of an existing mount may rely on its way of deleting.
+    mount.has_vault_deletion = annotation(target, &mount.name, DELETION_ANNOTATION)
+        .map_or(!exists(&mount, target), |found| found == VAULT_DELETION);
+    kv_limits::apply(&mut mount, &mut source.not_copied);
+    let annotations =
+        &mut source.records.get_mut(&LocalId::new("policy", &mount.name))?.annotations;
+    annotations.insert(KV_ANNOTATION.into(), version.into());
+    if mount.has_vault_deletion {
+        annotations.insert(DELETION_ANNOTATION.into(), VAULT_DELETION.into());
+    }
     Some(mount)
+}
+
+pub(super) fn exists(mount: &KvMount, target: &Contents) -> bool {
+    annotation(target, &mount.name, KV_ANNOTATION).is_some()
+}
+
+fn annotation<'a>(target: &'a Contents, policy: &str, name: &str) -> Option<&'a str> {
+    target.records.get(&LocalId::new("policy", policy))?.annotations.get(name).map(String::as_str)
 }
 
 fn version_of(mount: &KvMount) -> &'static str {
@@ -54,12 +64,25 @@ fn version_of(mount: &KvMount) -> &'static str {
 pub(super) fn root_statement(mount: &KvMount, target: &Contents) -> Option<String> {
     let existing = target.records.get(&LocalId::new("policy", &mount.name));
     let (id, version) = (json!(mount.name), json!(version_of(mount)));
+    let annotations =
+        format!("{KV_ANNOTATION}: {version}, {DELETION_ANNOTATION}: {VAULT_DELETION}");
     existing
         .is_none_or(|record| record.policy == LocalId::root())
-        .then(|| format!("- !policy {{id: {id}, annotations: {{{KV_ANNOTATION}: {version}}}}}"))
+        .then(|| format!("- !policy {{id: {id}, annotations: {{{annotations}}}}}"))
 }
 
-/// The commands that give the mount's `readers` and `writers` groups access, since imported keys get no permits.
+pub(super) fn deletion_warning(mount: &KvMount) -> Option<String> {
+    (!mount.has_vault_deletion).then(|| {
+        format!(
+            "the mount {} does not delete secrets as Vault does, so deleted values remain readable; \
+             add the annotation `{DELETION_ANNOTATION}: {VAULT_DELETION}` to its policy with \
+             `conclave policy update`, and run the import again",
+            mount.name
+        )
+    })
+}
+
+/// The commands that give the mount's `readers` and `writers` groups access to all of its keys.
 pub(super) fn missing_grants(mount: &KvMount, target: &Contents) -> Vec<String> {
     let has_folder = |group: &LocalId| {
         target.relations.keys().any(|relation| {
@@ -77,7 +100,7 @@ pub(super) fn missing_grants(mount: &KvMount, target: &Contents) -> Vec<String> 
         .collect()
 }
 
-/// The variables of the mount that have been set in the target, but are not in the source.
+/// The variables that had a value before the policy became a mount, but are not in the source.
 pub(super) fn only_in_target(mount: &KvMount, source: &Contents, target: &Contents) -> Vec<String> {
     let prefix = format!("{}/", mount.name);
     let extra = target.records.iter().filter(|(id, record)| {
@@ -88,168 +111,52 @@ pub(super) fn only_in_target(mount: &KvMount, source: &Contents, target: &Conten
     extra.map(|(id, _)| id.to_string()).collect()
 }
 
-/// Writes those of `values` that are keys of the mount's secrets, and returns the others.
-pub(super) async fn write_secrets<'a>(
-    session: &mut Session,
-    mut mount: KvMount,
-    values: &'a [ValueEntry],
+/// Adds the records of the variables that the writes use, for the comparison. Returns a warning for each role that
+/// receives access to new variables, other than the mount itself.
+pub(super) fn add_key_records(
+    source: &mut Contents,
+    mount: &KvMount,
     target: &Contents,
-    summary: &mut ImportSummary,
-) -> Result<Vec<&'a ValueEntry>, Failure> {
-    let mut others: BTreeMap<_, _> = values.iter().map(|one| (&one.id.identifier, one)).collect();
-    for secret in &mut mount.secrets {
-        select(&mount.name, secret, &mut others, target);
-    }
-    mount.secrets.retain(|secret| !secret.fields.is_empty());
-    let mut progress = Progress::new("secrets", mount.secrets.len());
-    for chunk in mount.secrets.chunks(CHUNK_SIZE) {
-        session.renew().await?;
-        let writer = Writer { session, mount: &mount, target };
-        let mut outcomes = stream::iter(chunk)
-            .map(async |secret| (secret, writer.copy(secret).await))
-            .buffer_unordered(IN_FLIGHT);
-        while let Some((secret, outcome)) = outcomes.next().await {
-            match outcome {
-                Ok(true) => summary.values_set += secret.fields.len(),
-                Ok(false) => summary.values_equal += secret.fields.len(),
-                Err(failure) if failure.exit == Exit::Unavailable => return Err(failure),
-                Err(failure) => {
-                    summary.refused.push(format!("{}/{}: {failure}", mount.name, secret.path));
-                }
+) -> BTreeSet<String> {
+    let (own, mut warnings) = (LocalId::new("policy", &mount.name), BTreeSet::new());
+    for secret in mount.secrets.iter().filter(|secret| is_copied(mount, secret)) {
+        let keys: BTreeSet<_> = secret.readable().flat_map(|(_, fields)| fields.keys()).collect();
+        for key in keys {
+            let id = LocalId::new("variable", &format!("{}/{}/{key}", mount.name, secret.path));
+            let enclosing: Vec<LocalId> = directories(&id.identifier)
+                .take_while(|path| path.len() >= mount.name.len())
+                .map(|path| LocalId::new("policy", path))
+                .filter(|policy| *policy == own || target.records.contains_key(policy))
+                .collect();
+            let nearest = enclosing.first().unwrap_or(&own);
+            let existing = target.records.get(&id).map(|record| &record.owner);
+            if existing.is_none() {
+                warnings.extend(access_warnings(nearest, &own, target));
             }
-            progress.advance(1);
+            let owner = existing.filter(|owner| enclosing.contains(owner)).unwrap_or(nearest);
+            source.records.insert(id, Record::new(owner.clone(), own.clone()));
         }
     }
-    progress.finish();
-    Ok(others.into_values().collect())
+    warnings
 }
 
-/// Reduces a secret to the fields that it can take from `values`, and to the versions that its variables lack.
-fn select(
-    mount: &str,
-    secret: &mut KvSecret,
-    values: &mut BTreeMap<&String, &ValueEntry>,
-    target: &Contents,
-) {
-    let KvSecret { path, fields, versions } = secret;
-    let variable = |key: &str| LocalId::new("variable", &format!("{mount}/{path}/{key}"));
-    fields
-        .retain(|key, _| !key.contains('/') && values.remove(&variable(key).identifier).is_some());
-    let present = fields.keys().filter_map(|key| target.records.get(&variable(key)));
-    let newest = present.filter_map(|record| record.version_numbers.last()).max();
-    versions.retain(|number, old| {
-        old.retain(|key, _| fields.contains_key(key));
-        !old.is_empty() && Some(number) >= newest
-    });
-}
-
-struct Writer<'a> {
-    session: &'a Session,
-    mount: &'a KvMount,
-    target: &'a Contents,
-}
-
-impl Writer<'_> {
-    /// Returns whether anything was written.
-    async fn copy(&self, secret: &KvSecret) -> Result<bool, Failure> {
-        let (mut current, present) = self.read(&secret.path).await?;
-        let is_equal = secret.fields.iter().all(|(key, value)| present.get(key) == Some(value));
-        let missing = secret.versions.iter().filter(|(number, _)| **number > current);
-        let mut writes: Vec<_> = missing.map(|(number, fields)| (Some(*number), fields)).collect();
-        if writes.is_empty() && !is_equal {
-            writes.push((None, &secret.fields));
-        }
-        for &(number, fields) in &writes {
-            // A write replaces all keys, but an import deletes nothing.
-            let kept = present.iter().filter(|(key, _)| !secret.fields.contains_key(*key));
-            let data: BTreeMap<_, _> = kept.chain(fields).collect();
-            let body = if self.mount.is_versioned {
-                json!({ "data": data, "options": { "cas": current } })
-            } else {
-                json!(data)
-            };
-            let request = self
-                .request(Method::POST, "data", &secret.path)
-                .query_opt("as_version", number)
-                .body("application/json", Zeroizing::new(body.to_string().into_bytes()))
-                .retry(Retry::WithIdempotencyKey);
-            match self.send(request).await?.success() {
-                Ok(_) => current = number.unwrap_or(current),
-                // A rejected version must not leave an outdated one current. The comparison reports the gap.
-                Err(failure) if failure.exit == Exit::Refused && *fields != secret.fields => {}
-                Err(failure) => return Err(failure),
-            }
-        }
-        Ok(!writes.is_empty())
+/// About the roles that receive access to a key that is added to `policy`.
+fn access_warnings(policy: &LocalId, mount: &LocalId, target: &Contents) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if policy != mount {
+        warnings.push(format!("{policy} becomes the owner of the new keys below its path"));
     }
-
-    /// The current version of a path in Conclave, and its keys.
-    async fn read(&self, path: &str) -> Result<(u32, Fields), Failure> {
-        // Reading a path without values would be recorded as a failure in the audit trail.
-        if !self.may_have_values(path).await? {
-            return Ok((self.version_without_values(path).await?, Fields::new()));
+    for name in ["readers", "writers"] {
+        let group = LocalId::new("group", &format!("{}/{name}", policy.identifier));
+        if target.records.contains_key(&group)
+            && let Some((_, privileges)) = convention::parse(&group.identifier)
+        {
+            warnings.push(format!(
+                "{group} receives the privileges {} on the new keys of {policy}; to prevent this, \
+                 rename the group before the import",
+                privileges.join(", ")
+            ));
         }
-        let response = self.send(self.request(Method::GET, "data", path)).await?;
-        // The response for a deleted secret has its version too.
-        let body = if response.status == StatusCode::NOT_FOUND {
-            response.body
-        } else {
-            response.success()?
-        };
-        let document: Value = parse_response(&body)?;
-        if let Some(warning) = document["warnings"][0].as_str() {
-            let text = format!("the existing secret cannot be read completely: {warning}");
-            return Err(Failure::new(Exit::Refused, text));
-        }
-        let data = &document["data"];
-        let (version, fields) = if self.mount.is_versioned {
-            (&data["metadata"]["version"], &data["data"])
-        } else {
-            (&Value::Null, data)
-        };
-        Ok((
-            u32::deserialize(version).unwrap_or(0),
-            Fields::deserialize(fields).unwrap_or_default(),
-        ))
     }
-
-    async fn may_have_values(&self, path: &str) -> Result<bool, Failure> {
-        let folder = escape_segment(&format!("{}/{path}", self.mount.name));
-        let account = escape_segment(self.session.api.account());
-        let request = ClientRequest::new(Method::GET, format!("/folders/{account}/{folder}"));
-        let listing: Option<Folder> = lookup::find(self.session, request).await?;
-        Ok(listing.is_none_or(|folder| {
-            folder.count > folder.keys.len() || folder.keys.iter().any(|key| key.version.is_some())
-        }))
-    }
-
-    /// The version of a deleted secret, or 0 for a new one.
-    async fn version_without_values(&self, path: &str) -> Result<u32, Failure> {
-        let prefix = format!("{}/{path}/", self.mount.name);
-        let following = self.target.records.range(LocalId::new("variable", &prefix)..);
-        let had_values = following
-            .map_while(|(id, record)| Some((id.identifier.strip_prefix(&prefix)?, record)))
-            .any(|(key, record)| !key.contains('/') && !record.version_numbers.is_empty());
-        if !self.mount.is_versioned || !had_values {
-            return Ok(0);
-        }
-        let response = self.send(self.request(Method::GET, "metadata", path)).await?;
-        if response.status == StatusCode::NOT_FOUND {
-            return Ok(0);
-        }
-        let document: Value = parse_response(&response.success()?)?;
-        Ok(u32::deserialize(&document["data"]["current_version"]).unwrap_or(0))
-    }
-
-    fn request(&self, method: Method, endpoint: &str, path: &str) -> ClientRequest {
-        let infix = self.mount.is_versioned.then_some(endpoint);
-        let segments = self.mount.name.split('/').chain(infix).chain(path.split('/'));
-        let segments: Vec<_> = segments.map(escape_segment).collect();
-        ClientRequest::new(method, format!("/v1/{}", segments.join("/")))
-            .header("x-vault-namespace", self.session.api.account())
-    }
-
-    async fn send(&self, request: ClientRequest) -> Result<ClientResponse, Failure> {
-        self.session.api.send(Caller::Bearer(&self.session.token.to_base64()), request).await
-    }
+    warnings
 }

@@ -7,6 +7,12 @@ mod compare;
 mod conjur;
 mod contents;
 mod kv;
+mod kv_api;
+mod kv_copies;
+mod kv_limits;
+mod kv_model;
+mod kv_plain;
+mod kv_write;
 mod listing;
 mod placement;
 mod plan;
@@ -32,6 +38,7 @@ use crate::retry::IMPORT_WINDOW;
 use crate::session::Session;
 use compare::Stage;
 use contents::Contents;
+use kv_copies::Copies;
 use report::Report;
 pub(super) use schedules::resume;
 
@@ -101,6 +108,15 @@ pub(super) async fn import(
     planned.loads.extend(plan::amend("restricted_to of admin", admin.as_slice()));
     paused.retain(|id| contents.records.contains_key(id));
     let values = contents.take_values(&account);
+    let (mut warnings, mut copies, mut value_count) = (Vec::new(), Copies::default(), values.len());
+    if let Some(mount) = &mount {
+        value_count += mount.value_count();
+        warnings.extend(kv::deletion_warning(mount));
+        warnings.extend(kv::add_key_records(&mut contents, mount, &target));
+        if kv::exists(mount, &target) {
+            copies = Box::pin(kv_copies::read(&mut session, mount, &target)).await?;
+        }
+    }
     let records = contents.records.len();
     let mut report = Report {
         never_copied: if args.from_vault.is_some() {
@@ -113,16 +129,22 @@ pub(super) async fn import(
         paused: paused.iter().map(ToString::to_string).collect(),
         root_statement: mount.as_ref().and_then(|mount| kv::root_statement(mount, &target)),
         missing_grants: mount.iter().flat_map(|mount| kv::missing_grants(mount, &target)).collect(),
+        warnings,
     };
-    report
-        .only_here
-        .extend(mount.iter().flat_map(|mount| kv::only_in_target(mount, &contents, &target)));
+    if let Some(mount) = &mount {
+        report.only_here.extend(if kv::exists(mount, &target) {
+            copies.only_here(mount)
+        } else {
+            kv::only_in_target(mount, &contents, &target)
+        });
+        report.not_copied.extend(copies.conflicts(mount));
+    }
     let conflicts = compare::version_conflicts(&mut session, &target, &values, Stage::BeforeImport);
     report.not_copied.extend(conflicts.await?);
     report.print_notes();
     let is_refused = args.strict && !report.not_copied.is_empty();
     if is_check || is_refused {
-        let values = values.len();
+        let values = value_count;
         output.show(&report.added_to(json!({ "records": records, "values": values })), || {
             Text::line(format_args!("{records} records and {values} values can be copied"))
                 .then(report.last_line())
@@ -147,14 +169,15 @@ pub(super) async fn import(
             &mut summary,
         )
         .await?;
-        let plain = match mount {
-            Some(mount) => {
-                kv::write_secrets(&mut session, mount, &values, &target, &mut summary).await?
+        if let Some(mount) = &mount {
+            // Variables that existed before the mount are its secrets now.
+            if !kv::exists(mount, &target) {
+                copies = kv_copies::read(&mut session, mount, &target).await?;
             }
-            None => {
-                values.iter().filter(|one| !complete.contains(one.id.identifier.as_str())).collect()
-            }
-        };
+            return kv_write::write_mount(&mut session, mount, &copies, &mut summary).await;
+        }
+        let plain =
+            values.iter().filter(|one| !complete.contains(one.id.identifier.as_str())).collect();
         set_values(&mut session, Path::new(url), plain, None, &mut summary).await
     };
     let sent = Box::pin(sent).await;
@@ -163,14 +186,18 @@ pub(super) async fn import(
 
     report.not_copied.extend_from_slice(&summary.refused);
     contents.records.extend(admin);
-    let differences = compare::differences(&mut session, &contents, &values).await?;
+    let mut differences = compare::differences(&mut session, &contents, &values).await?;
+    if let Some(mount) = &mount {
+        let written = Box::pin(kv_copies::read(&mut session, mount, &target)).await?;
+        differences.extend(written.differences(mount));
+    }
     for difference in &differences {
         print_note(format_args!("differs: {difference}"));
     }
     let mut result = report.added_to(summary.to_json());
     result["differences"] = json!(differences);
     output.show(&result, || {
-        let (sent, values, count) = (summary.to_text(), values.len(), differences.len());
+        let (sent, values, count) = (summary.to_text(), value_count, differences.len());
         Text::line(sent)
             .then(format_args!(
                 "Compared {records} records and {values} values: {count} differences."

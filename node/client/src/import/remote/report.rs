@@ -14,6 +14,7 @@ pub(super) struct Report {
     /// What the root policy file needs for an imported mount.
     pub(super) root_statement: Option<String>,
     pub(super) missing_grants: Vec<String>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl Report {
@@ -22,7 +23,8 @@ impl Report {
         for (label, items) in [
             ("not copied", &self.not_copied),
             ("not in the source", &self.only_here),
-            ("group has no access to imported keys; to grant it, run", &self.missing_grants),
+            ("warning", &self.warnings),
+            ("group may lack access to some keys; to grant it, run", &self.missing_grants),
             ("schedule paused", &self.paused),
         ] {
             for item in items {
@@ -48,6 +50,7 @@ impl Report {
         result["paused"] = json!(self.paused);
         result["root_statement"] = json!(self.root_statement);
         result["missing_grants"] = json!(self.missing_grants);
+        result["warnings"] = json!(self.warnings);
         result
     }
 

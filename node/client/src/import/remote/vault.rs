@@ -1,38 +1,20 @@
-//! Reads a key-value mount of Vault, version 1 or 2. Each field becomes the variable `MOUNT/PATH/FIELD`.
+//! Reads a key-value mount of Vault, version 1 or 2.
 
-use std::collections::BTreeSet;
-
-use conclave_common::exit::{Context, Exit, Failure};
-use conclave_domain::records::Version;
+use conclave_common::exit::{Exit, Failure};
+use conclave_domain::records::{SECRET_VERSIONS_KEPT, Version};
 use futures::stream::{self, StreamExt};
 use reqwest::Method;
-use serde::Deserialize as _;
 use serde_json::Value;
-use zeroize::Zeroizing;
 
-use super::contents::{Contents, Fields, KvMount, KvSecret, LocalId, Record};
-use crate::api::{Caller, ClientRequest, HttpsClient, escape_segment, parse_response};
+use super::contents::{Contents, LocalId, Record};
+use super::kv_api::{Document, MountApi, Properties};
+use super::kv_model::{KvMount, KvSecret, Settings};
+use crate::api::{ClientResponse, HttpsClient, parse_response};
 use crate::import::send::IN_FLIGHT;
 use crate::progress::Progress;
 
-pub(super) const NEVER_COPIED: &str = "Vault's access policies, AppRoles and other authentication methods, and the \
-    settings cas_required, max_versions and delete_version_after";
-
-#[derive(Default)]
-struct Secret {
-    data: KvSecret,
-    custom_metadata: Value,
-    /// When Vault will delete the current version; empty for never.
-    deletion_time: String,
-    forbidden_versions: Vec<u32>,
-}
-
-struct Mount<'a> {
-    api: &'a HttpsClient,
-    token: &'a str,
-    namespace: Option<&'a str>,
-    name: &'a str,
-}
+pub(super) const NEVER_COPIED: &str = "Vault's access policies, AppRoles and other authentication methods; to \
+    convert them, use --write-policy";
 
 pub(super) async fn read(
     api: &HttpsClient,
@@ -40,31 +22,33 @@ pub(super) async fn read(
     namespace: Option<&str>,
     name: &str,
 ) -> Result<Contents, Failure> {
-    let mount = Mount { api, token, namespace, name };
-    let is_versioned = mount.is_versioned().await?;
-    let list_prefix = if is_versioned { "metadata/" } else { "" };
+    let mut source = MountApi { api, token, namespace, name, is_versioned: false };
+    let is_versioned = has_versions(&source).await?;
+    source.is_versioned = is_versioned;
     let mut contents = Contents::default();
     let policy = LocalId::new("policy", name);
-    contents.records.insert(policy.clone(), Record::new(LocalId::admin(), LocalId::root()));
+    contents.records.insert(policy, Record::new(LocalId::admin(), LocalId::root()));
+    let notes = &mut contents.not_copied;
 
-    let paths = mount.list(list_prefix, &mut contents.not_copied).await?;
+    let settings = if is_versioned {
+        settings_of(source.config().await, &format!("{name}/config"), notes)?
+    } else {
+        None
+    };
+    let paths = source.list(notes).await?;
     let mut progress = Progress::new("secrets", paths.len());
     let mut secrets = Vec::new();
-    // Deeper paths come first, so that the field `c` of `a/b` gets its variable before the field `b/c` of `a`.
-    let mut answers = stream::iter(paths.iter().rev())
-        .map(async |path| (path, mount.secret(path, is_versioned).await))
+    let mut responses = stream::iter(&paths)
+        .map(async |path| (path, Box::pin(read_secret(&source, path)).await))
         .buffered(IN_FLIGHT);
-    while let Some((path, answer)) = answers.next().await {
-        match answer {
-            Ok(secret) => {
-                add_fields(&mut contents, &policy, &secret);
-                secrets.push(secret.data);
-            }
-            Err(failure) if failure.exit == Exit::NotFound => {
-                contents.not_copied.push(format!("{name}/{path}: the secret is deleted"));
+    while let Some((path, response)) = responses.next().await {
+        match response {
+            Ok((secret, omissions)) => {
+                secrets.extend(secret);
+                notes.extend(omissions);
             }
             Err(failure) if failure.exit == Exit::Forbidden => {
-                contents.not_copied.push(format!("{name}/{path}: read permission denied"));
+                notes.push(format!("{name}/{path}: read permission denied"));
             }
             Err(failure) => return Err(failure),
         }
@@ -72,153 +56,104 @@ pub(super) async fn read(
     }
     progress.finish();
     // A token that has expired meanwhile is refused like one that lacks a right.
-    mount.is_versioned().await?;
-    contents.mount = Some(KvMount { name: name.to_owned(), is_versioned, secrets });
+    has_versions(&source).await?;
+    let name = name.to_owned();
+    contents.mount =
+        Some(KvMount { name, is_versioned, has_vault_deletion: false, settings, secrets });
     Ok(contents)
 }
 
-impl Mount<'_> {
-    async fn is_versioned(&self) -> Result<bool, Failure> {
-        let name = self.name;
-        let found = self.get(&format!("sys/internal/ui/mounts/{name}"), "").await;
-        let found = found.map_err(|failure| {
-            let fix = "check the mount, the namespace, the token and --source-cert-file";
-            Failure::new(failure.exit, format!("--mount {name}: {failure}; {fix}"))
-        })?;
-        // Reading from other kinds of mounts can create credentials.
-        if found["type"] != "kv" || found["path"] != format!("{name}/").as_str() {
-            let (path, kind) = (&found["path"], &found["type"]);
-            let text = format!(
-                "--mount {name} is in {path} of type {kind}; specify the path of a mount of type kv"
-            );
-            return Err(Failure::new(Exit::Usage, text));
-        }
-        Ok(found["options"]["version"] == "2")
+async fn has_versions(source: &MountApi<'_>) -> Result<bool, Failure> {
+    let name = source.name;
+    let request = source.request_to(Method::GET, &format!("sys/internal/ui/mounts/{name}"));
+    let body = source.send(request).await.and_then(ClientResponse::success);
+    let body = body.map_err(|failure| {
+        let fix = "check the mount, the namespace, the token and --source-cert-file";
+        Failure::new(failure.exit, format!("--mount {name}: {failure}; {fix}"))
+    })?;
+    let found = parse_response::<Document<Value>>(&body)?.data.unwrap_or_default();
+    // Reading from other kinds of mounts can create credentials.
+    if found["type"] != "kv" || found["path"] != format!("{name}/").as_str() {
+        let (path, kind) = (&found["path"], &found["type"]);
+        let text = format!(
+            "--mount {name} is in {path} of type {kind}; specify the path of a mount of type kv"
+        );
+        return Err(Failure::new(Exit::Usage, text));
     }
+    Ok(found["options"]["version"] == "2")
+}
 
-    async fn list(
-        &self,
-        prefix: &str,
-        not_copied: &mut Vec<String>,
-    ) -> Result<Vec<String>, Failure> {
-        let name = self.name;
-        let (mut directories, mut paths) = (vec![String::new()], Vec::new());
-        while let Some(directory) = directories.pop() {
-            let listed = match self.get(&format!("{name}/{prefix}{directory}"), "?list=true").await
-            {
-                Err(failure) if failure.exit == Exit::NotFound => continue,
-                Err(failure) if failure.exit == Exit::Forbidden && !directory.is_empty() => {
-                    not_copied.push(format!("{name}/{directory}: list permission denied"));
-                    continue;
-                }
-                listed => listed?,
-            };
-            for key in listed["keys"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-                let found = if key.ends_with('/') { &mut directories } else { &mut paths };
-                found.push(format!("{directory}{key}"));
+/// The secret, unless it no longer exists, and what it lacks.
+async fn read_secret(
+    source: &MountApi<'_>,
+    path: &str,
+) -> Result<(Option<KvSecret>, Vec<String>), Failure> {
+    let full_path = format!("{}/{path}", source.name);
+    let mut secret = KvSecret { path: path.to_owned(), ..KvSecret::default() };
+    let mut notes = Vec::new();
+    let mut fetched = Vec::from_iter(source.read(path, None).await?);
+    if source.is_versioned {
+        let metadata = source.metadata(path).await;
+        if let Ok(Some(found)) = &metadata {
+            secret.custom_metadata = found.custom_metadata.clone().unwrap_or_default();
+        }
+        secret.settings = settings_of(metadata, &full_path, &mut notes)?;
+    }
+    if fetched.is_empty() && secret.settings.is_none() {
+        return Ok((None, vec![format!("{full_path}: the secret is deleted")]));
+    }
+    let current = fetched.first().map_or(0, |one| one.metadata.version);
+    // One version more than Conclave keeps, so that the report shows whether any are left behind.
+    for number in Version(current).evicted().map_or(1, |oldest| oldest.0)..current {
+        match source.read(path, Some(number)).await {
+            Err(failure) if failure.exit == Exit::Forbidden => {
+                notes.push(format!("version {number} of {full_path}: read permission denied"));
             }
+            response => fetched.extend(response?),
         }
-        paths.sort();
-        Ok(paths)
     }
-
-    async fn secret(&self, path: &str, is_versioned: bool) -> Result<Secret, Failure> {
-        let mut secret = Secret::default();
-        path.clone_into(&mut secret.data.path);
-        if !is_versioned {
-            secret.data.fields = fields_of(self.get(&format!("{}/{path}", self.name), "").await?);
-            return Ok(secret);
-        }
-        let path = format!("{}/data/{path}", self.name);
-        let response = self.get(&path, "").await?;
-        let metadata = &response["metadata"];
-        let current = u32::deserialize(&metadata["version"])
-            .context(Exit::Failed, format!("invalid version number of {path}"))?;
-        secret.custom_metadata = metadata["custom_metadata"].clone();
-        secret.deletion_time = String::deserialize(&metadata["deletion_time"]).unwrap_or_default();
-        secret.data.fields = fields_of(data_of(response));
-        // One version more than Conclave keeps, so that the report shows whether any are left behind.
-        for number in Version(current).evicted().map_or(1, |oldest| oldest.0)..current {
-            match self.get(&path, &format!("?version={number}")).await {
-                Err(failure) if failure.exit == Exit::NotFound => {}
-                Err(failure) if failure.exit == Exit::Forbidden => {
-                    secret.forbidden_versions.push(number);
-                }
-                response => {
-                    secret.data.versions.insert(number, fields_of(data_of(response?)));
-                }
-            }
-        }
-        secret.data.versions.insert(current, secret.data.fields.clone());
-        Ok(secret)
-    }
-
-    async fn get(&self, path: &str, query: &str) -> Result<Value, Failure> {
-        let segments: Vec<String> = path.split('/').map(escape_segment).collect();
-        let mut request =
-            ClientRequest::new(Method::GET, format!("/v1/{}{query}", segments.join("/")));
-        if let Some(namespace) = self.namespace {
-            request = request.header("x-vault-namespace", namespace);
-        }
-        let body = self.api.send(Caller::Bearer(self.token), request).await?.success()?;
-        parse_response(&body).map(data_of)
-    }
-}
-
-fn data_of(mut response: Value) -> Value {
-    response.get_mut("data").map(Value::take).unwrap_or_default()
-}
-
-fn fields_of(data: Value) -> Fields {
-    Fields::deserialize(data).unwrap_or_default()
-}
-
-fn add_fields(contents: &mut Contents, policy: &LocalId, secret: &Secret) {
-    let KvSecret { path, fields, versions } = &secret.data;
-    let path = format!("{}/{path}", policy.identifier);
-    if !secret.deletion_time.is_empty() {
-        let time = &secret.deletion_time;
-        contents.not_copied.push(format!(
-            "expiry of {path} at {time}: Conclave keeps the secret until you delete it"
-        ));
-    }
-    for number in &secret.forbidden_versions {
-        contents.not_copied.push(format!("version {number} of {path}: read permission denied"));
-    }
-    let names: BTreeSet<_> = versions.values().flat_map(Fields::keys).collect();
-    for field in names.into_iter().filter(|name| !fields.contains_key(*name)) {
-        contents
-            .not_copied
-            .push(format!("field {field} of {path}: it exists only in previous versions"));
-    }
-    for (field, value) in fields {
-        let id = LocalId::new("variable", &format!("{path}/{field}"));
-        if contents.records.contains_key(&id) {
-            contents
-                .not_copied
-                .push(format!("field {field} of {path}: another field already maps to {id}"));
-            continue;
-        }
-        if field.contains('/') {
-            contents.not_copied.push(format!(
-                "name of field {field} of {path}: a key cannot contain `/`; read the value from {id}"
+    for one in fetched {
+        let (number, time) = (one.metadata.version, one.metadata.deletion_time);
+        if one.content.fields().is_some() && !time.is_empty() {
+            notes.push(format!(
+                "expiry of {full_path} at {time}: Conclave keeps version {number} until you delete it"
             ));
         }
-        let bytes = |value| Zeroizing::new(text_of(value).into_bytes());
-        contents.values.insert(id.clone(), bytes(value));
-        let old =
-            versions.iter().filter_map(|(number, old)| Some((*number, bytes(old.get(field)?))));
-        contents.versions.insert(id.clone(), old.collect());
-        let mut record = Record::new(policy.clone(), policy.clone());
-        // With a prefix, because annotations such as rotation/rotator have an effect.
-        for (name, value) in secret.custom_metadata.as_object().into_iter().flatten() {
-            record.annotations.insert(format!("vault/{name}"), text_of(value));
-        }
-        contents.records.insert(id, record);
+        // A token that cannot read the metadata endpoint still receives these.
+        secret.custom_metadata.extend(one.metadata.custom_metadata.unwrap_or_default());
+        secret.versions.insert(number, one.content);
     }
+    Ok((Some(secret), notes))
 }
 
-/// A string as it is, anything else as JSON.
-fn text_of(value: &Value) -> String {
-    if let Value::String(text) = value { text.clone() } else { value.to_string() }
+/// The settings of a mount or path, as far as Conclave supports them.
+fn settings_of(
+    response: Result<Option<Properties>, Failure>,
+    owner: &str,
+    notes: &mut Vec<String>,
+) -> Result<Option<Settings>, Failure> {
+    let metadata = match response {
+        Ok(Some(metadata)) => metadata,
+        Ok(None) => return Ok(None),
+        Err(failure) if failure.exit == Exit::Forbidden => {
+            notes.push(format!("settings of {owner}: read permission denied"));
+            return Ok(None);
+        }
+        Err(failure) => return Err(failure),
+    };
+    let (mut settings, delay) = (metadata.settings(), metadata.delete_version_after.as_str());
+    if !matches!(delay, "" | "0s") {
+        notes.push(format!(
+            "delete_version_after {delay} of {owner}: Conclave keeps versions until you delete them"
+        ));
+    }
+    if settings.max_versions > SECRET_VERSIONS_KEPT {
+        notes.push(format!(
+            "max_versions {} of {owner}: it is reduced to the limit of {SECRET_VERSIONS_KEPT}; use \
+             that value in tools that manage this setting",
+            settings.max_versions
+        ));
+        settings.max_versions = SECRET_VERSIONS_KEPT;
+    }
+    Ok(Some(settings))
 }

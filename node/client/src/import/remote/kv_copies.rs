@@ -1,0 +1,229 @@
+//! Reads the secrets that a mount in Conclave has, and compares them with those of the source.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_common::exit::{Exit, Failure};
+use futures::stream::{self, StreamExt};
+
+use super::contents::Contents;
+use super::kv_api::MountApi;
+use super::kv_model::{KvMount, KvSecret, KvVersion, includes};
+use crate::import::send::{CHUNK_SIZE, IN_FLIGHT};
+use crate::kv_value::KvValue;
+use crate::progress::Progress;
+use crate::session::Session;
+
+const RESET: &str =
+    "to copy the secret again, delete it in Conclave with `vault kv metadata delete`";
+
+#[derive(Default)]
+pub(super) struct Copies {
+    /// By path, for the secrets of the source.
+    pub(super) secrets: BTreeMap<String, KvSecret>,
+    /// The paths that cannot be read completely, with the reasons. Writing them could remove keys.
+    pub(super) unreadable: BTreeMap<String, String>,
+    /// The paths that the source does not have.
+    others: BTreeSet<String>,
+}
+
+/// Requests only what exists, because any other read would be audited as a failure.
+pub(super) async fn read(
+    session: &mut Session,
+    mount: &KvMount,
+    target: &Contents,
+) -> Result<Copies, Failure> {
+    session.renew().await?;
+    let token = session.token.to_base64();
+    let mut listed = MountApi::of_target(session, &token, mount).list(&mut Vec::new()).await?;
+    let prefix = format!("{}/", mount.name);
+    // A mount without Vault's way of deleting does not list a deleted secret, although it has a version.
+    let unlisted: BTreeSet<&str> = (target.records.iter())
+        .filter(|(_, record)| !record.version_numbers.is_empty())
+        .filter(|_| mount.is_versioned && !mount.has_vault_deletion)
+        .filter_map(|(id, _)| Some(id.identifier.strip_prefix(&prefix)?.rsplit_once('/')?.0))
+        .collect();
+    let paths = mount.secrets.iter().map(|secret| secret.path.as_str());
+    let paths: Vec<&str> =
+        paths.filter(|path| listed.remove(*path) || unlisted.contains(path)).collect();
+    let mut copies = Copies { others: listed, ..Copies::default() };
+    let mut progress = Progress::new("secrets", paths.len());
+    for chunk in paths.chunks(CHUNK_SIZE) {
+        session.renew().await?;
+        let token = session.token.to_base64();
+        let api = MountApi::of_target(session, &token, mount);
+        let mut responses = stream::iter(chunk)
+            .map(async |path| ((*path).to_owned(), Box::pin(read_secret(&api, path)).await))
+            .buffered(IN_FLIGHT);
+        while let Some((path, response)) = responses.next().await {
+            match response {
+                Ok(secret) => {
+                    copies.secrets.insert(path, secret);
+                }
+                Err(failure) if matches!(failure.exit, Exit::Refused | Exit::Forbidden) => {
+                    copies.unreadable.insert(path, failure.to_string());
+                }
+                Err(failure) => return Err(failure),
+            }
+            progress.advance(1);
+        }
+    }
+    progress.finish();
+    Ok(copies)
+}
+
+async fn read_secret(api: &MountApi<'_>, path: &str) -> Result<KvSecret, Failure> {
+    let mut secret = KvSecret { path: path.to_owned(), ..KvSecret::default() };
+    let mut readable = Vec::new();
+    if api.is_versioned {
+        let metadata = api.metadata(path).await?.unwrap_or_default();
+        secret.settings = Some(metadata.settings());
+        secret.custom_metadata = metadata.custom_metadata.unwrap_or_default();
+        for (number, state) in metadata.versions.unwrap_or_default() {
+            if !state.destroyed && state.deletion_time.is_empty() {
+                readable.push(Some(number));
+            }
+            let gone = if state.destroyed { KvVersion::Destroyed } else { KvVersion::Deleted };
+            secret.versions.insert(number, gone);
+        }
+    } else {
+        readable.push(None);
+    }
+    for number in readable {
+        let Some(fetched) = api.read(path, number).await? else { continue };
+        let is_current = number.is_none_or(|number| number == secret.current_number());
+        if let Some(warning) = fetched.warning.filter(|_| is_current) {
+            return Err(Failure::new(Exit::Refused, warning));
+        }
+        secret.versions.insert(fetched.metadata.version, fetched.content);
+    }
+    Ok(secret)
+}
+
+/// The keys that only the copy has, and that a write must preserve. There are none if the copy's current version
+/// came from Vault, which has then removed them in a later version.
+pub(super) fn own_keys<'a>(
+    mount: &KvMount,
+    source: &KvSecret,
+    copy: &'a KvSecret,
+) -> BTreeMap<&'a String, &'a KvValue> {
+    let original = source.versions.get(&copy.current_number()).filter(|_| mount.is_versioned);
+    if original.is_some_and(|one| one.fields().is_none() || one.fields() == copy.current()) {
+        return BTreeMap::new();
+    }
+    let keys = copy.current().into_iter().flatten();
+    keys.filter(|(key, _)| source.current().is_none_or(|fields| !fields.contains_key(*key)))
+        .collect()
+}
+
+impl Copies {
+    /// What remains readable in Conclave although Vault does not have it, because an import deletes nothing.
+    pub(super) fn only_here(&self, mount: &KvMount) -> Vec<String> {
+        let name = &mount.name;
+        let mut found = Vec::new();
+        for path in &self.others {
+            let command = if mount.is_versioned { "metadata delete" } else { "delete" };
+            found.push(format!(
+                "secret {name}/{path}: if it was deleted in Vault, delete it in Conclave with \
+                 `vault kv {command}`"
+            ));
+        }
+        for source in &mount.secrets {
+            let Some(copy) = self.secrets.get(&source.path) else { continue };
+            let path = format!("{name}/{}", source.path);
+            if !is_copied(mount, source) && copy.current().is_some() {
+                found.push(format!(
+                    "secret {path}: it is deleted or empty in Vault; delete it in Conclave with \
+                     `vault kv delete`"
+                ));
+            }
+            let keys = own_keys(mount, source, copy).into_keys();
+            found.extend(keys.map(|key| format!("variable:{path}/{key}")));
+            let names = copy.custom_metadata.keys();
+            let names = names.filter(|key| !source.custom_metadata.contains_key(*key));
+            found.extend(names.map(|key| format!("custom metadata {key} of {path}")));
+            // The import itself removes a version without keys.
+            for (number, _) in copy.readable().filter(|(_, fields)| !fields.is_empty()) {
+                let (state, command) = match source.versions.get(&number) {
+                    Some(KvVersion::Deleted) => ("is deleted", "delete"),
+                    Some(KvVersion::Destroyed) => ("is destroyed", "destroy"),
+                    None if number > source.current_number() => ("does not exist", "delete"),
+                    Some(KvVersion::Readable(_)) | None => continue,
+                };
+                let condition = if mount.has_vault_deletion {
+                    ""
+                } else {
+                    ", after you set kv/deletion on the mount"
+                };
+                found.push(format!(
+                    "version {number} of {path}: it {state} in Vault, but readable in Conclave; to \
+                     remove it, use `vault kv {command} -versions={number}`{condition}"
+                ));
+            }
+        }
+        found
+    }
+
+    /// What of the source an import cannot write, because the target has something else in its place.
+    pub(super) fn conflicts(&self, mount: &KvMount) -> Vec<String> {
+        let name = &mount.name;
+        let unreadable = self.unreadable.iter().map(|(path, reason)| {
+            format!("{name}/{path}: the existing secret cannot be read completely: {reason}")
+        });
+        let mut found: Vec<String> = unreadable.collect();
+        for source in mount.secrets.iter().filter(|one| mount.is_versioned && is_copied(mount, one))
+        {
+            let Some(copy) = self.secrets.get(&source.path) else { continue };
+            for (number, fields) in source.readable() {
+                let reason = match copy.versions.get(&number).map(KvVersion::fields) {
+                    None if number > copy.current_number() => continue,
+                    None => "it is missing in Conclave",
+                    Some(None) => "it is deleted in Conclave",
+                    Some(Some(copied)) if includes(copied, fields) => continue,
+                    Some(Some(_)) => {
+                        "clients that request this version receive a different value from Conclave"
+                    }
+                };
+                found
+                    .push(format!("version {number} of {name}/{}: {reason}; {RESET}", source.path));
+            }
+        }
+        found
+    }
+
+    /// What of the source is missing or different after an import. The copy may have more.
+    pub(super) fn differences(&self, mount: &KvMount) -> Vec<String> {
+        let mut found = self.conflicts(mount);
+        for source in mount.secrets.iter().filter(|one| is_copied(mount, one)) {
+            let path = format!("{}/{}", mount.name, source.path);
+            let Some(copy) = self.secrets.get(&source.path) else {
+                if !self.unreadable.contains_key(&source.path) {
+                    found.push(format!("secret {path} is missing"));
+                }
+                continue;
+            };
+            for (key, value) in source.current().into_iter().flatten() {
+                if copy.current().and_then(|fields| fields.get(key)) != Some(value) {
+                    found.push(format!("value of variable:{path}/{key}"));
+                }
+            }
+            let current = source.current_number();
+            if copy.current_number() < current {
+                found.push(format!("version {current} of {path}: it is missing in Conclave"));
+            }
+            if !has_metadata_of(copy, source) {
+                found.push(format!("metadata of {path}"));
+            }
+        }
+        found
+    }
+}
+
+/// Whether the mount in Conclave can hold the secret.
+pub(super) fn is_copied(mount: &KvMount, secret: &KvSecret) -> bool {
+    secret.current().is_some() || (mount.is_versioned && mount.has_vault_deletion)
+}
+
+pub(super) fn has_metadata_of(copy: &KvSecret, source: &KvSecret) -> bool {
+    includes(&copy.custom_metadata, &source.custom_metadata)
+        && source.settings.is_none_or(|settings| settings == copy.settings.unwrap_or_default())
+}
