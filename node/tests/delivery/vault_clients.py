@@ -6,6 +6,7 @@ import json
 import os
 import sys
 
+import vault_differential
 import vault_external_secrets
 import vault_folders
 import vault_hvac
@@ -110,6 +111,7 @@ run_all([
       for case in (reads_ordinary_variables_but_cannot_write_them, puts_patches_deletes_and_rolls_back)),
     *vault_hvac.CASES,
     *vault_folders.CASES,
+    *vault_differential.CASES,
     opentofu_applies_changes_and_destroys,
     *vault_external_secrets.CASES,
     *after_first_example(templates_render_at_a_follower_without_voters_and_follow_changes),
