@@ -30,6 +30,7 @@ use conclave_common::text::Text;
 use serde_json::json;
 
 use super::send::{ImportSummary, ensure_appendable, set_values};
+use super::vault_access;
 use crate::api::HttpsClient;
 use crate::input;
 use crate::netrc::NetrcEntry;
@@ -63,6 +64,11 @@ pub(super) struct RemoteArgs {
     /// Fail without importing anything if an item of the source cannot be copied.
     #[arg(long, conflicts_with_all = ["folder", "values"])]
     strict: bool,
+    /// Translate Vault's ACL policies and roles into this policy file, instead of importing secrets. Nothing is
+    /// changed in Conclave.
+    #[arg(long, value_name = "FILE", requires = "from_vault")]
+    #[arg(conflicts_with_all = ["mount", "from_conjur", "folder", "values", "resume_schedules"])]
+    write_policy: Option<PathBuf>,
     /// Source account in Conjur. Defaults to the name of the current account.
     #[arg(long, value_name = "NAME", requires = "from_conjur")]
     source_account: Option<String>,
@@ -94,6 +100,18 @@ pub(super) async fn import(
     output: OutputFormat,
 ) -> Result<(), Failure> {
     let url = args.url().unwrap_or_default();
+    if let Some(file) = &args.write_policy {
+        let options = vault_access::Options {
+            url,
+            namespace: args.namespace.as_deref(),
+            token_file: args.source_key_file.as_deref(),
+            cert_file: args.source_cert_file.as_deref(),
+            file,
+            is_check,
+            is_strict: args.strict,
+        };
+        return Box::pin(vault_access::write_policy(options, output)).await;
+    }
     let mut session = Session::open().await?;
     session.api.set_retry_window(IMPORT_WINDOW);
     let account = session.api.account().to_owned();

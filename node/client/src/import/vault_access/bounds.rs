@@ -1,0 +1,109 @@
+//! Translates the conditions under which a role can log in. An error says why the role must be left out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use serde_json::Value;
+
+use super::inventory::{text, texts};
+
+/// The patterns that each claim must match.
+pub(super) type Claims = BTreeMap<String, Vec<String>>;
+
+/// The networks that satisfy all of the role's lists; empty if it has none.
+pub(super) fn networks(role: &Value) -> Result<Vec<String>, String> {
+    let mut common: Option<BTreeSet<IpNet>> = None;
+    for field in ["secret_id_bound_cidrs", "token_bound_cidrs", "bound_cidrs"] {
+        let mut listed = BTreeSet::new();
+        for cidr in texts(role, field) {
+            let parsed = cidr.parse::<IpNet>().or_else(|_| cidr.parse::<IpAddr>().map(IpNet::from));
+            listed
+                .insert(parsed.map_err(|_| format!("{cidr} in {field} is not a network"))?.trunc());
+        }
+        if !listed.is_empty() {
+            common = Some(intersection(common.as_ref().unwrap_or(&listed), &listed));
+        }
+    }
+    if common.as_ref().is_some_and(BTreeSet::is_empty) {
+        return Err("its lists of bound CIDRs have no address in common".to_owned());
+    }
+    Ok(common.iter().flatten().map(ToString::to_string).collect())
+}
+
+fn intersection(left: &BTreeSet<IpNet>, right: &BTreeSet<IpNet>) -> BTreeSet<IpNet> {
+    let is_in = |net: &IpNet, others: &BTreeSet<IpNet>| others.iter().any(|one| one.contains(net));
+    left.union(right).copied().filter(|net| is_in(net, left) && is_in(net, right)).collect()
+}
+
+pub(super) fn kubernetes_claims(role: &Value) -> Result<Claims, String> {
+    let mut claims = Claims::new();
+    for (claim, field) in [
+        ("kubernetes.io/namespace", "bound_service_account_namespaces"),
+        ("kubernetes.io/serviceaccount/name", "bound_service_account_names"),
+    ] {
+        let patterns = texts(role, field);
+        if patterns.is_empty() {
+            return Err(format!("{field} is empty, and selectors are not supported"));
+        }
+        claims.insert(claim.to_owned(), patterns);
+    }
+    add_literals(&mut claims, "aud", optional(role, "audience"))?;
+    Ok(claims)
+}
+
+pub(super) fn jwt_claims(role: &Value) -> Result<Claims, String> {
+    if text(role, "role_type") != "jwt" {
+        return Err("it is for browser logins; set up authn-oidc instead".to_owned());
+    }
+    let mut claims = Claims::new();
+    add_literals(&mut claims, "aud", texts(role, "bound_audiences"))?;
+    add_literals(&mut claims, "sub", optional(role, "bound_subject"))?;
+    for (name, value) in role["bound_claims"].as_object().into_iter().flatten() {
+        // With a leading slash, the name is a JSON pointer. Otherwise a slash is part of the name.
+        let pointer = name.strip_prefix('/');
+        let claim = pointer.unwrap_or(name);
+        let items = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+        let values: Option<Vec<String>> = items.iter().map(scalar).collect();
+        let is_expressible = !claim.contains(if pointer.is_some() { '~' } else { '/' })
+            && !["", "iss", "exp", "nbf", "iat", "jti"].contains(&claim)
+            && !claims.contains_key(claim);
+        let Some(values) = values.filter(|values| is_expressible && !values.is_empty()) else {
+            return Err(format!("the bound claim {name} cannot be expressed"));
+        };
+        if text(role, "bound_claims_type") == "glob" {
+            claims.insert(claim.to_owned(), values);
+        } else {
+            add_literals(&mut claims, claim, values)?;
+        }
+    }
+    if claims.is_empty() {
+        return Err("it has no bound audience, subject or claim".to_owned());
+    }
+    Ok(claims)
+}
+
+fn add_literals(claims: &mut Claims, claim: &str, values: Vec<String>) -> Result<(), String> {
+    if let Some(value) = values.iter().find(|value| value.contains('*')) {
+        return Err(format!(
+            "the literal * in the value {value} of {claim} would become a wildcard"
+        ));
+    }
+    if !values.is_empty() {
+        claims.insert(claim.to_owned(), values);
+    }
+    Ok(())
+}
+
+fn optional(role: &Value, field: &str) -> Vec<String> {
+    let value = text(role, field);
+    if value.is_empty() { Vec::new() } else { vec![value.to_owned()] }
+}
+
+fn scalar(value: &Value) -> Option<String> {
+    match value {
+        Value::String(string) => Some(string.clone()),
+        Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    }
+}

@@ -1,0 +1,116 @@
+//! Writes the policy file. Every name from Vault is quoted, or escaped in a comment.
+
+use std::collections::BTreeSet;
+
+use conclave_common::text::Text;
+use conclave_domain::state::KV_ANNOTATION;
+use serde_json::json;
+
+use super::document::{Document, Group, Role, Service, Target};
+
+pub(super) fn render(document: &Document) -> String {
+    let mut lines = vec![
+        "# Access to secrets, translated from Vault by `conclave import --write-policy`."
+            .to_owned(),
+        "# Review this file, and load it into root after you have imported the secrets.".to_owned(),
+    ];
+    for (name, is_versioned) in &document.mounts {
+        let version = if *is_versioned { "2" } else { "1" };
+        lines.extend([
+            String::new(),
+            "- !policy".to_owned(),
+            format!("  id: {}", json!(name)),
+            format!("  annotations: {{{KV_ANNOTATION}: \"{version}\", kv/deletion: vault}}"),
+        ]);
+    }
+    let targets = document.groups.values().flat_map(|group| group.permits.keys());
+    let variables: BTreeSet<&String> = targets
+        .filter_map(|target| match target {
+            Target::Variable(id) => Some(id),
+            Target::Folder(_) => None,
+        })
+        .collect();
+    if !variables.is_empty() {
+        lines.extend([String::new(), "# Keys that have their own permits".to_owned()]);
+        lines.extend(variables.iter().map(|id| format!("- !variable {}", json!(id))));
+    }
+    for (id, group) in &document.groups {
+        add_group(id, group, &mut lines);
+    }
+    for service in &document.services {
+        add_service(service, &mut lines);
+    }
+    for role in &document.roles {
+        add_role(role, &mut lines);
+    }
+    if lines.iter().all(|line| line.starts_with('#')) {
+        lines.push("[]".to_owned());
+    }
+    // `Text` escapes control characters in a way that YAML's quoted strings understand.
+    format!("{}\n", Text::lines(lines))
+}
+
+fn add_group(id: &str, group: &Group, lines: &mut Vec<String>) {
+    let role = format!("!group {}", json!(id));
+    lines.extend([String::new(), format!("# {}", group.comment), format!("- {role}")]);
+    for (target, permit) in &group.permits {
+        for (policy, path) in &permit.origins {
+            lines.push(format!("# {policy}: path {}", json!(path)));
+        }
+        let privileges: Vec<&str> = permit.access.iter().map(|one| one.privileges()).collect();
+        let resource = match target {
+            Target::Folder(path) => format!("!folder {}", json!(path)),
+            Target::Variable(path) => format!("!variable {}", json!(path)),
+        };
+        lines.push(permit_line(&role, &privileges.join(", "), &resource));
+    }
+}
+
+fn add_service(service: &Service, lines: &mut Vec<String>) {
+    lines.extend([
+        String::new(),
+        "- !policy".to_owned(),
+        format!("  id: {}", json!(service.id)),
+        "  body:".to_owned(),
+        "  - !webservice".to_owned(),
+    ]);
+    if !service.annotations.is_empty() {
+        lines.push("    annotations:".to_owned());
+    }
+    for (name, value) in &service.annotations {
+        lines.push(format!("      {}: {}", json!(name), json!(value)));
+    }
+    lines.push("  - !webservice status".to_owned());
+    lines.extend(service.variables.iter().map(|name| format!("  - !variable {name}")));
+}
+
+fn add_role(role: &Role, lines: &mut Vec<String>) {
+    let tag = if role.is_group { "!group" } else { "!host" };
+    lines.extend([
+        String::new(),
+        format!("# {}", role.source),
+        format!("- {tag}"),
+        format!("  id: {}", json!(role.id)),
+    ]);
+    if !role.restricted_to.is_empty() {
+        lines.push(format!("  restricted_to: {}", json!(role.restricted_to)));
+    }
+    if !role.annotations.is_empty() {
+        lines.push("  annotations:".to_owned());
+    }
+    for (name, value) in &role.annotations {
+        lines.push(format!("    {}: {}", json!(name), json!(value)));
+    }
+    let member = format!("{tag} {}", json!(role.id));
+    if let Some(service) = &role.service {
+        let resource = format!("!webservice {}", json!(service));
+        lines.push(permit_line(&member, "read, authenticate", &resource));
+    }
+    for group in &role.member_of {
+        lines.push(format!("- !grant {{role: !group {}, member: {member}}}", json!(group)));
+    }
+}
+
+fn permit_line(role: &str, privileges: &str, resource: &str) -> String {
+    format!("- !permit {{role: {role}, privileges: [{privileges}], resource: {resource}}}")
+}

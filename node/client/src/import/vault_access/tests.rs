@@ -1,0 +1,349 @@
+//! Loads generated policy files, and compares the resulting access with Vault's.
+
+use std::collections::BTreeSet;
+
+use conclave_domain::command::{Actor, Command, Envelope, LoadMode};
+use conclave_domain::evolve::execute;
+use conclave_domain::feature_level::VAULT_MIGRATION;
+use conclave_domain::id::{AccountName, Id};
+use conclave_domain::rbac::{Subject, is_allowed};
+use conclave_domain::records::{Digest, NewApiKey, RequestId, Sealed, SigningKey};
+use conclave_domain::state::State;
+use conclave_domain::time::{LogIndex, Timestamp};
+use conclave_policy::{LoadRequest, PolicyRules, plan};
+use serde_json::{Value, json};
+
+use super::inventory::{Identity, Inventory, Method, Mount};
+use super::render::render;
+use super::report::Report;
+use super::rules;
+use super::translate::translate;
+
+fn id(text: &str) -> Id {
+    Id::parse(&format!("acme:{text}"), None).unwrap()
+}
+
+fn key() -> NewApiKey {
+    NewApiKey { sealed: Sealed(vec![0]), digest: Digest([0; 32]) }
+}
+
+struct Imported {
+    state: State,
+    index: u8,
+    text: String,
+    report: Report,
+}
+
+impl Imported {
+    fn new(inventory: &Inventory) -> Self {
+        let (document, report) = translate(inventory);
+        let text = render(&document);
+        let mut imported = Self { state: State::new(), index: 0, text: text.clone(), report };
+        let account = AccountName::new("acme").unwrap();
+        let signing_key =
+            SigningKey { id: "kid".to_owned(), public: vec![1], private: Sealed(vec![2]) };
+        imported.run(Command::CreateAccount { account, signing_key, admin_key: key() });
+        imported.run(Command::RaiseLevel { level: VAULT_MIGRATION });
+        let mut variables = vec!["- !host unrelated".to_owned()];
+        for mount in &inventory.mounts {
+            for (path, keys) in &mount.secrets {
+                let ids = keys.iter().flatten().map(|key| format!("{}/{path}/{key}", mount.name));
+                variables.extend(ids.map(|id| format!("- !variable {}", json!(id))));
+            }
+        }
+        imported.load(&variables.join("\n"));
+        imported.load(&text);
+        imported
+    }
+
+    fn run(&mut self, body: Command) {
+        self.index += 1;
+        let envelope = Envelope {
+            request_id: RequestId([self.index; 16]),
+            actor: Actor::Node,
+            at: Timestamp(self.index.into()),
+            client_ip: "127.0.0.1".to_owned(),
+            body,
+        };
+        execute(&mut self.state, LogIndex(self.index.into()), &envelope).reply.unwrap();
+    }
+
+    fn load(&mut self, text: &str) {
+        let (policy, admin, mode) = (id("policy:root"), id("user:admin"), LoadMode::Append);
+        let (actor, rules) = (Subject::from(&admin), PolicyRules::default());
+        let planned = plan(&self.state, &LoadRequest { policy: &policy, mode, text, actor, rules })
+            .unwrap_or_else(|error| panic!("{error}\n{text}"));
+        self.run(Command::LoadPolicy {
+            policy,
+            mode,
+            text: text.to_owned(),
+            text_sha256: "0".repeat(64),
+            based_on: planned.based_on,
+            changes: planned.into_changes(|_| key()),
+        });
+    }
+
+    fn allows(&self, role: &str, privilege: &str, variable: &str) -> bool {
+        is_allowed(&self.state, &id(role), privilege, &id(&format!("variable:{variable}")))
+    }
+
+    fn reports(&self, subject: &str) -> bool {
+        self.report.inexact.iter().any(|one| one.subject == subject)
+    }
+}
+
+/// Secrets with the key `k` in the version 2 mount `secret`.
+fn vault(secrets: &[&str], policies: &[(&str, &str)], methods: Vec<Method>) -> Inventory {
+    let keys = Some(BTreeSet::from(["k".to_owned()]));
+    let secrets = secrets.iter().map(|&path| (path.to_owned(), keys.clone())).collect();
+    let parsed = policies.iter().map(|&(name, text)| (name.to_owned(), rules::parse(name, text)));
+    Inventory {
+        mounts: vec![Mount {
+            name: "secret".into(),
+            is_versioned: true,
+            secrets,
+            unlisted: vec![],
+        }],
+        policies: parsed.collect(),
+        methods,
+        ..Inventory::default()
+    }
+}
+
+fn method(path: &str, kind: &str, roles: Value) -> Method {
+    Method {
+        path: path.to_owned(),
+        kind: kind.to_owned(),
+        accessor: path.to_owned(),
+        config: json!({}),
+        roles: serde_json::from_value(roles).unwrap(),
+        ..Method::default()
+    }
+}
+
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, end: usize) -> usize {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        usize::try_from(self.0 >> 33).unwrap() % end
+    }
+
+    fn pick(&mut self, choices: &[&'static str]) -> &'static str {
+        choices[self.below(choices.len())]
+    }
+
+    fn path(&mut self, segments: &[&'static str]) -> String {
+        let depth = self.below(3) + 1;
+        (0..depth).map(|_| self.pick(segments)).collect::<Vec<_>>().join("/")
+    }
+
+    fn rule(&mut self) -> Generated {
+        let start = self.pick(&["secret/data/", "secret/data/", "secret/+/", "+/data/"]);
+        let middle = self.path(&["a", "a", "ab", "b", "+"]);
+        let path = match self.below(12) {
+            0 => format!("{start}*"),
+            1 => format!("{start}{TEMPLATE}/*"),
+            _ => format!("{start}{middle}{}", self.pick(&["", "/*", "*"])).replace("+*", "*"),
+        };
+        let capabilities = self.pick(&[
+            "read",
+            "read",
+            "read update",
+            "create read update",
+            "create",
+            "update",
+            "list",
+            "deny",
+        ]);
+        Generated { path, capabilities, is_wrapped: self.below(15) == 0 }
+    }
+}
+
+const TEMPLATE: &str = "{{identity.entity.name}}";
+
+struct Generated {
+    path: String,
+    capabilities: &'static str,
+    is_wrapped: bool,
+}
+
+impl Generated {
+    fn to_hcl(&self) -> String {
+        let capabilities = json!(self.capabilities.split(' ').collect::<Vec<_>>());
+        let wrapping = if self.is_wrapped { "max_wrapping_ttl = 60" } else { "" };
+        format!("path \"{}\" {{\ncapabilities = {capabilities}\n{wrapping}\n}}\n", self.path)
+    }
+}
+
+fn reference_matches(pattern: &str, path: &str) -> bool {
+    if pattern == "*" {
+        return true;
+    }
+    if let Some(rest) = pattern.strip_prefix('+') {
+        return reference_matches(rest, path.trim_start_matches(|c: char| c != '/'));
+    }
+    match (pattern.bytes().next(), path.bytes().next()) {
+        (Some(left), Some(right)) => left == right && reference_matches(&pattern[1..], &path[1..]),
+        (left, right) => left == right,
+    }
+}
+
+/// Vault's documented rule, for a caller whose templates expand to `entity`.
+fn reference_allows(rules: &[&Generated], entity: &str, capability: &str, path: &str) -> bool {
+    let expanded = rules.iter().map(|rule| (rule.path.replace(TEMPLATE, entity), *rule));
+    let matching: Vec<_> = expanded.filter(|(text, _)| reference_matches(text, path)).collect();
+    let best = matching.iter().map(|(text, _)| text.clone()).max_by_key(|text| {
+        let first = text.find(['+', '*']).unwrap_or(usize::MAX);
+        let fewer_wildcards = usize::MAX - text.matches('+').count();
+        (first, !text.ends_with('*'), fewer_wildcards, text.len(), text.clone())
+    });
+    let merged: Vec<_> = matching.iter().filter(|(text, _)| Some(text) == best.as_ref()).collect();
+    merged.iter().any(|(_, rule)| rule.capabilities.contains(capability))
+        && !merged.iter().any(|(_, rule)| rule.capabilities == "deny" || rule.is_wrapped)
+}
+
+#[test]
+fn generated_roles_have_the_access_that_vault_gave_or_less_with_a_report() {
+    let names = ["default", "p1", "p2", "p3"];
+    let mut allowed = 0;
+    for seed in 0..150 {
+        let mut random = Random(seed);
+        let secrets: BTreeSet<String> = (0..12).map(|_| random.path(&["a", "ab", "b"])).collect();
+        let policies =
+            names.map(|_| (0..=random.below(3)).map(|_| random.rule()).collect::<Vec<_>>());
+        let texts: Vec<String> =
+            policies.iter().map(|rules| rules.iter().map(Generated::to_hcl).collect()).collect();
+        let hosts = json!({"one": {"token_policies": ["p1"]}, "all": {"token_policies": names}});
+        let mappings = json!({"g2": {"policies": ["p2"]}, "g3": {"policies": ["p3"]}});
+        let imported = Imported::new(&vault(
+            &secrets.iter().map(String::as_str).collect::<Vec<_>>(),
+            &names.into_iter().zip(texts.iter().map(String::as_str)).collect::<Vec<_>>(),
+            vec![method("approle", "approle", hosts), method("ldap", "ldap", mappings)],
+        ));
+        // The last field says whether the access depends on anything but these policies.
+        let callers = [
+            ("host:vault/approle/one", "auth/approle/role/one", vec![0_usize, 1], false),
+            ("host:vault/approle/all", "auth/approle/role/all", vec![0, 1, 2, 3], false),
+            ("group:conjur/authn-ldap/ldap/groups/g2", "auth/ldap/groups/g2", vec![0, 2], true),
+            ("group:conjur/authn-ldap/ldap/groups/g2", "", vec![0, 2, 3], true),
+        ];
+        for (role, source, held, is_open) in callers {
+            let rules: Vec<&Generated> = held.iter().flat_map(|&one| &policies[one]).collect();
+            let is_exact = !is_open && !rules.iter().any(|rule| rule.path.contains(TEMPLATE));
+            let is_reported = source.is_empty()
+                || imported.reports(source)
+                || held.iter().any(|&one| imported.reports(&format!("policy {}", names[one])));
+            for secret in &secrets {
+                let (variable, path) =
+                    (format!("secret/{secret}/k"), format!("secret/data/{secret}"));
+                for (privilege, capability) in
+                    [("execute", "read"), ("update", "update"), ("create", "create")]
+                {
+                    let here = imported.allows(role, privilege, &variable);
+                    allowed += usize::from(here);
+                    for entity in ["a", "b/a", "nobody"] {
+                        let there = reference_allows(&rules, entity, capability, &path);
+                        let may_be_less = is_reported && (!is_exact || privilege == "create");
+                        assert!(
+                            here == there || (there && may_be_less),
+                            "seed {seed}: {role} {privilege} {secret}: {here}\n{texts:#?}\n{}",
+                            imported.text
+                        );
+                    }
+                }
+            }
+        }
+    }
+    assert!(allowed > 300, "{allowed}");
+}
+
+#[test]
+fn all_common_forms_of_a_policy_are_parsed() {
+    for text in [
+        "# c\npath \"a/*\"\n{\n  capabilities = [\"read\", \"list\",] // c\n}",
+        r#"name = "p" /* c */ "path" "/a/*" { "policy" = "read", comment = "x" }"#,
+        r#"{"path": {"a/*": {"capabilities": ["read", "list"]}}}"#,
+        r#"{"path": [{"a/*": [{"capabilities": ["read", "list"]}]}]}"#,
+    ] {
+        let parsed = rules::parse("p", text).unwrap();
+        assert_eq!(parsed.len(), 1, "{text}");
+        assert!(parsed[0].pattern.body == "a/" && parsed[0].has("read") && parsed[0].has("list"));
+    }
+    let repeated = r#"{"path": {"a": {"policy": "deny"}, "a": {"policy": "read"}}}"#;
+    assert_eq!(rules::parse("p", repeated).unwrap().len(), 2);
+    for text in ["path \"a\" {", "path \"a\" { capabilities = {} }", &"a {".repeat(9999)] {
+        assert!(rules::parse("p", text).is_err());
+    }
+}
+
+const READ_ALL: (&str, &str) = ("all", r#"path "secret/data/*" { capabilities = ["read"] }"#);
+
+#[test]
+fn unknown_policies_and_identities_can_take_access_away() {
+    let hosts = json!({
+        "plain": {"token_policies": ["all", "missing"], "role_id": "1"},
+        "broken": {"token_policies": ["all", "broken"], "role_id": "2"},
+        "entity": {"token_policies": ["all"], "role_id": "3"},
+    });
+    let deny = ("deny", r#"path "secret/data/a" { capabilities = ["deny"] }"#);
+    let methods = vec![method("approle", "approle", hosts)];
+    let mut inventory = vault(&["a", "b"], &[READ_ALL, ("broken", "path {{"), deny], methods);
+    inventory.identities.push(Identity {
+        label: "identity entity e".to_owned(),
+        policies: BTreeSet::from(["deny".to_owned()]),
+        is_disabled: false,
+        aliases: vec![("approle".to_owned(), "3".to_owned())],
+    });
+    let imported = Imported::new(&inventory);
+    for (role, expected) in
+        [("plain", [true; 2]), ("broken", [false; 2]), ("entity", [false, true])]
+    {
+        let host = format!("host:vault/approle/{role}");
+        let found = ["secret/a/k", "secret/b/k"].map(|key| imported.allows(&host, "execute", key));
+        assert_eq!(found, expected, "{role}");
+        assert_eq!(imported.reports(&format!("auth/approle/role/{role}")), role != "plain");
+    }
+}
+
+#[test]
+fn a_folder_does_not_expose_a_key_with_a_slash_and_names_stay_text() {
+    let name = "x\"\n- !user evil\u{2028}\u{85}x";
+    let policy = (name, r#"path "secret/data/a/b/*" { capabilities = ["read"] }"#);
+    let methods = vec![method("approle", "approle", json!({"r": {"token_policies": [name]}}))];
+    let mut inventory = vault(&["a/b/c"], &[policy], methods);
+    inventory.mounts[0].secrets.insert("a".to_owned(), Some(BTreeSet::from(["b/k".to_owned()])));
+    let imported = Imported::new(&inventory);
+    assert!(imported.allows("host:vault/approle/r", "execute", "secret/a/b/c/k"));
+    assert!(!imported.allows("host:vault/approle/r", "execute", "secret/a/b/k"));
+    assert!(imported.state.resource(&id("user:evil")).is_none());
+}
+
+#[test]
+fn roles_whose_bounds_cannot_be_expressed_are_left_out() {
+    let jwt = json!({
+        "glob": {"role_type": "jwt", "bound_claims_type": "glob", "bound_claims": {"/a/b": "x*"},
+                 "token_bound_cidrs": ["10.1.2.3/16", "192.0.2.1"], "bound_cidrs": ["10.0.0.0/8"]},
+        "star": {"role_type": "jwt", "bound_claims": {"ref": "x*"}},
+        "slash": {"role_type": "jwt", "bound_claims": {"a/b": "x"}},
+        "once": {"role_type": "jwt", "bound_subject": "s", "token_num_uses": 1},
+        "open": {"role_type": "jwt"},
+    });
+    let pods = json!({"r": {"bound_service_account_names": ["a"], "bound_service_account_namespaces": ["b"]}});
+    let methods = vec![
+        method("ci/main", "jwt", jwt),
+        method("k/prod", "kubernetes", pods.clone()),
+        method("k-prod", "kubernetes", pods),
+    ];
+    let inventory = vault(&[], &[], methods);
+    let (document, _) = translate(&inventory);
+    let [host] = document.roles.as_slice() else { panic!("{}", render(&document)) };
+    assert_eq!(host.id, "conjur/authn-jwt/ci-main/roles/glob");
+    assert_eq!(host.annotations["authn-jwt-match/ci-main/a/b"], r#"["x*"]"#);
+    assert_eq!(host.restricted_to, ["10.1.0.0/16"]);
+    let imported = Imported::new(&inventory);
+    for role in ["star", "slash", "once", "open"] {
+        assert!(imported.reports(&format!("auth/ci/main/role/{role}")), "{role}");
+    }
+    assert!(imported.reports("auth/k/prod") && imported.reports("auth/k-prod"));
+}
