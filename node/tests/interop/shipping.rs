@@ -37,3 +37,8 @@ fn import_copies_an_account_through_the_api_of_conjur() {
 fn import_copies_key_value_mounts_of_openbao() {
     run_shipping_script("import_vault.py");
 }
+
+#[test]
+fn imported_policies_give_no_more_access_than_openbao() {
+    run_shipping_script("import_vault_access.py");
+}
