@@ -3,7 +3,8 @@
 //! Patterns are matched against raw segments, which are decoded one by one after the match (see
 //! `wire::path`). In a pattern, `:account` is one segment that decodes to an account name, `:kind`
 //! one of the route's kinds, `:authn` the name of an authenticator, `:service`, `:login`, `:type`,
-//! `:name` (or `:index`) and `:token` one segment each, `:issuer` one or more, and `*id` the rest of the path.
+//! `:name` (or `:index`) and `:token` one segment each, `:issuer` and `*service` one or more, and
+//! `*id` the rest of the path.
 
 use std::sync::LazyLock;
 
@@ -37,6 +38,8 @@ enum Segment {
     Kind,
     Authenticator,
     Service,
+    /// An authentication path of Vault's API, which may have slashes.
+    ServicePath,
     Login,
     Type,
     Name,
@@ -137,6 +140,7 @@ fn segments(pattern: &'static str) -> Vec<Segment> {
             ":kind" => Segment::Kind,
             ":authn" => Segment::Authenticator,
             ":service" => Segment::Service,
+            "*service" => Segment::ServicePath,
             ":login" => Segment::Login,
             ":type" => Segment::Type,
             ":name" | ":index" => Segment::Name,
@@ -149,7 +153,9 @@ fn segments(pattern: &'static str) -> Vec<Segment> {
 }
 
 fn match_path(pattern: &[Segment], route: &Route, raw: &[&str]) -> Option<PathParams> {
-    let is_greedy = |segment: &Segment| matches!(segment, Segment::Tail | Segment::Issuer);
+    let is_greedy = |segment: &Segment| {
+        matches!(segment, Segment::Tail | Segment::Issuer | Segment::ServicePath)
+    };
     let greedy = pattern.iter().position(is_greedy);
     // Segments that a greedy one takes beyond the first.
     let more = raw.len().checked_sub(pattern.len())?;
@@ -189,6 +195,7 @@ fn match_path(pattern: &[Segment], route: &Route, raw: &[&str]) -> Option<PathPa
                 params.authenticator = Some(path::decode(text)?.into_owned());
             }
             Segment::Service => params.service = Some(path::decode(text)?.into_owned()),
+            Segment::ServicePath => params.service = Some(path::decode_tail(&raw[at..=at + more])?),
             Segment::Login => params.login = Some(path::decode(text)?.into_owned()),
             Segment::Type => params.r#type = Some(path::decode(text)?.into_owned()),
             Segment::Name => params.name = Some(path::decode(text)?.into_owned()),

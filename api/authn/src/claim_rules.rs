@@ -9,7 +9,8 @@ use crate::attempt::Denied;
 use crate::jwt_verification::Claims;
 
 /// Registered claims, which do not identify the client.
-const NON_IDENTITY_CLAIMS: [&str; 6] = ["iss", "exp", "nbf", "iat", "jti", "aud"];
+const NON_IDENTITY_CLAIMS: [&str; 6] = ["iss", "exp", "nbf", "iat", "jti", AUDIENCE];
+const AUDIENCE: &str = "aud";
 
 /// The name of a claim, or a path of names to one inside another.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +38,12 @@ impl ClaimPath {
     pub(crate) fn find<'a>(&self, claims: &'a Claims) -> Option<&'a Value> {
         find(&self.0, claims)
     }
+
+    /// Finds a claim that an annotation refers to as `name`.
+    fn require<'a>(&self, claims: &'a Claims, name: &str) -> Result<&'a Value, Denied> {
+        let found = self.find(claims).filter(|found| !found.is_null());
+        found.ok_or_else(|| Denied::new(format!("CONJ00051E The token has no claim '{name}'")))
+    }
 }
 
 fn find<'a>(path: &str, claims: &'a Claims) -> Option<&'a Value> {
@@ -49,6 +56,45 @@ fn find<'a>(path: &str, claims: &'a Claims) -> Option<&'a Value> {
 
 /// An annotation, and whether its claim matches.
 pub(crate) type AnnotationCheck<'a> = (&'a str, Result<(), Denied>);
+
+/// The patterns that a role allows for one claim.
+#[derive(Debug)]
+pub(crate) struct ClaimBound {
+    claim: ClaimPath,
+    patterns: Vec<String>,
+}
+
+impl ClaimBound {
+    /// Parses the annotation `PREFIX` + `claim`, whose value is a JSON array of patterns.
+    pub(crate) fn parse(prefix: &str, claim: &str, value: &str) -> Result<Self, Denied> {
+        let invalid =
+            |reason: &str| Denied::new(format!("CONJ00069E Annotation '{prefix}{claim}' {reason}"));
+        let path = match claim {
+            AUDIENCE => ClaimPath::parse(claim),
+            _ => ClaimPath::parse_identity_claim(claim),
+        };
+        let path = path.ok_or_else(|| invalid("does not name a claim that can be matched"))?;
+        match serde_json::from_str::<Vec<String>>(value) {
+            Ok(patterns) if !patterns.is_empty() => Ok(Self { claim: path, patterns }),
+            Ok(_) | Err(_) => Err(invalid(&format!(
+                "must be a JSON array of one or more strings, such as [\"main\"], got {value:?}"
+            ))),
+        }
+    }
+
+    pub(crate) fn is_for_audience(&self) -> bool {
+        self.claim.0 == AUDIENCE
+    }
+
+    fn check(&self, claims: &Claims) -> Result<(), Denied> {
+        let name = &self.claim.0;
+        let found = self.claim.require(claims, name)?;
+        if self.patterns.iter().any(|pattern| any_matches(found, pattern)) {
+            return Ok(());
+        }
+        Err(Denied::new(format!("CONJ00049E Claim '{name}' matches none of the role's patterns")))
+    }
+}
 
 /// The rules for annotations about claims.
 #[derive(Debug, Default)]
@@ -103,9 +149,14 @@ impl ClaimRules {
         !self.enforced.is_empty()
     }
 
-    /// Checks a token against annotations: claims, by name or alias, and their values.
-    pub(crate) fn check(&self, claims: &Claims, required: &[(&str, &str)]) -> Result<(), Denied> {
-        self.check_each(claims, required)?
+    /// Checks a token against annotations: claims, by name or alias, and their values; and bounds.
+    pub(crate) fn check(
+        &self,
+        claims: &Claims,
+        required: &[(&str, &str)],
+        bounds: &[ClaimBound],
+    ) -> Result<(), Denied> {
+        self.check_each(claims, required, bounds)?
             .into_iter()
             .try_for_each(|(_annotation, outcome)| outcome)
     }
@@ -115,14 +166,15 @@ impl ClaimRules {
         &self,
         claims: &Claims,
         required: &[(&'a str, &str)],
+        bounds: &'a [ClaimBound],
     ) -> Result<Vec<AnnotationCheck<'a>>, Denied> {
-        if required.is_empty() {
+        if required.is_empty() && bounds.is_empty() {
             return Err(Denied::new(
                 "CONJ00099E The role must have at least one annotation that specifies a required \
              claim",
             ));
         }
-        let mut named = BTreeSet::new();
+        let mut named: BTreeSet<_> = bounds.iter().map(|bound| bound.claim.clone()).collect();
         let mut expected = Vec::new();
         for (text, value) in required {
             let invalid =
@@ -149,7 +201,8 @@ impl ClaimRules {
         let checks = expected
             .into_iter()
             .map(|(text, claim, value)| (text, self.compare(claims, text, &claim, value)));
-        Ok(checks.collect())
+        let bounded = bounds.iter().map(|bound| (bound.claim.0.as_str(), bound.check(claims)));
+        Ok(checks.chain(bounded).collect())
     }
 
     fn compare(
@@ -159,9 +212,7 @@ impl ClaimRules {
         claim: &ClaimPath,
         value: &str,
     ) -> Result<(), Denied> {
-        let Some(found) = claim.find(claims).filter(|found| !found.is_null()) else {
-            return Err(Denied::new(format!("CONJ00051E The token has no claim '{text}'")));
-        };
+        let found = claim.require(claims, text)?;
         let has_patterns = self.patterns.contains(claim);
         let is_fit = if has_patterns {
             list_items(value).any(|pattern| any_matches(found, pattern))
@@ -263,7 +314,7 @@ mod tests {
             Ok(rules) => rules,
             Err(denied) => return Some(denied.reason.into_owned()),
         };
-        rules.check(&claims(token), required).err().map(|denied| denied.reason.into_owned())
+        rules.check(&claims(token), required, &[]).err().map(|denied| denied.reason.into_owned())
     }
 
     #[test]
@@ -272,7 +323,7 @@ mod tests {
             claims(r#"{"ref": "release/1.2", "groups": ["eng", "ops/db"], "n": 7, "o": {}}"#);
         let is_fit = |name: &str, value: &str| {
             let rules = ClaimRules::parse(None, Some("ref, groups, n, o"), None).unwrap();
-            rules.check(&token, &[(name, value)]).is_ok()
+            rules.check(&token, &[(name, value)], &[]).is_ok()
         };
         for (name, value) in [
             ("ref", "release/1.2"),
@@ -302,6 +353,30 @@ mod tests {
             assert!(!is_fit(name, value), "{name}: {value}");
         }
         assert!(ClaimRules::parse(None, Some("ref, aud"), None).is_err());
+    }
+
+    #[test]
+    fn bounds_are_json_arrays_and_satisfy_enforced_claims() {
+        let token = claims(r#"{"ref": "a, b", "aud": ["x", "vault"], "iss": "me"}"#);
+        let code = |claim: &str, value: &str| {
+            let rules = ClaimRules::parse(Some("ref"), None, None).unwrap();
+            let any_ref = ClaimBound::parse("", "ref", r#"["*"]"#).unwrap();
+            let checked = ClaimBound::parse("", claim, value)
+                .and_then(|bound| rules.check(&token, &[], &[any_ref, bound]));
+            checked.err().map(|denied| denied.reason[..10].to_owned())
+        };
+        for (claim, value, expected) in [
+            ("ref", r#"["c", "a, b"]"#, None),
+            ("aud", r#"["va*"]"#, None),
+            ("ref", r#"["a", "b"]"#, Some("CONJ00049E")),
+            ("gone", r#"["*"]"#, Some("CONJ00051E")),
+            ("iss", r#"["me"]"#, Some("CONJ00069E")),
+            ("ref", "*", Some("CONJ00069E")),
+            ("ref", "[]", Some("CONJ00069E")),
+            ("ref", r#"["*", 1]"#, Some("CONJ00069E")),
+        ] {
+            assert_eq!(code(claim, value).as_deref(), expected, "{claim}: {value}");
+        }
     }
 
     #[test]

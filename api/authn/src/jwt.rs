@@ -2,7 +2,7 @@
 //!
 //! A claim of the token names the host, or the path does. In both cases annotations of the host say
 //! which other claims the token must have, so a path alone proves nothing. Kubernetes can also be
-//! asked whether the pod of a token still exists.
+//! asked whether the pod of a token still exists, and that review can replace the issuer's keys.
 
 use std::sync::Arc;
 
@@ -18,17 +18,19 @@ use super::attempt::{
     role_from_login,
 };
 use super::authenticator::Authenticator;
-use super::claim_rules::{ClaimPath, ClaimRules};
+use super::claim_rules::{ClaimBound, ClaimPath, ClaimRules};
 use super::dry_run::LoginDryRun;
 use super::jwt_verification::{
     Claims, ExpectedClaims, ExpectedIssuer, KeySet, TOKEN_BYTES_MAX, UnverifiedToken,
 };
+use super::k8s::service_account_token;
 use super::k8s::token_review::{ReviewRequest, TokenReviewer};
 use super::key_cache::{KeyCache, KeySource, SourceKind};
 use super::variables::Variables;
 use super::{groups, spiffe};
 
 const NAME: &str = "authn-jwt";
+const KEY_SOURCES: [&str; 4] = ["jwks-uri", "provider-uri", "public-keys", "bundle-uri"];
 
 const VARIABLES: [&str; 14] = [
     "jwks-uri",
@@ -89,14 +91,27 @@ impl Authenticator for JwtAuthenticator {
                         .check_token(&self.key_cache, &webservice, source, token, &expected)
                         .await?
                 }
+                JwtKeys::Cluster => {
+                    let claims =
+                        report.record("token", service_account_token::unreviewed_claims(token))?;
+                    for (name, outcome) in service_account_token::check_each(&expected, &claims) {
+                        report.record_with_value(name, claims.get(name), outcome);
+                    }
+                    // A forged token must not reveal what policy says about hosts.
+                    let audience = own_audiences(&claims);
+                    let reviewed =
+                        self.review(call, &webservice, audience.as_deref(), token, &claims).await;
+                    report.record("token_review", reviewed)?;
+                    claims
+                }
             };
             let role =
                 report.check_role(call, &webservice, service.role_from_token(attempt, &claims))?;
-            let required = report.record("annotations", required_claims(call, attempt, &role))?;
+            let required = report.record("annotations", RoleClaims::read(call, attempt, &role))?;
             if service.needs_annotations() || !required.is_empty() {
                 report.check_annotations(
                     &claims,
-                    service.claim_rules.check_each(&claims, &as_str_pairs(&required)),
+                    service.claim_rules.check_each(&claims, &required.values(), &required.bounds),
                 );
             }
             let groups = service.groups_claim.as_ref();
@@ -104,9 +119,16 @@ impl Authenticator for JwtAuthenticator {
                 "groups",
                 groups::set_groups_from_claim(call, &webservice, groups, &claims),
             )?;
+            if matches!(service.keys, JwtKeys::Cluster) {
+                return Some(());
+            }
             if report.record("token_review", TokenReviewer::is_enabled(call, &webservice))? {
-                let reviewed = self.review(call, &webservice, &service, token, &claims).await;
+                let audience = service.review_audience(&required, &claims);
+                let reviewed =
+                    self.review(call, &webservice, audience.as_deref(), token, &claims).await;
                 report.record("token_review", reviewed)?;
+            } else if let Err(denied) = service.check_audience_is_bound(&required, &claims) {
+                report.record_with_value("aud", claims.get("aud"), Err::<(), _>(denied));
             }
             Some(())
         })
@@ -127,6 +149,8 @@ enum JwtKeys {
     Static(KeySet),
     /// A URL.
     Fetched(KeySource),
+    /// Nowhere: the Kubernetes cluster verifies each token.
+    Cluster,
 }
 
 /// What names the host.
@@ -155,19 +179,28 @@ struct JwtConfig {
 impl JwtConfig {
     fn read(call: &mut RequestContext, webservice: &ResourceId) -> Result<Self, Denied> {
         let variables = Variables::read(call, webservice, &VARIABLES)?;
-        let (keys, host) = read_keys(&variables)?;
+        let declares_keys =
+            variables.has("ca-cert") || KEY_SOURCES.iter().any(|name| variables.has(name));
+        let (keys, host) = if !declares_keys && TokenReviewer::is_enabled(call, webservice)? {
+            (JwtKeys::Cluster, None)
+        } else {
+            read_keys(&variables)?
+        };
         let issuer = variables.optional("issuer")?.map(str::to_owned).or(host);
         let kind = match &keys {
-            JwtKeys::Static(_) => SourceKind::Jwks,
-            JwtKeys::Fetched(source) => source.kind,
+            JwtKeys::Static(_) => Some(SourceKind::Jwks),
+            JwtKeys::Fetched(source) => Some(source.kind),
+            JwtKeys::Cluster => None,
         };
-        if issuer.is_none() && kind == SourceKind::Jwks {
+        if issuer.is_none() && kind == Some(SourceKind::Jwks) {
             let reason = "CONJ00078E Set 'issuer': it cannot be derived from the key source";
             return Err(Denied::new(reason));
         }
         let audience = variables.optional("audience")?.map(str::to_owned);
         let identity = identity_source(&variables)?;
-        if kind == SourceKind::TrustBundle && !matches!(&identity, IdentitySource::SpiffeId(_)) {
+        if kind == Some(SourceKind::TrustBundle)
+            && !matches!(&identity, IdentitySource::SpiffeId(_))
+        {
             return Err(Denied::new("CONJ00079E 'bundle-uri' requires 'trust-domain'"));
         }
         if matches!(&identity, IdentitySource::SpiffeId(_)) && audience.is_none() {
@@ -198,6 +231,7 @@ impl JwtConfig {
             (None, JwtKeys::Fetched(source)) if source.kind == SourceKind::TrustBundle => {
                 ExpectedIssuer::Any
             }
+            (None, JwtKeys::Cluster) => ExpectedIssuer::Any,
             (None, _) => ExpectedIssuer::Provider,
         };
         ExpectedClaims {
@@ -212,6 +246,28 @@ impl JwtConfig {
     fn needs_annotations(&self) -> bool {
         !matches!(self.identity, IdentitySource::SpiffeId(_))
             || self.claim_rules.has_enforced_claims()
+    }
+
+    /// The audiences for which the cluster reviews a token; `None` for the cluster itself.
+    fn review_audience(&self, required: &RoleClaims, claims: &Claims) -> Option<String> {
+        let accepts_own = required.bounds_audience() || matches!(self.keys, JwtKeys::Cluster);
+        self.audience.clone().or_else(|| own_audiences(claims).filter(|_| accepts_own))
+    }
+
+    /// As in Vault, a role with bounds does not accept a token for an audience that nobody checks.
+    fn check_audience_is_bound(
+        &self,
+        required: &RoleClaims,
+        claims: &Claims,
+    ) -> Result<(), Denied> {
+        let is_checked = self.audience.is_some() || required.bounds_audience();
+        if is_checked || required.bounds.is_empty() || !claims.contains_key("aud") {
+            return Ok(());
+        }
+        Err(Denied::new(
+            "CONJ00035E The token has an audience, but none is expected: set the variable \
+             'audience', or add an authn-jwt-match annotation for 'aud' to the role",
+        ))
     }
 
     /// The role that the token or the path names.
@@ -252,17 +308,43 @@ impl JwtConfig {
 }
 
 /// The claims that a host's annotations require at a service.
-fn required_claims(
-    call: &mut RequestContext,
-    attempt: &Attempt,
-    role: &RoleId,
-) -> Result<Vec<(String, String)>, Denied> {
-    let service = attempt.service.as_deref().unwrap_or_default();
-    annotations_with_prefix(call, role, &format!("{NAME}/{service}/"))
+struct RoleClaims {
+    values: Vec<(String, String)>,
+    bounds: Vec<ClaimBound>,
 }
 
-fn as_str_pairs(annotations: &[(String, String)]) -> Vec<(&str, &str)> {
-    annotations.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect()
+impl RoleClaims {
+    fn read(call: &mut RequestContext, attempt: &Attempt, role: &RoleId) -> Result<Self, Denied> {
+        let service = attempt.service.as_deref().unwrap_or_default();
+        let values = annotations_with_prefix(call, role, &format!("{NAME}/{service}/"))?;
+        let prefix = format!("{NAME}-match/{service}/");
+        let mut bounds = Vec::new();
+        for (claim, value) in annotations_with_prefix(call, role, &prefix)? {
+            let bound = ClaimBound::parse(&prefix, &claim, &value);
+            bounds.push(bound.map_err(|denied| denied.for_role(role))?);
+        }
+        Ok(Self { values, bounds })
+    }
+
+    fn is_empty(&self) -> bool {
+        self.values.is_empty() && self.bounds.is_empty()
+    }
+
+    fn values(&self) -> Vec<(&str, &str)> {
+        self.values.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect()
+    }
+
+    fn bounds_audience(&self) -> bool {
+        self.bounds.iter().any(ClaimBound::is_for_audience)
+    }
+}
+
+/// The audiences that a token names, separated by commas.
+fn own_audiences(claims: &Claims) -> Option<String> {
+    let claim = claims.get("aud")?;
+    let items = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
+    let names: Vec<&str> = items.iter().filter_map(Value::as_str).collect();
+    (!names.is_empty()).then(|| names.join(","))
 }
 
 impl JwtAuthenticator {
@@ -271,12 +353,12 @@ impl JwtAuthenticator {
         &self,
         call: &mut RequestContext,
         webservice: &ResourceId,
-        service: &JwtConfig,
+        audience: Option<&str>,
         token: &str,
         claims: &Claims,
     ) -> Result<(), Denied> {
         let subject = claims.get("sub").and_then(Value::as_str).unwrap_or_default();
-        let question = ReviewRequest { token, audience: service.audience.as_deref(), subject };
+        let question = ReviewRequest { token, audience, subject };
         self.reviewer.review(call, webservice, &question).await
     }
 
@@ -311,21 +393,34 @@ impl JwtAuthenticator {
             JwtKeys::Fetched(source) => {
                 self.key_cache.verify_token(&webservice, source, &token, &expected).await?
             }
+            JwtKeys::Cluster => {
+                let claims = service_account_token::unreviewed_claims(&token)?;
+                for (_claim, outcome) in service_account_token::check_each(&expected, &claims) {
+                    outcome?;
+                }
+                claims
+            }
         };
         let role = service.role_from_token(attempt, &claims)?;
-        let required = required_claims(call, attempt, &role)?;
+        let required = RoleClaims::read(call, attempt, &role)?;
         if service.needs_annotations() || !required.is_empty() {
-            let checked = service.claim_rules.check(&claims, &as_str_pairs(&required));
+            let checked = service.claim_rules.check(&claims, &required.values(), &required.bounds);
             checked.map_err(|denied| denied.for_role(&role))?;
         }
-        if TokenReviewer::is_enabled(call, &webservice)? {
+        if matches!(service.keys, JwtKeys::Cluster) || TokenReviewer::is_enabled(call, &webservice)?
+        {
             // Check access first: others must not cause requests to the cluster.
             let from = call.client_ip;
             call.with_unauthenticated_view(|view| {
                 Ok(authorize_login(view.state, &role, &webservice, Some(from)))
             })??;
-            let reviewed = self.review(call, &webservice, &service, &token, &claims).await;
+            let audience = service.review_audience(&required, &claims);
+            let reviewed =
+                self.review(call, &webservice, audience.as_deref(), &token, &claims).await;
             reviewed.map_err(|denied| denied.for_role(&role))?;
+        } else {
+            let checked = service.check_audience_is_bound(&required, &claims);
+            checked.map_err(|denied| denied.for_role(&role))?;
         }
         let groups = service.groups_claim.as_ref();
         groups::set_groups_from_claim(call, &webservice, groups, &claims)?;
@@ -351,8 +446,7 @@ fn identity_source(variables: &Variables) -> Result<IdentitySource, Denied> {
 
 /// The one source of keys, and the issuer that follows from the URL of a key set.
 fn read_keys(variables: &Variables) -> Result<(JwtKeys, Option<String>), Denied> {
-    let sources = ["jwks-uri", "provider-uri", "public-keys", "bundle-uri"];
-    let mut filled = sources.iter().filter(|name| variables.non_empty(name).is_some());
+    let mut filled = KEY_SOURCES.iter().filter(|name| variables.non_empty(name).is_some());
     let (Some(name), None) = (filled.next(), filled.next()) else {
         return Err(Denied::new(
             "CONJ00122E Exactly one of jwks-uri, provider-uri, public-keys and bundle-uri must have a value",

@@ -61,16 +61,7 @@ pub(crate) struct UnverifiedToken<'a> {
 impl<'a> UnverifiedToken<'a> {
     /// Checks the form and the header.
     pub(crate) fn parse(text: &'a str) -> Result<Self, JwtError> {
-        if text.is_empty() {
-            return Err(JwtError::new("CONJ00085E The token is empty"));
-        }
-        let is_part = |part: &str| {
-            let is_one = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-            !part.is_empty() && part.bytes().all(is_one)
-        };
-        if text.split('.').count() != 3 || !text.split('.').all(is_part) {
-            return Err(JwtError::new("CONJ00077E The request does not contain a well-formed JWT"));
-        }
+        check_form(text)?;
         let header = jsonwebtoken::decode_header(text).map_err(|_| header_error(text))?;
         let is_taken = RSA_ALGORITHMS.contains(&header.alg)
             || CURVE_ALGORITHMS.iter().any(|(_, _, algorithm)| *algorithm == header.alg);
@@ -90,8 +81,7 @@ impl<'a> UnverifiedToken<'a> {
 
     /// The claims without a verified signature, only to explain why a token is refused.
     pub(crate) fn unverified_claims(&self) -> Option<Claims> {
-        let claims = base64::decode_url(self.text.split('.').nth(1)?)?;
-        serde_json::from_slice(&claims).ok()
+        unverified_claims(self.text).ok()
     }
 
     /// The claims, if one of the issuer's keys with this id verifies the signature.
@@ -114,6 +104,31 @@ impl<'a> UnverifiedToken<'a> {
         }
         Err(JwtError::new("CONJ00035E The token's signature or claims cannot be verified"))
     }
+}
+
+const MALFORMED: &str = "CONJ00077E The request does not contain a well-formed JWT";
+
+/// Accepts only the compact form, so that no other parser can find different claims in the text.
+fn check_form(text: &str) -> Result<(), JwtError> {
+    if text.is_empty() {
+        return Err(JwtError::new("CONJ00085E The token is empty"));
+    }
+    let is_part = |part: &str| {
+        let is_one = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+        !part.is_empty() && part.bytes().all(is_one)
+    };
+    if text.split('.').count() != 3 || !text.split('.').all(is_part) {
+        return Err(JwtError::new(MALFORMED));
+    }
+    Ok(())
+}
+
+/// The claims of a token. They prove nothing until the token is verified.
+pub(crate) fn unverified_claims(text: &str) -> Result<Claims, JwtError> {
+    check_form(text)?;
+    let bytes = text.split('.').nth(1).and_then(base64::decode_url);
+    let claims = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    claims.ok_or(JwtError::new(MALFORMED))
 }
 
 /// The required issuer.

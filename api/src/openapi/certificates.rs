@@ -126,6 +126,15 @@ fn vault() -> Vec<Operation> {
             "The namespace does not exist, or permission is denied",
         )
         .responds(429, json::<VaultErrors>(), "Too many failed attempts"),
+        answers(plain("vault.oidc_url", "Get the authorization URL for an OIDC login"))
+            .accepts(Json("Parameters"), "Fields: `redirect_uri`, `client_nonce`")
+            .responds(403, json::<VaultErrors>(), "The namespace does not exist"),
+        answers(plain("vault.oidc_callback", "Log in to the Vault API with an authorization code"))
+            .required_query("code", ParameterType::Text, "The code from the provider")
+            .required_query("state", ParameterType::Text, "The state from the provider")
+            .query("client_nonce", ParameterType::Text, "The value with which the login began")
+            .responds(403, json::<VaultErrors>(), "The namespace does not exist")
+            .responds(429, json::<VaultErrors>(), "Too many failed attempts"),
         answers(with_token("vault.sign", "Sign a certificate signing request (CSR)"))
             .accepts(Json("Parameters"), "Fields: `csr`, `ttl`, `format`"),
         answers(with_token("vault.issue", "Generate a private key and issue a certificate"))

@@ -172,10 +172,15 @@ pub(super) static ROUTES: &[Route] = &[
         => routes::vault::token::create),
     route!(POST "/v1/auth/token/revoke-self", Token Write, "authn" "revoke", "vault.revoke_token"
         => routes::vault::token::revoke),
-    route!(POST "/v1/auth/:service/login", Login Read, "authn" "authenticate", "vault.login"
-        => @logins routes::vault::login::create),
-    route!(POST "/v1/auth/:service/login/:login", Login Read, "authn" "login", "vault.login_password"
+    // This comes first, so that a user can be named `login`.
+    route!(POST "/v1/auth/*service/login/:login", Login Read, "authn" "login", "vault.login_password"
         => @logins routes::vault::login::create_with_password),
+    route!(POST "/v1/auth/*service/login", Login Read, "authn" "authenticate", "vault.login"
+        => @logins routes::vault::login::create),
+    route!(POST "/v1/auth/*service/oidc/auth_url", Open Read Strict, "status" "show", "vault.oidc_url"
+        => @logins routes::vault::oidc::create_url),
+    route!(GET "/v1/auth/*service/oidc/callback", Login Read, "authn" "authenticate", "vault.oidc_callback"
+        => @logins routes::vault::oidc::callback),
     route!(POST "/v1/:issuer/sign/:name", Token Write, "certificate" "sign", "vault.sign"
         => routes::vault::certificates::sign),
     route!(POST "/v1/:issuer/issue/:name", Token Write, "certificate" "issue", "vault.issue"

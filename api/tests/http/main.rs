@@ -64,4 +64,5 @@ mod spiffe;
 mod token_groups;
 mod tokens;
 mod undo;
+mod vault_logins;
 mod vault_tokens;

@@ -1,4 +1,4 @@
-"""Ansible and curl log in with each method of Vault's API. `vault_clients.py` runs these cases."""
+"""Ansible, curl and the `vault` command log in with each method of Vault's API. `vault_clients.py` runs these cases."""
 
 import base64
 import functools
@@ -70,6 +70,8 @@ def configure_authenticators():
   - !variable issuer
   - !variable audience
   - !permit {{role: !host /shop, privileges: [read, authenticate], resource: !webservice }}
+  - !host {{id: roles/deploy, annotations: {{authn-jwt-match/jwt/ref: '["release/*", "main"]'}}}}
+  - !permit {{role: !host roles/deploy, privilege: authenticate, resource: !webservice }}
 """
     _, api_keys = set_up(URL, policy, {
         "conjur/authn-ldap/ldap/tls-ca-cert": (work / "ca.pem").read_text(),
@@ -117,7 +119,20 @@ def curl_reads_with_each_login_method_and_a_wrong_password_is_refused():
         assert curl(login, "-d", '{"password": "wrong"}') == (400, {"errors": ["invalid username or password"]})
 
 
+def vault_logs_in_with_a_role_name_and_at_a_path_with_slashes():
+    configure_authenticators()
+    machine = Machine(VAULT_ADDR=URL, VAULT_CACERT="ca.pem")
+
+    def role(*command):
+        return json.loads(machine.run("vault", command[0], "-format=json", *command[1:]))["auth"]["metadata"]["role"]
+
+    assert role("write", "auth/jwt/login", "role=Deploy", f"jwt={jwt()}") == "host/conjur/authn-jwt/jwt/roles/deploy"
+    assert role("login", "-no-store", "-method=userpass", "-path=people/eu", "username=carol",
+                f"password={PASSWORDS['userpass']}") == "carol"
+
+
 CASES = [
+    vault_logs_in_with_a_role_name_and_at_a_path_with_slashes,
     ansible_reads_both_versions_with_each_login_method,
     curl_reads_with_each_login_method_and_a_wrong_password_is_refused,
 ]

@@ -10,6 +10,7 @@ mod client;
 mod exec;
 mod names;
 mod pod_requirements;
+pub(crate) mod service_account_token;
 pub(super) mod token_review;
 
 use std::sync::Arc;

@@ -38,13 +38,14 @@ use crate::key_cache::{KeyCache, KeySource, ProviderMetadata};
 use crate::variables::Variables;
 
 pub(super) const NAME: &str = "authn-oidc";
-const VARIABLES: [&str; 11] = [
+const VARIABLES: [&str; 12] = [
     "provider-uri",
     "ca-cert",
     "client-id",
     "client-secret",
     "claim-mapping",
     "redirect-uri",
+    "allowed-redirect-uris",
     "response-type",
     "provider-scope",
     "name",
@@ -88,6 +89,10 @@ pub(super) fn role_from_login_claim(
 #[derive(Debug, Clone, Copy)]
 pub struct EarliestAuthTime(pub i64);
 
+/// A request extension: the code comes from a Vault client, with `state` and `client_nonce`.
+#[derive(Debug, Clone, Copy)]
+pub struct VaultCallback;
+
 /// Exchanges authorization codes for ID tokens.
 pub struct OidcCodeFlow {
     key_cache: Arc<KeyCache>,
@@ -102,6 +107,8 @@ pub struct OidcCodeConfig {
     client_secret: Zeroizing<String>,
     login_claim: ClaimPath,
     redirect_uri: String,
+    /// Other redirect URIs that a client may select.
+    allowed_redirect_uris: Vec<String>,
     scope: String,
     name: Option<String>,
     token_seconds: u32,
@@ -113,6 +120,22 @@ impl OidcCodeConfig {
     /// What people call the provider.
     pub fn name(&self) -> Option<&str> {
         self.name.as_deref()
+    }
+
+    /// Selects the redirect URI that a client asks for, if the service allows it.
+    pub fn select_redirect_uri(&mut self, uri: &str) -> Result<(), Denied> {
+        let portless = without_loopback_port(uri);
+        let is_same = |known: &String| {
+            known == uri || portless.is_some() && without_loopback_port(known) == portless
+        };
+        if !is_same(&self.redirect_uri) && !self.allowed_redirect_uris.iter().any(is_same) {
+            return Err(Denied::new(format!(
+                "redirect_uri {uri:?} is not allowed; add it to the authenticator's variable \
+                 allowed-redirect-uris"
+            )));
+        }
+        uri.clone_into(&mut self.redirect_uri);
+        Ok(())
     }
 
     /// Reads the configuration of a service from its variables.
@@ -131,6 +154,9 @@ impl OidcCodeConfig {
         if !redirect_uri.parse::<http::Uri>().is_ok_and(|uri| uri.scheme().is_some()) {
             return Err(invalid("redirect-uri", "is not a valid URL"));
         }
+        let allowed = variables.non_empty("allowed-redirect-uris").unwrap_or_default();
+        let allowed = allowed.split(',').map(str::trim).filter(|uri| !uri.is_empty());
+        let allowed_redirect_uris = allowed.map(str::to_owned).collect();
         let further = variables.non_empty("provider-scope").unwrap_or_default();
         let mut scope = "openid email profile".to_owned();
         for word in further.split([' ', ',']).filter(|word| !word.is_empty()) {
@@ -153,11 +179,68 @@ impl OidcCodeConfig {
             login_claim: mapping
                 .ok_or_else(|| invalid("claim-mapping", "is not a valid claim name"))?,
             redirect_uri,
+            allowed_redirect_uris,
             scope,
             name: variables.non_empty("name").map(|text| text.trim().to_owned()),
             token_seconds,
             groups_claim: groups::groups_claim(&variables)?,
         })
+    }
+}
+
+/// What precedes and follows the port of a loopback URL. Clients listen on any free port (RFC 8252, 7.3).
+fn without_loopback_port(uri: &str) -> Option<(&str, &str)> {
+    ["http://localhost", "http://127.0.0.1", "http://[::1]"].into_iter().find_map(|origin| {
+        let rest = uri.strip_prefix(origin)?;
+        let (port, path) = rest.split_at(rest.find('/')?);
+        let is_port = port.strip_prefix(':').is_some_and(|port| port.parse::<u16>().is_ok());
+        (port.is_empty() || is_port).then_some((origin, path))
+    })
+}
+
+/// What a client sends to finish a login.
+struct Callback {
+    code: Zeroizing<String>,
+    verifier: Zeroizing<String>,
+    login_state: LoginState,
+}
+
+impl Callback {
+    /// Reads the query, and selects the redirect URI with which the login began.
+    fn read(
+        call: &RequestContext,
+        webservice: &ResourceId,
+        service: &mut OidcCodeConfig,
+    ) -> Result<Self, Denied> {
+        let field = |name: &str| {
+            let value = call.query.non_blank(name).filter(|text| text.len() <= FIELD_BYTES_MAX);
+            value.map(|text| Zeroizing::new(text.to_owned())).ok_or_else(|| {
+                let reason = format!("CONJ00009E Field '{name}' is missing or empty in the query");
+                Denied::with_refusal(ApiError::Empty(StatusCode::BAD_REQUEST), reason)
+            })
+        };
+        let (code, cipher) = (field("code")?, call.services.cipher()?);
+        if call.extensions.get::<VaultCallback>().is_some() {
+            let state = field("state")?;
+            let client_nonce = call.query.value("client_nonce").unwrap_or_default().trim();
+            let (login_state, uri) =
+                LoginState::from_vault_state(&cipher, webservice, &state, client_nonce, call.now)?;
+            service.select_redirect_uri(&uri)?;
+            return Ok(Self { code, verifier: login_state.verifier.clone(), login_state });
+        }
+        let (nonce, verifier) = (field("nonce")?, field("code_verifier")?);
+        let login_state = LoginState::from_nonce(&cipher, webservice, &nonce, call.now)?;
+        // Conjur's clients do not send the state back. If it is sent, it must match.
+        if call
+            .query
+            .value("state")
+            .is_some_and(|state| !constant_time_eq(&login_state.state, state))
+        {
+            return Err(Denied::new(
+                "CONJ00130E The state parameter does not match the login request",
+            ));
+        }
+        Ok(Self { code, verifier, login_state })
     }
 }
 
@@ -185,27 +268,9 @@ impl OidcCodeFlow {
         attempt: &Attempt,
     ) -> Result<RoleId, Denied> {
         let webservice = attempt.webservice()?;
-        let service = OidcCodeConfig::read(call, &webservice)?;
-        let field = |name: &str| {
-            let value = call.query.non_blank(name).filter(|text| text.len() <= FIELD_BYTES_MAX);
-            value.map(|text| Zeroizing::new(text.to_owned())).ok_or_else(|| {
-                let reason = format!("CONJ00009E Field '{name}' is missing or empty in the query");
-                Denied::with_refusal(ApiError::Empty(StatusCode::BAD_REQUEST), reason)
-            })
-        };
-        let (code, nonce, verifier) = (field("code")?, field("nonce")?, field("code_verifier")?);
-        let cipher = call.services.cipher()?;
-        let login_state = LoginState::from_nonce(&cipher, &webservice, &nonce, call.now)?;
-        // Conjur's clients do not send the state back. If it is sent, it must match.
-        if call
-            .query
-            .value("state")
-            .is_some_and(|state| !constant_time_eq(&login_state.state, state))
-        {
-            return Err(Denied::new(
-                "CONJ00130E The state parameter does not match the login request",
-            ));
-        }
+        let mut service = OidcCodeConfig::read(call, &webservice)?;
+        let Callback { code, verifier, login_state } =
+            Callback::read(call, &webservice, &mut service)?;
         let endpoints = self.key_cache.provider_metadata(&webservice, &service.source).await?;
         let token = self.exchange_code(&service, &endpoints, &code, &verifier).await?;
         let expected = ExpectedClaims {
@@ -332,17 +397,47 @@ impl OidcCodeFlow {
         cipher: &Cipher,
         now: Timestamp,
     ) -> Result<Option<Provider>, ApiError> {
-        let Ok(endpoints) = self.key_cache.provider_metadata(webservice, &service.source).await
-        else {
-            return Ok(None);
-        };
+        let login = LoginState::new(cipher, webservice, now)?;
+        let uri = self.authorization_url(webservice, service, &login).await;
+        let id = webservice.identifier().rsplit('/').next().unwrap_or_default();
+        Ok(uri.map(|redirect_uri| Provider {
+            service_id: id.to_owned(),
+            r#type: NAME.to_owned(),
+            name: service.name.as_deref().unwrap_or(id).to_owned(),
+            nonce: login.nonce.as_str().to_owned(),
+            code_verifier: login.verifier.as_str().to_owned(),
+            state: Some(login.state.as_str().to_owned()),
+            redirect_uri,
+        }))
+    }
+
+    /// Where a Vault client sends a user; `None` if the provider cannot be used.
+    pub async fn vault_login_url(
+        &self,
+        webservice: &ResourceId,
+        service: &OidcCodeConfig,
+        client_nonce: &str,
+        cipher: &Cipher,
+        now: Timestamp,
+    ) -> Result<Option<String>, ApiError> {
+        let login = LoginState::new(cipher, webservice, now)?;
+        let login = login.for_vault_client(cipher, &service.redirect_uri, client_nonce);
+        Ok(self.authorization_url(webservice, service, &login).await)
+    }
+
+    async fn authorization_url(
+        &self,
+        webservice: &ResourceId,
+        service: &OidcCodeConfig,
+        login: &LoginState,
+    ) -> Option<String> {
+        let endpoints = self.key_cache.provider_metadata(webservice, &service.source).await.ok()?;
         if Target::parse(&endpoints.authorization_endpoint).is_err()
             || endpoints.authorization_endpoint.contains('#')
         {
-            return Ok(None);
+            return None;
         }
-        let LoginState { nonce, verifier, state } = LoginState::new(cipher, webservice, now)?;
-        let challenge = digest::digest(&digest::SHA256, verifier.as_bytes());
+        let challenge = digest::digest(&digest::SHA256, login.verifier.as_bytes());
         let challenge = URL_SAFE_NO_PAD.encode(challenge);
         let mut uri = endpoints.authorization_endpoint.clone();
         let mut before = if uri.contains('?') { '&' } else { '?' };
@@ -350,8 +445,8 @@ impl OidcCodeFlow {
             ("client_id", service.client_id.as_str()),
             ("response_type", "code"),
             ("scope", &service.scope),
-            ("nonce", &nonce),
-            ("state", &state),
+            ("nonce", &login.nonce),
+            ("state", &login.state),
             ("code_challenge", &challenge),
             ("code_challenge_method", "S256"),
             ("redirect_uri", &service.redirect_uri),
@@ -362,16 +457,7 @@ impl OidcCodeFlow {
             uri.push('=');
             uri.extend(utf8_percent_encode(value, PERCENT_ENCODED));
         }
-        let id = webservice.identifier().rsplit('/').next().unwrap_or_default();
-        Ok(Some(Provider {
-            service_id: id.to_owned(),
-            r#type: NAME.to_owned(),
-            name: service.name.as_deref().unwrap_or(id).to_owned(),
-            nonce: nonce.as_str().to_owned(),
-            code_verifier: verifier.as_str().to_owned(),
-            state: Some(state.as_str().to_owned()),
-            redirect_uri: uri,
-        }))
+        Some(uri)
     }
 }
 

@@ -4,8 +4,13 @@
 //! None of them is stored. The nonce contains its expiry time and a tag made with a key of the
 //! cluster; verifier and state are derived from the nonce with that key. So every node can check
 //! what another one issued, and for which service, and clients cannot make up their own.
+//!
+//! Vault's clients send back only the state and a nonce of their own. Their state therefore contains the
+//! nonce and the redirect URI, with a tag that also covers the client's nonce.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_api_core::credentials::random::fill_random;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::Cipher;
@@ -26,6 +31,7 @@ const SEED_BYTES: usize = 13;
 const NONCE_PURPOSE: &str = "nonce of authn-oidc v1";
 const VERIFIER_PURPOSE: &str = "verifier of authn-oidc v1";
 const STATE_PURPOSE: &str = "state of authn-oidc v1";
+const VAULT_STATE_PURPOSE: &str = "Vault state of authn-oidc v1";
 
 /// The secrets of one login.
 pub(super) struct LoginState {
@@ -76,6 +82,41 @@ impl LoginState {
             ));
         }
         Ok(known)
+    }
+
+    /// Replaces the state with one from which [`LoginState::from_vault_state`] restores the login.
+    pub(super) fn for_vault_client(
+        self,
+        cipher: &Cipher,
+        redirect_uri: &str,
+        client_nonce: &str,
+    ) -> Self {
+        let parts = [self.nonce.as_bytes(), redirect_uri.as_bytes(), client_nonce.as_bytes()];
+        let tag = hex(&cipher.hmac_tag(VAULT_STATE_PURPOSE, &parts)[..SECRET_BYTES]);
+        let state =
+            format!("{}.{}.{tag}", self.nonce.as_str(), URL_SAFE_NO_PAD.encode(redirect_uri));
+        Self { state: Zeroizing::new(state), ..self }
+    }
+
+    /// The secrets and the redirect URI of a login that a Vault client began with this nonce of its own.
+    pub(super) fn from_vault_state(
+        cipher: &Cipher,
+        service: &ResourceId,
+        state: &str,
+        client_nonce: &str,
+        now: Timestamp,
+    ) -> Result<(Self, String), Denied> {
+        let mut parts = state.split('.');
+        let known = Self::from_nonce(cipher, service, parts.next().unwrap_or_default(), now)?;
+        let uri = parts.next().and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
+        let uri = uri.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
+        let known = known.for_vault_client(cipher, &uri, client_nonce);
+        if !constant_time_eq(&known.state, state) {
+            return Err(Denied::new(
+                "CONJ00130E The state or client_nonce parameter does not match the login request",
+            ));
+        }
+        Ok((known, uri))
     }
 
     fn derive(cipher: &Cipher, service: &ResourceId, seed: [u8; SEED_BYTES]) -> Self {

@@ -21,7 +21,7 @@ use crate::groups;
 use crate::jwt_verification::{ExpectedClaims, ExpectedIssuer, TOKEN_BYTES_MAX};
 use crate::key_cache::{KeyCache, KeySource};
 use crate::variables::Variables;
-use code_flow::{NAME, OidcCodeFlow, role_from_login_claim};
+use code_flow::{NAME, OidcCodeFlow, VaultCallback, role_from_login_claim};
 
 const VARIABLES: [&str; 5] =
     ["provider-uri", "id-token-user-property", "ca-cert", "client-id", "groups-claim"];
@@ -88,7 +88,7 @@ impl Authenticator for OidcAuthenticator {
         attempt: &'a Attempt,
     ) -> BoxFuture<'a, AuthnOutcome> {
         Box::pin(async move {
-            if call.method == Method::GET {
+            if call.method == Method::GET || call.extensions.get::<VaultCallback>().is_some() {
                 return AuthnOutcome::from(self.code_flow.authenticate(call, attempt).await);
             }
             AuthnOutcome::from(self.check(call, attempt).await)

@@ -125,7 +125,8 @@ impl fmt::Debug for RouteInfo {
 impl RouteInfo {
     /// Whether it only describes this node, such as a health check.
     pub fn is_status(&self) -> bool {
-        let lists_policy = matches!(self.name, "authenticators.list" | "authn.oidc_providers");
+        let lists_policy =
+            matches!(self.name, "authenticators.list" | "authn.oidc_providers" | "vault.oidc_url");
         self.auth == Auth::Open && self.message_id == "status" && !lists_policy
     }
 }

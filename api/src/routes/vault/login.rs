@@ -1,56 +1,60 @@
-//! `POST /v1/auth/{mount}/login`: `approle` takes a login and its API key; other mounts are services of
-//! `authn-jwt`, with a token, or of `authn-cert`, with a client certificate.
+//! `POST /v1/auth/{path}/login`: the fields select `AppRole`, a service of `authn-jwt`, or one of `authn-cert`.
 //!
-//! `POST /v1/auth/{mount}/login/{name}`: `userpass` takes a user's password; other mounts are services of
-//! `authn-ldap`.
+//! `POST /v1/auth/{path}/login/{name}`: a password, for a service of `authn-ldap` or for Conclave itself.
 
 use axum::body::Body;
-use conclave_api_core::authenticator_names::{DEFAULT, LDAP};
+use conclave_api_core::authenticator_names::{DEFAULT, LDAP, webservice};
 use conclave_api_core::credentials::access_token::TokenRestrictions;
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_authn::{Attempt, Registry, explain_directory_error};
-use conclave_domain::id::{Id, ResourceKind, RoleId};
+use conclave_domain::id::{AccountName, Id, ResourceKind, RoleId};
+use conclave_domain::state::State;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::body::{Fields, refused};
 use super::caller::{account, is_for_now};
-use super::new_token;
+use super::{approle, new_token};
 use crate::routes::authn::authenticate::authenticate_attempt;
 use crate::routes::authn::{attempted_role, authn_event, set_audit_user_if_known, verify_password};
 
-/// The mount of logins with an API key.
+/// The default path of logins with a role ID.
 const APPROLE: &str = "approle";
-/// The mount of logins with a password that Conclave stores.
+/// The path that always takes the passwords that Conclave stores.
 const USERPASS: &str = "userpass";
+const JWT: &str = "authn-jwt";
+/// The annotation of a webservice with the role for logins that name none.
+const DEFAULT_ROLE: &str = "vault/default-role";
 
 pub(crate) async fn create(
     call: &mut RequestContext,
     logins: &Registry,
 ) -> Result<ApiResponse, ApiError> {
     let account = account(call)?;
-    let mount = call.params.service.take().unwrap_or_default();
+    let service = service_id(call)?;
     let fields = Fields::take(call).await?;
-    let role = fields.text("role").map(|role| role.to_string());
-    let (authenticator, service, login, body) = if mount == APPROLE {
-        let (login, key) = (fields.text("role_id"), fields.text("secret_id"));
-        let (Some(login), Some(key)) = (login, key) else {
-            return Err(refused("missing role_id or secret_id"));
-        };
-        ("authn", None, Some(login.to_string()), Body::from(key.to_string()))
-    } else if let Some(token) = fields.text("jwt") {
+    if service == APPROLE || fields.text("role_id").or_else(|| fields.text("secret_id")).is_some() {
+        return approle::login(call, logins, account, &fields).await;
+    }
+    let mut role = fields.text("role").map(|role| role.to_string());
+    let (authenticator, login, body) = if let Some(token) = fields.text("jwt") {
+        let version = call.version();
+        let state = version.view().state;
+        let names_host = has_claim_with_host(state, &account, &service);
+        if role.is_none() && !names_host {
+            role = default_role(state, &account, &service);
+        }
+        role = role.map(|name| role_host(state, &account, &service, &name).unwrap_or(name));
+        let login = role.as_deref().filter(|_| !names_host).map(with_kind);
         let encoded = utf8_percent_encode(&token, NON_ALPHANUMERIC);
-        let names_host = has_claim_with_host(call, &account, &mount)?;
-        let login = role.clone().filter(|_| !names_host).map(|role| with_kind(&role));
-        ("authn-jwt", Some(mount), login, Body::from(format!("jwt={encoded}")))
+        (JWT, login, Body::from(format!("jwt={encoded}")))
     } else {
-        let name = fields.text("name").map(|name| with_kind(&name));
-        ("authn-cert", Some(mount), name, Body::empty())
+        ("authn-cert", fields.text("name").map(|name| with_kind(&name)), Body::empty())
     };
     call.body = Some(body);
-    let attempt =
-        Attempt { authenticator: authenticator.to_owned(), service, account: Some(account), login };
+    let (service, account) = (Some(service), Some(account));
+    let attempt = Attempt { authenticator: authenticator.to_owned(), service, account, login };
     let found = authenticate_attempt(call, logins, &attempt).await.map_err(|error| {
         if is_for_now(&error) { error } else { refused("invalid role or secret ID") }
     })?;
@@ -67,18 +71,18 @@ pub(crate) async fn create_with_password(
     logins: &Registry,
 ) -> Result<ApiResponse, ApiError> {
     let account = account(call)?;
-    let mount = call.params.service.take().unwrap_or_default();
+    let service = service_id(call)?;
     let login = call.params.login.take().unwrap_or_default();
     let password = Fields::take(call).await?.password("password");
     let password = password.ok_or_else(|| refused("missing password"))?;
-    let found = if mount == USERPASS {
+    let found = if service == USERPASS || !is_directory(call, logins, &account, &service) {
         let who = attempted_role(Some(&account), &login);
         call.audit_events.push(authn_event("login", DEFAULT, None, &who, ("logged in", "login")));
         set_audit_user_if_known(call, &who);
         verify_password(call, logins, &account, login, password).await.map(|found| found.role)
     } else {
         call.body = Some(Body::from(into_wiped_bytes(password)));
-        let (service, account, login) = (Some(mount), Some(account), Some(login));
+        let (service, account, login) = (Some(service), Some(account), Some(login));
         let attempt = Attempt { authenticator: LDAP.to_owned(), service, account, login };
         authenticate_attempt(call, logins, &attempt).await.map_err(explain_directory_error)
     };
@@ -88,8 +92,34 @@ pub(crate) async fn create_with_password(
     issue_token(call, &role).await
 }
 
-async fn issue_token(call: &mut RequestContext, role: &RoleId) -> Result<ApiResponse, ApiError> {
-    let (groups, seconds) = (std::mem::take(&mut call.token_groups), new_token::ttl_seconds(call));
+/// The service ID of the request's authentication path.
+pub(super) fn service_id(call: &mut RequestContext) -> Result<String, ApiError> {
+    let path = call.params.service.take().unwrap_or_default();
+    // Vault reserves this prefix for the management of tokens.
+    if path.starts_with("token/") { Err(ApiError::NOT_FOUND) } else { Ok(path.replace('/', "-")) }
+}
+
+/// Whether a service belongs to a directory, even if that is disabled or not completely declared.
+fn is_directory(
+    call: &mut RequestContext,
+    logins: &Registry,
+    account: &AccountName,
+    service: &str,
+) -> bool {
+    let version = call.version();
+    let state = version.view().state;
+    webservice(account, LDAP, Some(service))
+        .is_some_and(|id| state.resource(&id).is_some() || logins.is_enabled(state, &id))
+}
+
+/// Responds with a token, whose lifetime the authenticator may have limited.
+pub(super) async fn issue_token(
+    call: &mut RequestContext,
+    role: &RoleId,
+) -> Result<ApiResponse, ApiError> {
+    let limit = call.token_lifetime_seconds.map_or(i64::MAX, i64::from);
+    let seconds = new_token::ttl_seconds(call).min(limit);
+    let groups = std::mem::take(&mut call.token_groups);
     let restrictions = TokenRestrictions { groups: &groups, ..Default::default() };
     new_token::issue(call, role, seconds, restrictions).await
 }
@@ -103,17 +133,24 @@ fn is_login_of(name: &str, role: &RoleId) -> bool {
     role.to_login() == name || role.to_login() == with_kind(name)
 }
 
+fn default_role(state: &State, account: &AccountName, service: &str) -> Option<String> {
+    let id = webservice(account, JWT, Some(service))?;
+    let name = state.annotation(&id, DEFAULT_ROLE)?.value.trim().to_owned();
+    (!name.is_empty()).then_some(name)
+}
+
+/// The login of the host that stands for a Vault role, if it exists. Vault ignores the case of role names.
+fn role_host(state: &State, account: &AccountName, service: &str, name: &str) -> Option<String> {
+    let id = format!("conjur/{JWT}/{service}/roles/{}", name.to_lowercase());
+    let host = Id::new(account.clone(), ResourceKind::Host, &id).ok()?;
+    state.role(&host).is_some().then(|| host.to_login())
+}
+
 /// Whether a claim of the token names the host, and not the request.
-fn has_claim_with_host(
-    call: &mut RequestContext,
-    account: &conclave_domain::id::AccountName,
-    service: &str,
-) -> Result<bool, ApiError> {
-    call.with_unauthenticated_view(|view| {
-        Ok(["token-app-property", "trust-domain"].iter().any(|name| {
-            let id = format!("conjur/authn-jwt/{service}/{name}");
-            let id = Id::new(account.clone(), ResourceKind::Variable, &id);
-            id.is_ok_and(|id| view.state.secret(&id).is_some())
-        }))
+fn has_claim_with_host(state: &State, account: &AccountName, service: &str) -> bool {
+    ["token-app-property", "trust-domain"].iter().any(|name| {
+        let id = format!("conjur/{JWT}/{service}/{name}");
+        let id = Id::new(account.clone(), ResourceKind::Variable, &id);
+        id.is_ok_and(|id| state.secret(&id).is_some())
     })
 }

@@ -12,6 +12,7 @@ pub(crate) mod leases;
 pub(crate) mod login;
 pub(crate) mod mounts;
 mod new_token;
+pub(crate) mod oidc;
 pub(crate) mod read;
 pub(crate) mod resolve;
 pub(crate) mod revoke;

@@ -18,7 +18,8 @@ use crate::mocks::issuer::MockIssuer;
 use crate::requests::names_a_record;
 
 /// Routes whose credential needs a partner that only another test has, and that test.
-const TESTED_ELSEWHERE: [(&str, &str); 4] = [
+const TESTED_ELSEWHERE: [(&str, &str); 5] = [
+    ("vault.oidc_callback", "tests/http/oidc"),
     ("authn.login_service", "tests/interop/ldap"),
     ("authn.login_ldap_users", "tests/interop/ldap"),
     ("authn.authenticate_ldap_users", "tests/interop/ldap"),

@@ -42,6 +42,20 @@ impl TestServer {
         self.send(&Method::POST, path, &form, body).await
     }
 
+    /// Posts to `/v1/auth/PATH` in the account `demo`.
+    pub(crate) async fn post_vault_auth(&self, path: &str, body: &Value) -> Reply {
+        let namespace = [("x-vault-namespace", "demo")];
+        self.send(&Method::POST, &format!("/v1/auth/{path}"), &namespace, body.to_string()).await
+    }
+
+    /// The last login through Vault's API was refused, with the reason only in the audit record.
+    pub(crate) fn assert_vault_refused(&self, reply: &Reply, reason: &str) {
+        let record = self.last_record();
+        assert_eq!(reply.status, StatusCode::BAD_REQUEST, "{reason}: {record}");
+        assert!(record["message"].as_str().unwrap().contains(reason), "{reason}: {record}");
+        assert!(!reply.text().contains("CONJ"), "{}", reply.text());
+    }
+
     /// The status of an authenticator of the account `demo`, such as `authn-jwt/ci`.
     pub(crate) async fn authenticator_status(&self, authenticator: &str) -> Reply {
         let path = format!("/{authenticator}/demo/status");

@@ -6,6 +6,7 @@ mod keys;
 mod logins;
 mod refusals;
 mod token_review;
+mod vault_roles;
 
 use conclave_api_core::settings::Settings;
 use http::StatusCode;

@@ -3,6 +3,7 @@
 
 mod codes;
 pub(crate) mod id_tokens;
+mod vault_cli;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -37,6 +38,7 @@ const POLICY: &str = "
   - !variable redirect-uri
   - !variable ca-cert
   - !variable name
+  - !variable allowed-redirect-uris
   - !variable provider-scope
   - !variable token-ttl
   - !variable response-type

@@ -1,0 +1,172 @@
+//! Vault's role names and their bounds, for services with keys and for those that only ask Kubernetes.
+
+use http::{Method, StatusCode};
+use serde_json::{Value, json};
+
+use super::{claims_with, start_fixture};
+use crate::harness::{NOW, Reply, TestServer};
+use crate::mocks::issuer::keys;
+use crate::mocks::kubernetes::MockKubernetes;
+
+const JWT_ROLES: &str = r#"
+- !host
+  id: conjur/authn-jwt/url/roles/deploy
+  annotations:
+    authn-jwt-match/url/ns: '["dev", "pro*"]'
+    authn-jwt-match/url/aud: '["conclave"]'
+- !host {id: conjur/authn-jwt/url/roles/no-audience, annotations: {authn-jwt-match/url/ns: '["*"]'}}
+- !host {id: conjur/authn-jwt/url/roles/malformed, annotations: {authn-jwt-match/url/ns: prod}}
+- !host conjur/authn-jwt/url/roles/unbounded
+- !grant
+  role: !group conjur/authn-jwt/url/apps
+  members:
+  - !host conjur/authn-jwt/url/roles/deploy
+  - !host conjur/authn-jwt/url/roles/no-audience
+  - !host conjur/authn-jwt/url/roles/malformed
+  - !host conjur/authn-jwt/url/roles/unbounded
+"#;
+
+const KUBERNETES: &str = r#"
+- !policy
+  id: conjur/authn-jwt/kubernetes-prod
+  body:
+  - !webservice {annotations: {authn-jwt/token_review: true, vault/default-role: shop}}
+  - !variable kubernetes/api-url
+  - !variable kubernetes/ca-cert
+  - !variable kubernetes/service-account-token
+  - !host
+    id: roles/shop
+    annotations:
+      authn-jwt-match/kubernetes-prod/kubernetes.io/namespace: '["shop", "shop-*"]'
+      authn-jwt-match/kubernetes-prod/kubernetes.io/serviceaccount/name: '["web"]'
+  - !host
+    id: roles/strict
+    annotations:
+      authn-jwt-match/kubernetes-prod/kubernetes.io/namespace: '["shop"]'
+      authn-jwt-match/kubernetes-prod/aud: '["vault"]'
+  - !permit
+    roles: [!host roles/shop, !host roles/strict]
+    privilege: authenticate
+    resource: !webservice
+"#;
+const WEB: &str = "system:serviceaccount:shop:web";
+const CLUSTER: &str = "https://kubernetes.default.svc";
+
+async fn log_in(server: &TestServer, path: &str, role: &str, token: &str) -> Reply {
+    server.post_vault_auth(&format!("{path}/login"), &json!({"role": role, "jwt": token})).await
+}
+
+/// The names of the checks that a dry run reports with this result.
+async fn dry_run(
+    server: &TestServer,
+    service: &str,
+    role: &str,
+    token: &str,
+    fits: bool,
+) -> Vec<String> {
+    let path = format!("/authn-jwt/{service}/demo/status");
+    let form = format!("jwt={token}&login=host/conjur/authn-jwt/{service}/roles/{role}");
+    let report = server.send_as("demo/admin", &Method::POST, &path, form).await.json();
+    let steps = report["steps"].as_array().unwrap().iter().filter(|step| step["fits"] == fits);
+    steps.map(|step| step["check"].as_str().unwrap().to_owned()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn role_names_select_hosts_whose_bounds_apply_on_every_route() {
+    let fixture = start_fixture().await;
+    let server = &fixture.server;
+    server.load_policy("demo", JWT_ROLES).await;
+    let token = |changes: Value| keys()[0].token(&claims_with(&changes));
+    let (good, staging) = (token(json!({})), token(json!({"ns": "staging"})));
+    let reply = log_in(server, "url", "Deploy", &good).await;
+    server.assert_logged_in("a role", &reply, "demo:host:conjur/authn-jwt/url/roles/deploy");
+    let reply = log_in(server, "url", "apps/web", &good).await;
+    server.assert_logged_in("a host", &reply, "demo:host:apps/web");
+    let reply = log_in(server, "url", "no-audience", &token(json!({"aud": null}))).await;
+    assert_eq!(reply.status, StatusCode::OK);
+    let for_others = token(json!({"aud": ["others"]}));
+    for (role, token, reason) in [
+        ("deploy", &staging, "CONJ00049E"),
+        ("deploy", &for_others, "CONJ00049E"),
+        ("no-audience", &good, "CONJ00035E"),
+        ("malformed", &good, "CONJ00069E"),
+        ("unbounded", &good, "CONJ00099E"),
+        ("unknown", &good, "CONJ00007E"),
+        ("", &good, "CONJ00098E"),
+    ] {
+        let reply = log_in(server, "url", role, token).await;
+        server.assert_vault_refused(&reply, reason);
+    }
+    let path = "/authn-jwt/url/demo/host%2Fconjur%2Fauthn-jwt%2Furl%2Froles%2Fdeploy/authenticate";
+    assert_eq!(server.post_form(path, format!("jwt={good}")).await.status, StatusCode::OK);
+    let reply = server.post_form(path, format!("jwt={staging}")).await;
+    server.assert_refused("Conjur's route", &reply, 401, "CONJ00049E");
+    assert_eq!(dry_run(server, "url", "deploy", &staging, false).await, ["annotation ns"]);
+    assert_eq!(dry_run(server, "url", "no-audience", &good, false).await, ["aud"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn token_review_alone_verifies_projected_and_legacy_tokens() {
+    let cluster = MockKubernetes::start().await;
+    let server = TestServer::with_outbound_calls(|settings| {
+        settings.authenticators = vec!["authn-jwt/kubernetes-prod".to_owned()];
+    });
+    server.load_policy("demo", KUBERNETES).await;
+    for (name, value) in [
+        ("api-url", cluster.url.as_str()),
+        ("ca-cert", cluster.ca_pem.as_str()),
+        ("service-account-token", "the-token"),
+    ] {
+        let id = format!("conjur/authn-jwt/kubernetes-prod/kubernetes/{name}");
+        server.set_variable(&id, value).await;
+    }
+    let issue = |subject: &str, audience: &str| {
+        let token = keys()[0].token(&json!({"sub": subject, "aud": [audience], "exp": NOW + 600}));
+        cluster.issue_token(&token, subject, &[audience]);
+        token
+    };
+    let (usual, for_vault) = (issue(WEB, CLUSTER), issue(WEB, "vault"));
+    let legacy = json!({
+        "iss": "kubernetes/serviceaccount", "sub": WEB,
+        "kubernetes.io/serviceaccount/namespace": "shop",
+        "kubernetes.io/serviceaccount/service-account.name": "web",
+    });
+    let legacy = keys()[0].sign(&json!({"alg": "RS256", "kid": ""}), &legacy);
+    cluster.issue_token(&legacy, WEB, &[CLUSTER]);
+    for (role, token, host) in [
+        ("shop", &usual, "shop"),
+        ("shop", &legacy, "shop"),
+        ("", &for_vault, "shop"),
+        ("strict", &for_vault, "strict"),
+    ] {
+        let reply = log_in(&server, "kubernetes/prod", role, token).await;
+        let host = format!("demo:host:conjur/authn-jwt/kubernetes-prod/roles/{host}");
+        server.assert_logged_in(role, &reply, &host);
+    }
+    let unknown = keys()[2].token(&json!({"sub": WEB}));
+    let of_other = keys()[0].token(&json!({"sub": WEB, "jti": "other"}));
+    cluster.issue_token(&of_other, "system:serviceaccount:shop:db", &[CLUSTER]);
+    let elsewhere = issue("system:serviceaccount:bank:web", CLUSTER);
+    let of_person = issue("alice", CLUSTER);
+    for (role, token, reason) in [
+        ("shop", &unknown, "TokenReview failed"),
+        ("shop", &of_other, "TokenReview failed"),
+        ("shop", &elsewhere, "CONJ00049E"),
+        ("shop", &of_person, "CONJ00035E"),
+        ("strict", &usual, "CONJ00049E"),
+        ("strict", &legacy, "CONJ00051E"),
+    ] {
+        let reply = log_in(&server, "kubernetes/prod", role, token).await;
+        server.assert_vault_refused(&reply, reason);
+    }
+    let service = "kubernetes-prod";
+    assert_eq!(dry_run(&server, service, "shop", &legacy, false).await, Vec::<String>::new());
+    assert_eq!(dry_run(&server, service, "shop", &unknown, false).await, ["token_review"]);
+    let passed = dry_run(&server, service, "shop", &unknown, true).await;
+    assert!(!passed.iter().any(|check| check.starts_with("annotation")), "{passed:?}");
+
+    // Keys that are declared but missing do not leave the decision to the cluster.
+    server.load_policy("demo", "- !variable conjur/authn-jwt/kubernetes-prod/public-keys").await;
+    let reply = log_in(&server, "kubernetes/prod", "shop", &usual).await;
+    server.assert_vault_refused(&reply, "CONJ00122E");
+}
