@@ -24,7 +24,7 @@ use super::jwt_verification::{
     Claims, ExpectedClaims, ExpectedIssuer, KeySet, TOKEN_BYTES_MAX, UnverifiedToken,
 };
 use super::k8s::service_account_token;
-use super::k8s::token_review::{ReviewRequest, TokenReviewer};
+use super::k8s::token_review::{ReviewMode, ReviewRequest, TokenReviewer};
 use super::key_cache::{KeyCache, KeySource, SourceKind};
 use super::variables::Variables;
 use super::{groups, spiffe};
@@ -181,7 +181,15 @@ impl JwtConfig {
         let variables = Variables::read(call, webservice, &VARIABLES)?;
         let declares_keys =
             variables.has("ca-cert") || KEY_SOURCES.iter().any(|name| variables.has(name));
-        let (keys, host) = if !declares_keys && TokenReviewer::is_enabled(call, webservice)? {
+        // An invalid annotation is reported by the review itself.
+        let mode = TokenReviewer::mode(call, webservice).ok();
+        let (keys, host) = if mode == Some(ReviewMode::InsteadOfKeys) {
+            if declares_keys {
+                return Err(Denied::new(
+                    "CONJ00122E A service with 'authn-jwt/token_review: only' cannot have a key \
+                     source or 'ca-cert': remove the variable, or set the annotation to true",
+                ));
+            }
             (JwtKeys::Cluster, None)
         } else {
             read_keys(&variables)?

@@ -19,6 +19,15 @@ use crate::attempt::{Denied, StatusError};
 
 /// The annotation of a webservice that turns token reviews on, `true` or `false`.
 const ANNOTATION: &str = "authn-jwt/token_review";
+
+/// Whether the cluster reviews the tokens of a service.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReviewMode {
+    Off,
+    AfterKeys,
+    InsteadOfKeys,
+}
+
 const PATH: &str = "/apis/authentication.k8s.io/v1/tokenreviews";
 /// Concurrent reviews; further logins get a 503.
 const REQUESTS_MAX: usize = 64;
@@ -72,21 +81,30 @@ impl TokenReviewer {
         Self { outbound, permits: Semaphore::new(REQUESTS_MAX) }
     }
 
+    /// The part that policy gives to reviews in a service.
+    pub(crate) fn mode(
+        call: &mut RequestContext,
+        webservice: &ResourceId,
+    ) -> Result<ReviewMode, Denied> {
+        let text = call.with_unauthenticated_view(|view| {
+            Ok(view.state.annotation(webservice, ANNOTATION).map(|one| one.value.clone()))
+        })?;
+        match text.as_deref().map(str::trim) {
+            None | Some("false") => Ok(ReviewMode::Off),
+            Some("true") => Ok(ReviewMode::AfterKeys),
+            Some("only") => Ok(ReviewMode::InsteadOfKeys),
+            Some(other) => {
+                Err(Denied::new(format!("{ANNOTATION} = {other:?} must be true, false or only")))
+            }
+        }
+    }
+
     /// Whether policy turns reviews on for a service.
     pub(crate) fn is_enabled(
         call: &mut RequestContext,
         webservice: &ResourceId,
     ) -> Result<bool, Denied> {
-        let text = call.with_unauthenticated_view(|view| {
-            Ok(view.state.annotation(webservice, ANNOTATION).map(|one| one.value.clone()))
-        })?;
-        match text.as_deref().map(str::trim) {
-            None | Some("false") => Ok(false),
-            Some("true") => Ok(true),
-            Some(other) => {
-                Err(Denied::new(format!("{ANNOTATION} = {other:?} must be true or false")))
-            }
-        }
+        Ok(Self::mode(call, webservice)? != ReviewMode::Off)
     }
 
     /// Checks that a token is still valid.

@@ -30,7 +30,7 @@ const KUBERNETES: &str = r#"
 - !policy
   id: conjur/authn-jwt/kubernetes-prod
   body:
-  - !webservice {annotations: {authn-jwt/token_review: true, vault/default-role: shop}}
+  - !webservice {annotations: {authn-jwt/token_review: only, vault/default-role: shop}}
   - !variable kubernetes/api-url
   - !variable kubernetes/ca-cert
   - !variable kubernetes/service-account-token

@@ -43,7 +43,7 @@ struct Builder<'a> {
 
 impl<'a> Builder<'a> {
     fn kubernetes(&mut self) {
-        self.annotate("authn-jwt/token_review", "true");
+        self.annotate("authn-jwt/token_review", "only");
         self.copy("kubernetes/api-url", "kubernetes_host");
         self.copy_certificate("kubernetes/ca-cert", "kubernetes_ca_cert");
         self.set("", "kubernetes/service-account-token", "-f REVIEWER_TOKEN_FILE");
