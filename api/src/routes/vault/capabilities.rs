@@ -108,9 +108,8 @@ impl Inquiry<'_> {
         let Some(path) = &path else { return Ok(findings) };
         if rest.is_empty() {
             if endpoint == "config" {
-                let policy = ResourceId::new(self.account().clone(), ResourceKind::Policy, mount);
                 findings.push(("read", is_visible(self.state, self.subject(), &path.folder())));
-                findings.push(("update", policy.is_ok_and(|policy| self.may("update", &policy))));
+                findings.push(("update", kv::may_configure(self.state, self.subject(), path)));
             }
             return Ok(findings);
         }

@@ -145,9 +145,12 @@ fn parse_versioned<'a>(
     let mut options = object(take(&mut fields, "options").unwrap_or("{}"), "options")?;
     let check_and_set = take(&mut options, "cas").map(|text| {
         let text = text.trim_matches('"');
-        text.parse().map_err(|_not_a_number| {
-            refused(format!("options.cas must be a version number, got {}", quoted(text)))
-        })
+        // As in Vault, a number that no version can have is a mismatch.
+        text.parse::<i64>().map(|number| number.try_into().unwrap_or(u32::MAX)).map_err(
+            |_not_a_number| {
+                refused(format!("options.cas must be a version number, got {}", quoted(text)))
+            },
+        )
     });
     ignore(call, &fields);
     ignore(call, &options);

@@ -2,17 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use conclave_domain::kv::{RESERVED_MOUNTS, convention};
-use conclave_domain::state::KV_ANNOTATION;
+use conclave_domain::kv::{RESERVED_MOUNTS, VAULT_DELETION, convention};
+use conclave_domain::state::{KV_ANNOTATION, KV_DELETION_ANNOTATION};
 use serde_json::json;
 
 use super::contents::{Contents, LocalId, Record, directories};
 use super::kv_copies::is_copied;
 use super::kv_model::KvMount;
 use super::{kv_limits, kv_plain};
-
-const DELETION_ANNOTATION: &str = "kv/deletion";
-const VAULT_DELETION: &str = "vault";
 
 /// Adds the mount's annotations, and removes what it cannot store. `None` if the source has no mount, or if the
 /// target cannot have it; then all values are copied as plain variables.
@@ -36,14 +33,14 @@ pub(super) fn declare_mount(source: &mut Contents, target: &Contents) -> Option<
         return None;
     }
     // The clients of an existing mount may rely on its way of deleting.
-    mount.has_vault_deletion = annotation(target, &mount.name, DELETION_ANNOTATION)
+    mount.has_vault_deletion = annotation(target, &mount.name, KV_DELETION_ANNOTATION)
         .map_or(!exists(&mount, target), |found| found == VAULT_DELETION);
     kv_limits::apply(&mut mount, &mut source.not_copied);
     let annotations =
         &mut source.records.get_mut(&LocalId::new("policy", &mount.name))?.annotations;
     annotations.insert(KV_ANNOTATION.into(), version.into());
     if mount.has_vault_deletion {
-        annotations.insert(DELETION_ANNOTATION.into(), VAULT_DELETION.into());
+        annotations.insert(KV_DELETION_ANNOTATION.into(), VAULT_DELETION.into());
     }
     Some(mount)
 }
@@ -65,7 +62,7 @@ pub(super) fn root_statement(mount: &KvMount, target: &Contents) -> Option<Strin
     let existing = target.records.get(&LocalId::new("policy", &mount.name));
     let (id, version) = (json!(mount.name), json!(version_of(mount)));
     let annotations =
-        format!("{KV_ANNOTATION}: {version}, {DELETION_ANNOTATION}: {VAULT_DELETION}");
+        format!("{KV_ANNOTATION}: {version}, {KV_DELETION_ANNOTATION}: {VAULT_DELETION}");
     existing
         .is_none_or(|record| record.policy == LocalId::root())
         .then(|| format!("- !policy {{id: {id}, annotations: {{{annotations}}}}}"))
@@ -75,7 +72,7 @@ pub(super) fn deletion_warning(mount: &KvMount) -> Option<String> {
     (!mount.has_vault_deletion).then(|| {
         format!(
             "the mount {} does not delete secrets as Vault does, so deleted values remain readable; \
-             add the annotation `{DELETION_ANNOTATION}: {VAULT_DELETION}` to its policy with \
+             add the annotation `{KV_DELETION_ANNOTATION}: {VAULT_DELETION}` to its policy with \
              `conclave policy update`, and run the import again",
             mount.name
         )
