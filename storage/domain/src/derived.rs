@@ -14,6 +14,8 @@ pub enum Kind {
     ConsoleSession,
     /// A token that enrolls hosts. Its role is the host factory, not its creator.
     HostFactoryToken,
+    /// A secret ID with which a host logs in through Vault's AppRole method.
+    SecretId,
     /// An ACME binding that a host has created for itself, or whose creator is unknown.
     OwnAcmeBinding,
     /// An ACME account that was registered with such a binding.
@@ -68,11 +70,12 @@ pub enum Recovery {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::AccessToken,
         Self::VaultToken,
         Self::ConsoleSession,
         Self::HostFactoryToken,
+        Self::SecretId,
         Self::OwnAcmeBinding,
         Self::OwnAcmeAccount,
         Self::AssignedAcmeBinding,
@@ -91,7 +94,9 @@ impl Kind {
             Self::AccessToken => matches!(source, Role | TokenKey),
             Self::VaultToken => matches!(source, Role | ApiKey | TokenKey),
             Self::ConsoleSession => matches!(source, Role | ApiKey | Password | RootKey),
-            Self::OwnAcmeBinding | Self::OwnAcmeAccount => matches!(source, Role | ApiKey),
+            Self::SecretId | Self::OwnAcmeBinding | Self::OwnAcmeAccount => {
+                matches!(source, Role | ApiKey)
+            }
             Self::HostFactoryToken
             | Self::AssignedAcmeBinding
             | Self::AssignedAcmeAccount
@@ -109,6 +114,7 @@ impl Kind {
             | Self::Seed
             | Self::Lease => Recovery::Ended,
             Self::HostFactoryToken
+            | Self::SecretId
             | Self::OwnAcmeBinding
             | Self::OwnAcmeAccount
             | Self::AssignedAcmeBinding
@@ -120,7 +126,8 @@ impl Kind {
     /// Whether only hosts can have them.
     pub const fn is_for_hosts(self) -> bool {
         match self {
-            Self::OwnAcmeBinding
+            Self::SecretId
+            | Self::OwnAcmeBinding
             | Self::OwnAcmeAccount
             | Self::AssignedAcmeBinding
             | Self::AssignedAcmeAccount => true,
@@ -143,6 +150,7 @@ impl Kind {
             Self::VaultToken => "Vault tokens",
             Self::ConsoleSession => "console sessions",
             Self::HostFactoryToken => "host factory tokens",
+            Self::SecretId => "secret IDs",
             Self::OwnAcmeBinding => "self-created ACME bindings",
             Self::OwnAcmeAccount => "self-created ACME accounts",
             Self::AssignedAcmeBinding => "assigned ACME bindings",

@@ -19,6 +19,7 @@ use crate::records::{
     WrappedKeyring,
 };
 use crate::retention_time::RetentionTime;
+use crate::secret_id_types::{SecretId, SecretIdDigest, SecretIdKey};
 use crate::site_types::Sites;
 use crate::time::{LogIndex, Timestamp};
 
@@ -66,6 +67,9 @@ pub enum Row {
     KvLifecycle(KvPath, KvLifecycle),
     /// The settings of a KV mount, by its policy.
     KvConfig(ResourceId, KvSettings),
+    SecretId(SecretIdKey, SecretId),
+    /// The entry that last revoked a secret ID with this digest.
+    SecretIdRevocation(SecretIdDigest, LogIndex),
 }
 
 /// Key of a row.
@@ -106,6 +110,8 @@ pub enum RowKey {
     ClusterSettings,
     KvLifecycle(KvPath),
     KvConfig(ResourceId),
+    SecretId(SecretIdKey),
+    SecretIdRevocation(SecretIdDigest),
 }
 
 impl Row {
@@ -151,6 +157,8 @@ impl Row {
             Self::KvConfig(mount, _) => RowKey::KvConfig(mount.clone()),
             Self::Lease(id, _) => RowKey::Lease(*id),
             Self::TokenExtension(token, _) => RowKey::TokenExtension(*token),
+            Self::SecretId(key, _) => RowKey::SecretId(key.clone()),
+            Self::SecretIdRevocation(digest, _) => RowKey::SecretIdRevocation(*digest),
             Self::Level(_) => RowKey::Level,
             Self::ServiceCa(row) => RowKey::ServiceCa(row.key()),
         }

@@ -152,6 +152,7 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         (Command::Sites(_) | Command::IssueSiteJoinToken { .. }, _) => SITES,
         (Command::RetentionTime(_), _) => RETENTION_TIME,
         (Command::Cluster(_), _) => CLUSTER_SETTINGS,
+        (Command::AddSecretIds(_) | Command::RevokeSecretId(_), _) => VAULT_MIGRATION,
         _ => 0,
     })
 }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{AccountName, ResourceId, RoleId};
 use crate::records::{Availability, IssuerKey, Version};
 use crate::sealed::{self, Sealed};
+use crate::secret_id_types::SecretIdKey;
 use crate::time::{LogIndex, Timestamp};
 
 /// For how many days a change can be undone, until the leader applies its configuration.
@@ -63,6 +64,8 @@ pub enum Attachment {
     Issuer(IssuerKey),
     /// Whether an authenticator is enabled.
     Authenticator(ResourceId),
+    /// A secret ID of a host.
+    SecretId(SecretIdKey),
 }
 
 /// A ciphertext in the trash.

@@ -49,6 +49,8 @@ pub mod rbac;
 pub mod records;
 pub mod retention_time;
 mod sealed;
+pub mod secret_id;
+pub mod secret_id_types;
 pub mod site_types;
 pub mod spelling;
 pub mod state;

@@ -496,6 +496,8 @@ fn row_text(row: &Row) -> Option<String> {
         | Row::KvConfig(..)
         | Row::Lease(..)
         | Row::TokenExtension(..)
+        | Row::SecretId(..)
+        | Row::SecretIdRevocation(..)
         | Row::Level(_) => return None,
     })
 }

@@ -73,6 +73,8 @@ use conclave_domain::time::LogIndex;
 /// | 48 | cluster settings | | `ClusterSettings` |
 /// | 4c | life cycle of a KV path | path, as the id of a variable | `KvLifecycle` |
 /// | 4d | settings of a KV mount | id of its policy | `KvSettings` |
+/// | 50 | secret ID | id of the host NUL accessor (16) | `SecretId` |
+/// | 51 | revocation of one | digest (32) | `LogIndex` |
 ///
 /// Integers are big-endian, so that rows sort by them.
 ///
@@ -139,11 +141,13 @@ pub enum Table {
     ClusterSettings = 0x48,
     KvLifecycle = 0x4c,
     KvConfig = 0x4d,
+    SecretId = 0x50,
+    SecretIdRevocation = 0x51,
 }
 
 impl Table {
     /// Tables that hold rows of the domain, in order.
-    pub const ROWS: [Self; 47] = [
+    pub const ROWS: [Self; 49] = [
         Self::Account,
         Self::Role,
         Self::Resource,
@@ -191,6 +195,8 @@ impl Table {
         Self::ClusterSettings,
         Self::KvLifecycle,
         Self::KvConfig,
+        Self::SecretId,
+        Self::SecretIdRevocation,
     ];
 
     /// Tables that store the audit records. Members with the same records can have different rows in them.
@@ -247,6 +253,14 @@ pub fn put_key(out: &mut Vec<u8>, key: &RowKey) {
         RowKey::KvConfig(mount) => id_key(out, Table::KvConfig, mount),
         RowKey::Lease(id) => out.extend([Table::Lease as u8].iter().chain(&id.0)),
         RowKey::TokenExtension(id) => out.extend([Table::TokenExtension as u8].iter().chain(&id.0)),
+        RowKey::SecretId(key) => {
+            id_key(out, Table::SecretId, &key.host);
+            out.push(0);
+            out.extend_from_slice(&key.accessor.0);
+        }
+        RowKey::SecretIdRevocation(digest) => {
+            out.extend([Table::SecretIdRevocation as u8].iter().chain(&digest.0));
+        }
         RowKey::Level => out.push(Table::Level as u8),
         RowKey::ServiceCa(key) => service_ca_key(out, key),
     }

@@ -18,6 +18,7 @@ use conclave_domain::records::{
     Permission, PermissionKey, PolicyVersion, RequestId, Resource, Revision, Role, Sealed,
     SecretVersion, SigningKey, StoredReply, Version, WrappedKeyring,
 };
+use conclave_domain::secret_id_types::{Accessor, SecretIdDigest, SecretIdKey};
 use conclave_domain::time::{LogIndex, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -341,6 +342,8 @@ pub(super) fn put_body(out: &mut Vec<u8>, row: &Row) -> Result<(), StorageError>
         Row::KvConfig(_, settings) => put(out, settings),
         Row::Lease(_, lease) => put(out, lease),
         Row::TokenExtension(_, until) => put(out, until),
+        Row::SecretId(_, record) => put(out, record),
+        Row::SecretIdRevocation(_, entry) => put(out, entry),
         Row::RootKeys(keys) => put(out, keys),
         Row::RetentionTime(row) => put(out, row),
         Row::ClusterSettings(row) => put(out, row),
@@ -640,6 +643,14 @@ pub(super) fn decode_row(parser: &Parser, key: &[u8], body: &[u8]) -> Result<Row
         Table::Lease => Row::Lease(LeaseId(parser.array(key)?), parser.body(body)?),
         Table::TokenExtension => {
             Row::TokenExtension(TokenId(parser.array(key)?), parser.body(body)?)
+        }
+        Table::SecretId => {
+            let (host, accessor) = parser.split(key)?;
+            let (host, accessor) = (parser.id(host)?, Accessor(parser.array(accessor)?));
+            Row::SecretId(SecretIdKey { host, accessor }, parser.body(body)?)
+        }
+        Table::SecretIdRevocation => {
+            Row::SecretIdRevocation(SecretIdDigest(parser.array(key)?), parser.body(body)?)
         }
         Table::RootKeys => Row::RootKeys(parser.body(body)?),
         Table::RetentionTime => Row::RetentionTime(parser.body(body)?),

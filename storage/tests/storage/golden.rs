@@ -25,6 +25,7 @@ use conclave_domain::records::{
 use conclave_domain::retention_time::{
     Cause, Position, RetentionTime, RetentionTimeCommand, TimeMark,
 };
+use conclave_domain::secret_id_types::{Accessor, SecretId, SecretIdDigest, SecretIdKey};
 use conclave_domain::site_types::{Promotion, Sites};
 use conclave_domain::time::{LogIndex, Timestamp};
 use conclave_storage::snapshot::ManifestFile;
@@ -358,6 +359,7 @@ pub(crate) fn rows() -> Vec<(Row, RowKey)> {
     let settings = ClusterSettings { stored: values(), files: [(300, values())].into() };
     rows.push((Row::ClusterSettings(Box::new(settings)), RowKey::ClusterSettings));
     rows.extend(kv_lifecycle_rows());
+    rows.extend(secret_id_rows());
     rows
 }
 
@@ -375,6 +377,16 @@ fn kv_lifecycle_rows() -> [(Row, RowKey); 2] {
     [
         (Row::KvLifecycle(path.clone(), lifecycle), RowKey::KvLifecycle(path)),
         (Row::KvConfig(mount(), settings), RowKey::KvConfig(mount())),
+    ]
+}
+
+fn secret_id_rows() -> [(Row, RowKey); 2] {
+    let key = SecretIdKey { host: "demo:host:app".parse().unwrap(), accessor: Accessor([0; 16]) };
+    let digest = SecretIdDigest([2; 32]);
+    let record = SecretId { digest, created_at: Timestamp(3), expires_at: Some(Timestamp(4)) };
+    [
+        (Row::SecretId(key.clone(), record), RowKey::SecretId(key)),
+        (Row::SecretIdRevocation(digest, LogIndex(300)), RowKey::SecretIdRevocation(digest)),
     ]
 }
 

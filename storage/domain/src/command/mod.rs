@@ -27,6 +27,7 @@ use crate::records::{
     RotatedValue, Sealed, SigningKey, Version, WrappedKeyring,
 };
 use crate::retention_time::RetentionTimeCommand;
+use crate::secret_id_types::{NewSecretIds, SecretIdKey};
 use crate::site_types::SiteCommand;
 use crate::time::Timestamp;
 
@@ -393,6 +394,10 @@ pub enum Command {
     Cluster(ClusterCommand),
     /// Adds, changes and deletes secrets below a folder.
     WriteFolder(FolderWrite),
+    /// Registers secret IDs for a host: all of them, or none.
+    AddSecretIds(NewSecretIds),
+    /// Revokes a secret ID, and the tokens that were obtained with it.
+    RevokeSecretId(SecretIdKey),
 }
 
 impl Command {

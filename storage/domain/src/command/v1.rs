@@ -21,6 +21,7 @@ use crate::lease_types::LeaseCommand;
 use crate::pki::command::CaCommand;
 use crate::records::{Digest, Fingerprint, RequestId, Revision, RotatedValue, Sealed, Version};
 use crate::retention_time::RetentionTimeCommand;
+use crate::secret_id_types::{NewSecretIds, SecretIdKey};
 use crate::site_types::SiteCommand;
 use crate::time::Timestamp;
 
@@ -234,6 +235,8 @@ enum CommandV1 {
         command: Bytes,
     },
     WriteFolder(FolderWrite),
+    AddSecretIds(NewSecretIds),
+    RevokeSecretId(SecretIdKey),
 }
 
 impl From<&Envelope> for EnvelopeV1 {
@@ -424,6 +427,8 @@ impl From<&Command> for CommandV1 {
                 site: site.clone(),
             },
             Command::Kv(command) => Self::Kv(command.clone()),
+            Command::AddSecretIds(new) => Self::AddSecretIds(new.clone()),
+            Command::RevokeSecretId(key) => Self::RevokeSecretId(key.clone()),
             Command::WriteFolder(write) => Self::WriteFolder(write.clone()),
             Command::Lease { now, command } => Self::Lease(*now, command.clone()),
             Command::RotateSecrets(values) => Self::RotateSecrets(values.clone()),
@@ -590,6 +595,8 @@ impl TryFrom<CommandV1> for Command {
                 }
             }
             CommandV1::Kv(command) => Self::Kv(command),
+            CommandV1::AddSecretIds(new) => Self::AddSecretIds(new),
+            CommandV1::RevokeSecretId(key) => Self::RevokeSecretId(key),
             CommandV1::WriteFolder(write) => Self::WriteFolder(write),
             CommandV1::Lease(now, command) => Self::Lease { now, command },
             CommandV1::RotateSecrets(values) => Self::RotateSecrets(values),

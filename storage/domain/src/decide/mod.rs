@@ -46,7 +46,7 @@ use crate::records::{
 };
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
-use crate::{folder_write, kv, lease};
+use crate::{folder_write, kv, lease, secret_id};
 
 /// Decides a command: the events that it causes, and its outcome.
 ///
@@ -91,6 +91,12 @@ impl DecisionContext<'_> {
             Command::RotateApiKey { role, key, proof } => self.rotate_api_key(role, key, proof),
             Command::ChangePassword { role, password_hash, proof } => {
                 self.change_password(role, password_hash, proof)
+            }
+            Command::AddSecretIds(new) => {
+                Ok((secret_id::add(self.state, envelope.subject(), new)?, Outcome::Done))
+            }
+            Command::RevokeSecretId(key) => {
+                Ok((secret_id::revoke(self.state, envelope.subject(), key)?, Outcome::Done))
             }
             Command::AddMember { role, member } => self.add_member(role, member),
             Command::RemoveMember { role, member } => self.remove_member(role, member),
@@ -1175,6 +1181,8 @@ fn check_policy_change(
         | Event::Lease(_)
         | Event::Sites(_)
         | Event::Cluster(_)
+        | Event::SecretIdsAdded(_)
+        | Event::SecretIdRevoked(_)
         | Event::ServiceCa(_) => {
             return Err(reason::not_a_policy_change());
         }
@@ -1253,6 +1261,8 @@ fn check_api_change(state: &State, account: &AccountName, change: &Event) -> Res
         | Event::Lease(_)
         | Event::Sites(_)
         | Event::Cluster(_)
+        | Event::SecretIdsAdded(_)
+        | Event::SecretIdRevoked(_)
         | Event::ServiceCa(_) => {
             return Err(reason::not_an_api_change());
         }

@@ -21,6 +21,7 @@ use crate::records::{
     Annotation, ClusterMember, Digest, Fingerprint, IssuerKey, JoinToken, MembershipKey, NewApiKey,
     PermissionKey, ResealedValue, Sealed, SigningKey, Version, WrappedKeyring,
 };
+use crate::secret_id_types::{NewSecretIds, SecretIdKey};
 use crate::site_types::SiteEvent;
 use crate::time::Timestamp;
 
@@ -155,6 +156,10 @@ pub enum Event {
     Sites(Box<SiteEvent>),
     /// The cluster's settings, or a member's addresses, changed.
     Cluster(Box<ClusterEvent>),
+    /// Secret IDs were registered for a host.
+    SecretIdsAdded(NewSecretIds),
+    /// A secret ID was revoked.
+    SecretIdRevoked(SecretIdKey),
 }
 
 impl Event {

@@ -20,6 +20,7 @@ use crate::records::{
     MembershipKey, NewApiKey, PermissionKey, ResealedValue, Sealed, SealedLocation, SigningKey,
     Version, WrappedKeyring,
 };
+use crate::secret_id_types::{NewSecretIds, SecretIdKey};
 use crate::site_types::SiteEvent;
 use crate::time::Timestamp;
 
@@ -235,6 +236,8 @@ pub(crate) enum EventV1 {
     Lease(LeaseEvent),
     Sites(Box<SiteEvent>),
     Cluster(Box<ClusterEvent>),
+    SecretIdsAdded(NewSecretIds),
+    SecretIdRevoked(SecretIdKey),
 }
 
 impl EventV1 {
@@ -411,6 +414,8 @@ impl EventV1 {
             Event::Kv(event) => Self::Kv(event.clone()),
             Event::Lease(event) => Self::Lease(event.clone()),
             Event::Sites(event) => Self::Sites(event.clone()),
+            Event::SecretIdsAdded(new) => Self::SecretIdsAdded(new.clone()),
+            Event::SecretIdRevoked(key) => Self::SecretIdRevoked(key.clone()),
             Event::Cluster(event) => Self::Cluster(event.clone()),
             Event::Keys(event) => Self::Keys(match ciphertext {
                 CiphertextMode::Include => event.clone(),
@@ -569,6 +574,8 @@ impl TryFrom<EventV1> for Event {
             EventV1::Kv(event) => Self::Kv(event),
             EventV1::Lease(event) => Self::Lease(event),
             EventV1::Sites(event) => Self::Sites(event),
+            EventV1::SecretIdsAdded(new) => Self::SecretIdsAdded(new),
+            EventV1::SecretIdRevoked(key) => Self::SecretIdRevoked(key),
             EventV1::Cluster(event) => Self::Cluster(event),
             EventV1::Keys(event) => Self::Keys(event),
             EventV1::ServiceCa(event) => Self::ServiceCa(event),

@@ -3,8 +3,8 @@
 //! Removals cascade, and the effects list every deleted row:
 //! - removing a role or resource also removes the other record with the same id, and everything
 //!   that refers to either: memberships and permissions on both sides, annotations, all versions of
-//!   the secret, credentials, policy versions (its own, and those it loaded), host factory tokens,
-//!   and the setting of an authenticator;
+//!   the secret, credentials, secret IDs, policy versions (its own, and those it loaded), host factory
+//!   tokens, and the setting of an authenticator;
 //! - removing a role removes the resources that it owns in its account; those in other accounts get their
 //!   default owner, so an account survives the role that created it, and undeclared keys pass to their KV mount;
 //! - removing a policy removes the rows that it declared, and the issuer of dynamic secrets that it
@@ -45,7 +45,7 @@ use crate::records::{
 use crate::retention_time::RetentionTime;
 use crate::state::State;
 use crate::time::{LogIndex, Timestamp};
-use crate::{kv, lease};
+use crate::{kv, lease, secret_id};
 
 /// How many replies are stored for retries.
 pub const STORED_REPLIES_MAX: usize = 65_536;
@@ -261,6 +261,17 @@ impl EffectWriter<'_> {
                 }
             }
             Event::ApiKeyRotated { role, key } => self.api_key_set(role, key, None),
+            Event::SecretIdsAdded(new) => {
+                self.effects.extend(secret_id::addition_effects(new, self.at))
+            }
+            Event::SecretIdRevoked(key) => {
+                let revoked = self.state.secret_ids().get(key).map(|record| (key, record));
+                self.effects.extend(secret_id::revocation_effects(
+                    self.state,
+                    self.index,
+                    revoked.as_slice(),
+                ));
+            }
             Event::PasswordChanged { role, password_hash } => {
                 if let Some(credential) = self.state.credential(role) {
                     let password_hash = Some(password_hash.clone());
@@ -597,6 +608,8 @@ impl EffectWriter<'_> {
             restricted_to: restricted_to.map_or_else(existing, <[_]>::to_vec),
         };
         self.put(Row::Credential(role.clone(), record));
+        let secret_ids = self.state.secret_ids().of_host(role);
+        self.effects.extend(secret_id::revocation_effects(self.state, self.index, &secret_ids));
         if self.state.feature_level() >= feature_level::REVOCATION {
             let ended = self.state.service_cas().acme().keys_ending_with(role, Source::ApiKey);
             self.effects.extend(ended.into_iter().map(RowKey::ServiceCa).map(Effect::Delete));
@@ -764,6 +777,8 @@ fn accounts_of_row(row: &Row) -> [Option<&AccountName>; 2] {
         | Row::KvConfig(..)
         | Row::Lease(..)
         | Row::TokenExtension(..)
+        | Row::SecretId(..)
+        | Row::SecretIdRevocation(..)
         | Row::Level(_)
         | Row::ServiceCa(_) => [None, None],
     }
@@ -803,6 +818,8 @@ fn accounts_of_key(key: &RowKey) -> [Option<&AccountName>; 2] {
         | RowKey::KvConfig(_)
         | RowKey::Lease(_)
         | RowKey::TokenExtension(_)
+        | RowKey::SecretId(_)
+        | RowKey::SecretIdRevocation(_)
         | RowKey::Level
         | RowKey::ServiceCa(_) => [None, None],
     }

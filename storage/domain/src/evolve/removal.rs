@@ -70,6 +70,8 @@ impl<'a> CascadingRemoval<'a> {
         }
         if state.credential(id).is_some() {
             self.keys.insert(RowKey::Credential(id.clone()));
+            let secret_ids = state.secret_ids().of_host(id).into_iter();
+            self.keys.extend(secret_ids.map(|(key, _)| RowKey::SecretId(key.clone())));
         }
         let memberships = state.members(id).into_iter().chain(state.memberships(id));
         self.keys.extend(memberships.map(|(key, _)| RowKey::Membership(key)));

@@ -65,6 +65,7 @@ pub(super) fn attached_row(state: &State, key: &RowKey) -> Option<Row> {
         RowKey::AuthenticatorConfig(id) => {
             Row::AuthenticatorConfig(id.clone(), state.authenticator_config(id)?)
         }
+        RowKey::SecretId(key) => Row::SecretId(key.clone(), state.secret_ids().get(key)?.clone()),
         RowKey::Issuer(key) => Row::Issuer(key.clone(), state.issuer(key)?.clone()),
         _ => return None,
     })
@@ -78,6 +79,7 @@ pub fn attachment(key: &RowKey) -> Option<Attachment> {
         }
         RowKey::Credential(id) => Attachment::Credential(id.clone()),
         RowKey::HostFactoryToken(digest) => Attachment::HostFactoryToken(digest.0),
+        RowKey::SecretId(key) => Attachment::SecretId(key.clone()),
         RowKey::Issuer(key) => Attachment::Issuer(key.clone()),
         RowKey::AuthenticatorConfig(id) => Attachment::Authenticator(id.clone()),
         _ => return None,
@@ -90,6 +92,7 @@ pub fn key_of(attachment: &Attachment) -> RowKey {
         Attachment::Value(id, version) => RowKey::SecretValue(id, version),
         Attachment::Credential(id) => RowKey::Credential(id),
         Attachment::HostFactoryToken(digest) => RowKey::HostFactoryToken(Digest(digest)),
+        Attachment::SecretId(key) => RowKey::SecretId(key),
         Attachment::Issuer(key) => RowKey::Issuer(key),
         Attachment::Authenticator(id) => RowKey::AuthenticatorConfig(id),
     }
@@ -120,6 +123,7 @@ pub fn subject(row: &Row) -> Option<&Id> {
         Row::Membership(key, _) => Some(&key.role),
         Row::Permission(key, _) => Some(&key.resource),
         Row::HostFactoryToken(_, token) => Some(&token.factory),
+        Row::SecretId(key, _) => Some(&key.host),
         _ => None,
     }
 }

@@ -384,6 +384,12 @@ impl<'a> Planner<'a> {
                         .is_none_or(|present| is_replaced && present.rotated_at == at)
                 }
                 Row::HostFactoryToken(..) if is_exposed => false,
+                // It comes back only with its host's API key, which precedes it in the trash.
+                Row::SecretId(name, record) => {
+                    !is_exposed
+                        && self.plan.restored.contains(&Attachment::Credential(name.host.clone()))
+                        && !self.next.secret_ids().is_superseded(&record.digest, index)
+                }
                 _ => attached_row(&base, &key).is_none(),
             };
             if is_vacant {
@@ -434,6 +440,14 @@ impl<'a> Planner<'a> {
             self.plan.conflicts.extend(
                 permits.filter(|key| self.delta.before(key).is_none()).map(Conflict::WiderAccess),
             );
+        }
+        if let RowKey::Credential(host) = &key {
+            // They end with the API key that is replaced.
+            let current = self.next.secret_ids().of_host(host).into_iter();
+            let ended: Vec<_> = current.map(|(name, _)| RowKey::SecretId(name.clone())).collect();
+            for secret_id in ended {
+                self.write(Effect::Delete(secret_id));
+            }
         }
         if attached_row(&self.next, &key).is_some() {
             // An explicit deletion moves the replaced row to the trash.

@@ -360,6 +360,13 @@ reasons! {
     invalid_name(text) => "{text} is not a valid name", was
         "{text} is no name";
 
+    // Secret IDs
+    secret_id_in_use(position) =>
+        "secret ID number {position} belongs to another host: revoke it there, or use a different one";
+    too_many_secret_ids(host, count, max) =>
+        "{host} would have {count} secret IDs, and the limit is {max}: revoke those that have \
+         expired or are no longer used";
+
     // The annotations of a CA
     ca_annotation(name, value) => "the annotation {name} is {value:?}: ";
     specify_duration() => "specify a duration such as P90D or PT1H, up to 100 years", was

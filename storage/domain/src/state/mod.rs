@@ -14,6 +14,7 @@ mod handle;
 mod kv;
 mod leases;
 mod replies;
+mod secret_ids;
 mod slots;
 mod write;
 
@@ -46,6 +47,7 @@ pub(crate) use closure::RoleClosure;
 pub(crate) use handle::Handle;
 pub use leases::Leases;
 use replies::StoredReplies;
+pub use secret_ids::SecretIds;
 pub(crate) use slots::Slot;
 use slots::{MembershipEntry, PermissionEntry, Privilege, Slots};
 
@@ -111,6 +113,7 @@ pub struct State {
     kv_lifecycles: Map<KvPath, KvLifecycle>,
     kv_configs: Map<ResourceId, KvSettings>,
     leases: Leases,
+    secret_ids: SecretIds,
     sites: Option<Arc<Sites>>,
     retention_time: Option<Arc<RetentionTime>>,
     cluster_settings: Option<Arc<ClusterSettings>>,
@@ -184,6 +187,11 @@ impl State {
     /// The credentials of a user or host.
     pub fn credential(&self, role: &RoleId) -> Option<&Credential> {
         self.slots.slot(role)?.role_data.as_ref()?.credential.as_ref()
+    }
+
+    /// The secret IDs of all hosts.
+    pub fn secret_ids(&self) -> &SecretIds {
+        &self.secret_ids
     }
 
     /// The versions of a secret; `None` if it has never had a value.
@@ -642,6 +650,7 @@ impl State {
         rows.extend(lifecycles.map(|(path, one)| Row::KvLifecycle(path.clone(), one.clone())));
         rows.extend(self.kv_configs.iter().map(|(mount, one)| Row::KvConfig(mount.clone(), *one)));
         rows.extend(self.leases.rows());
+        rows.extend(self.secret_ids.rows());
         rows.extend(self.sites.as_deref().cloned().map(Box::new).map(Row::Sites));
         rows.extend(self.retention_time.as_deref().cloned().map(Box::new).map(Row::RetentionTime));
         rows.extend(

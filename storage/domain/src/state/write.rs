@@ -91,6 +91,10 @@ impl State {
                 self.kv_configs.insert(mount.clone(), *settings);
             }
             Row::Lease(id, lease) => self.leases.put(*id, (**lease).clone()),
+            Row::SecretId(key, record) => self.secret_ids.put(key, record),
+            Row::SecretIdRevocation(digest, entry) => {
+                self.secret_ids.put_revocation(*digest, *entry)
+            }
             Row::TokenExtension(token, until) => self.leases.put_extension(*token, *until),
         }
     }
@@ -146,6 +150,8 @@ impl State {
                 self.kv_configs.remove(mount);
             }
             RowKey::Lease(id) => self.leases.delete(*id),
+            RowKey::SecretId(key) => self.secret_ids.delete(key),
+            RowKey::SecretIdRevocation(digest) => self.secret_ids.delete_revocation(*digest),
             RowKey::TokenExtension(token) => self.leases.delete_extension(*token),
         }
     }

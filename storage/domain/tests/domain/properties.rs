@@ -287,8 +287,10 @@ fn assert_no_dangling_references(state: &State) {
             | Row::KvConfig(..)
             | Row::Lease(..)
             | Row::TokenExtension(..)
+            | Row::SecretIdRevocation(..)
             | Row::Level(_) => {}
             Row::HostFactoryToken(_, token) => assert!(state.resource(&token.factory).is_some()),
+            Row::SecretId(key, _) => assert!(state.credential(&key.host).is_some()),
             Row::AuthenticatorConfig(id, _) => assert!(state.resource(&id).is_some()),
         }
     }

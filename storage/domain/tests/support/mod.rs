@@ -26,6 +26,7 @@ use conclave_domain::records::{
     SealedLocation, SigningKey, Version, WrappedKeyring,
 };
 use conclave_domain::retention_time::{Cause, Position, RetentionTimeCommand, TimeMark};
+use conclave_domain::secret_id_types::{Accessor, NewSecretIds, SecretIdDigest, SecretIdKey};
 use conclave_domain::site_types::SiteCommand;
 use conclave_domain::time::LogIndex;
 use conclave_domain::time::Timestamp;
@@ -66,7 +67,7 @@ variants!(COMMANDS, command_name, Command:
     InstallCertificates, MarkCertificate, RetireCertificate,
     Reseal, ChainAudit, RefoundCluster, RaiseLevel, ForgetHistory, AsMember, WithAudit, ServiceCa,
     Keys, Journal, Kv, Lease, RotateSecrets, Sites, IssueSiteJoinToken, RetentionTime, Cluster,
-    WriteFolder,
+    WriteFolder, AddSecretIds, RevokeSecretId,
 );
 variants!(EVENTS, event_name, Event:
     KeyringInstalled, AccountCreated, RoleAdded, RoleRemoved, ResourceAdded, OwnerChanged,
@@ -79,6 +80,7 @@ variants!(EVENTS, event_name, Event:
     SecretRotated, AuditAppended, AuditCheckpointed, AuditTrimmed,
     CertificatesInstalled, CertificateMarked, CertificateRetired,
     Resealed, ClusterRefounded, LevelRaised, ServiceCa, Keys, Journal, Kv, Lease, Sites, Cluster,
+    SecretIdsAdded, SecretIdRevoked,
 );
 variants!(CLUSTER_COMMANDS, cluster_command_name, ClusterCommand, "Cluster":
     ChangeSettings, RecordFiles, MoveMember,
@@ -430,6 +432,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         .chain([Command::ExpireSecret { resource: id("variable:app/pw") }
             .with_claims(vec![id("group:eng")], Some(Timestamp(1_700_000_000_123)))])
         .chain([delivery::folder_write()])
+        .chain([Command::AddSecretIds(new_secret_ids()), Command::RevokeSecretId(secret_id_key())])
         .map(envelope)
         .collect();
     for (place, one) in envelopes.iter_mut().enumerate() {
@@ -559,6 +562,17 @@ pub(crate) fn events() -> Vec<Event> {
     events.push(sites::event());
     events.extend(cluster::events().map(|event| Event::Cluster(Box::new(event))));
     events
+        .extend([Event::SecretIdsAdded(new_secret_ids()), Event::SecretIdRevoked(secret_id_key())]);
+    events
+}
+
+fn new_secret_ids() -> NewSecretIds {
+    let digests = vec![(Accessor([1; 16]), SecretIdDigest([2; 32]))];
+    NewSecretIds { host: id("host:h"), digests, expires_at: Some(Timestamp(3)) }
+}
+
+fn secret_id_key() -> SecretIdKey {
+    SecretIdKey { host: id("host:h"), accessor: Accessor([1; 16]) }
 }
 
 /// As [`resealed`], for the locations of service CAs, which came later.
@@ -660,6 +674,8 @@ pub(crate) fn without_ciphertext(event: &Event) -> Event {
         | Event::Lease(_)
         | Event::Sites(_)
         | Event::Cluster(_)
+        | Event::SecretIdsAdded(_)
+        | Event::SecretIdRevoked(_)
         | Event::LevelRaised { .. } => {}
     }
     event
