@@ -14,7 +14,7 @@ use conclave_api_core::authenticator_names::{self as names, LDAP};
 use conclave_api_core::console::session::Session;
 use conclave_api_core::console::ways::{PASSWORD, ways_in, webservice};
 use conclave_api_core::credentials::access_token::{TokenError, VerifiedToken};
-use conclave_api_core::credentials::api_keys::matches_digest;
+use conclave_api_core::credentials::api_keys::{api_key_digest, matches_digest};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::ports::RaftRole;
 use conclave_api_core::request::context::RequestContext;
@@ -24,7 +24,9 @@ use conclave_domain::id::{AccountName, Id, ResourceId, RoleId};
 use conclave_domain::pki::acme::records::AcmeId;
 use conclave_domain::rbac::is_allowed;
 use conclave_domain::records::Digest;
+use conclave_domain::secret_id_types::{ROLE_ID_ANNOTATION, SecretIdDigest};
 use conclave_domain::state::State;
+use conclave_domain::time::Timestamp;
 use http::StatusCode;
 use zeroize::Zeroizing;
 
@@ -70,6 +72,9 @@ impl Verifier {
             Credential::ApiKey { account, login, key } => identify_key(state, account, login, key)?,
             Credential::Password { account, login, password } => {
                 identify_password(call, state, account, login, password).await?
+            }
+            Credential::SecretId { role_id, digest } => {
+                identify_secret_id(state, role_id, digest, call.now)?
             }
             Credential::Session(session) => self.identify_session(call, state, session)?,
             Credential::AcmeAccount { id, request } => identify_acme_account(state, id, request)?,
@@ -168,7 +173,7 @@ impl Verifier {
                 session.way == PASSWORD
             }
             Credential::Proven { may_be_api_key, .. } => *may_be_api_key,
-            Credential::AcmeAccount { .. } => false,
+            Credential::AcmeAccount { .. } | Credential::SecretId { .. } => false,
             Credential::Token { .. } | Credential::ApiKey { .. } | Credential::Password { .. } => {
                 true
             }
@@ -281,6 +286,29 @@ fn identify_key(
         (Some(role), None) => Err(Denied::new(format!("CONJ00007E '{role}' not found"))),
         (None, _) => Err(Denied::new(INVALID_CREDENTIALS)),
     }
+}
+
+/// A new API key deletes the secret IDs, so the caller depends only on the one that it names.
+fn identify_secret_id(
+    state: &State,
+    role_id: &str,
+    digest: &SecretIdDigest,
+    now: Timestamp,
+) -> Result<Identity, Denied> {
+    let (key, record) =
+        state.secret_ids().find(digest).ok_or_else(|| Denied::new(INVALID_CREDENTIALS))?;
+    let (host, login) = (&key.host, key.host.to_login());
+    let annotation = state.annotation(host, ROLE_ID_ANNOTATION);
+    let expected = annotation.map_or(login.as_str(), |annotation| annotation.value.trim());
+    if !matches_digest(role_id.as_bytes(), &api_key_digest(expected.as_bytes())) {
+        return Err(Denied::new("the role ID is not that of the secret ID's host").for_role(host));
+    }
+    if record.is_expired(now) {
+        return Err(Denied::new("the secret ID has expired").for_role(host));
+    }
+    let mut caller = caller_of(state, host)?;
+    Arc::make_mut(&mut caller).secret_id = Some(key.accessor);
+    Ok((caller, Basis::None))
 }
 
 /// Whatever is not an API key costs one password hash, whether or not the role exists and has a password.

@@ -10,7 +10,7 @@ import { h, html } from '../lib/ui.js';
 
 const TONES = /** @type {const} */ ({ added: 'good', changed: 'warn', removed: 'bad' });
 /** @type {Record<string, string>} */
-const NOUNS = { value: 'version', 'api-key': 'API key', authenticator: 'authenticator setting' };
+const NOUNS = { value: 'version', 'api-key': 'API key', 'secret-id': 'secret ID', authenticator: 'authenticator setting' };
 const TRUNCATED = 'Only the first 1,000 items are listed.';
 
 /** @param {number} index */

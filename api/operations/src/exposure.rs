@@ -32,6 +32,7 @@ macro_rules! kinds {
 kinds! {
     Admin "admin" "conclave account reset-admin ACCOUNT",
     HostFactoryToken "host-factory-token" "conclave keys revoke host-factory-token --all",
+    SecretId "secret-id" "conclave keys revoke secret-id --all",
     AcmeBinding "acme-binding" "conclave keys revoke acme-binding --all",
     AcmeAccount "acme-account" "conclave keys revoke acme-account --all",
     Password "password" "conclave keys revoke password --all",

@@ -117,6 +117,16 @@ fn type_and_fields(event: &Event) -> (&'static str, Vec<(&'static str, serde_jso
         Event::ApiKeyRotated { role, .. } => {
             event_fields!("api-key-rotated", role = role.to_string())
         }
+        Event::SecretIdsAdded(new) => {
+            let accessors: Vec<_> =
+                new.digests.iter().map(|(accessor, _)| accessor.to_string()).collect();
+            event_fields!("secret-ids-added", role = new.host.to_string(), accessors = accessors)
+        }
+        Event::SecretIdRevoked(key) => event_fields!(
+            "secret-id-revoked",
+            role = key.host.to_string(),
+            accessor = key.accessor.to_string()
+        ),
         Event::PasswordChanged { role, .. } => {
             event_fields!("password-changed", role = role.to_string())
         }

@@ -71,6 +71,8 @@ pub(super) fn resource_of(event: &Event) -> Option<&ResourceId> {
         | Event::ApiKeyRotated { role, .. }
         | Event::Keys(KeyEvent::PasswordRemoved(role))
         | Event::PasswordChanged { role, .. } => Some(role),
+        Event::SecretIdsAdded(new) => Some(&new.host),
+        Event::SecretIdRevoked(key) => Some(&key.host),
         Event::ResourceAdded { resource, .. }
         | Event::OwnerChanged { resource, .. }
         | Event::ResourceRemoved { resource }

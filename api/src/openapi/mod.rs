@@ -15,6 +15,7 @@ mod folders;
 mod kv;
 mod leases;
 mod operation;
+mod secret_ids;
 mod undo;
 mod untyped;
 
@@ -42,6 +43,7 @@ fn operations() -> Vec<Operation> {
         folders::operations(),
         kv::operations(),
         leases::operations(),
+        secret_ids::operations(),
         undo::operations(),
         console::operations(),
         cluster::operations(),

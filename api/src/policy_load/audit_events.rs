@@ -192,6 +192,8 @@ fn event_for_change(user: &str, change: &Event) -> Option<AuditEvent> {
         | Event::Lease(_)
         | Event::Sites(_)
         | Event::Cluster(_)
+        | Event::SecretIdsAdded(_)
+        | Event::SecretIdRevoked(_)
         | Event::ServiceCa(_) => return None,
     })
 }

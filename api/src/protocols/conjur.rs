@@ -202,6 +202,12 @@ pub(super) static ROUTES: &[Route] = &[
         "host_factories.revoke_token" => routes::host_factories::revoke_token::delete, HostFactories),
     route!(POST "/host_factories/hosts", Login Write, "host-factory" "create-host",
         "host_factories.enrol" => routes::host_factories::enrol::create, HostFactories),
+    route!(GET "/secret-ids/:account/:kind/*id" [&[ResourceKind::Host]], Token Read, "secret-id" "list",
+        "secret_ids.list" => routes::secret_ids::list),
+    route!(POST "/secret-ids/:account/:kind/*id" [&[ResourceKind::Host]], Token Write, "secret-id" "add",
+        "secret_ids.add" => @logins routes::secret_ids::add),
+    route!(DELETE "/secret-ids/:account/:kind/*id" [&[ResourceKind::Host]], Token Write, "secret-id" "revoke",
+        "secret_ids.revoke" => routes::secret_ids::revoke),
     route!(GET "/ldap-sync/policy", Token Read, "ldap-sync" "show", "ldap_sync.policy"
         => routes::ldap_sync::policy),
     route!(GET "/ldap-sync/:account/:name", Token Read, "ldap-sync" "show", "ldap_sync.show"

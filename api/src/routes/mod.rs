@@ -26,6 +26,7 @@ pub(crate) mod policies;
 pub(crate) mod public_keys;
 pub(crate) mod resources;
 pub(crate) mod roles;
+pub(crate) mod secret_ids;
 pub(crate) mod secrets;
 pub(crate) mod seeds;
 pub(crate) mod spiffe;

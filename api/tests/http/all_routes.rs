@@ -76,6 +76,8 @@ const EXPECTED_ERRORS: &[(&str, u16)] = &[
     ("certificates.show", 404),
     ("certificates.revoke", 404),
     ("certificates.renew", 404),
+    // The accessor in the table does not exist.
+    ("secret_ids.revoke", 404),
     // There is no database issuer.
     ("leases.show", 404),
     ("leases.renew", 404),
@@ -87,7 +89,7 @@ const EXPECTED_ERRORS: &[(&str, u16)] = &[
     ("diff.show", 410),
 ];
 
-const POLICY: &str = "- !variable x\n- !group g\n- !user bob\n- !user eve\n- !layer l\n- !policy conjur/authn-jwt\n- !policy conjur/issuers\n- !host-factory {id: hf, layers: !layer l}\n- !webservice conjur/audit\n- !webservice conjur/cluster\n- !webservice conjur/seed-generation\n- !policy\n  id: conjur/ldap-sync/corp\n  body:\n  - !webservice\n  - !variable runs\n";
+const POLICY: &str = "- !variable x\n- !group g\n- !user bob\n- !user eve\n- !host worker\n- !layer l\n- !policy conjur/authn-jwt\n- !policy conjur/issuers\n- !host-factory {id: hf, layers: !layer l}\n- !webservice conjur/audit\n- !webservice conjur/cluster\n- !webservice conjur/seed-generation\n- !policy\n  id: conjur/ldap-sync/corp\n  body:\n  - !webservice\n  - !variable runs\n";
 
 fn path_of(name: &str) -> &'static str {
     request_of(name).0

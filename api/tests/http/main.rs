@@ -57,6 +57,7 @@ mod random_requests;
 mod requests;
 mod revocation;
 mod scenario;
+mod secret_ids;
 mod secret_values;
 mod seeds;
 mod sites;

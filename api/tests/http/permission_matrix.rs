@@ -29,7 +29,7 @@ const ROLES: [&str; 10] = [
 ];
 
 /// The resources: kind, and identifier in the URL.
-const RESOURCES: [(&str, &str); 12] = [
+const RESOURCES: [(&str, &str); 13] = [
     ("variable", "app%2Fv"),
     ("webservice", "app%2Fw"),
     ("group", "app%2Fg"),
@@ -42,6 +42,7 @@ const RESOURCES: [(&str, &str); 12] = [
     ("authenticator", "ci"),
     ("issuer", "aws"),
     ("folder", "app"),
+    ("secret-id", "app%2Fh"),
 ];
 
 /// The media type of the v2 API.
@@ -129,8 +130,8 @@ struct Action {
     uri: String,
     body: String,
     accept: &'static str,
-    /// Admin sends this before each try, to create what the request deletes; `{token}` in the
-    /// action's URI is the token in the response.
+    /// Admin sends this before each try, to create what the request deletes; `{token}` and
+    /// `{accessor}` in the action's URI are those fields of the response.
     before: Option<(Method, String, String)>,
     /// Admin sends this after each try, to restore the state for the next one.
     after: Option<(Method, String)>,
@@ -263,6 +264,17 @@ fn tokens(id: &str) -> Vec<Action> {
     ]
 }
 
+fn secret_ids(id: &str) -> Vec<Action> {
+    let uri = format!("/secret-ids/demo/host/{id}");
+    let body = r#"{"secret_ids":["an-example-secret-id"]}"#;
+    vec![
+        Action::new("GET secret IDs", Method::GET, uri.clone(), ""),
+        Action::new("POST secret IDs", Method::POST, uri.clone(), body),
+        Action::new("DELETE secret ID", Method::DELETE, format!("{uri}?accessor={{accessor}}"), "")
+            .before(Method::POST, &uri, body),
+    ]
+}
+
 /// All requests to try on a resource.
 fn actions(kind: &str, id: &str) -> Vec<Action> {
     let v2 = |mut action: Action| {
@@ -274,6 +286,7 @@ fn actions(kind: &str, id: &str) -> Vec<Action> {
         "authenticator" => return authenticators(id).into_iter().map(v2).collect(),
         "issuer" => return issuers(id),
         "folder" => return folders(id),
+        "secret-id" => return secret_ids(id),
         _ => {}
     }
     let mut all: Vec<Action> = resource_actions(kind, id)
@@ -395,6 +408,9 @@ async fn permission_matrix_equals_the_reviewed_table() {
     for (kind, id) in RESOURCES {
         if kind == "folder" {
             server.propose(Actor::Node, Command::RaiseLevel { level: feature_level::FOLDERS });
+        } else if kind == "secret-id" {
+            let level = feature_level::VAULT_MIGRATION;
+            server.propose(Actor::Node, Command::RaiseLevel { level });
         }
         write!(table, "\n{:<18}", format!("{kind} {}", id.replace("%2F", "/"))).unwrap();
         for role in ROLES {
@@ -409,9 +425,12 @@ async fn permission_matrix_equals_the_reviewed_table() {
                 let mut uri = uri.clone();
                 if let Some((method, uri_before, body)) = &before {
                     let created = server.send(method, uri_before, &by_admin, body.clone()).await;
-                    if uri.contains("{token}") {
-                        let token = created.json()[0]["token"].as_str().unwrap().to_owned();
-                        uri = uri.replace("{token}", &token);
+                    for field in ["token", "accessor"] {
+                        let placeholder = format!("{{{field}}}");
+                        if uri.contains(&placeholder) {
+                            uri = uri
+                                .replace(&placeholder, created.json()[0][field].as_str().unwrap());
+                        }
                     }
                 }
                 let records = server.audit_records().len();

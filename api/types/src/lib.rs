@@ -21,6 +21,7 @@ pub mod leases;
 pub mod policies;
 pub mod policy_edits;
 pub mod resources;
+pub mod secret_ids;
 pub mod status;
 pub mod undo;
 pub mod v2;

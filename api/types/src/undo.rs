@@ -109,7 +109,7 @@ pub struct SkippedRow {
 /// The values or credentials of one resource.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TrashItem {
-    /// The kind of data: `value`, `api-key`, `password`, `host-factory-token`, `issuer` or `authenticator`.
+    /// The kind of data: `value`, `api-key`, `password`, `secret-id`, `host-factory-token`, `issuer` or `authenticator`.
     pub kind: String,
     /// The ID of the resource, or the name of the issuer. Null for host factory tokens.
     pub id: Option<String>,

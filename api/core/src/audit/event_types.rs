@@ -58,6 +58,8 @@ pub const EVENT_TYPES: &[&str] = &[
     "secret-availability-changed",
     "secret-destroyed",
     "secret-expired",
+    "secret-id-revoked",
+    "secret-ids-added",
     "secret-restored",
     "secret-rotated",
     "secret-version-added",

@@ -9,6 +9,7 @@
 //! ```
 //! A child token also has `"parents":["<hex revocation id>",…]`. Releases that cannot check these refuse it.
 //! The same holds for `"inc":N,"key":N`, the [`Provenance`], which tokens have once all members know it.
+//! A token that was obtained with a secret ID has `"sid":"<accessor>"`, and so have its children.
 //! The tokens of a rehearsal have `"rehearsal":true`. It has the signing keys of its original, which refuses that claim.
 //!
 //! Both texts are padded with spaces to a multiple of three bytes, so that base64 needs no padding
@@ -28,6 +29,7 @@ use conclave_domain::lease_types::TokenId;
 use conclave_domain::pki::acme::records::SpentId;
 use conclave_domain::rbac::Subject;
 use conclave_domain::records::Credential;
+use conclave_domain::secret_id_types::{Accessor, SecretIdKey};
 use conclave_domain::state::State;
 use conclave_domain::time::Timestamp;
 use conclave_outbound::rehearsal;
@@ -39,8 +41,8 @@ use crate::error::ApiError;
 use crate::wire::base64;
 
 /// Claims that a token may have.
-const CLAIMS: [&str; 11] =
-    ["inc", "key", "iat", "exp", "sub", "cidr", "groups", "iss", "aud", "jti", "parents"];
+const CLAIMS: [&str; 12] =
+    ["inc", "key", "iat", "exp", "sub", "cidr", "groups", "iss", "aud", "jti", "parents", "sid"];
 /// Lifetime in seconds of a token without `exp`.
 const LIFE_WITHOUT_EXPIRY: i64 = 480;
 /// Length of an RSA-2048 signature, in bytes.
@@ -109,6 +111,8 @@ pub struct VerifiedToken {
     pub revocation_id: Option<SpentId>,
     /// For a child token, the revocation ids of the tokens that it descends from.
     pub parents: Option<Vec<SpentId>>,
+    /// The secret ID of the login, whose revocation invalidates the token.
+    pub secret_id: Option<Accessor>,
 }
 
 /// The id of a token that ends with its role's API key: a random part, and a digest of that and the key.
@@ -137,6 +141,7 @@ impl VerifiedToken {
             id: None,
             revocation_id: None,
             parents: None,
+            secret_id: None,
         })
     }
 
@@ -181,6 +186,13 @@ impl VerifiedToken {
             Some(claimed) => claimed != current,
             // It was issued before the upgrade. Callers without a token have no time of issue.
             None => (1..current.seconds()).contains(&self.issued_at),
+        })
+    }
+
+    /// Whether it was obtained with a secret ID that no longer exists.
+    pub(crate) fn is_of_revoked_secret_id(&self, state: &State) -> bool {
+        self.secret_id.is_some_and(|accessor| {
+            state.secret_ids().get(&SecretIdKey { host: self.role.clone(), accessor }).is_none()
         })
     }
 
@@ -342,6 +354,8 @@ pub struct TokenRestrictions<'a> {
     pub audience: Option<(&'a str, &'a str)>,
     /// For a child token, the revocation ids of the tokens that it descends from.
     pub parents: Option<&'a [SpentId]>,
+    /// The secret ID of the login.
+    pub secret_id: Option<Accessor>,
 }
 
 /// Header and payload as JSON, each padded to a multiple of three bytes.
@@ -372,6 +386,9 @@ pub fn header_and_payload(
     if let Some(parents) = bounds.parents {
         let ids: Value = parents.iter().map(|id| hex(&id.value)).collect();
         let _infallible = write!(payload, ",\"parents\":{ids}");
+    }
+    if let Some(accessor) = bounds.secret_id {
+        let _infallible = write!(payload, ",\"sid\":\"{accessor}\"");
     }
     for (at, range) in bounds.cidr.iter().enumerate() {
         let start = if at == 0 { ",\"cidr\":[" } else { "," };
@@ -465,6 +482,9 @@ pub fn parse_claims(
     let groups = parse_list(claims.get("groups"), group)?.unwrap_or_default();
     let parent = |id: &str| Some(SpentId { account: account.clone(), value: unhex(id)? });
     let parents = parse_list(claims.get("parents"), parent)?;
+    let accessor =
+        |claim: &Value| claim.as_str().and_then(Accessor::parse).ok_or(TokenError::Invalid);
+    let secret_id = claims.get("sid").map(accessor).transpose()?;
     let time = |name| {
         claims.get(name).map(|value| value.as_i64().map(Timestamp).ok_or(TokenError::Invalid))
     };
@@ -485,6 +505,7 @@ pub fn parse_claims(
         id: claims.get("jti").and_then(Value::as_str).map(str::to_owned),
         revocation_id: None,
         parents,
+        secret_id,
     })
 }
 

@@ -7,6 +7,7 @@ use conclave_domain::derived::{Kind, Source};
 use conclave_domain::id::{AccountName, RoleId};
 use conclave_domain::pki::acme::records::AcmeId;
 use conclave_domain::records::{self, Digest};
+use conclave_domain::secret_id_types::SecretIdDigest;
 use conclave_domain::state::State;
 use zeroize::Zeroizing;
 
@@ -49,6 +50,13 @@ pub enum Credential {
         login: String,
         /// The password.
         password: Zeroizing<Vec<u8>>,
+    },
+    /// The role ID and the secret ID of an AppRole login.
+    SecretId {
+        /// The role ID.
+        role_id: Zeroizing<String>,
+        /// The digest of the secret ID.
+        digest: SecretIdDigest,
     },
     /// A session of the web console, from a cookie that the cluster has signed.
     Session(Session),
@@ -175,6 +183,9 @@ impl Conditions {
         let acme = state.service_cas().acme();
         if caller.revocation_ids().any(|id| acme.is_spent(id)) {
             return refused("the credential has been revoked");
+        }
+        if caller.is_of_revoked_secret_id(state) {
+            return refused("the secret ID of the login has been revoked");
         }
         let stored = state.credential(&caller.role);
         let is_current = match &self.basis {

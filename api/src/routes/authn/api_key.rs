@@ -4,7 +4,6 @@ use conclave_api_core::audit::AuditEvent;
 use conclave_api_core::credentials::api_keys::{new_api_key, seal_api_key};
 use conclave_api_core::error::ApiError;
 use conclave_api_core::request::context::RequestContext;
-use conclave_api_core::request::credential::Credential;
 use conclave_api_core::request::response::{ApiResponse, into_wiped_bytes};
 use conclave_api_core::wire::time;
 use conclave_api_types::authn::KeyAge;
@@ -17,7 +16,7 @@ use conclave_domain::state::State;
 use zeroize::Zeroizing;
 
 use super::password::INSUFFICIENT_CREDENTIALS;
-use super::{attempted_role, verify_basic_auth};
+use super::{attempted_role, confirm_caller_could_log_in, verify_basic_auth};
 
 /// Who accesses whose key, and with which proof.
 struct KeyAccess {
@@ -34,15 +33,7 @@ pub(crate) async fn rotate(
     if call.needs_reauthentication() {
         return Err(ApiError::ReauthenticationRequired);
     }
-    if let Some(caller) = call.principal.clone() {
-        // An access token must not yield a lasting credential where its role could not log in.
-        call.linearizable_barrier().await?;
-        let credential = Credential::Proven { role: caller.role.clone(), may_be_api_key: false };
-        logins.verifier.verify(call, &credential).await.map_err(|denied| {
-            call.audit_reason = Some(denied.reason);
-            denied.refusal
-        })?;
-    }
+    confirm_caller_could_log_in(call, logins).await?;
     let entitled = authorize(call, logins).await?;
     update_audit_event(call, &entitled, "rotated", "rotate");
     let services = call.services.clone();

@@ -102,7 +102,7 @@ fn set_audit_role(call: &mut RequestContext, attempt: &Attempt, role: &RoleId) {
 }
 
 /// Records and counts a refusal. The client does not get the reason; log and audit record do.
-pub(super) fn record_refusal(
+pub(crate) fn record_refusal(
     call: &mut RequestContext,
     attempt: &Attempt,
     failure_key: &str,

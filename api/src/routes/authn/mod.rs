@@ -70,6 +70,20 @@ pub(super) async fn verify_password(
     Ok(VerifiedCredentials { role: caller.role.clone(), api_key_digest })
 }
 
+/// An access token must not yield a lasting credential where its role could not log in.
+pub(super) async fn confirm_caller_could_log_in(
+    call: &mut RequestContext,
+    logins: &Registry,
+) -> Result<(), ApiError> {
+    let Some(caller) = call.principal.clone() else { return Ok(()) };
+    call.linearizable_barrier().await?;
+    let credential = Credential::Proven { role: caller.role.clone(), may_be_api_key: false };
+    logins.verifier.verify(call, &credential).await.map(drop).map_err(|denied| {
+        call.audit_reason = Some(denied.reason);
+        denied.refusal
+    })
+}
+
 /// The key by which failures are counted: directories ignore case in logins.
 pub(super) fn normalize_failure_key(authenticator: &str, named: String) -> String {
     if authenticator == LDAP { named.to_lowercase() } else { named }

@@ -191,6 +191,8 @@ fn add_affected(before: &State, change: &Event, touched: &mut BTreeSet<ResourceI
         | Event::Lease(_)
         | Event::Sites(_)
         | Event::Cluster(_)
+        | Event::SecretIdsAdded(_)
+        | Event::SecretIdRevoked(_)
         | Event::ServiceCa(_) => {}
     }
 }

@@ -130,6 +130,7 @@ fn describe<'a>(state: &'a State, key: &'a RowKey) -> Option<(&'a Id, String)> {
         RowKey::Credential(id) => (id, "The network restriction of".to_owned()),
         RowKey::SecretVersion(id, _) => (id, "A value of".to_owned()),
         RowKey::AuthenticatorConfig(id) => (id, "The authenticator configuration of".to_owned()),
+        RowKey::SecretId(key) => (&key.host, format!("The secret ID {} of", key.accessor)),
         RowKey::HostFactoryToken(digest) => {
             (&state.host_factory_token(digest)?.factory, "A token of".to_owned())
         }

@@ -175,6 +175,7 @@ fn items(attachments: &BTreeSet<Attachment>, passwords: &BTreeSet<RoleId>) -> Ve
         let key = match attachment {
             Attachment::Value(id, _) => ("value", Some(id.to_string())),
             Attachment::Credential(id) => ("api-key", Some(id.to_string())),
+            Attachment::SecretId(key) => ("secret-id", Some(key.host.to_string())),
             Attachment::HostFactoryToken(_) => ("host-factory-token", None),
             Attachment::Issuer(key) => ("issuer", Some(key.issuer.clone())),
             Attachment::Authenticator(id) => ("authenticator", Some(id.to_string())),

@@ -1,6 +1,7 @@
 //! `/v1/…` as clients of Vault expect it: logins, secrets, leases, certificates, and the state of the
 //! server. A profile is a role, a CA or a policy a mount, an account a namespace.
 
+mod approle;
 mod body;
 pub(crate) mod caller;
 pub(crate) mod capabilities;

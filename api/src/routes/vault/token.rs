@@ -97,6 +97,7 @@ pub(crate) async fn create(call: &mut RequestContext) -> Result<ApiResponse, Api
         cidr: &parent.cidr,
         groups: &parent.groups,
         parents: Some(&parents),
+        secret_id: parent.secret_id,
         ..TokenRestrictions::default()
     };
     new_token::issue(call, &parent.role, seconds.max(1).min(seconds_max), restrictions).await

@@ -27,6 +27,7 @@ pub(super) enum Kind {
     KeyToken,
     Basic,
     ApiKey,
+    SecretId,
     AcmeAccount,
     HostFactoryToken,
     Jwt,
@@ -34,6 +35,7 @@ pub(super) enum Kind {
     Certificate,
 }
 
+const SECRET_ID: &str = "the-only-secret-id-of-the-host";
 const BASIC_ONLY: [&str; 4] =
     ["authn.login", "authn.password", "authn.login_service", "authn.login_ldap_users"];
 
@@ -53,6 +55,7 @@ impl Kind {
             Self::ApiKey => {
                 is(&["authn.authenticate", "vault.login", "vault.login_password", "console.log_in"])
             }
+            Self::SecretId => is(&["vault.login"]),
             Self::AcmeAccount => is_of(&["acme"]),
             Self::HostFactoryToken => is(&["host_factories.enrol"]),
             Self::Jwt => is(&[
@@ -73,6 +76,7 @@ impl Kind {
             Self::AccessToken
             | Self::VaultToken
             | Self::KeyToken
+            | Self::SecretId
             | Self::AcmeAccount
             | Self::Jwt
             | Self::Certificate => "demo:host:app",
@@ -95,7 +99,11 @@ impl Kind {
     pub(super) fn is_revocable(self) -> bool {
         matches!(
             self,
-            Self::Session | Self::VaultToken | Self::AcmeAccount | Self::HostFactoryToken
+            Self::Session
+                | Self::VaultToken
+                | Self::SecretId
+                | Self::AcmeAccount
+                | Self::HostFactoryToken
         )
     }
 
@@ -104,6 +112,7 @@ impl Kind {
             Self::AccessToken => derived::Kind::AccessToken,
             Self::Session => derived::Kind::ConsoleSession,
             Self::VaultToken => derived::Kind::VaultToken,
+            Self::SecretId => derived::Kind::SecretId,
             Self::AcmeAccount => derived::Kind::AssignedAcmeAccount,
             Self::HostFactoryToken => derived::Kind::HostFactoryToken,
             Self::KeyToken | Self::Basic | Self::ApiKey => return true,
@@ -154,6 +163,14 @@ impl Presented {
             }
             Kind::KeyToken => key_of("host/app"),
             Kind::Basic | Kind::ApiKey => key_of("alice"),
+            Kind::SecretId => {
+                let (admin, uri) =
+                    (format!("{account}/admin"), format!("/secret-ids/{account}/host/app"));
+                let body = json!({ "secret_ids": [SECRET_ID], "ttl": 3600 }).to_string();
+                let reply = fixture.server.send_as(&admin, &Method::POST, &uri, body).await;
+                assert_eq!(reply.status, StatusCode::OK, "{}", reply.text());
+                SECRET_ID.to_owned()
+            }
             Kind::AcmeAccount => {
                 found.acme = Some(AcmeClient::register(&fixture.server, account).await);
                 String::new()
@@ -216,6 +233,13 @@ impl Presented {
             Kind::VaultToken => {
                 let (uri, token) = ("/v1/auth/token/revoke-self", ("x-vault-token", &*self.secret));
                 fixture.send(HOME, &Method::POST, uri, &[token], "").await
+            }
+            Kind::SecretId => {
+                let uri = "/secret-ids/demo/host/app";
+                let listed =
+                    fixture.server.send_as("demo/admin", &Method::GET, uri, "").await.json();
+                let uri = format!("{uri}?accessor={}", listed[0]["accessor"].as_str().unwrap());
+                fixture.server.send_as("demo/admin", &Method::DELETE, &uri, "").await
             }
             Kind::AcmeAccount => self.acme.as_ref().unwrap().deactivate(&fixture.server).await,
             Kind::HostFactoryToken => {
@@ -285,6 +309,9 @@ impl Presented {
             }
             Kind::HostFactoryToken => {
                 draft.headers.push(("authorization", format!("Token token=\"{secret}\"")));
+            }
+            Kind::SecretId => {
+                draft.body = json!({ "role_id": "host/app", "secret_id": secret }).to_string();
             }
             Kind::ApiKey | Kind::Jwt | Kind::Oidc => self.add_to_login(draft, fixture, route),
             Kind::Certificate | Kind::AcmeAccount => {}

@@ -57,6 +57,7 @@ const RESOURCES: &str = "
   - !variable secret/app/a
   - !variable secret/new/a
   - !user bob
+  - !host worker
   - !group g
   - !webservice conjur/audit
   - !webservice conjur/cluster

@@ -67,8 +67,10 @@ fn expected(kind: Kind, case: Case, route: &Route) -> Option<Expected> {
             let is_known = kind == Kind::Session || kind.is_signed_token() && !is_confined;
             Some(if is_known { Stranger } else { Refused })
         }
-        // As in Conjur, an access token was checked when it was issued. It must not yield an API key.
-        Case::WrongAddress => refused_if(!is_access_token || route.name == "authn.rotate"),
+        // As in Conjur, an access token was checked when it was issued. It must not yield a lasting credential.
+        Case::WrongAddress => {
+            refused_if(!is_access_token || matches!(route.name, "authn.rotate" | "secret_ids.add"))
+        }
         // A silent stream would tell its client that nothing has changed.
         Case::StaleFollower if route.name == "events.watch" => Some(Unavailable),
         // A node that is behind would report an earlier destruction as complete.
@@ -271,6 +273,7 @@ matrix! {
     key_tokens: KeyToken,
     basic_credentials: Basic,
     api_keys_at_logins: ApiKey,
+    secret_ids: SecretId,
     acme_accounts: AcmeAccount,
     host_factory_tokens: HostFactoryToken,
     jwts: Jwt,

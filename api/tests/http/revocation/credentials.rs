@@ -55,6 +55,8 @@ pub(super) struct Held {
     pub(super) role: Id,
     pub(super) text: String,
     acme: Option<AcmeClient>,
+    /// Only a secret ID has one.
+    pub(super) accessor: Option<String>,
     /// The entry that ended it.
     pub(super) ended_by: Option<u64>,
 }
@@ -78,7 +80,7 @@ impl Held {
             let uri = format!("/authn/demo/{}/authenticate", login.replace('/', "%2F"));
             Some(token_header(&post(uri, &[], key.to_owned()).await?.body))
         };
-        let mut acme = None;
+        let (mut acme, mut accessor) = (None, None);
         let text = match kind {
             Secret::ApiKey => key.to_owned(),
             Secret::Derived(Kind::AccessToken) => access_token().await?,
@@ -121,6 +123,15 @@ impl Held {
                 }
                 binding.text()
             }
+            Secret::Derived(Kind::SecretId) => {
+                let Holder::Host(branch) = holder else { return None };
+                let value = format!("the-secret-id-of-entry-{}", server.state.applied_index());
+                let uri = format!("/secret-ids/demo/host/{branch}/h");
+                let body = json!({ "secret_ids": [value] }).to_string();
+                let reply = post(uri, &[("authorization", admin)], body).await?;
+                accessor = reply.json()[0]["accessor"].as_str().map(str::to_owned);
+                value
+            }
             Secret::Derived(Kind::Lease) => take_lease(server, &access_token().await?).await?,
             Secret::Derived(
                 Kind::Seed | Kind::Certificate | Kind::JwtSvid | Kind::AwsCredentials,
@@ -128,11 +139,11 @@ impl Held {
                 panic!("the model cannot check {kind:?}")
             }
         };
-        Some(Self { kind, role, text, acme, ended_by: None })
+        Some(Self { kind, role, text, acme, accessor, ended_by: None })
     }
 
     /// Uses the credential without changing the policy.
-    async fn works(&self, server: &TestServer) -> bool {
+    pub(super) async fn works(&self, server: &TestServer) -> bool {
         let get = async |uri: &str, header: (&str, &str)| {
             server.send(&Method::GET, uri, &[header], "").await.status.is_success()
         };
@@ -155,6 +166,11 @@ impl Held {
                 let uri = "/host_factories/hosts?id=conjur/reserved";
                 server.send(&Method::POST, uri, &[("authorization", &header)], "").await.status
                     != 401
+            }
+            Secret::Derived(Kind::SecretId) => {
+                let body = json!({ "role_id": self.role.to_login(), "secret_id": self.text });
+                let uri = "/v1/auth/approle/login";
+                server.send(&Method::POST, uri, &[], body.to_string()).await.status.is_success()
             }
             Secret::Derived(Kind::Lease) => server.state.read(|view| {
                 let mut leases = view.state.leases().all();
@@ -224,6 +240,9 @@ impl Held {
         let is_listed = change.response["restored"].as_array().into_iter().flatten().any(|item| {
             match self.kind {
                 Secret::ApiKey => item["kind"] == "api-key" && item["id"] == self.role.to_string(),
+                Secret::Derived(Kind::SecretId) => {
+                    item["kind"] == "secret-id" && item["id"] == self.role.to_string()
+                }
                 Secret::Derived(kind) => {
                     kind == Kind::HostFactoryToken && item["kind"] == "host-factory-token"
                 }

@@ -14,7 +14,7 @@ mod world;
 use std::collections::BTreeSet;
 
 use conclave_domain::derived::Kind;
-use conclave_domain::feature_level::{FOLDERS, NEWEST, REVOCATION};
+use conclave_domain::feature_level::{FOLDERS, NEWEST, REVOCATION, VAULT_MIGRATION};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
@@ -33,7 +33,8 @@ fn runtime() -> Runtime {
 
 async fn run(level: u32, steps: &[Step]) -> Vec<Violation> {
     let mut world = World::new(level).await;
-    for step in steps.iter().filter(|step| level >= FOLDERS || !step.needs_folders()) {
+    let steps = steps.iter().filter(|step| level >= FOLDERS || !step.needs_folders());
+    for step in steps.filter(|step| level >= VAULT_MIGRATION || !step.needs_secret_ids()) {
         world.take(step).await;
     }
     recovery::try_all_undos(&mut world).await;
@@ -100,6 +101,23 @@ fn role_that_cannot_see_a_folder_is_told_which_permit_blocks_its_undo() {
         Step::Load { who: Who::Admin, branch: "a", into_root: true, method: "POST", statement };
     let violations = runtime().block_on(run(NEWEST, &[Step::DeleteBranch(Who::Ops, "a"), permit]));
     assert!(violations.is_empty(), "{violations:#?}");
+}
+
+#[test]
+fn undo_restores_only_the_secret_ids_that_were_not_revoked() {
+    let obtain = Step::Obtain(Secret::Derived(Kind::SecretId), Holder::Host("a"));
+    let undo = Step::Undo { who: Who::Admin, branch: "a", age: 0, deletions: true };
+    runtime().block_on(async {
+        let mut world = World::new(NEWEST).await;
+        for step in
+            [obtain, obtain, Step::RevokeSecretId("a"), Step::DeleteBranch(Who::Admin, "a"), undo]
+        {
+            world.take(&step).await;
+        }
+        let valid: Vec<_> = world.held.iter().map(|held| held.ended_by.is_none()).collect();
+        assert_eq!(valid, [true, false]);
+        assert!(world.model.violations.is_empty(), "{:#?}", world.model.violations);
+    });
 }
 
 /// A step that is always refused would check nothing.

@@ -1,5 +1,6 @@
 //! The operations of a sequence. There are few names, so that they collide often, and any step may be refused.
 
+use conclave_domain::derived::Kind;
 use proptest::prelude::*;
 use proptest::sample::select;
 
@@ -108,6 +109,8 @@ pub(super) enum Step {
     ChangePassword,
     Enroll(Branch),
     RevokeFactoryToken(Branch),
+    /// Revokes the newest secret ID of the branch's host.
+    RevokeSecretId(Branch),
     /// Repeats an earlier request with its idempotency key.
     Repeat(usize),
     RecreateAccount,
@@ -186,6 +189,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::ChangePassword),
         8 => branch().prop_map(Step::Enroll),
         4 => branch().prop_map(Step::RevokeFactoryToken),
+        4 => branch().prop_map(Step::RevokeSecretId),
         15 => (0..8_usize).prop_map(Step::Repeat),
         1 => Just(Step::RecreateAccount),
         4 => Just(Step::SetClockBack),
@@ -197,6 +201,10 @@ pub(super) fn sequence() -> impl Strategy<Value = Vec<Step>> {
 }
 
 impl Step {
+    pub(super) fn needs_secret_ids(&self) -> bool {
+        matches!(self, Self::Obtain(Secret::Derived(Kind::SecretId), _))
+    }
+
     pub(super) fn needs_folders(&self) -> bool {
         matches!(
             self,

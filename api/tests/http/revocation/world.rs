@@ -170,6 +170,7 @@ impl World {
             }
             Step::Enroll(branch) => self.enroll(branch).await,
             Step::RevokeFactoryToken(branch) => self.revoke_factory_token(branch).await,
+            Step::RevokeSecretId(branch) => self.revoke_secret_id(branch).await,
             Step::Repeat(age) => {
                 if let Some(first) = self.sent.iter().rev().take(age + 1).next_back().cloned() {
                     self.repeat(first).await;
@@ -336,6 +337,25 @@ impl World {
         let request = self.request(&user("admin"), "DELETE", uri, "");
         if self.send(request).await.status.is_success() {
             self.held[at].ended_by = Some(self.server.state.applied_index());
+        }
+    }
+
+    async fn revoke_secret_id(&mut self, branch: Branch) {
+        let host = Holder::Host(branch).role();
+        let newest =
+            self.held.iter().rposition(|held| held.role == host && held.accessor.is_some());
+        let Some(at) = newest else { return };
+        let accessor = self.held[at].accessor.as_deref().unwrap();
+        let uri = format!("/secret-ids/demo/host/{branch}/h?accessor={accessor}");
+        let request = self.request(&user("admin"), "DELETE", uri, "");
+        if self.send(request).await.status.is_success() {
+            self.held[at].ended_by = Some(self.server.state.applied_index());
+        }
+        for held in self.held.iter().filter(|held| held.accessor.is_some()) {
+            let works = held.works(&self.server).await;
+            let fault =
+                if works { Fault::RevokedCredentialWorks } else { Fault::ValidCredentialFails };
+            self.model.require(works == held.ended_by.is_none(), fault, || held.text.clone());
         }
     }
 
