@@ -16,6 +16,7 @@ use super::settings::{PrivateFile, Settings};
 use super::{input, netrc, session};
 use crate::environment::ClientEnvironment;
 use crate::output::{self, OutputFormat};
+use crate::secret_ids::{self, SecretIdCommand};
 
 /// Manage the credentials of users.
 #[derive(Debug, Subcommand)]
@@ -47,6 +48,9 @@ Examples:
   conclave host rotate-api-key app/web-01 --key-file web-01.key
   conclave host rotate-api-key                  # Rotate the key of the logged-in host")]
     RotateApiKey(RotateArgs),
+    /// Manage the secret IDs with which Vault clients log in through AppRole.
+    #[command(subcommand)]
+    SecretId(SecretIdCommand),
 }
 
 /// Arguments of `rotate-api-key`.
@@ -86,8 +90,10 @@ pub async fn user(command: UserCommand, output: OutputFormat) -> Result<(), Fail
 /// # Errors
 /// When the server refuses.
 pub async fn host(command: HostCommand, output: OutputFormat) -> Result<(), Failure> {
-    let HostCommand::RotateApiKey(args) = command;
-    rotate("host", args, output).await
+    match command {
+        HostCommand::RotateApiKey(args) => rotate("host", args, output).await,
+        HostCommand::SecretId(command) => secret_ids::run(command, output).await,
+    }
 }
 
 async fn rotate(kind: &str, args: RotateArgs, output: OutputFormat) -> Result<(), Failure> {

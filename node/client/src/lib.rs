@@ -57,6 +57,7 @@ mod revocation_reason;
 mod roles;
 mod row_differences;
 mod run;
+mod secret_ids;
 pub mod session;
 pub mod settings;
 mod staleness;
@@ -99,6 +100,7 @@ pub use resources::{
 };
 pub use roles::{GrantsArgs, MembershipsArgs, RoleCommand, role};
 pub use run::{RunArgs, run};
+pub use secret_ids::{SecretIdAddArgs, SecretIdCommand};
 pub use status::status;
 pub use undo::{UndoArgs, undo};
 pub use variables::{VariableCommand, VariableGetArgs, variable};

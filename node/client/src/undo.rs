@@ -171,6 +171,7 @@ fn item_row(action: &str, item: &TrashItem) -> Vec<String> {
     let data = match item.kind.as_str() {
         "value" => format!("{count} version{plural}"),
         "host-factory-token" => format!("{count} host factory token{plural}"),
+        "secret-id" => format!("{count} secret ID{plural}"),
         "api-key" => "API key".to_owned(),
         "password" => "password".to_owned(),
         other => format!("{other} configuration"),

@@ -314,7 +314,7 @@ Examples:
     /// Rotate user API keys and change passwords.
     #[command(subcommand)]
     User(client::UserCommand),
-    /// Rotate host API keys.
+    /// Rotate host API keys and manage AppRole secret IDs.
     #[command(subcommand)]
     Host(client::HostCommand),
     /// Manage host factory tokens and enroll hosts.

@@ -103,6 +103,11 @@ test "$(code $conclave resource show shop/pin)" = 2; grep -q KIND:ID err
 # API keys and passwords: output files are private.
 $conclave host rotate-api-key -i shop/till --key-file till.key
 test "$(stat -c %a till.key)" = 600; test "$(cat till.key)" != "$till"
+$conclave host secret-id add shop/till --generate --ttl 30d > till.secret-id
+accessor=$($conclave host secret-id add shop/till --file till.secret-id | awk 'NR == 2 { print $1 }')
+test "$($conclave host secret-id list shop/till | awk 'NR > 1 { print $1 }')" = "$accessor"
+$conclave host secret-id revoke shop/till "$accessor"
+test "$(code $conclave host secret-id revoke shop/till "$accessor")" = 6
 new=$($conclave user rotate-api-key -i carol); test "$new" != "$carol"; test ${#new} -ge 45
 test "$(code $conclave host rotate-api-key)" = 2
 test "$(code $conclave user rotate-api-key -i nobody)" = 6; grep -q CONJ00123E err

@@ -94,6 +94,7 @@ fn is_revocation(event: &Event) -> bool {
         | Event::ApiKeyRotated { .. }
         | Event::PasswordChanged { .. }
         | Event::HostFactoryTokenRevoked { .. }
+        | Event::SecretIdRevoked(_)
         | Event::AuthenticatorToggled { enabled: false, .. }
         | Event::IssuerRemoved { .. }
         | Event::MemberRemoved { .. }

@@ -19,6 +19,7 @@ type Marked = Vec<(Mark, Item)>;
 pub(super) fn credentials(state: &State, now: Timestamp) -> impl Iterator<Item = (Mark, Item)> {
     Derived::ALL.into_iter().flat_map(move |kind| match kind {
         Derived::HostFactoryToken => host_factory_tokens(state, now),
+        Derived::SecretId => secret_ids(state, now),
         Derived::OwnAcmeBinding | Derived::AssignedAcmeBinding => acme_bindings(state, kind, now),
         Derived::OwnAcmeAccount | Derived::AssignedAcmeAccount => acme_accounts(state, kind),
         Derived::AccessToken
@@ -43,6 +44,17 @@ fn host_factory_tokens(state: &State, now: Timestamp) -> Marked {
         let item = Item::new(Kind::HostFactoryToken, Some(token.factory.account()), id)
             .revoked_by(Command::RevokeHostFactoryToken { digest: *digest });
         (Mark::of(&digest.0), item)
+    });
+    marked.collect()
+}
+
+fn secret_ids(state: &State, now: Timestamp) -> Marked {
+    let usable = state.secret_ids().all().filter(|(_, record)| !record.is_expired(now));
+    let marked = usable.map(|(key, record)| {
+        let id = format!("{}@{}", key.host.identifier(), key.accessor);
+        let item = Item::new(Kind::SecretId, Some(key.host.account()), id)
+            .revoked_by(Command::RevokeSecretId(key.clone()));
+        (Mark::of(&record.digest.0), item)
     });
     marked.collect()
 }
