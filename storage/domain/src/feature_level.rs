@@ -140,7 +140,9 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         (Command::Journal(_), _) => JOURNAL,
         (Command::WriteFolder(_), _) => FOLDERS,
         (
-            Command::Kv(
+            Command::AddSecretIds(_)
+            | Command::RevokeSecretId(_)
+            | Command::Kv(
                 KvCommand::Delete(_)
                 | KvCommand::ChangeVersions(..)
                 | KvCommand::ChangeMetadata { .. }
@@ -152,7 +154,6 @@ pub fn required_level(envelope: &Envelope) -> u32 {
         (Command::Sites(_) | Command::IssueSiteJoinToken { .. }, _) => SITES,
         (Command::RetentionTime(_), _) => RETENTION_TIME,
         (Command::Cluster(_), _) => CLUSTER_SETTINGS,
-        (Command::AddSecretIds(_) | Command::RevokeSecretId(_), _) => VAULT_MIGRATION,
         _ => 0,
     })
 }

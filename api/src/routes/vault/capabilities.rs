@@ -137,7 +137,7 @@ impl Inquiry<'_> {
             }
             (MountVersion::V2, "subkeys") => findings.push(("read", reads)),
             (MountVersion::V2, "delete" | "undelete" | "destroy") => {
-                findings.push(("update", updates))
+                findings.push(("update", updates));
             }
             (MountVersion::V2, _) => {}
         }

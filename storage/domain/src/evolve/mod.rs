@@ -262,7 +262,7 @@ impl EffectWriter<'_> {
             }
             Event::ApiKeyRotated { role, key } => self.api_key_set(role, key, None),
             Event::SecretIdsAdded(new) => {
-                self.effects.extend(secret_id::addition_effects(new, self.at))
+                self.effects.extend(secret_id::addition_effects(new, self.at));
             }
             Event::SecretIdRevoked(key) => {
                 let revoked = self.state.secret_ids().get(key).map(|record| (key, record));

@@ -93,7 +93,7 @@ impl State {
             Row::Lease(id, lease) => self.leases.put(*id, (**lease).clone()),
             Row::SecretId(key, record) => self.secret_ids.put(key, record),
             Row::SecretIdRevocation(digest, entry) => {
-                self.secret_ids.put_revocation(*digest, *entry)
+                self.secret_ids.put_revocation(*digest, *entry);
             }
             Row::TokenExtension(token, until) => self.leases.put_extension(*token, *until),
         }
