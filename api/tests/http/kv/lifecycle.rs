@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::fixture::{Kv, Status as _, permit};
 
 const ROOT: &str = "PATCH /policies/demo/policy/root";
+const FIRST: &str = r#"{"versions":[1]}"#;
 const ANNOTATIONS: &str = "
 - !policy {id: secret, annotations: {kv/deletion: vault}}
 - !policy {id: team/kv, annotations: {kv/deletion: vault}}
@@ -22,6 +23,13 @@ async fn start() -> Kv {
 async fn change(kv: &Kv, action: &str, versions: &[u32]) {
     let body = json!({ "versions": versions }).to_string();
     kv.call("admin", &format!("PUT secret/{action}/a"), &body).await.is(204);
+}
+
+/// Deletes a variable of a mount, and returns the request that undoes this.
+async fn move_to_trash(kv: &Kv, mount: &str, variable: &str) -> String {
+    let removal = format!("- !delete {{record: !variable {variable}}}");
+    let reply = kv.conjur(&format!("PATCH /policies/demo/policy/{mount}"), removal).await;
+    format!("POST /undo/demo/{}", reply.is(201).header("x-conclave-undo"))
 }
 
 async fn metadata(kv: &Kv) -> Value {
@@ -122,9 +130,7 @@ async fn deleted_version_stays_unreadable_through_the_trash_and_without_the_anno
     let kv = start().await;
     kv.put("a", json!({"k": {"canary": 1}})).await;
     change(&kv, "delete", &[1]).await;
-    let removal = "- !delete {record: !variable a/k}";
-    let deletion = kv.conjur("PATCH /policies/demo/policy/secret", removal).await;
-    kv.conjur(&format!("POST /undo/demo/{}", deletion.header("x-conclave-undo")), "").await.is(200);
+    kv.conjur(&move_to_trash(&kv, "secret", "a/k").await, "").await.is(200);
     assert_eq!(revealing(&kv).await, [""; 0]);
     change(&kv, "undelete", &[1]).await;
     assert_eq!(kv.get("a").await, json!({"k": {"canary": 1}}));
@@ -138,6 +144,38 @@ async fn deleted_version_stays_unreadable_through_the_trash_and_without_the_anno
 }
 
 #[tokio::test]
+async fn undo_does_not_return_a_value_that_was_withdrawn_while_it_was_in_the_trash() {
+    let data = json!({"k": {"canary": 1}, "kept": "v"});
+    for (action, status) in [("delete", 204), ("destroy", 200)] {
+        let kv = start().await;
+        kv.put("a", data.clone()).await;
+        let undo = move_to_trash(&kv, "secret", "a/k").await;
+        let reply = kv.call("admin", &format!("PUT secret/{action}/a"), FIRST).await;
+        assert_eq!(reply.is(status).text().contains("--deleted"), action == "destroy");
+        kv.conjur(&undo, "").await.is(200);
+        assert_eq!(revealing(&kv).await, [""; 0]);
+        assert_eq!(kv.get("a").await, json!({"kept": "v"}));
+        assert_eq!(is_stored(&kv, "secret/a/k", 1), action == "delete");
+        if action == "delete" {
+            change(&kv, "undelete", &[1]).await;
+            assert_eq!(kv.get("a?version=1").await, data);
+        }
+    }
+}
+
+#[tokio::test]
+async fn undo_returns_a_value_that_a_live_version_contains() {
+    let kv = start().await;
+    for kept in [1, 2] {
+        kv.put("a", json!({"k": "v", "kept": kept})).await;
+    }
+    let undo = move_to_trash(&kv, "secret", "a/k").await;
+    kv.call("admin", "PUT secret/destroy/a", FIRST).await.is(200);
+    kv.conjur(&undo, "").await.is(200);
+    assert_eq!(kv.get("a").await, json!({"k": "v", "kept": 2}));
+}
+
+#[tokio::test]
 async fn version_changes_only_for_a_caller_who_may_update_all_of_its_keys() {
     let kv = start().await;
     kv.put("mixed", json!({"allowed": 1, "hidden": 1})).await;
@@ -148,15 +186,21 @@ async fn version_changes_only_for_a_caller_who_may_update_all_of_its_keys() {
         kv.refuses("admin", &request, r#"{"versions":[]}"#, 400).await;
     }
     kv.refuses("writer", "PUT secret/metadata/mixed", r#"{"max_versions":1}"#, 403).await;
+    move_to_trash(&kv, "secret", "mixed/hidden").await;
+    kv.refuses("partial", "PUT secret/destroy/mixed", FIRST, 403).await;
+    kv.call("partial", "DELETE secret/data/mixed", "").await.is(204);
 }
 
 #[tokio::test]
 async fn deletion_in_a_version_1_mount_destroys_all_values() {
     let kv = start().await;
-    for body in [r#"{"k":"1"}"#, r#"{"k":"2"}"#] {
+    for body in [r#"{"k":"1"}"#, r#"{"k":"2","trashed":"1"}"#] {
         kv.call("admin", "PUT team/kv/a", body).await.is(204);
     }
+    let undo = move_to_trash(&kv, "team%2Fkv", "a/trashed").await;
     kv.call("admin", "DELETE team/kv/a", "").await.is(204);
+    kv.conjur(&undo, "").await.is(200);
+    assert!(!is_stored(&kv, "team/kv/a/trashed", 1));
     assert!(!is_stored(&kv, "team/kv/a/k", 1) && !is_stored(&kv, "team/kv/a/k", 2));
 }
 

@@ -52,6 +52,9 @@ pub(super) fn advance(
         if has_deletions {
             ended = end_deleted_keys(state, path, at, step, (&mut *history, &mut *lifecycle));
         }
+        if step.restores {
+            ended.extend(withdrawn_keys(state, path, history, lifecycle));
+        }
         let limit = limit(state, path, lifecycle.settings);
         let count = history.versions.len();
         lifecycle.has_reached_limit |= limit.is_some_and(|limit| count >= limit);
@@ -139,6 +142,29 @@ fn end_deleted_keys(
         }
     }
     ended
+}
+
+/// The restored variables whose value lost its last live version while it was in the trash.
+fn withdrawn_keys(
+    state: &State,
+    path: &KvPath,
+    history: &KvHistory,
+    lifecycle: &KvLifecycle,
+) -> Vec<ResourceId> {
+    let Some((new, earlier)) = history.versions.split_last() else { return Vec::new() };
+    let mut is_live = BTreeMap::<&ResourceId, bool>::new();
+    for version in earlier {
+        for (key, id, value) in keys_at(state, path, history, version.number) {
+            let newest = state.secret(id).and_then(|secret| secret.versions.last_key_value());
+            if new.replaced.get(key).is_some_and(Option::is_none)
+                && newest.is_some_and(|(number, record)| *number == value && record.has_value())
+            {
+                *is_live.entry(id).or_default() |= lifecycle.is_live(version.number);
+            }
+        }
+    }
+    is_live.retain(|_, live| !*live);
+    is_live.into_keys().cloned().collect()
 }
 
 /// The versions of a path at the end of an entry.

@@ -102,6 +102,12 @@ impl<'a> Place<'a> {
                 || self.is_mounted && convention::is_writer(state, subject, &self.policy))
     }
 
+    /// Whether a subject may change a key whose variable, and with it the permits, has been deleted.
+    pub(super) fn allows_updating_deleted(&self, subject: Subject<'_>) -> bool {
+        is_allowed(self.state, subject, "update", &self.policy)
+            || is_allowed(self.state, subject, "update", &self.path.folder())
+    }
+
     /// The variable gets the owner that a declaration in the nearest policy would give it.
     pub(crate) fn add_variable(
         &self,

@@ -9,7 +9,7 @@ use super::paths::{
 use super::place::{
     KEY_BYTES_MAX, Place, is_valid_key, may_configure, may_write, set_value, shown,
 };
-use super::versions::{history, keys_at};
+use super::versions::{deleted_keys_at, history, keys_at};
 use crate::event::Event;
 use crate::feature_level::VAULT_MIGRATION;
 use crate::id::ResourceId;
@@ -251,6 +251,10 @@ impl Writer<'_> {
         for number in &numbers {
             let mut contained = keys_at(state, path, &history, *number);
             self.require(contained.all(|(_, id, _)| self.may_update(id)))?;
+            self.require(
+                self.place.allows_updating_deleted(self.actor)
+                    || deleted_keys_at(state, path, &history, *number).is_empty(),
+            )?;
         }
         self.place.require_unmanaged()?;
         let event = KvEvent::VersionsChanged(path.clone(), action, numbers);

@@ -23,10 +23,8 @@ pub(super) async fn destroy_deleted_keys(
     call: &mut RequestContext,
     path: &KvPath,
 ) -> Result<(), ApiError> {
-    call.wait_for_index(call.log_index).await?;
-    let deleted = call.scan(|view, _, budget| deleted_keys(view, path, budget)).await?;
     let mut is_complete = true;
-    for (id, entries) in deleted {
+    for (id, entries) in keys_in_trash(call, path).await? {
         let request = call.command_id(&sha256(id.to_text().as_bytes()))?;
         let actor = Actor::Role(call.caller()?.role.clone());
         let command = Command::Journal(JournalCommand::DestroyDeleted(id.clone(), entries));
@@ -51,7 +49,15 @@ pub(super) async fn destroy_deleted_keys(
     Ok(())
 }
 
-/// The variables of a path that have values in the trash, with the entries that deleted them.
+/// The variables of a path that have values in the trash after the request's write, with the entries that deleted them.
+pub(super) async fn keys_in_trash(
+    call: &mut RequestContext,
+    path: &KvPath,
+) -> Result<BTreeMap<ResourceId, Vec<LogIndex>>, ApiError> {
+    call.wait_for_index(call.log_index).await?;
+    call.scan(|view, _, budget| deleted_keys(view, path, budget)).await
+}
+
 fn deleted_keys(
     view: &View<'_>,
     path: &KvPath,
