@@ -4,12 +4,16 @@ use std::collections::BTreeMap;
 
 use conclave_domain::command::{Actor, Command};
 use conclave_domain::digest::sha256;
+use conclave_domain::effect::RowKey;
 use conclave_domain::event::Event;
-use conclave_domain::feature_level::SECRET_DELIVERY;
+use conclave_domain::feature_level::{SECRET_DELIVERY, VAULT_MIGRATION};
+use conclave_domain::journal::Archive as _;
 use conclave_domain::kv;
-use conclave_domain::kv_types::{KvCommand, KvPath};
-use conclave_domain::records::{Annotation, Fingerprint, NewValue, SECRET_VERSIONS_KEPT, Sealed};
-use conclave_domain::state::KV_ANNOTATION;
+use conclave_domain::kv_types::{KvCommand, KvPath, SettingsChange};
+use conclave_domain::records::{
+    Annotation, Fingerprint, NewValue, SECRET_VERSIONS_KEPT, Sealed, Version,
+};
+use conclave_domain::state::{KV_ANNOTATION, KV_DELETION_ANNOTATION};
 
 use crate::journal::{Node, id};
 
@@ -27,6 +31,43 @@ fn mounted() -> Node {
         Event::AnnotationSet { resource: id("policy:app"), name: KV_ANNOTATION.into(), annotation };
     node.load("policy:root", vec![mount]).unwrap();
     node
+}
+
+fn deleting_like_vault() -> Node {
+    let node = mounted();
+    node.run(Actor::Node, Command::RaiseLevel { level: VAULT_MIGRATION }).unwrap();
+    let annotation =
+        Annotation { value: kv::VAULT_DELETION.into(), policy: Some(id("policy:root")) };
+    let (resource, name) = (id("policy:app"), KV_DELETION_ANNOTATION.into());
+    node.load("policy:root", vec![Event::AnnotationSet { resource, name, annotation }]).unwrap();
+    node
+}
+
+fn value(byte: u8) -> NewValue {
+    NewValue { sealed: Sealed(vec![byte]), fingerprint: Fingerprint([byte; 16]) }
+}
+
+fn change(node: &Node, command: KvCommand) {
+    node.run(Actor::Role(id("user:alice")), Command::Kv(command)).unwrap();
+}
+
+fn patch(node: &Node, keys: &[(&str, u8)]) {
+    let values = keys.iter().map(|&(key, byte)| (key.to_owned(), Some(value(byte)))).collect();
+    change(
+        node,
+        KvCommand::Write {
+            path: path(),
+            values,
+            replace: false,
+            check_and_set: None,
+            as_version: None,
+        },
+    );
+}
+
+fn keep_versions(node: &Node, count: u32) {
+    let settings = SettingsChange { max_versions: Some(count), cas_required: None };
+    change(node, KvCommand::Configure(path(), settings));
 }
 
 fn stored_versions(node: &Node) -> Vec<(u32, Keys)> {
@@ -47,8 +88,6 @@ fn stored_versions(node: &Node) -> Vec<(u32, Keys)> {
 fn kept_versions_stay_readable_after_any_mix_of_writes() {
     let (node, alice) = (mounted(), Actor::Role(id("user:alice")));
     let mut model = vec![Keys::from([("x".into(), 1)])];
-    let value =
-        |byte| NewValue { sealed: Sealed(vec![byte]), fingerprint: Fingerprint([byte; 16]) };
     for seed in 0..1000_u32 {
         let [kind, random @ ..] = sha256(&seed.to_be_bytes());
         let mut keys = model.last().cloned().unwrap_or_default();
@@ -111,4 +150,20 @@ fn undoing_the_deletion_of_a_mount_restores_its_keys_as_version_1() {
     assert_eq!(stored_versions(&node), []);
     node.undo(deletion).unwrap();
     assert_eq!(stored_versions(&node), [(1, Keys::from([("x".into(), 1)]))]);
+}
+
+#[test]
+fn value_that_a_load_drops_with_its_last_version_does_not_move_to_the_trash() {
+    let node = deleting_like_vault();
+    keep_versions(&node, 2);
+    patch(&node, &[("x", 2), ("y", 3)]);
+    let deletion = node.delete("variable:app/y").unwrap();
+    node.store.read(|view| {
+        assert_eq!(view.stored_value(&id("variable:app/x"), Version(1)).unwrap(), None);
+        let is_trashed = |name: &str| {
+            let key = RowKey::SecretValue(id(name), Version(1));
+            view.journal().trashed_row(deletion, &key).unwrap().is_some()
+        };
+        assert_eq!((is_trashed("variable:app/x"), is_trashed("variable:app/y")), (false, true));
+    });
 }

@@ -14,6 +14,7 @@ use crate::feature_level::REVOCATION;
 use crate::id::{ResourceId, ResourceKind, RoleId};
 use crate::outcome::Rejection;
 use crate::outcome::reason;
+use crate::records::SecretVersion;
 use crate::state::State;
 use crate::time::LogIndex;
 
@@ -77,6 +78,13 @@ impl Applied<'_> {
         let (mut writes, mut bytes, mut secrets) = (Vec::new(), 0, BTreeSet::new());
         for key in deleted.iter().filter(|_| summary.is_reversible) {
             let row = if let RowKey::SecretValue(id, version) = key {
+                // The entry can drop the last version of a KV path that contains a value.
+                let record = self.after.secret(id).and_then(|one| one.versions.get(version));
+                if record.is_some_and(SecretVersion::is_destroyed)
+                    && !deleted.contains(&RowKey::SecretVersion(id.clone(), *version))
+                {
+                    continue;
+                }
                 let Some(sealed) = archive.value(id, *version)? else { continue };
                 bytes += sealed.0.len();
                 secrets.insert(id);
