@@ -88,6 +88,16 @@ impl View<'_> {
         self.stored_value(resource, version)
     }
 
+    /// The encrypted value of the newest version; `None` if that gives the variable no current value.
+    ///
+    /// # Errors
+    /// As [`Self::stored_value`].
+    pub fn current_value(&self, resource: &ResourceId) -> Result<Option<Sealed>, StorageError> {
+        let newest = self.state.secret(resource).and_then(|one| one.versions.last_key_value());
+        let current = newest.filter(|(_, record)| record.has_value());
+        current.map_or(Ok(None), |(version, _)| self.stored_value(resource, *version))
+    }
+
     /// As [`Self::secret_value`], but includes deleted versions. It is only for the maintenance of keys.
     ///
     /// # Errors

@@ -167,3 +167,14 @@ fn value_that_a_load_drops_with_its_last_version_does_not_move_to_the_trash() {
         assert_eq!((is_trashed("variable:app/x"), is_trashed("variable:app/y")), (false, true));
     });
 }
+
+#[test]
+fn value_of_a_deleted_current_version_is_not_current_although_an_earlier_version_shares_it() {
+    let (node, x) = (deleting_like_vault(), id("variable:app/x"));
+    let current = || node.store.read(|view| view.current_value(&x).unwrap());
+    patch(&node, &[("y", 2)]);
+    assert_eq!(current(), Some(Sealed(vec![1])));
+    change(&node, KvCommand::Delete(path()));
+    assert_eq!(current(), None);
+    assert!(node.store.read(|view| view.secret_value(&x, Version(1)).unwrap().is_some()));
+}

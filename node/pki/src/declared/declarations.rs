@@ -309,8 +309,8 @@ fn write_roots(
         let id = variable(policy, name)?;
         let found = node.state().read(|view| {
             let newest = view.state.secret(&id).and_then(|secret| secret.versions.last_key_value());
-            let Some((version, record)) = newest else { return Ok(None) };
-            let value = view.secret_value(&id, *version)?;
+            let Some((_, record)) = newest else { return Ok(None) };
+            let value = view.current_value(&id)?;
             Ok::<_, conclave_storage::StorageError>(value.map(|value| (value, record.fingerprint)))
         });
         let (value, fingerprint) =

@@ -183,10 +183,9 @@ fn read_variable(node: &Node, ca: &CaId, id: &ResourceId) -> Result<Secret, CaEr
                  execute privilege on that variable"
             )));
         }
-        let newest = view.state.secret(id).and_then(|secret| secret.versions.last_key_value());
-        newest.map(|(version, _)| view.secret_value(id, *version)).transpose().map_err(failed)
+        view.current_value(id).map_err(failed)
     })?;
-    let sealed = sealed.flatten().ok_or_else(|| {
+    let sealed = sealed.ok_or_else(|| {
         failed(format!("{id} has no value: set one with `conclave variable set`"))
     })?;
     cipher_of(node)?.open(id, &sealed).map_err(failed)

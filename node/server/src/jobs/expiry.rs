@@ -107,7 +107,6 @@ fn trust_variables<'a>(view: &'a View<'_>) -> impl Iterator<Item = ResourceId> +
 
 /// A bundle keeps old certificates during a change of CA, so it lasts as long as its last one.
 fn trusted_until(view: &View<'_>, cipher: &Cipher, id: &ResourceId) -> Option<Timestamp> {
-    let (version, _) = view.state.secret(id)?.versions.last_key_value()?;
-    let value = cipher.open(id, &view.secret_value(id, *version).ok()??).ok()?;
+    let value = cipher.open(id, &view.current_value(id).ok()??).ok()?;
     file::certificates(value.expose_secret()).ok()?.iter().map(|ca| ca.not_after).max()
 }

@@ -164,7 +164,7 @@ impl Variable {
     ) -> Result<Option<Self>, RotationError> {
         let newest = view.state.secret(&id).and_then(|secret| secret.versions.last_key_value());
         let Some((&version, record)) = newest else { return Ok(None) };
-        let Some(sealed) = view.secret_value(&id, version).map_err(RotationError::new)? else {
+        let Some(sealed) = view.current_value(&id).map_err(RotationError::new)? else {
             return Ok(None);
         };
         let secret = cipher.open(&id, &sealed).map_err(RotationError::new)?;
