@@ -9,12 +9,17 @@ use conclave_domain::event::Event;
 use conclave_domain::feature_level::{SECRET_DELIVERY, VAULT_MIGRATION};
 use conclave_domain::journal::Archive as _;
 use conclave_domain::kv;
-use conclave_domain::kv_types::{KvCommand, KvPath, SettingsChange};
+use conclave_domain::kv_types::{KvCommand, KvPath, SettingsChange, VersionAction};
 use conclave_domain::records::{
-    Annotation, Fingerprint, NewValue, SECRET_VERSIONS_KEPT, Sealed, Version,
+    Annotation, Fingerprint, NewValue, ResealedValue, SECRET_VERSIONS_KEPT, Sealed, SealedLocation,
+    Version,
 };
 use conclave_domain::state::{KV_ANNOTATION, KV_DELETION_ANNOTATION};
+use conclave_storage::StateStore;
+use conclave_storage::sim_disk::SimDisk;
 
+use crate::crash::copy_snapshot;
+use crate::fixtures::{account, simulated_datadir};
 use crate::journal::{Node, id};
 
 type Keys = BTreeMap<String, u8>;
@@ -177,4 +182,44 @@ fn value_of_a_deleted_current_version_is_not_current_although_an_earlier_version
     change(&node, KvCommand::Delete(path()));
     assert_eq!(current(), None);
     assert!(node.store.read(|view| view.secret_value(&x, Version(1)).unwrap().is_some()));
+}
+
+#[test]
+fn deleted_value_is_resealed_and_stays_deleted_in_a_snapshot() {
+    let (node, x) = (deleting_like_vault(), id("variable:app/x"));
+    let first = |store: &StateStore| store.read(|view| view.secret_value(&x, Version(1)).unwrap());
+    keep_versions(&node, 5);
+    change(&node, KvCommand::Delete(path()));
+    // Key rotation has read the fingerprint before the deletion.
+    let location = SealedLocation::Secret(x.clone(), Version(1), value(1).fingerprint);
+    let values = vec![ResealedValue { location, sealed: Sealed(vec![9]) }];
+    node.run(Actor::Node, Command::Reseal { values }).unwrap();
+
+    let snapshot = node.store.build_snapshot().unwrap();
+    let (datadir, _) = simulated_datadir(&SimDisk::new(1));
+    let copy = StateStore::open(&datadir).unwrap();
+    let received = copy_snapshot(&datadir, &snapshot, &snapshot.manifest().encode()).unwrap();
+    copy.install_snapshot(&received).unwrap();
+    assert_eq!((first(&node.store), first(&copy)), (None, None));
+    copy.read(|view| {
+        assert!(!view.state.kv_lifecycle(&path()).unwrap().is_live(1));
+        assert_eq!(kv::mount_settings(view.state, &path()).max_versions, 5);
+    });
+
+    change(&node, KvCommand::ChangeVersions(path(), VersionAction::Undelete, [1].into()));
+    assert_eq!(first(&node.store), Some(Sealed(vec![9])));
+}
+
+#[test]
+fn deleting_an_account_leaves_no_settings_or_deleted_versions() {
+    let node = deleting_like_vault();
+    keep_versions(&node, 5);
+    change(&node, KvCommand::Delete(path()));
+    node.run(Actor::Node, Command::DeleteAccount { account: account("acme") }).unwrap();
+    node.store.read(|view| {
+        assert_eq!(view.stored_value(&id("variable:app/x"), Version(1)).unwrap(), None);
+        assert_eq!(view.state.kv_history(&path()), None);
+        assert_eq!(view.state.kv_lifecycle(&path()), None);
+        assert_eq!(view.state.kv_config(&id("policy:app")), None);
+    });
 }

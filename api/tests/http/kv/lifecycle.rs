@@ -3,6 +3,7 @@
 use conclave_domain::feature_level;
 use conclave_domain::id::Id;
 use conclave_domain::records::Version;
+use http::Method;
 use serde_json::{Value, json};
 
 use super::fixture::{Kv, Status as _, permit};
@@ -97,6 +98,57 @@ async fn no_route_returns_a_deleted_version_until_it_is_undeleted() {
     assert_eq!(metadata(&kv).await["versions"]["1"]["destroyed"], true);
     kv.put("a", json!({})).await;
     assert_eq!(kv.get("a").await, json!({}));
+}
+
+#[tokio::test]
+async fn deleted_secret_is_neither_copied_nor_compared_and_can_be_written_again() {
+    let kv = start().await;
+    kv.put("a", json!({"shared": "s"})).await;
+    kv.put("a", json!({"shared": "s", "own": "o"})).await;
+    kv.put("a/below", json!({"live": "l"})).await;
+    kv.call("admin", "DELETE secret/data/a", "").await.is(204);
+
+    let token = kv.auth_header("demo/admin").await;
+    let headers = [("authorization", token.as_str()), ("content-type", "application/json")];
+    let copy = r#"{"copy_from":"secret/a"}"#;
+    kv.send(&Method::POST, "/folders/demo/secret/b", &headers, copy).await.is(200);
+    for (key, status) in [("below/live", 200), ("shared", 404), ("own", 404)] {
+        kv.variable(&format!("secret/b/{key}")).await.is(status);
+    }
+
+    kv.put("b", json!({"shared": "s", "own": "o"})).await;
+    let diff = kv.conjur("GET /folder-diffs/demo/secret/a?with=secret/b", "").await.is(200).json();
+    let keys = diff["keys"].as_array().unwrap();
+    assert_eq!(keys.len(), 3, "{diff}");
+    for key in keys {
+        let is_equal = key["cells"][0]["value_group"] == key["cells"][1]["value_group"];
+        assert_eq!(is_equal, key["name"] == "below/live", "{diff}");
+    }
+
+    kv.set_variable("secret/a/own", "o").await;
+    assert_eq!(kv.get("a").await, json!({"own": "o"}));
+    kv.variable("secret/a/own?version=1").await.is(404);
+}
+
+#[tokio::test]
+async fn watchers_learn_of_a_deletion() {
+    let kv = start().await;
+    kv.put("a", json!({"k": "v"})).await;
+    let batch = "/secrets?variable_ids=demo:variable:secret/a/k";
+    let known = kv.conjur(&format!("GET {batch}"), "").await;
+    let before = kv.state.applied_index();
+    kv.call("admin", "DELETE secret/data/a", "").await.is(204);
+
+    let token = kv.auth_header("demo/reader").await;
+    let headers = [
+        ("authorization", token.as_str()),
+        ("accept", "application/json"),
+        ("if-none-match", known.header("etag")),
+    ];
+    kv.send(&Method::GET, batch, &headers, "").await.is(404);
+    let uri = format!("/events?after={before}&event=secret-availability-changed");
+    let events = kv.send(&Method::GET, &uri, &headers[..2], "").await.is(200).text();
+    assert!(events.contains(r#""availability":"deleted""#), "{events}");
 }
 
 #[tokio::test]
