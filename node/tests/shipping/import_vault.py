@@ -225,6 +225,9 @@ def check_namespace_and_versions(url: str) -> None:
     bao(url, "POST", "sales/kv/data/db", data={"key": "d"}, options={"cas": 4})
     assert [imported(url, "--mount=kv", "--namespace=sales")["values_set"] for _ in range(2)] == [1, 0]
     assert send(OWN_SERVER, "POST", "kv/data/db", '{"data": {"key": "without cas"}}')[0] == 400
+    assert send(OWN_SERVER, "POST", "kv/destroy/db", '{"versions": [5]}')[0] == 204
+    refusal(7, *command, "--namespace=sales", input="root")
+    assert send(OWN_SERVER, "GET", "kv/data/db")[0] == 404
 
 
 def check_reserved_mount_becomes_plain_variables(url: str) -> None:

@@ -168,6 +168,13 @@ impl Writer<'_> {
         if copy.current().is_some_and(|present| includes(present, fields)) {
             return Ok(false);
         }
+        // The value may have been withdrawn because it has leaked.
+        if self.mount.has_vault_deletion && before > 0 && copy.current().is_none() {
+            return Err(Failure::new(
+                Exit::Refused,
+                "it is deleted in Conclave, and stays deleted",
+            ));
+        }
         let mut data = kept;
         data.extend(fields);
         self.write(path, &data, current, None).await.map(|()| true)
