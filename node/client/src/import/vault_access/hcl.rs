@@ -4,6 +4,7 @@
 //! attribute name. JSON parsers drop repeated keys, which could hide a `deny`.
 
 const DEPTH_MAX: usize = 32;
+const INDENTATION: [char; 5] = [' ', '\t', '\r', '\x0b', '\x0c'];
 
 pub(super) enum Node {
     /// A string, number or Boolean.
@@ -38,8 +39,11 @@ impl Node {
 }
 
 pub(super) fn parse(text: &str) -> Result<Node, String> {
-    let mut parser = Parser { rest: text };
-    let is_json = parser.eat('{');
+    let is_json = text.trim_start().starts_with('{');
+    let mut parser = Parser { rest: text, is_json };
+    if is_json {
+        parser.eat('{');
+    }
     match parser.object(is_json, 0) {
         Some(node) if parser.is_at_end() => Ok(node),
         _ => {
@@ -51,6 +55,7 @@ pub(super) fn parse(text: &str) -> Result<Node, String> {
 
 struct Parser<'a> {
     rest: &'a str,
+    is_json: bool,
 }
 
 impl Parser<'_> {
@@ -89,7 +94,10 @@ impl Parser<'_> {
                 return Some(Node::Object(members));
             }
             members.push(self.member(depth + 1)?);
-            self.eat(',');
+            // Vault accepts JSON in which a comma is missing, but ignores the members after it.
+            if !self.eat(',') && self.is_json && !self.rest.starts_with('}') {
+                return None;
+            }
         }
     }
 
@@ -115,6 +123,9 @@ impl Parser<'_> {
         if self.eat('{') {
             return self.object(true, depth);
         }
+        if self.rest.starts_with("<<") {
+            return self.heredoc().map(Node::Text);
+        }
         if !self.eat('[') {
             return self.text().map(Node::Text);
         }
@@ -124,6 +135,24 @@ impl Parser<'_> {
             self.eat(',');
         }
         Some(Node::List(items))
+    }
+
+    /// The text keeps its indentation, because no attribute that decides access can span lines.
+    fn heredoc(&mut self) -> Option<String> {
+        let (opening, body) = self.rest.strip_prefix("<<")?.split_once('\n')?;
+        let marker = opening.strip_prefix('-').unwrap_or(opening).trim_end_matches('\r');
+        let mut start = 0;
+        for line in body.split_inclusive('\n') {
+            // In Vault, a line that is shorter than the opening, such as `END` after `<<-END`, is part of the text.
+            if line.len() > opening.len()
+                && line.trim_start_matches(INDENTATION).trim_end_matches(['\r', '\n']) == marker
+            {
+                self.rest = &body[start + line.len()..];
+                return Some(body[..start].to_owned());
+            }
+            start += line.len();
+        }
+        None
     }
 
     fn text(&mut self) -> Option<String> {

@@ -265,6 +265,9 @@ fn all_common_forms_of_a_policy_are_parsed() {
         r#"name = "p" /* c */ "path" "/a/*" { "policy" = "read", comment = "x" }"#,
         r#"{"path": {"a/*": {"capabilities": ["read", "list"]}}}"#,
         r#"{"path": [{"a/*": [{"capabilities": ["read", "list"]}]}]}"#,
+        r#" {"path": {"a/*": {"capabilities": ["read", "list",],} , } }"#,
+        "path \"a/*\" {\r\ncomment = <<END\r\n\" }\r\nEND\r\npolicy = \"write\"\r\n}\r\n",
+        "path \"a/*\" {\ncomment = <<-END\nEND\n}\npath \"b\" {\n END\npolicy = \"read\"\n}",
     ] {
         let parsed = rules::parse("p", text).unwrap();
         assert_eq!(parsed.len(), 1, "{text}");
@@ -272,7 +275,13 @@ fn all_common_forms_of_a_policy_are_parsed() {
     }
     let repeated = r#"{"path": {"a": {"policy": "deny"}, "a": {"policy": "read"}}}"#;
     assert_eq!(rules::parse("p", repeated).unwrap().len(), 2);
-    for text in ["path \"a\" {", "path \"a\" { capabilities = {} }", &"a {".repeat(9999)] {
+    for text in [
+        "path \"a\" {",
+        "path \"a\" { capabilities = {} }",
+        "path \"a\" { comment = <<END\n}",
+        r#"{"path": {"a": {"policy": "read"} "b": {"policy": "read"}}}"#,
+        &"a {".repeat(9999),
+    ] {
         assert!(rules::parse("p", text).is_err());
     }
 }
